@@ -129,7 +129,9 @@ impl CompactedTopic {
 
             let found = found?;
             let partitions = found.partitions.len();
-            let replication_factor = found.partition(0).map_or(0, |it| it.replicas.len());
+            let replication_factor = found
+                .partition(0)
+                .map_or(0, |partition| partition.replicas.len());
             let partition = TopicPartition::new(name, 0);
             Ok(CompactedTopic {
                 cluster: cluster.clone(),
@@ -158,8 +160,8 @@ impl CompactedTopic {
                     Ok(entries) => {
                         return Ok(entries
                             .into_iter()
-                            .find(|it| it.name == "cleanup.policy")
-                            .and_then(|it| it.value)
+                            .find(|entry| entry.name == "cleanup.policy")
+                            .and_then(|entry| entry.value)
                             .unwrap_or_default());
                     }
                     Err(error) => attempts.pause(error).await?,

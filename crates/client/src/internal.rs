@@ -122,11 +122,14 @@ pub async fn replication_factor(admin: &Admin, topic: &TopicDescription) -> usiz
     let settled = topic
         .partitions
         .iter()
-        .find(|it| it.isr.len() == it.replicas.len());
+        .find(|partition| partition.isr.len() == partition.replicas.len());
 
-    let Some(partition) =
-        settled.or_else(|| topic.partitions.iter().min_by_key(|it| it.replicas.len()))
-    else {
+    let Some(partition) = settled.or_else(|| {
+        topic
+            .partitions
+            .iter()
+            .min_by_key(|partition| partition.replicas.len())
+    }) else {
         return 0;
     };
 

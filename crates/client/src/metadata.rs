@@ -57,7 +57,7 @@ impl TopicMetadata {
     pub fn partition(&self, partition: i32) -> Option<&PartitionMetadata> {
         let at = self
             .partitions
-            .binary_search_by_key(&partition, |it| it.partition)
+            .binary_search_by_key(&partition, |metadata| metadata.partition)
             .ok()?;
         self.partitions.get(at)
     }
@@ -230,7 +230,7 @@ impl Metadata {
         for partition in topic
             .partitions
             .iter_mut()
-            .filter(|it| it.partition == topic_partition.partition)
+            .filter(|metadata| metadata.partition == topic_partition.partition)
         {
             partition.leader = Some(leader);
             partition.leader_epoch = leader_epoch;
@@ -336,7 +336,7 @@ fn topic_metadata(
         partitions.extend(
             old.partitions
                 .iter()
-                .filter(|it| it.partition > last)
+                .filter(|metadata| metadata.partition > last)
                 .cloned(),
         );
     }

@@ -131,7 +131,7 @@ impl BrokerConnections {
 
     /// Closes the connection for `use_` if it is suspect, and otherwise returns it.
     fn close_if_suspect(&self, use_: Use) -> Option<&Connection> {
-        let (_, connection) = self.open.iter().find(|(it, _)| *it == use_)?;
+        let (_, connection) = self.open.iter().find(|(purpose, _)| *purpose == use_)?;
         if self.is_suspect(connection) {
             connection.close();
             return None;

@@ -59,7 +59,7 @@ async fn can_place(admin: &Admin, topic: &str, replicas: i16) -> bool {
 
 /// Returns how many brokers the configs and the quorum imply, or 0 if the user may not read them.
 async fn expected_brokers(admin: &Admin, broker: i32) -> i16 {
-    let keys = ["offsets.topic", "default"].map(|it| format!("{it}.replication.factor"));
+    let keys = ["offsets.topic", "default"].map(|prefix| format!("{prefix}.replication.factor"));
     let resources = [ConfigResource::new(
         ConfigResourceType::Broker,
         broker.to_string(),

@@ -100,7 +100,7 @@ impl ApiCall {
     pub(crate) fn short(&self, command: &str, operands: &[&str], flags: &str) -> String {
         let words = operands
             .iter()
-            .map(|it| shell_word(it))
+            .map(|operand| shell_word(operand))
             .collect::<Vec<_>>()
             .join(" ");
         let connection = self.clients().cli_flags();

@@ -91,7 +91,8 @@ impl Clients {
         mechanism: &str,
     ) -> Result<Clients> {
         let of_user = |(own, service): &(Registry, Service)| {
-            registry_client(service, Some(login)).map(|it| it.ignoring_rules(own.ignores_rules()))
+            registry_client(service, Some(login))
+                .map(|client| client.ignoring_rules(own.ignores_rules()))
         };
         let registry = settings.registry.as_ref().map(of_user).transpose()?;
         Ok(Clients::new(
@@ -165,7 +166,7 @@ impl Clients {
             " --{name} {}{}",
             shell_word(url),
             profile
-                .map(|it| format!(" --profile {}", shell_word(it)))
+                .map(|profile| format!(" --profile {}", shell_word(profile)))
                 .unwrap_or_default()
         )
     }

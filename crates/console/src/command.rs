@@ -339,7 +339,7 @@ fn read_settings(
 
             let url = own.urls();
             if let Some(service) = ProfileService::from_properties(&client, "schema-registry")
-                .filter(|it| trust.is_empty() && it.is_at(&url))
+                .filter(|service| trust.is_empty() && service.is_at(&url))
             {
                 trust = settings::truststore_properties(&service.tls()?, "");
             }

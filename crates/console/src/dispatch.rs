@@ -119,10 +119,9 @@ impl Dispatcher {
         let named = headers
             .get("x-ottla-cluster")
             .filter(|name| !name.is_empty());
-        let found = self
-            .clusters
-            .iter()
-            .find(|it| named.is_none_or(|named| *named == encode_segment(it.settings.name())));
+        let found = self.clusters.iter().find(|cluster| {
+            named.is_none_or(|named| *named == encode_segment(cluster.settings.name()))
+        });
         found.ok_or_else(|| {
             Cause::NotFound
                 .because("this console has no such cluster")
@@ -287,7 +286,7 @@ impl Dispatcher {
             "isLoggedIn": is_in,
             "user": visitor.and_then(|visitor| visitor.sampler.clients.login.as_ref()).map(|login| &login.user),
             "cluster": if is_in || has_choice { settings.name() } else { "" },
-            "clusters": self.clusters.iter().filter(|_| has_choice).map(|it| it.settings.name()).collect::<Value>(),
+            "clusters": self.clusters.iter().filter(|_| has_choice).map(|cluster| cluster.settings.name()).collect::<Value>(),
             "bootstrap": told(settings.bootstrap_servers()),
             "cliFlags": visitor.map(|visitor| visitor.sampler.clients.cli_flags()),
             "version": told(env!("CARGO_PKG_VERSION")),
@@ -396,7 +395,7 @@ async fn preview_or_apply(
     let done = plan.apply.await;
     let principal = call.clients().login.as_ref().map_or_else(
         || "the console's principal".to_owned(),
-        |it| format!("User:{}", it.user),
+        |login| format!("User:{}", login.user),
     );
 
     // Log only the plan's description, as commands and errors may contain records or secrets.

@@ -129,7 +129,7 @@ pub(crate) trait Fields {
     fn ints(&self, field: &str) -> Result<Vec<i32>> {
         let int = |item: &Value| {
             item.as_u64()
-                .and_then(|it| i32::try_from(it).ok())
+                .and_then(|number| i32::try_from(number).ok())
                 .ok_or_else(|| invalid_field(field, "a list of numbers"))
         };
         self.items(field)?.iter().map(int).collect()

@@ -60,10 +60,10 @@ impl RestClient {
         service: &Service,
         login: Option<&Credentials>,
     ) -> RestClient {
-        let authorization = login.map(|it| {
+        let authorization = login.map(|login| {
             format!(
                 "Basic {}",
-                STANDARD.encode(format!("{}:{}", it.user, it.password.expose()))
+                STANDARD.encode(format!("{}:{}", login.user, login.password.expose()))
             )
         });
         RestClient {

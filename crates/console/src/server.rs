@@ -180,7 +180,7 @@ impl Console {
         let media_type = request
             .headers()
             .get(header::CONTENT_TYPE)
-            .and_then(|it| it.to_str().ok()?.split(';').next());
+            .and_then(|value| value.to_str().ok()?.split(';').next());
 
         match routes::find(request.method(), path) {
             Ok(route) if media_type == Some("application/json") => {
@@ -213,7 +213,7 @@ fn with_security_headers(mut response: Response<Bytes>) -> Response<Bytes> {
     let is_page = response
         .headers()
         .get(header::CONTENT_TYPE)
-        .is_some_and(|it| it.as_bytes().starts_with(b"text/html"));
+        .is_some_and(|value| value.as_bytes().starts_with(b"text/html"));
     let policy = HeaderValue::try_from(assets::content_security_policy(if is_page {
         &response.body()[..]
     } else {

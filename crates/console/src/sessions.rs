@@ -204,7 +204,11 @@ impl Sessions {
             .filter(|at| open[*at].user() == session.user())
             .collect();
         let users = (0..open.len())
-            .filter(|at| !open[..*at].iter().any(|it| it.user() == open[*at].user()))
+            .filter(|at| {
+                !open[..*at]
+                    .iter()
+                    .any(|session| session.user() == open[*at].user())
+            })
             .count();
         match own.first() {
             Some(oldest) if own.len() >= MAX_SESSIONS_PER_USER || open.len() >= MAX_SESSIONS => {
@@ -247,9 +251,9 @@ impl Sessions {
             .open
             .lock()
             .iter()
-            .filter(|it| it.holds())
-            .map(|it| &it.sampler)
-            .find(|it| it.clients.login.as_ref().is_some_and(is_same))
+            .filter(|session| session.holds())
+            .map(|session| &session.sampler)
+            .find(|sampler| sampler.clients.login.as_ref().is_some_and(is_same))
             .cloned();
         Ok(known.unwrap_or_else(|| Sampler::new(clients, self.work.clone())))
     }

@@ -208,8 +208,10 @@ impl Balancer {
 
         let mut plan = planner::plan(cluster, &scope);
         balancer.queue.clone_from(&plan.moves);
-        plan.moves
-            .splice(..0, balancer.running.values().map(|it| it.one.clone()));
+        plan.moves.splice(
+            ..0,
+            balancer.running.values().map(|running| running.one.clone()),
+        );
         (balancer, plan)
     }
 
@@ -261,14 +263,16 @@ impl Balancer {
     }
 
     pub fn is_stalled(&self, name: &PartitionName) -> bool {
-        self.running.get(name).is_some_and(|it| it.is_stalled)
+        self.running
+            .get(name)
+            .is_some_and(|running| running.is_stalled)
     }
 
     /// Returns the running moves, with the bytes copied to each destination.
     pub fn running(&self) -> impl Iterator<Item = (&Move, &[u64])> {
         self.running
             .values()
-            .map(|it| (&it.one, it.copied.as_slice()))
+            .map(|running| (&running.one, running.copied.as_slice()))
     }
 
     /// Returns the moves that have not begun.
@@ -346,8 +350,12 @@ impl Balancer {
         self.cooldown_until
             .retain(|_, until| *until > now && !has_newcomer);
 
-        let is_whole =
-            |it: &Partition| it.replicas.iter().all(|id| cluster.loss(it, *id).is_none());
+        let is_whole = |partition: &Partition| {
+            partition
+                .replicas
+                .iter()
+                .all(|id| cluster.loss(partition, *id).is_none())
+        };
         self.backoff_until.retain(|name, (until, has_healed)| {
             *until > now
                 && (*has_healed
@@ -359,7 +367,9 @@ impl Balancer {
         self.adopt_running_moves(now, cluster);
         self.track_absent_brokers(now, cluster, has_too_many_down, &mut round);
         self.undeleted = self.clearing.update(now, cluster, |id| {
-            self.running.values().any(|it| it.one.from.contains(&id))
+            self.running
+                .values()
+                .any(|running| running.one.from.contains(&id))
         });
         self.update_progress(now, cluster, !has_too_many_down, &mut round);
 
@@ -392,8 +402,8 @@ impl Balancer {
                 && self
                     .running
                     .values()
-                    .flat_map(|it| &it.one.copies)
-                    .any(|it| it.broker == broker)
+                    .flat_map(|running| &running.one.copies)
+                    .any(|copy| copy.broker == broker)
             {
                 round.events.push(Event::Suspended {
                     broker,
@@ -426,7 +436,7 @@ impl Balancer {
             cluster
                 .find(name)
                 .map(|at| &cluster.partitions[at])
-                .is_some_and(|it| it.target.is_none() && it.replicas != to)
+                .is_some_and(|partition| partition.target.is_none() && partition.replicas != to)
         };
         let unsettled = self
             .ended
@@ -450,8 +460,8 @@ impl Balancer {
             freeing_space: self
                 .queue
                 .iter()
-                .filter_map(|it| {
-                    if let Reason::VolumeFull(id) = it.reason {
+                .filter_map(|queued| {
+                    if let Reason::VolumeFull(id) = queued.reason {
                         Some(id)
                     } else {
                         None
@@ -489,27 +499,29 @@ impl Balancer {
         let heals = self
             .running
             .values()
-            .any(|it| it.stage == MoveStage::Copying && !it.one.lost.is_empty());
+            .any(|running| running.stage == MoveStage::Copying && !running.one.lost.is_empty());
 
-        for (name, mut it) in std::mem::take(&mut self.running) {
+        for (name, mut running) in std::mem::take(&mut self.running) {
             let Some(at) = cluster.find(&name) else {
-                round.events.push(Event::GivenUp(it.one, Cause::Deleted));
+                round
+                    .events
+                    .push(Event::GivenUp(running.one, Cause::Deleted));
                 continue;
             };
 
             let partition = &cluster.partitions[at];
-            let stage = moving::stage(cluster, at, &it.one);
-            if std::mem::replace(&mut it.stage, stage) != stage {
-                it.since = now;
+            let stage = moving::stage(cluster, at, &running.one);
+            if std::mem::replace(&mut running.stage, stage) != stage {
+                running.since = now;
             }
 
-            let waited = now.saturating_sub(it.since);
+            let waited = now.saturating_sub(running.since);
             let mut ended = None;
             match stage {
                 MoveStage::Done => {
                     self.ended
-                        .insert(name, (it.one.to.clone(), now + METADATA_TIMEOUT));
-                    round.events.push(Event::Done(it.one));
+                        .insert(name, (running.one.to.clone(), now + METADATA_TIMEOUT));
+                    round.events.push(Event::Done(running.one));
                     continue;
                 }
                 MoveStage::Electing if waited > METADATA_TIMEOUT => ended = Some(Cause::NotElected),
@@ -518,63 +530,65 @@ impl Balancer {
                 MoveStage::Missing(cause) => {
                     // Reassignments are listed by the controller, so a different target is never
                     // stale data.
-                    let is_back =
-                        it.cancelled.is_some() && partition.replicas.len() == it.one.from.len();
+                    let is_back = running.cancelled.is_some()
+                        && partition.replicas.len() == running.one.from.len();
                     // A broker may be slow to report a log directory move.
-                    let is_certain = cluster.is_current && partition.replicas != it.one.to;
+                    let is_certain = cluster.is_current && partition.replicas != running.one.to;
                     ended = (waited > METADATA_TIMEOUT
                         || is_back
                         || is_certain
                         || partition.target.is_some())
-                    .then(|| it.cancelled.unwrap_or(cause));
+                    .then(|| running.cancelled.unwrap_or(cause));
                 }
                 MoveStage::Copying => {
-                    it.was_seen = true;
-                    if it.one.reason.is_replica_repair() && it.one.lost.is_empty() {
-                        it.one.reason =
-                            moving::reason_of_adopted_move(cluster, partition, &it.one.to);
+                    running.was_seen = true;
+                    if running.one.reason.is_replica_repair() && running.one.lost.is_empty() {
+                        running.one.reason =
+                            moving::reason_of_adopted_move(cluster, partition, &running.one.to);
                     }
 
-                    let cause = moving::should_cancel(cluster, at, &it.one, |id| {
+                    let cause = moving::should_cancel(cluster, at, &running.one, |id| {
                         self.is_awaited(now, cluster, id)
                     })
-                    .or_else(|| self.yields_to_repair(now, cluster, at, &it.one, heals));
+                    .or_else(|| self.yields_to_repair(now, cluster, at, &running.one, heals));
                     if let Some(cause) =
                         cause.filter(|_| may_act && moving::may_cancel(cluster, partition))
                     {
-                        it.cancelled = Some(cause);
+                        running.cancelled = Some(cause);
                         round.cancel.push(name.clone());
                     } else if partition.target.is_none() {
                         // Removing its throttle lets a log directory move finish sooner.
-                        ended = self.yields_to_repair(now, cluster, at, &it.one, false);
+                        ended = self.yields_to_repair(now, cluster, at, &running.one, false);
                     }
 
                     if may_act && matches!(cause, Some(Cause::Full(_))) {
-                        let ways_back = moving::source_dirs(cluster, at, &it.one);
-                        it.cancelled = it.cancelled.or(cause.filter(|_| !ways_back.is_empty()));
+                        let ways_back = moving::source_dirs(cluster, at, &running.one);
+                        running.cancelled = running
+                            .cancelled
+                            .or(cause.filter(|_| !ways_back.is_empty()));
                         round.take_back.extend(ways_back);
                     }
 
-                    it.copied = moving::bytes_copied(cluster, at, &it.one);
-                    let lag = it.copied.iter().fold(0, |lag: u64, copied| {
+                    running.copied = moving::bytes_copied(cluster, at, &running.one);
+                    let lag = running.copied.iter().fold(0, |lag: u64, copied| {
                         lag.saturating_add(partition.size.saturating_sub(*copied))
                     });
-                    it.one.size = it.one.size.max(partition.size);
+                    running.one.size = running.one.size.max(partition.size);
 
                     if !cluster.has_known_size(partition)
-                        || it
+                        || running
                             .one
                             .copies
                             .iter()
                             .any(|copy| cluster.directories(copy.broker).is_empty())
                     {
-                        it.since = now;
-                    } else if lag < it.least_lag {
-                        it.least_lag = lag;
-                        it.since = now;
-                        it.is_stalled = false;
+                        running.since = now;
+                    } else if lag < running.least_lag {
+                        running.least_lag = lag;
+                        running.since = now;
+                        running.is_stalled = false;
                     } else if waited >= STALL_TIMEOUT
-                        && !std::mem::replace(&mut it.is_stalled, true)
+                        && !std::mem::replace(&mut running.is_stalled, true)
                     {
                         stalled.push(name.clone());
                     }
@@ -582,8 +596,8 @@ impl Balancer {
             }
 
             match ended {
-                Some(cause) => self.abandon_move(now, it.one, cause, round),
-                None => _ = self.running.insert(name, it),
+                Some(cause) => self.abandon_move(now, running.one, cause, round),
+                None => _ = self.running.insert(name, running),
             }
         }
 
@@ -645,20 +659,22 @@ impl Balancer {
     fn needs(&self, cluster: &Cluster, name: &PartitionName) -> u64 {
         let mut rates = BTreeMap::<(i32, bool), u64>::new();
         let mut own = Vec::new();
-        for it in self
+        for running in self
             .running
             .values()
-            .filter(|it| it.stage == MoveStage::Copying)
+            .filter(|running| running.stage == MoveStage::Copying)
         {
-            let Some(partition) = cluster.find(&it.one.name).map(|at| &cluster.partitions[at])
+            let Some(partition) = cluster
+                .find(&running.one.name)
+                .map(|at| &cluster.partitions[at])
             else {
                 continue;
             };
 
-            for copy in &it.one.copies {
+            for copy in &running.one.copies {
                 let sender = partition
                     .leader
-                    .filter(|_| !it.one.from.contains(&copy.broker));
+                    .filter(|_| !running.one.from.contains(&copy.broker));
                 for side in sender
                     .map(|id| (id, true))
                     .into_iter()
@@ -666,7 +682,7 @@ impl Balancer {
                 {
                     let rate = rates.entry(side).or_default();
                     *rate = rate.saturating_add(partition.rate);
-                    own.extend((it.one.name == *name).then_some(side));
+                    own.extend((running.one.name == *name).then_some(side));
                 }
             }
         }
@@ -698,7 +714,7 @@ impl Balancer {
             layout
                 .nodes
                 .iter()
-                .map(|it| (it.id, it.obstacle, is_full(&it.volumes)))
+                .map(|node| (node.id, node.obstacle, is_full(&node.volumes)))
                 .collect(),
         );
 
@@ -789,25 +805,25 @@ impl Balancer {
             .retain(|measure, _| !plan.evened.contains(measure));
         self.balancing.append(&mut plan.evened);
 
-        let is_among = |all: &[PlanProblem], it: &PlanProblem| {
+        let is_among = |all: &[PlanProblem], problem: &PlanProblem| {
             all.iter()
-                .any(|other| (other.kind, other.cause) == (it.kind, it.cause))
+                .any(|other| (other.kind, other.cause) == (problem.kind, problem.cause))
         };
         let mut told = std::mem::take(&mut self.problems);
         round.events.extend(
             problems
                 .iter()
-                .filter(|it| !is_among(&told, it))
+                .filter(|problem| !is_among(&told, problem))
                 .cloned()
                 .map(Event::Hindered),
         );
 
         // Keep reporting skews that were not re-evaluated in this round.
-        told.retain(|it| {
+        told.retain(|problem| {
             is_converged
-                && !it.kind.is_serious()
-                && it.cause != Cause::Waiting
-                && !is_among(&problems, it)
+                && !problem.kind.is_serious()
+                && problem.cause != Cause::Waiting
+                && !is_among(&problems, problem)
         });
         self.problems = [problems, told].concat();
 
@@ -833,10 +849,10 @@ impl Balancer {
         let mut all = MoveSlots::new(self.rules.max_moves);
         let mut healing = MoveSlots::new(self.rules.max_moves);
         let mut try_start = |one: &Move, partition: Option<&Partition>, must: bool| {
-            let leader = partition.and_then(|it| it.leader);
+            let leader = partition.and_then(|partition| partition.leader);
             let size = partition
-                .filter(|it| cluster.has_known_size(it))
-                .map(|it| it.size);
+                .filter(|partition| cluster.has_known_size(partition))
+                .map(|partition| partition.size);
             let is_free = if one.reason.is_replica_repair() {
                 &healing
             } else {
@@ -855,10 +871,12 @@ impl Balancer {
             has_slot
         };
 
-        for it in self.running.values() {
+        for running in self.running.values() {
             try_start(
-                &it.one,
-                cluster.find(&it.one.name).map(|at| &cluster.partitions[at]),
+                &running.one,
+                cluster
+                    .find(&running.one.name)
+                    .map(|at| &cluster.partitions[at]),
                 true,
             );
         }
@@ -884,7 +902,7 @@ impl Balancer {
             let awaited = one
                 .copies
                 .iter()
-                .map(|it| it.broker)
+                .map(|copy| copy.broker)
                 .chain(source)
                 .find(|id| self.is_awaited(now, cluster, *id));
             let ready = moving::may_begin(layout, at, &one, &outgoing);

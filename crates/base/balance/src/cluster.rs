@@ -87,19 +87,24 @@ pub struct Cluster {
 impl Cluster {
     /// Returns a cluster whose brokers are all down until they are [added](Cluster::add).
     pub fn new(mut partitions: Vec<Partition>) -> Cluster {
-        partitions.retain(|it| {
-            !it.replicas.is_empty() && it.target.as_ref().is_none_or(|target| !target.is_empty())
+        partitions.retain(|partition| {
+            !partition.replicas.is_empty()
+                && partition
+                    .target
+                    .as_ref()
+                    .is_none_or(|target| !target.is_empty())
         });
         partitions.sort_unstable_by(|a, b| a.name.cmp(&b.name));
         let mut cluster = Cluster {
             partitions,
             ..Cluster::default()
         };
-        for id in cluster
-            .partitions
-            .iter()
-            .flat_map(|it| it.replicas.iter().chain(it.target.iter().flatten()))
-        {
+        for id in cluster.partitions.iter().flat_map(|partition| {
+            partition
+                .replicas
+                .iter()
+                .chain(partition.target.iter().flatten())
+        }) {
             cluster.brokers.entry(*id).or_default();
         }
         cluster
@@ -128,12 +133,14 @@ impl Cluster {
     pub fn set_rates(&mut self, rate: &dyn Fn(&PartitionName) -> u64) {
         self.partitions
             .iter_mut()
-            .for_each(|it| it.rate = rate(&it.name));
+            .for_each(|partition| partition.rate = rate(&partition.name));
     }
 
     pub fn position(&self, topic: &str, partition: i32) -> Option<usize> {
         self.partitions
-            .binary_search_by(|it| (&*it.name.topic, it.name.partition).cmp(&(topic, partition)))
+            .binary_search_by(|candidate| {
+                (&*candidate.name.topic, candidate.name.partition).cmp(&(topic, partition))
+            })
             .ok()
     }
 
@@ -158,8 +165,8 @@ impl Cluster {
     pub(crate) fn absent_brokers(&self) -> impl Iterator<Item = (i32, bool)> {
         self.brokers
             .iter()
-            .filter(|(_, it)| !it.is_running || it.directories.is_none())
-            .map(|(id, it)| (*id, it.is_running))
+            .filter(|(_, broker)| !broker.is_running || broker.directories.is_none())
+            .map(|(id, broker)| (*id, broker.is_running))
     }
 
     /// Returns whether any broker has reported the partition's size. Otherwise it looks empty.
@@ -175,7 +182,7 @@ impl Cluster {
         let is_open = |id: &i32| {
             self.directories(*id)
                 .iter()
-                .any(|it| !it.is_cordoned && !it.is_offline)
+                .any(|directory| !directory.is_cordoned && !directory.is_offline)
         };
         self.brokers
             .keys()
@@ -185,7 +192,7 @@ impl Cluster {
                     && self
                         .directories(*id)
                         .iter()
-                        .all(|it| it.replicas.is_empty())
+                        .all(|directory| directory.replicas.is_empty())
             })
             .collect()
     }
@@ -208,10 +215,14 @@ impl Cluster {
         let suspects = self
             .partitions
             .iter()
-            .filter(|it| !are_all_running || !it.offline.is_empty());
+            .filter(|partition| !are_all_running || !partition.offline.is_empty());
         let mut losses = BTreeSet::new();
-        losses
-            .extend(suspects.flat_map(|it| it.replicas.iter().filter_map(|id| self.loss(it, *id))));
+        losses.extend(suspects.flat_map(|partition| {
+            partition
+                .replicas
+                .iter()
+                .filter_map(|id| self.loss(partition, *id))
+        }));
         losses
     }
 
@@ -232,15 +243,17 @@ impl Cluster {
 
     /// Returns the partition, broker and log directory of each future replica.
     pub(crate) fn future_replicas(&self) -> impl Iterator<Item = (usize, i32, &Directory)> {
-        let directories = self
-            .brokers
-            .keys()
-            .flat_map(|id| self.directories(*id).iter().map(move |it| (*id, it)));
-        directories.flat_map(|(id, it)| {
-            it.replicas
+        let directories = self.brokers.keys().flat_map(|id| {
+            self.directories(*id)
+                .iter()
+                .map(move |directory| (*id, directory))
+        });
+        directories.flat_map(|(id, directory)| {
+            directory
+                .replicas
                 .iter()
                 .filter(|stored| stored.is_future)
-                .map(move |stored| (stored.partition, id, it))
+                .map(move |stored| (stored.partition, id, directory))
         })
     }
 }

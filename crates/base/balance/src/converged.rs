@@ -22,7 +22,7 @@ impl ConvergedState {
     pub(crate) fn from_layout(layout: &Layout<'_>) -> ConvergedState {
         let mut loads: Vec<(i64, i64)> = leaders::current_loads(layout, LoadMetric::LeaderTraffic)
             .into_iter()
-            .map(|it| (it, TINY_BYTES))
+            .map(|load| (load, TINY_BYTES))
             .collect();
         for (measure, floor) in [
             (LoadMetric::Bytes, TINY_BYTES),
@@ -33,7 +33,7 @@ impl ConvergedState {
                 .extend((0..layout.nodes.len()).map(|node| (layout.load_of(node, measure), floor)));
         }
 
-        for space in layout.spaces.iter().filter(|it| it.is_open) {
+        for space in layout.spaces.iter().filter(|space| space.is_open) {
             loads.extend([
                 (space.capacity, TINY_BYTES),
                 (space.capacity - space.free, TINY_BYTES),
@@ -50,7 +50,7 @@ impl ConvergedState {
             brokers: layout
                 .nodes
                 .iter()
-                .map(|it| (it.id, it.rack, it.obstacle))
+                .map(|node| (node.id, node.rack, node.obstacle))
                 .collect(),
             barred,
             loads,

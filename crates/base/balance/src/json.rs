@@ -10,8 +10,9 @@ use crate::reasons::PlanProblem;
 pub const STATUS_TAG: u32 = 10_021;
 
 pub fn move_to_json(one: &Move) -> Value {
-    let directory =
-        |it: &Destination| Some(json!({"nodeId": it.broker, "logDir": it.directory.as_ref()?}));
+    let directory = |destination: &Destination| {
+        Some(json!({"nodeId": destination.broker, "logDir": destination.directory.as_ref()?}))
+    };
     json!({
         "topic": &*one.name.topic,
         "partition": one.name.partition,
@@ -24,13 +25,13 @@ pub fn move_to_json(one: &Move) -> Value {
     })
 }
 
-pub fn problem_to_json(it: &PlanProblem, advice: Option<&str>) -> Value {
+pub fn problem_to_json(problem: &PlanProblem, advice: Option<&str>) -> Value {
     json!({
-        "kind": it.kind.name(),
-        "cause": it.cause.kind(),
-        "serious": it.kind.is_serious(),
-        "count": it.partitions.as_ref().map_or(0, |(count, _)| *count),
-        "message": it.to_string(),
+        "kind": problem.kind.name(),
+        "cause": problem.cause.kind(),
+        "serious": problem.kind.is_serious(),
+        "count": problem.partitions.as_ref().map_or(0, |(count, _)| *count),
+        "message": problem.to_string(),
         "advice": advice,
     })
 }

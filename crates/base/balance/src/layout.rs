@@ -146,7 +146,7 @@ fn build_nodes_and_volumes(cluster: &Cluster) -> (Vec<Node>, Vec<VolumeState<'_>
     let racks: BTreeSet<&str> = cluster
         .brokers
         .values()
-        .filter_map(|it| it.rack.as_deref())
+        .filter_map(|broker| broker.rack.as_deref())
         .collect();
 
     let unknown = |node| VolumeState {
@@ -165,7 +165,7 @@ fn build_nodes_and_volumes(cluster: &Cluster) -> (Vec<Node>, Vec<VolumeState<'_>
         let first = spaces.len();
 
         for (volume, directories) in volume::group_into_volumes(directories) {
-            let is_open = directories.iter().any(|it| !it.is_cordoned);
+            let is_open = directories.iter().any(|directory| !directory.is_cordoned);
             spaces.push(VolumeState {
                 node,
                 directories,
@@ -183,10 +183,12 @@ fn build_nodes_and_volumes(cluster: &Cluster) -> (Vec<Node>, Vec<VolumeState<'_>
         } else if broker.directories.is_none() {
             Some(Cause::Silent(id))
         } else if !directories.is_empty()
-            && directories.iter().all(|it| it.is_cordoned || it.is_offline)
+            && directories
+                .iter()
+                .all(|directory| directory.is_cordoned || directory.is_offline)
         {
             Some(Cause::Cordoned(id))
-        } else if directories.iter().any(|it| it.is_offline) {
+        } else if directories.iter().any(|directory| directory.is_offline) {
             Some(Cause::Failed(id))
         } else {
             // Exclude a broker without a rack, since rack awareness cannot be guaranteed for it.
@@ -243,7 +245,7 @@ impl<'a> Layout<'a> {
         layout.add_partitions();
         layout.add_directories(scope);
         layout.origin = layout.slots.as_slice().into();
-        layout.small = (layout.parts.iter().map(|it| it.size).sum::<i64>()
+        layout.small = (layout.parts.iter().map(|part| part.size).sum::<i64>()
             / (10 * layout.parts.len().max(1) as i64))
             .max(TINY_BYTES);
 
@@ -252,7 +254,7 @@ impl<'a> Layout<'a> {
             .iter()
             .zip(&cluster.partitions)
             .filter(|(part, _)| part.fixed == Some(Cause::Moving));
-        let has_other_moves = moving.any(|(_, it)| !scope.own.contains(&it.name));
+        let has_other_moves = moving.any(|(_, partition)| !scope.own.contains(&partition.name));
         layout.has_other_moves = has_other_moves;
 
         // A broker that went down only recently suggests a rolling restart.
@@ -264,12 +266,16 @@ impl<'a> Layout<'a> {
                 _ => None,
             });
 
-        let led = cluster.partitions.iter().filter(|it| it.leader.is_some());
-        let mut receivers = led.flat_map(|it| {
-            it.target
+        let led = cluster
+            .partitions
+            .iter()
+            .filter(|partition| partition.leader.is_some());
+        let mut receivers = led.flat_map(|partition| {
+            partition
+                .target
                 .iter()
                 .flatten()
-                .filter(|id| !it.replicas.contains(id))
+                .filter(|id| !partition.replicas.contains(id))
         });
         let awaited = receivers
             .find(|id| !cluster.is_running(**id))
@@ -278,7 +284,7 @@ impl<'a> Layout<'a> {
             .nodes
             .iter()
             .filter_map(|node| node.obstacle)
-            .find(|it| matches!(it, Cause::Silent(_)));
+            .find(|cause| matches!(cause, Cause::Silent(_)));
         layout.pause = layout
             .has_too_many_down
             .then_some(Cause::TooManyDown)
@@ -302,28 +308,28 @@ impl<'a> Layout<'a> {
     }
 
     fn add_partitions(&mut self) {
-        for (at, it) in self.cluster.partitions.iter().enumerate() {
+        for (at, partition) in self.cluster.partitions.iter().enumerate() {
             let start = self.slots.len();
             let mut out_of_sync = 0;
-            for id in it.target.as_ref().unwrap_or(&it.replicas) {
+            for id in partition.target.as_ref().unwrap_or(&partition.replicas) {
                 let node = self.node(*id);
-                let is_lost =
-                    self.nodes[node].obstacle == Some(Cause::Down(*id)) || it.offline.contains(id);
-                out_of_sync += usize::from(is_lost || !it.isr.contains(id));
+                let is_lost = self.nodes[node].obstacle == Some(Cause::Down(*id))
+                    || partition.offline.contains(id);
+                out_of_sync += usize::from(is_lost || !partition.isr.contains(id));
                 self.slots.push(node);
             }
 
-            let has_leader = it
+            let has_leader = partition
                 .leader
-                .is_some_and(|id| self.cluster.loss(it, id).is_none());
-            let fixed = if it.target.is_some() {
+                .is_some_and(|id| self.cluster.loss(partition, id).is_none());
+            let fixed = if partition.target.is_some() {
                 Some(Cause::Moving)
             } else {
                 (!has_leader).then_some(Cause::NoLeader)
             };
-            let size = it.size.min(MAX_LOAD) as i64;
-            let rate = it.rate.min(MAX_LOAD) as i64;
-            let exemption = it.is_excluded.then_some(Cause::Excluded);
+            let size = partition.size.min(MAX_LOAD) as i64;
+            let rate = partition.rate.min(MAX_LOAD) as i64;
+            let exemption = partition.is_excluded.then_some(Cause::Excluded);
 
             self.parts.push(PartitionState {
                 start,
@@ -354,7 +360,7 @@ impl<'a> Layout<'a> {
                 .unwrap_or(0);
             self.will_clear(volume, undeleted.min(MAX_LOAD) as i64);
 
-            for stored in directories.iter().flat_map(|it| &it.replicas) {
+            for stored in directories.iter().flat_map(|directory| &directory.replicas) {
                 let part = self.parts[stored.partition];
                 let size = stored.size.min(MAX_LOAD) as i64;
                 let is_old = || {
@@ -384,19 +390,19 @@ impl<'a> Layout<'a> {
             self.slots[slot] = volume;
         }
 
-        for (at, it) in self
+        for (at, partition) in self
             .cluster
             .partitions
             .iter()
             .enumerate()
-            .filter(|(_, it)| it.target.is_some())
+            .filter(|(_, partition)| partition.target.is_some())
         {
             for slot in self.parts[at].start..self.parts[at].end {
                 // The broker has not created this replica yet.
                 let Some(node) = self
                     .nodes
                     .get(self.slots[slot])
-                    .filter(|node| !it.replicas.contains(&node.id))
+                    .filter(|node| !partition.replicas.contains(&node.id))
                 else {
                     continue;
                 };
@@ -548,10 +554,10 @@ impl<'a> Layout<'a> {
         };
         match self.nodes[node].volumes.as_slice() {
             [only] => Some(*only).filter(takes),
-            all => all.iter().copied().filter(takes).min_by_key(|it| {
+            all => all.iter().copied().filter(takes).min_by_key(|volume| {
                 (
-                    !self.volumes_before(at).contains(it),
-                    self.spaces[*it].fullness(),
+                    !self.volumes_before(at).contains(volume),
+                    self.spaces[*volume].fullness(),
                 )
             }),
         }

@@ -304,7 +304,7 @@ pub(crate) fn balance_traffic(layout: &mut Layout<'_>) {
                 .get(&(to, from))
                 .into_iter()
                 .flatten()
-                .filter_map(|it| offer(it, to, from))
+                .filter_map(|candidate| offer(candidate, to, from))
                 .take(MAX_SWAP_CANDIDATES)
                 .collect();
 
@@ -315,7 +315,7 @@ pub(crate) fn balance_traffic(layout: &mut Layout<'_>) {
                 .rev()
                 .filter(|(rate, ..)| *rate <= limit);
             let busy: Vec<_> = busy
-                .filter_map(|it| offer(it, from, to))
+                .filter_map(|candidate| offer(candidate, from, to))
                 .take(MAX_SWAP_CANDIDATES)
                 .collect();
 
@@ -333,9 +333,9 @@ pub(crate) fn balance_traffic(layout: &mut Layout<'_>) {
             };
 
             for ((at, topic, _), from, to) in one
-                .map(|it| (it, from, to))
+                .map(|candidate| (candidate, from, to))
                 .into_iter()
-                .chain(other.map(|it| (it, to, from)))
+                .chain(other.map(|candidate| (candidate, to, from)))
             {
                 *of_topics.entry((topic, from)).or_default() -= 1;
                 *of_topics.entry((topic, to)).or_default() += 1;

@@ -36,8 +36,12 @@ impl MoveSlots {
     }
 
     fn brokers(one: &Move, leader: Option<i32>) -> impl Iterator<Item = i32> {
-        let sender = leader.filter(|_| one.copies.iter().any(|it| !one.from.contains(&it.broker)));
-        one.copies.iter().map(|it| it.broker).chain(sender)
+        let sender = leader.filter(|_| {
+            one.copies
+                .iter()
+                .any(|copy| !one.from.contains(&copy.broker))
+        });
+        one.copies.iter().map(|copy| copy.broker).chain(sender)
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -116,7 +120,7 @@ pub(crate) fn may_begin(
                 space
                     .directories
                     .iter()
-                    .any(|it| it.path == *path && !it.is_cordoned)
+                    .any(|directory| directory.path == *path && !directory.is_cordoned)
             });
 
             let room = match outgoing.get(volume) {
@@ -145,7 +149,11 @@ pub(crate) fn may_begin(
         layout.repair_blocker(at)
     } else if one.copies.is_empty() {
         layout.reorder_blocker(at)
-    } else if one.copies.iter().all(|it| one.from.contains(&it.broker)) {
+    } else if one
+        .copies
+        .iter()
+        .all(|copy| one.from.contains(&copy.broker))
+    {
         layout.dir_move_blocker(at)
     } else {
         layout.move_blocker(at)
@@ -166,7 +174,7 @@ pub(crate) fn outgoing_bytes(layout: &Layout<'_>, queue: &[Move]) -> Option<BTre
             return None;
         }
         for (volume, id) in layout.places(at).iter().zip(&one.from) {
-            if !one.to.contains(id) || one.copies.iter().any(|it| it.broker == *id) {
+            if !one.to.contains(id) || one.copies.iter().any(|copy| copy.broker == *id) {
                 *outgoing.entry(*volume).or_default() += layout.parts[at].size;
             }
         }
@@ -175,7 +183,7 @@ pub(crate) fn outgoing_bytes(layout: &Layout<'_>, queue: &[Move]) -> Option<BTre
     layout
         .spaces
         .iter()
-        .all(|it| it.leaving == 0)
+        .all(|space| space.leaving == 0)
         .then_some(outgoing)
 }
 
@@ -193,14 +201,17 @@ fn find_destination_replica<'a>(
     one: &Move,
     copy: &Destination,
 ) -> Option<(&'a Directory, &'a StoredReplica)> {
-    let is_meant = |it: &&Directory| {
-        !one.from.contains(&copy.broker) || copy.directory.as_ref() == Some(&it.path)
+    let is_meant = |directory: &&Directory| {
+        !one.from.contains(&copy.broker) || copy.directory.as_ref() == Some(&directory.path)
     };
     let mut directories = cluster.directories(copy.broker).iter().filter(is_meant);
-    directories.find_map(|it| {
+    directories.find_map(|directory| {
         Some((
-            it,
-            it.replicas.iter().find(|stored| stored.partition == at)?,
+            directory,
+            directory
+                .replicas
+                .iter()
+                .find(|stored| stored.partition == at)?,
         ))
     })
 }
@@ -234,8 +245,9 @@ pub(crate) fn source_dirs(
         find_destination_replica(cluster, at, one, copy).is_some_and(|(_, stored)| stored.is_future)
     });
     let way_back = |copy: &Destination| {
-        let has_replica = |it: &&Directory| {
-            it.replicas
+        let has_replica = |directory: &&Directory| {
+            directory
+                .replicas
                 .iter()
                 .any(|stored| stored.partition == at && !stored.is_future)
         };
@@ -243,7 +255,7 @@ pub(crate) fn source_dirs(
             .directories(copy.broker)
             .iter()
             .find(has_replica)
-            .filter(|it| !it.is_cordoned)?;
+            .filter(|directory| !directory.is_cordoned)?;
         Some((one.name.clone(), copy.broker, directory.path.clone()))
     };
     shifts.filter_map(way_back).collect()
@@ -270,9 +282,11 @@ pub(crate) fn should_cancel(
             let (directory, _) = find_destination_replica(cluster, at, one, copy)
                 .filter(|(_, stored)| is_new(copy) || stored.is_future)?;
             let volumes = volume::group_into_volumes(cluster.directories(copy.broker));
-            let (volume, _) = volumes
-                .iter()
-                .find(|(_, members)| members.iter().any(|it| it.path == directory.path))?;
+            let (volume, _) = volumes.iter().find(|(_, members)| {
+                members
+                    .iter()
+                    .any(|candidate| candidate.path == directory.path)
+            })?;
             (volume.free_bytes_up_to(CANCEL_DISK_USAGE_PERCENT) < 0)
                 .then_some(Cause::Full(copy.broker))
         }
@@ -310,7 +324,11 @@ pub(crate) fn stage(cluster: &Cluster, at: usize, one: &Move) -> MoveStage {
         _ => return MoveStage::Missing(Cause::Changed),
     }
 
-    for copy in one.copies.iter().filter(|it| one.from.contains(&it.broker)) {
+    for copy in one
+        .copies
+        .iter()
+        .filter(|copy| one.from.contains(&copy.broker))
+    {
         match find_destination_replica(cluster, at, one, copy) {
             Some((_, stored)) if stored.is_future => return MoveStage::Copying,
             Some(_) => {}
@@ -382,8 +400,10 @@ pub(crate) fn find_balancer_moves(cluster: &Cluster) -> BTreeMap<usize, Move> {
         .partitions
         .iter()
         .enumerate()
-        .filter(|(_, it)| it.is_marked && it.target.is_some());
-    let mut moves: BTreeMap<usize, Move> = reassigned.map(|(at, it)| (at, under_way(it))).collect();
+        .filter(|(_, partition)| partition.is_marked && partition.target.is_some());
+    let mut moves: BTreeMap<usize, Move> = reassigned
+        .map(|(at, partition)| (at, under_way(partition)))
+        .collect();
 
     for (at, broker, directory) in cluster
         .future_replicas()

@@ -50,11 +50,11 @@ impl PendingDeletes {
         for &id in one
             .from
             .iter()
-            .filter(|id| !one.to.contains(id) || one.copies.iter().any(|it| it.broker == **id))
+            .filter(|id| !one.to.contains(id) || one.copies.iter().any(|copy| copy.broker == **id))
         {
             let volumes = volume::group_into_volumes(cluster.directories(id));
-            for (volume, directories) in volumes.iter().filter(|(it, _)| {
-                volumes.len() > 1 || it.free_bytes_up_to(limit.target_percent()) < 0
+            for (volume, directories) in volumes.iter().filter(|(volume, _)| {
+                volumes.len() > 1 || volume.free_bytes_up_to(limit.target_percent()) < 0
             }) {
                 let matters = volume.free_bytes_up_to(limit.target_percent()) < 0
                     || matches!(
@@ -63,8 +63,8 @@ impl PendingDeletes {
                     );
                 let stored = directories
                     .iter()
-                    .flat_map(|it| &it.replicas)
-                    .find(|it| it.partition == at && !it.is_future);
+                    .flat_map(|directory| &directory.replicas)
+                    .find(|replica| replica.partition == at && !replica.is_future);
 
                 if let Some(stored) = stored.filter(|_| matters) {
                     let fresh = MovedBytes {

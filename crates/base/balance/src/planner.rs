@@ -57,8 +57,8 @@ impl Move {
         let with_directory = |id: &i32| match self
             .copies
             .iter()
-            .find(|it| it.broker == *id)
-            .and_then(|it| it.directory.as_ref())
+            .find(|copy| copy.broker == *id)
+            .and_then(|copy| copy.directory.as_ref())
         {
             Some(path) => format!("{id}:{path}"),
             None => id.to_string(),
@@ -115,8 +115,8 @@ impl Plan {
         let peers = || {
             self.shares
                 .iter()
-                .filter(|it| it.is_peer)
-                .filter_map(|it| Some((it, *it.loads.get(&measure)?)))
+                .filter(|share| share.is_peer)
+                .filter_map(|share| Some((share, *share.loads.get(&measure)?)))
         };
         let mean = BalancedRange::from_loads(measure, peers().map(|(_, [before, _])| before)).mean;
         let helped = peers().filter(|(_, [before, after])| {
@@ -251,7 +251,7 @@ pub fn plan(cluster: &Cluster, scope: &PlanScope) -> Plan {
         left = place_replicas(&mut layout, scope);
         for measure in REPLICA_MEASURES
             .into_iter()
-            .filter(|it| !is_paused && scope.threshold_for(*it) != Threshold::Off)
+            .filter(|measure| !is_paused && scope.threshold_for(*measure) != Threshold::Off)
         {
             match find_skew(&layout, measure, Threshold::High)
                 .map(|_| replica_balance::find_main_blocker(&layout, measure))
@@ -279,11 +279,11 @@ pub fn plan(cluster: &Cluster, scope: &PlanScope) -> Plan {
     let mut moves: Vec<(usize, Move)> = (0..layout.parts.len())
         .filter_map(|at| Some((at, to_move(&layout, at, elects)?)))
         .collect();
-    moves.shared_sort_by_key(|(at, it)| {
-        if it.reason.is_replica_repair() {
+    moves.shared_sort_by_key(|(at, planned)| {
+        if planned.reason.is_replica_repair() {
             (None, cluster.partitions[*at].isr.len())
         } else {
-            (Some(it.reason), 0)
+            (Some(planned.reason), 0)
         }
     });
 
@@ -300,16 +300,16 @@ pub fn plan(cluster: &Cluster, scope: &PlanScope) -> Plan {
     evened.extend(
         moves
             .iter()
-            .any(|(_, it)| it.reason == Reason::Election)
+            .any(|(_, planned)| planned.reason == Reason::Election)
             .then_some(LoadMetric::Leaders),
     );
 
     let mut shares: Vec<BrokerLoad> = layout
         .nodes
         .iter()
-        .map(|it| BrokerLoad {
-            broker: it.id,
-            is_peer: it.obstacle.is_none(),
+        .map(|node| BrokerLoad {
+            broker: node.id,
+            is_peer: node.obstacle.is_none(),
             loads: BTreeMap::new(),
         })
         .collect();
@@ -325,7 +325,7 @@ pub fn plan(cluster: &Cluster, scope: &PlanScope) -> Plan {
     }
 
     Plan {
-        moves: moves.into_iter().map(|(_, it)| it).collect(),
+        moves: moves.into_iter().map(|(_, planned)| planned).collect(),
         problems: collect_problems(&layout, left),
         shares,
         evened,
@@ -357,8 +357,8 @@ fn to_move(layout: &Layout<'_>, at: usize, elects: bool) -> Option<Move> {
         let open: Vec<&str> = space
             .directories
             .iter()
-            .filter(|it| !it.is_cordoned)
-            .map(|it| it.path.as_str())
+            .filter(|directory| !directory.is_cordoned)
+            .map(|directory| directory.path.as_str())
             .collect();
 
         // Pick the directory explicitly: brokers choose by partition count and may pick a full
@@ -437,7 +437,7 @@ fn collect_problems(layout: &Layout<'_>, left: repair::UnfixedProblems) -> Vec<P
         .nodes
         .iter()
         .filter_map(|node| node.obstacle)
-        .filter(|it| !matches!(it, Cause::Down(_) | Cause::Silent(_)));
+        .filter(|cause| !matches!(cause, Cause::Down(_) | Cause::Silent(_)));
     all.extend(left_out.map(|cause| ((ProblemKind::LeftOut, cause), None)));
 
     let named =

@@ -142,19 +142,19 @@ pub(crate) fn balance_replicas(layout: &mut Layout<'_>, measure: LoadMetric) {
         // old ones.
         let stride = 0x9e37_79b9_7f4a_7c15_u64.wrapping_mul(node as u64 + 1);
 
-        shelf.shared_sort_by_cached_key(|it| {
+        shelf.shared_sort_by_cached_key(|candidate| {
             let is_old = layout
-                .volumes_before(it.at)
+                .volumes_before(candidate.at)
                 .iter()
                 .any(|volume| layout.spaces[*volume].node == node);
             (
                 is_old,
                 if measure == LoadMetric::Traffic {
-                    -it.weight
+                    -candidate.weight
                 } else {
                     0
                 },
-                (it.at as u64).wrapping_mul(stride),
+                (candidate.at as u64).wrapping_mul(stride),
             )
         });
     }
@@ -182,7 +182,7 @@ pub(crate) fn balance_replicas(layout: &mut Layout<'_>, measure: LoadMetric) {
             evening
                 .shelves
                 .iter_mut()
-                .for_each(|shelf| shelf.shared_sort_by_key(|it| it.weight));
+                .for_each(|shelf| shelf.shared_sort_by_key(|candidate| candidate.weight));
         }
 
         // Each pair of brokers scans the candidates only once, which keeps the cost linear.
@@ -291,7 +291,7 @@ impl BalancePass {
         if !*self.reaches.entry((from, rack)).or_insert_with(|| {
             shelf
                 .iter()
-                .any(|it| layout.keeps_rack_spread(it.at, from, rack))
+                .any(|candidate| layout.keeps_rack_spread(candidate.at, from, rack))
         }) {
             return None;
         }
@@ -333,7 +333,7 @@ fn swap_replicas(layout: &mut Layout<'_>, bytes: BalancedRange) {
     });
     shelves
         .iter_mut()
-        .for_each(|shelf| shelf.shared_sort_by_key(|it| it.weight));
+        .for_each(|shelf| shelf.shared_sort_by_key(|candidate| candidate.weight));
 
     let mut hopeless = BTreeSet::new();
     balance_broker_pairs(layout, LoadMetric::Traffic, |layout, from, to| {
@@ -343,21 +343,24 @@ fn swap_replicas(layout: &mut Layout<'_>, bytes: BalancedRange) {
 
         let gap =
             layout.load_of(from, LoadMetric::Traffic) - layout.load_of(to, LoadMetric::Traffic);
-        let offer = |it: &Candidate, from, to| {
-            Some((it.weight, (*it, layout.target_volume(it.at, from, to)?)))
+        let offer = |candidate: &Candidate, from, to| {
+            Some((
+                candidate.weight,
+                (*candidate, layout.target_volume(candidate.at, from, to)?),
+            ))
         };
         let busy: Vec<_> = shelves[from]
             .iter()
             .rev()
             .take(MAX_SCANNED_REPLICAS)
-            .filter_map(|it| offer(it, from, to))
+            .filter_map(|candidate| offer(candidate, from, to))
             .take(MAX_SWAP_CANDIDATES)
             .collect();
 
         let quiet: Vec<_> = shelves[to]
             .iter()
             .take(MAX_SCANNED_REPLICAS)
-            .filter_map(|it| offer(it, to, from))
+            .filter_map(|candidate| offer(candidate, to, from))
             .take(MAX_SWAP_CANDIDATES)
             .collect();
         let fuller = layout.load_of(from, LoadMetric::Bytes);
@@ -372,7 +375,7 @@ fn swap_replicas(layout: &mut Layout<'_>, bytes: BalancedRange) {
 
         for ((item, volume), node) in [(one, from), (other, to)] {
             layout.relocate(item.at, node, volume, Reason::Skew(LoadMetric::Traffic));
-            shelves[node].retain(|it| it.at != item.at);
+            shelves[node].retain(|candidate| candidate.at != item.at);
         }
 
         Some(gain)

@@ -108,11 +108,11 @@ pub fn spread<K: Clone + Ord>(
     }));
 
     let mut cluster = Cluster::new(all);
-    for (id, it) in brokers {
+    for (id, broker) in brokers {
         cluster.add(
             *id,
             cluster::Broker {
-                rack: it.rack.clone(),
+                rack: broker.rack.clone(),
                 is_running: true,
                 is_cordoned: false,
                 directories: Some(Vec::new()),
@@ -143,7 +143,7 @@ pub fn spread<K: Clone + Ord>(
             let obstacle = brokers
                 .iter()
                 .find(|(id, _)| count > 0 && !new.contains(id))
-                .map(|(id, it)| match it.state {
+                .map(|(id, broker)| match broker.state {
                     State::Settled => format!(
                         "only added brokers get replicas, and not broker {id}; first decommission \
                          a broker that is gone"
@@ -176,19 +176,19 @@ fn resize(replicas: &[i32], count: usize, brokers: &Brokers) -> Vec<i32> {
     // Drop replicas in this order: those that are down (they may lack records), those that must
     // leave, those in the fullest rack, then from the end of the list.
     while replicas.len() > count {
-        let in_rack = |it: &Broker| {
+        let in_rack = |broker: &Broker| {
             replicas
                 .iter()
                 .filter_map(|id| brokers.get(id))
-                .filter(|other| other.rack == it.rack)
+                .filter(|other| other.rack == broker.rack)
                 .count()
         };
 
         let rank = |at: &usize| {
             brokers
                 .get(&replicas[*at])
-                .map_or((false, usize::MAX), |it| {
-                    (it.state == State::Down, in_rack(it))
+                .map_or((false, usize::MAX), |broker| {
+                    (broker.state == State::Down, in_rack(broker))
                 })
         };
         let surplus = (0..replicas.len()).max_by_key(rank).unwrap_or_default();
@@ -209,9 +209,9 @@ fn place<'a>(
     brokers: &Brokers,
     is_even: bool,
 ) -> Layout<'a> {
-    let gates = [LoadMetric::Bytes, LoadMetric::Replicas].map(|it| {
+    let gates = [LoadMetric::Bytes, LoadMetric::Replicas].map(|metric| {
         (
-            it,
+            metric,
             if is_even {
                 Threshold::Active
             } else {
@@ -255,7 +255,7 @@ fn place<'a>(
     for node in layout.nodes.iter_mut().filter(|node| {
         brokers
             .get(&node.id)
-            .is_some_and(|it| it.state.obstacle().is_some())
+            .is_some_and(|broker| broker.state.obstacle().is_some())
     }) {
         node.obstacle.get_or_insert(Cause::Cordoned(node.id));
     }

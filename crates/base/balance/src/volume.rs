@@ -82,7 +82,7 @@ pub(crate) fn bytes_below_limit(capacity: i64, free: i64, percent: i64) -> i64 {
 /// are grouped too, which only makes a plan more conservative.
 pub(crate) fn group_into_volumes(directories: &[Directory]) -> Vec<(Volume, Vec<&Directory>)> {
     let mut volumes: Vec<(Volume, Vec<&Directory>)> = Vec::new();
-    for directory in directories.iter().filter(|it| !it.is_offline) {
+    for directory in directories.iter().filter(|directory| !directory.is_offline) {
         let Some((total, usable)) = directory.space.filter(|(total, _)| *total > 0) else {
             continue;
         };
@@ -90,10 +90,10 @@ pub(crate) fn group_into_volumes(directories: &[Directory]) -> Vec<(Volume, Vec<
         let held = directory
             .replicas
             .iter()
-            .fold(0, |sum: u64, it| sum.saturating_add(it.size));
+            .fold(0, |sum: u64, replica| sum.saturating_add(replica.size));
         match volumes
             .iter_mut()
-            .find(|(it, _)| (it.total, it.usable) == (total, usable))
+            .find(|(volume, _)| (volume.total, volume.usable) == (total, usable))
         {
             Some((volume, members)) => {
                 volume.held = volume.held.saturating_add(held);

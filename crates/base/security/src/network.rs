@@ -22,7 +22,7 @@ impl Network {
             let up_to = |number: u16, most: u8| {
                 u8::try_from(number)
                     .ok()
-                    .filter(|it| *it <= most)
+                    .filter(|byte| *byte <= most)
                     .ok_or_else(|| format!("Value [{number}] not in range [0,{most}]"))
             };
             let address = IpAddr::from([
@@ -50,7 +50,7 @@ impl Network {
         // Java accepts brackets and an IPv6 zone id, and ignores both when matching.
         let bare = address
             .strip_prefix('[')
-            .and_then(|it| it.strip_suffix(']'))
+            .and_then(|rest| rest.strip_suffix(']'))
             .unwrap_or(address);
         let bare = bare
             .split_once('%')

@@ -21,7 +21,9 @@ pub fn advertised_host(has_tls: bool, bootstrap_servers: &str) -> String {
         return name;
     }
 
-    let named = resolve(&format!("{name}:0")).map(|it| it.ip()).collect();
+    let named = resolve(&format!("{name}:0"))
+        .map(|address| address.ip())
+        .collect();
     let address = choose_address(bootstrap_servers.split(',').find_map(route_to), named);
     address.map_or(name, |address| address.to_string())
 }

@@ -68,8 +68,8 @@ pub fn mechanisms(own: &Properties) -> Vec<&'static str> {
     let named = own.get("sasl.mechanism").map(|name| name.trim());
     // PLAIN exposes the password, so without TLS it is tried only if configured.
     let mut mechanisms = Vec::from(MECHANISMS);
-    mechanisms.retain(|it| *it != "PLAIN" || named == Some("PLAIN") || has_tls(own));
-    mechanisms.shared_sort_by_key(|it| Some(*it) != named);
+    mechanisms.retain(|mechanism| *mechanism != "PLAIN" || named == Some("PLAIN") || has_tls(own));
+    mechanisms.shared_sort_by_key(|mechanism| Some(*mechanism) != named);
     mechanisms
 }
 

@@ -21,7 +21,7 @@ fn properties_from_vars(
         name.ends_with("OPTS")
             || ["LOG4J_", "JMX_", "SERVICE_", "PORT_"]
                 .iter()
-                .any(|it| name.starts_with(it))
+                .any(|prefix| name.starts_with(prefix))
             || value.starts_with("tcp://")
     };
 

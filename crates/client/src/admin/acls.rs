@@ -129,13 +129,13 @@ impl Admin {
                 resource.pattern_type,
             );
 
-            resource.acls.into_iter().map(move |it| {
+            resource.acls.into_iter().map(move |acl| {
                 to_acl_binding(
                     pattern.clone(),
-                    it.principal,
-                    it.host,
-                    it.operation,
-                    it.permission_type,
+                    acl.principal,
+                    acl.host,
+                    acl.operation,
+                    acl.permission_type,
                 )
             })
         });
@@ -146,14 +146,14 @@ impl Admin {
     /// Creates ACLs. Each one succeeds or fails on its own.
     pub async fn create_acls(&self, bindings: &[AclBinding]) -> Results<AclBinding, ()> {
         let call = &self.call();
-        let creations = bindings.iter().map(|it| AclCreation {
-            resource_type: it.pattern.resource_type.code(),
-            resource_name: it.pattern.name.clone(),
-            resource_pattern_type: it.pattern.pattern_type.code(),
-            principal: it.entry.principal.clone(),
-            host: it.entry.host.clone(),
-            operation: it.entry.operation.code(),
-            permission_type: it.entry.permission_type.code(),
+        let creations = bindings.iter().map(|binding| AclCreation {
+            resource_type: binding.pattern.resource_type.code(),
+            resource_name: binding.pattern.name.clone(),
+            resource_pattern_type: binding.pattern.pattern_type.code(),
+            principal: binding.entry.principal.clone(),
+            host: binding.entry.host.clone(),
+            operation: binding.entry.operation.code(),
+            permission_type: binding.entry.permission_type.code(),
             ..Default::default()
         });
 
@@ -165,14 +165,14 @@ impl Admin {
             })
         };
         let code = |response: &CreateAclsResponse| {
-            first_error_code(response.results.iter().map(|it| it.error_code))
+            first_error_code(response.results.iter().map(|result| result.error_code))
         };
 
         let results = match call.call_controller("createAcls", build, code).await {
             Ok(response) => response
                 .results
                 .into_iter()
-                .map(|it| ApiError::check(it.error_code, it.error_message))
+                .map(|result| ApiError::check(result.error_code, result.error_message))
                 .collect(),
             Err(error) => vec![Err(error); bindings.len()],
         };
@@ -204,22 +204,27 @@ impl Admin {
             })
         };
         let code = |response: &DeleteAclsResponse| {
-            first_error_code(response.filter_results.iter().map(|it| it.error_code))
+            first_error_code(
+                response
+                    .filter_results
+                    .iter()
+                    .map(|result| result.error_code),
+            )
         };
 
         let results = match call.call_controller("deleteAcls", build, code).await {
             Ok(response) => {
                 let results = response.filter_results.into_iter().map(|result| {
                     ApiError::check(result.error_code, result.error_message)?;
-                    let deleted = result.matching_acls.into_iter().map(|it| {
-                        ApiError::check(it.error_code, it.error_message)?;
-                        let pattern = (it.resource_type, it.resource_name, it.pattern_type);
+                    let deleted = result.matching_acls.into_iter().map(|acl| {
+                        ApiError::check(acl.error_code, acl.error_message)?;
+                        let pattern = (acl.resource_type, acl.resource_name, acl.pattern_type);
                         Ok(to_acl_binding(
                             pattern,
-                            it.principal,
-                            it.host,
-                            it.operation,
-                            it.permission_type,
+                            acl.principal,
+                            acl.host,
+                            acl.operation,
+                            acl.permission_type,
                         ))
                     });
                     deleted.collect()

@@ -98,12 +98,12 @@ impl Admin {
             let mut brokers: Vec<DescribedBroker> = response
                 .brokers
                 .into_iter()
-                .map(|it| DescribedBroker {
-                    id: it.broker_id,
-                    host: it.host,
-                    port: it.port,
-                    rack: it.rack,
-                    is_fenced: it.is_fenced,
+                .map(|broker| DescribedBroker {
+                    id: broker.broker_id,
+                    host: broker.host,
+                    port: broker.port,
+                    rack: broker.rack,
+                    is_fenced: broker.is_fenced,
                 })
                 .collect();
             brokers.shared_sort_by_key(|broker| broker.id);
@@ -129,7 +129,11 @@ impl Admin {
     ) -> Results<i32, BTreeMap<String, LogDirDescription>> {
         let call = &self.call();
         let topics = partitions.map(|partitions| {
-            let topics = by_topic(partitions.iter().map(|it| (it.topic.clone(), it.partition)));
+            let topics = by_topic(
+                partitions
+                    .iter()
+                    .map(|partition| (partition.topic.clone(), partition.partition)),
+            );
             let topics = topics
                 .into_iter()
                 .map(|(topic, partitions)| DescribableLogDirTopic {

@@ -40,10 +40,10 @@ impl Admin {
 
         let resources = response.config_resources.into_iter();
         Ok(resources
-            .map(|it| {
+            .map(|resource| {
                 ConfigResource::new(
-                    ConfigResourceType::from_code(it.resource_type),
-                    it.resource_name,
+                    ConfigResourceType::from_code(resource.resource_type),
+                    resource.resource_name,
                 )
             })
             .collect())

@@ -48,9 +48,9 @@ impl Admin {
         max_lifetime_ms: i64,
     ) -> Result<DelegationToken, ClientError> {
         let call = &self.call();
-        let creatable = renewers.iter().map(|it| CreatableRenewers {
-            principal_type: it.principal_type.clone(),
-            principal_name: it.name.clone(),
+        let creatable = renewers.iter().map(|renewer| CreatableRenewers {
+            principal_type: renewer.principal_type.clone(),
+            principal_name: renewer.name.clone(),
             ..Default::default()
         });
 
@@ -95,9 +95,9 @@ impl Admin {
         owners: Option<&[KafkaPrincipal]>,
     ) -> Result<Vec<DelegationToken>, ClientError> {
         let call = &self.call();
-        let owner = |it: &KafkaPrincipal| DescribeDelegationTokenOwner {
-            principal_type: it.principal_type.clone(),
-            principal_name: it.name.clone(),
+        let owner = |principal: &KafkaPrincipal| DescribeDelegationTokenOwner {
+            principal_type: principal.principal_type.clone(),
+            principal_name: principal.name.clone(),
             ..Default::default()
         };
         let owners = owners.map(|owners| owners.iter().map(owner).collect());
@@ -110,18 +110,18 @@ impl Admin {
             let response = call.cluster.send_to_any(&request).await?;
             ApiError::check(response.error_code, None)?;
 
-            let tokens = response.tokens.into_iter().map(|it| DelegationToken {
-                token_id: it.token_id,
-                hmac: it.hmac,
+            let tokens = response.tokens.into_iter().map(|token| DelegationToken {
+                token_id: token.token_id,
+                hmac: token.hmac,
                 owner: KafkaPrincipal {
-                    principal_type: it.principal_type,
-                    name: it.principal_name,
+                    principal_type: token.principal_type,
+                    name: token.principal_name,
                 },
                 requester: KafkaPrincipal {
-                    principal_type: it.token_requester_principal_type,
-                    name: it.token_requester_principal_name,
+                    principal_type: token.token_requester_principal_type,
+                    name: token.token_requester_principal_name,
                 },
-                renewers: it
+                renewers: token
                     .renewers
                     .into_iter()
                     .map(|renewer| KafkaPrincipal {
@@ -129,9 +129,9 @@ impl Admin {
                         name: renewer.principal_name,
                     })
                     .collect(),
-                issue_timestamp: it.issue_timestamp,
-                expiry_timestamp: it.expiry_timestamp,
-                max_timestamp: it.max_timestamp,
+                issue_timestamp: token.issue_timestamp,
+                expiry_timestamp: token.expiry_timestamp,
+                max_timestamp: token.max_timestamp,
             });
 
             Ok(tokens.collect())

@@ -29,7 +29,11 @@ impl Admin {
     ) -> Result<Results<TopicPartition, ()>, ClientError> {
         let call = &self.call();
         let topic_partitions = partitions.map(|partitions| {
-            let topics = by_topic(partitions.iter().map(|it| (it.topic.clone(), it.partition)));
+            let topics = by_topic(
+                partitions
+                    .iter()
+                    .map(|partition| (partition.topic.clone(), partition.partition)),
+            );
             let topics = topics
                 .into_iter()
                 .map(|(topic, partitions)| TopicPartitions {
@@ -59,10 +63,10 @@ impl Admin {
             .replica_election_results
             .into_iter()
             .flat_map(|topic| {
-                topic.partition_result.into_iter().map(move |it| {
+                topic.partition_result.into_iter().map(move |result| {
                     (
-                        TopicPartition::new(topic.topic.clone(), it.partition_id),
-                        ApiError::check(it.error_code, it.error_message),
+                        TopicPartition::new(topic.topic.clone(), result.partition_id),
+                        ApiError::check(result.error_code, result.error_message),
                     )
                 })
             });

@@ -67,22 +67,22 @@ impl Admin {
             })
             .await?;
 
-        let finalized = response.finalized_features.into_iter().map(|it| {
+        let finalized = response.finalized_features.into_iter().map(|feature| {
             (
-                it.name,
+                feature.name,
                 FeatureVersions {
-                    min: it.min_version_level,
-                    max: it.max_version_level,
+                    min: feature.min_version_level,
+                    max: feature.max_version_level,
                 },
             )
         });
 
-        let supported = response.supported_features.into_iter().map(|it| {
+        let supported = response.supported_features.into_iter().map(|feature| {
             (
-                it.name,
+                feature.name,
                 FeatureVersions {
-                    min: it.min_version,
-                    max: it.max_version,
+                    min: feature.min_version,
+                    max: feature.max_version,
                 },
             )
         });
@@ -135,12 +135,12 @@ impl Admin {
                 .keys()
                 .map(|feature| (feature.clone(), Ok(())))
                 .collect_map();
-            results.extend(
-                response
-                    .results
-                    .into_iter()
-                    .map(|it| (it.feature, ApiError::check(it.error_code, it.error_message))),
-            );
+            results.extend(response.results.into_iter().map(|result| {
+                (
+                    result.feature,
+                    ApiError::check(result.error_code, result.error_message),
+                )
+            }));
             Ok(results)
         });
 

@@ -103,14 +103,17 @@ fn request(
 pub(super) fn extract_offsets(group: OffsetFetchResponseGroup) -> GroupOffsets {
     let mut offsets = GroupOffsets::new();
     for topic in group.topics {
-        for it in topic.partitions {
+        for partition in topic.partitions {
             let offset = to_committed_offset(
-                it.committed_offset,
-                it.committed_leader_epoch,
-                it.metadata,
-                it.error_code,
+                partition.committed_offset,
+                partition.committed_leader_epoch,
+                partition.metadata,
+                partition.error_code,
             );
-            offsets.insert(TopicPartition::new(&topic.name, it.partition_index), offset);
+            offsets.insert(
+                TopicPartition::new(&topic.name, partition.partition_index),
+                offset,
+            );
         }
     }
     offsets

@@ -53,7 +53,7 @@ macro_rules! named {
 
             /// Returns the value with this name, ignoring case, or else `Unknown`.
             pub fn parse(name: &str) -> $type {
-                $type::ALL.iter().copied().find(|it| it.name().eq_ignore_ascii_case(name)).unwrap_or($type::Unknown)
+                $type::ALL.iter().copied().find(|variant| variant.name().eq_ignore_ascii_case(name)).unwrap_or($type::Unknown)
             }
         }
 
@@ -343,8 +343,8 @@ impl Admin {
         };
 
         let response = self.run_with_retries("listGroups", attempt).await?;
-        let groups = response.groups.into_iter().filter(|it| {
-            filter.protocols.is_empty() || filter.protocols.contains(&it.protocol_type)
+        let groups = response.groups.into_iter().filter(|group| {
+            filter.protocols.is_empty() || filter.protocols.contains(&group.protocol_type)
         });
         let listings = groups.map(|group| GroupListing {
             group_id: group.group_id,
@@ -545,7 +545,7 @@ impl Admin {
                     topic
                         .partitions
                         .iter()
-                        .map(|it| TopicPartition::new(topic.topic_name.clone(), *it))
+                        .map(|index| TopicPartition::new(topic.topic_name.clone(), *index))
                 })
                 .collect()
         };
@@ -645,10 +645,10 @@ impl Admin {
             response
                 .results
                 .into_iter()
-                .map(|it| {
+                .map(|result| {
                     (
-                        it.group_id,
-                        ApiError::check(it.error_code, it.error_message),
+                        result.group_id,
+                        ApiError::check(result.error_code, result.error_message),
                     )
                 })
                 .collect_map()
@@ -686,7 +686,11 @@ impl Admin {
         Box::pin(async move {
             let call = &self.call();
             let topics = partitions.map(|partitions| {
-                by_topic(partitions.iter().map(|it| (it.topic.clone(), it.partition)))
+                by_topic(
+                    partitions
+                        .iter()
+                        .map(|partition| (partition.topic.clone(), partition.partition)),
+                )
             });
 
             // From version 10 on, requests identify topics by id, but the caller gives only names.
@@ -771,14 +775,17 @@ impl Admin {
                 .collect_map();
 
             for topic in response.topics {
-                for it in topic.partitions {
+                for partition in topic.partitions {
                     let offset = group_offsets::to_committed_offset(
-                        it.committed_offset,
-                        it.committed_leader_epoch,
-                        it.metadata,
-                        it.error_code,
+                        partition.committed_offset,
+                        partition.committed_leader_epoch,
+                        partition.metadata,
+                        partition.error_code,
                     );
-                    results.insert(TopicPartition::new(&topic.name, it.partition_index), offset);
+                    results.insert(
+                        TopicPartition::new(&topic.name, partition.partition_index),
+                        offset,
+                    );
                 }
             }
 
@@ -838,12 +845,12 @@ impl Admin {
     ) -> Result<Results<TopicPartition, ()>, ClientError> {
         let call = &self.call();
         let build = |connection: &crate::conn::Connection| {
-            let topics = by_topic(partitions.iter().map(|it| {
+            let topics = by_topic(partitions.iter().map(|partition| {
                 let entry = OffsetDeleteRequestPartition {
-                    partition_index: it.partition,
+                    partition_index: partition.partition,
                     ..Default::default()
                 };
-                (it.topic.clone(), entry)
+                (partition.topic.clone(), entry)
             }));
 
             let topics = topics
@@ -952,7 +959,7 @@ fn decode_assignment(bytes: &Bytes) -> Result<BTreeSet<TopicPartition>, DecodeEr
             topic
                 .partitions
                 .into_iter()
-                .map(move |it| TopicPartition::new(topic.topic.clone(), it))
+                .map(move |index| TopicPartition::new(topic.topic.clone(), index))
         })
         .collect())
 }

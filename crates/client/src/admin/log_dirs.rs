@@ -59,7 +59,11 @@ impl Admin {
                 .collect();
 
             let dirs = directories.into_iter().map(|(path, partitions)| {
-                let topics = by_topic(partitions.into_iter().map(|it| (it.topic, it.partition)));
+                let topics = by_topic(
+                    partitions
+                        .into_iter()
+                        .map(|partition| (partition.topic, partition.partition)),
+                );
                 let topics = topics
                     .into_iter()
                     .map(|(name, partitions)| AlterReplicaLogDirTopic {
@@ -92,15 +96,15 @@ impl Admin {
         {
             let outcome = outcome.map(|response| {
                 let answered = response.results.into_iter().flat_map(|topic| {
-                    topic.partitions.into_iter().map(move |it| {
+                    topic.partitions.into_iter().map(move |result| {
                         let topic_partition =
-                            TopicPartition::new(topic.topic_name.clone(), it.partition_index);
+                            TopicPartition::new(topic.topic_name.clone(), result.partition_index);
                         (
                             TopicPartitionReplica {
                                 topic_partition,
                                 broker_id,
                             },
-                            ApiError::check(it.error_code, None),
+                            ApiError::check(result.error_code, None),
                         )
                     })
                 });

@@ -37,7 +37,13 @@ impl Admin {
             |pending: Vec<TopicPartition>| async move {
                 let (leaders, mut results) = call.by_leader(&pending).await;
                 let leaders = leaders.into_iter().map(|(leader, partitions)| {
-                    (leader, partitions.into_iter().map(|(it, _)| it).collect())
+                    (
+                        leader,
+                        partitions
+                            .into_iter()
+                            .map(|(partition, _)| partition)
+                            .collect(),
+                    )
                 });
                 results.extend(call.fetch_producers(leaders.collect_map()).await);
                 results
@@ -84,7 +90,12 @@ impl Admin {
 }
 
 fn request(partitions: &[TopicPartition]) -> DescribeProducersRequest {
-    let topics = by_topic(partitions.iter().map(|it| (it.topic.clone(), it.partition))).into_iter();
+    let topics = by_topic(
+        partitions
+            .iter()
+            .map(|partition| (partition.topic.clone(), partition.partition)),
+    )
+    .into_iter();
     let topics = topics.map(|(name, partition_indexes)| TopicRequest {
         name,
         partition_indexes,

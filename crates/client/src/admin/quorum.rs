@@ -104,8 +104,8 @@ impl Admin {
             let mut partitions = response
                 .topics
                 .into_iter()
-                .filter(|it| it.topic_name == METADATA_TOPIC)
-                .flat_map(|it| it.partitions);
+                .filter(|topic| topic.topic_name == METADATA_TOPIC)
+                .flat_map(|topic| topic.partitions);
             let partition = partitions
                 .next()
                 .ok_or_else(|| odd("the response does not describe the metadata log"))?;
@@ -116,10 +116,10 @@ impl Admin {
                 (
                     node.node_id,
                     listeners
-                        .map(|it| QuorumListener {
-                            name: it.name,
-                            host: it.host,
-                            port: it.port,
+                        .map(|listener| QuorumListener {
+                            name: listener.name,
+                            host: listener.host,
+                            port: listener.port,
                         })
                         .collect(),
                 )

@@ -84,14 +84,14 @@ impl Admin {
                 let entity = entry
                     .entity
                     .into_iter()
-                    .map(|it| (it.entity_type, it.entity_name))
+                    .map(|component| (component.entity_type, component.entity_name))
                     .collect_map();
                 (
                     entity,
                     entry
                         .values
                         .into_iter()
-                        .map(|it| (it.key, it.value))
+                        .map(|quota| (quota.key, quota.value))
                         .collect_map(),
                 )
             });
@@ -142,7 +142,7 @@ impl Admin {
             let moved = response
                 .entries
                 .iter()
-                .any(|it| ErrorCode::from_code(it.error_code) == ErrorCode::NotController);
+                .any(|entry| ErrorCode::from_code(entry.error_code) == ErrorCode::NotController);
             if moved {
                 ErrorCode::NotController
             } else {
@@ -158,7 +158,7 @@ impl Admin {
                     let entity: ClientQuotaEntity = entry
                         .entity
                         .into_iter()
-                        .map(|it| (it.entity_type, it.entity_name))
+                        .map(|component| (component.entity_type, component.entity_name))
                         .collect_map();
                     (
                         entity,

@@ -21,10 +21,10 @@ impl Admin {
     ) -> Result<(), ClientError> {
         let call = &self.call();
         let build = |_, timeout_ms| {
-            let listeners = listeners.iter().map(|it| Listener {
-                name: it.name.clone(),
-                host: it.host.clone(),
-                port: it.port,
+            let listeners = listeners.iter().map(|listener| Listener {
+                name: listener.name.clone(),
+                host: listener.host.clone(),
+                port: listener.port,
                 ..Default::default()
             });
 

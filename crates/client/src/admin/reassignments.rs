@@ -34,7 +34,11 @@ impl Admin {
     ) -> Result<BTreeMap<TopicPartition, PartitionReassignment>, ClientError> {
         let call = &self.call();
         let topics = partitions.map(|partitions| {
-            let topics = by_topic(partitions.iter().map(|it| (it.topic.clone(), it.partition)));
+            let topics = by_topic(
+                partitions
+                    .iter()
+                    .map(|partition| (partition.topic.clone(), partition.partition)),
+            );
             let topics = topics.into_iter().map(|(name, partition_indexes)| {
                 ListPartitionReassignmentsTopics {
                     name,

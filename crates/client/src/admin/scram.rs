@@ -116,7 +116,7 @@ impl Admin {
         let mut random = Random::from_entropy();
         for (name, alteration) in alterations
             .iter()
-            .flat_map(|(name, of_user)| of_user.iter().map(move |it| (name, it)))
+            .flat_map(|(name, of_user)| of_user.iter().map(move |alteration| (name, alteration)))
         {
             match alteration {
                 UserScramCredentialAlteration::Deletion { mechanism } => {
@@ -149,7 +149,7 @@ impl Admin {
             let moved = response
                 .results
                 .iter()
-                .any(|it| ErrorCode::from_code(it.error_code) == ErrorCode::NotController);
+                .any(|result| ErrorCode::from_code(result.error_code) == ErrorCode::NotController);
             if moved {
                 ErrorCode::NotController
             } else {
@@ -168,7 +168,12 @@ impl Admin {
                 response
                     .results
                     .into_iter()
-                    .map(|it| (it.user, ApiError::check(it.error_code, it.error_message)))
+                    .map(|result| {
+                        (
+                            result.user,
+                            ApiError::check(result.error_code, result.error_message),
+                        )
+                    })
                     .collect_map()
             });
 

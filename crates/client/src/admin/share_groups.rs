@@ -67,7 +67,7 @@ fn to_member_description(member: share_group_describe_response::Member) -> Share
         topic
             .partitions
             .into_iter()
-            .map(move |it| TopicPartition::new(topic.topic_name.clone(), it))
+            .map(move |index| TopicPartition::new(topic.topic_name.clone(), index))
     });
     ShareMemberDescription {
         assignment: partitions.collect(),
@@ -135,8 +135,11 @@ impl Admin {
                     .get(group)
                     .and_then(Option::as_ref)
                     .map(|partitions| {
-                        let topics =
-                            by_topic(partitions.iter().map(|it| (it.topic.clone(), it.partition)));
+                        let topics = by_topic(
+                            partitions
+                                .iter()
+                                .map(|partition| (partition.topic.clone(), partition.partition)),
+                        );
                         let topics = topics.into_iter().map(|(topic_name, partitions)| {
                             DescribeShareGroupOffsetsRequestTopic {
                                 topic_name,
@@ -164,15 +167,15 @@ impl Admin {
             let described = response.groups.into_iter().map(|group| {
                 let outcome = ApiError::check(group.error_code, group.error_message);
                 let offsets = group.topics.into_iter().flat_map(|topic| {
-                    topic.partitions.into_iter().map(move |it| {
+                    topic.partitions.into_iter().map(move |entry| {
                         let offset = SharePartitionOffset {
-                            start_offset: it.start_offset,
-                            leader_epoch: (it.leader_epoch >= 0).then_some(it.leader_epoch),
-                            lag: (it.lag >= 0).then_some(it.lag),
+                            start_offset: entry.start_offset,
+                            leader_epoch: (entry.leader_epoch >= 0).then_some(entry.leader_epoch),
+                            lag: (entry.lag >= 0).then_some(entry.lag),
                         };
-                        let outcome = ApiError::check(it.error_code, it.error_message);
+                        let outcome = ApiError::check(entry.error_code, entry.error_message);
                         let partition =
-                            TopicPartition::new(topic.topic_name.clone(), it.partition_index);
+                            TopicPartition::new(topic.topic_name.clone(), entry.partition_index);
                         (
                             partition,
                             outcome.map(|()| (offset.start_offset >= 0).then_some(offset)),
@@ -247,10 +250,13 @@ impl Admin {
             .and_then(|(response, _)| {
                 ApiError::check(response.error_code, response.error_message)?;
                 let results = response.responses.into_iter().flat_map(|topic| {
-                    topic.partitions.into_iter().map(move |it| {
+                    topic.partitions.into_iter().map(move |entry| {
                         let partition =
-                            TopicPartition::new(topic.topic_name.clone(), it.partition_index);
-                        (partition, ApiError::check(it.error_code, it.error_message))
+                            TopicPartition::new(topic.topic_name.clone(), entry.partition_index);
+                        (
+                            partition,
+                            ApiError::check(entry.error_code, entry.error_message),
+                        )
                     })
                 });
                 Ok(results.collect_map())
@@ -292,10 +298,10 @@ impl Admin {
             .await
             .and_then(|(response, _)| {
                 ApiError::check(response.error_code, response.error_message)?;
-                let results = response.responses.into_iter().map(|it| {
+                let results = response.responses.into_iter().map(|topic| {
                     (
-                        it.topic_name,
-                        ApiError::check(it.error_code, it.error_message),
+                        topic.topic_name,
+                        ApiError::check(topic.error_code, topic.error_message),
                     )
                 });
                 Ok(results.collect_map())

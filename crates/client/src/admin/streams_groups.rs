@@ -95,7 +95,7 @@ fn tasks(assignment: Assignment) -> StreamsTasks {
     let by_subtopology = |tasks: Vec<TaskIds>| {
         tasks
             .into_iter()
-            .map(|it| (it.subtopology_id, it.partitions))
+            .map(|task| (task.subtopology_id, task.partitions))
             .collect()
     };
     StreamsTasks {
@@ -108,19 +108,19 @@ fn tasks(assignment: Assignment) -> StreamsTasks {
 fn offsets(offsets: Vec<TaskOffset>) -> BTreeMap<(String, i32), i64> {
     offsets
         .into_iter()
-        .map(|it| ((it.subtopology_id, it.partition), it.offset))
+        .map(|task| ((task.subtopology_id, task.partition), task.offset))
         .collect_map()
 }
 
 fn topics(topics: Vec<TopicInfo>) -> Vec<StreamsTopicInfo> {
-    let topics = topics.into_iter().map(|it| StreamsTopicInfo {
-        name: it.name,
-        partitions: it.partitions,
-        replication_factor: it.replication_factor,
-        configs: it
+    let topics = topics.into_iter().map(|topic| StreamsTopicInfo {
+        name: topic.name,
+        partitions: topic.partitions,
+        replication_factor: topic.replication_factor,
+        configs: topic
             .topic_configs
             .into_iter()
-            .map(|it| (it.key, it.value))
+            .map(|config| (config.key, config.value))
             .collect(),
     });
     topics.collect()
@@ -128,13 +128,15 @@ fn topics(topics: Vec<TopicInfo>) -> Vec<StreamsTopicInfo> {
 
 fn topology(topology: streams_group_describe_response::Topology) -> StreamsTopology {
     let subtopologies = topology.subtopologies.map(|subtopologies| {
-        let subtopologies = subtopologies.into_iter().map(|it| StreamsSubtopology {
-            subtopology_id: it.subtopology_id,
-            source_topics: it.source_topics,
-            repartition_sink_topics: it.repartition_sink_topics,
-            state_changelog_topics: topics(it.state_changelog_topics),
-            repartition_source_topics: topics(it.repartition_source_topics),
-        });
+        let subtopologies = subtopologies
+            .into_iter()
+            .map(|subtopology| StreamsSubtopology {
+                subtopology_id: subtopology.subtopology_id,
+                source_topics: subtopology.source_topics,
+                repartition_sink_topics: subtopology.repartition_sink_topics,
+                state_changelog_topics: topics(subtopology.state_changelog_topics),
+                repartition_source_topics: topics(subtopology.repartition_source_topics),
+            });
         subtopologies.collect()
     });
     StreamsTopology {
@@ -155,11 +157,13 @@ fn to_member_description(
         host: member.client_host,
         topology_epoch: member.topology_epoch,
         process_id: member.process_id,
-        user_endpoint: member.user_endpoint.map(|it| (it.host, it.port)),
+        user_endpoint: member
+            .user_endpoint
+            .map(|endpoint| (endpoint.host, endpoint.port)),
         client_tags: member
             .client_tags
             .into_iter()
-            .map(|it| (it.key, it.value))
+            .map(|tag| (tag.key, tag.value))
             .collect(),
         task_offsets: offsets(member.task_offsets),
         task_end_offsets: offsets(member.task_end_offsets),

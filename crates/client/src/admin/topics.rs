@@ -322,7 +322,7 @@ impl Admin {
                 let mut partitions: Vec<TopicPartitionInfo> = topic
                     .partitions
                     .iter()
-                    .map(|it| partition_metadata(it).into())
+                    .map(|partition| partition_metadata(partition).into())
                     .collect();
                 partitions.shared_sort_by_key(|partition| partition.partition);
                 TopicDescription {
@@ -368,7 +368,7 @@ impl Admin {
             };
 
             let code = |response: &CreateTopicsResponse| {
-                first_error_code(response.topics.iter().map(|it| it.error_code))
+                first_error_code(response.topics.iter().map(|topic| topic.error_code))
             };
             let outcome = call.call_controller("createTopics", build, code).await;
             let results = outcome.map(|response| {
@@ -420,7 +420,7 @@ impl Admin {
         };
 
         let code = |response: &DeleteTopicsResponse| {
-            first_error_code(response.responses.iter().map(|it| it.error_code))
+            first_error_code(response.responses.iter().map(|topic| topic.error_code))
         };
         let outcome = call.call_controller("deleteTopics", build, code).await;
         let results = outcome.map(|response| {
@@ -477,7 +477,7 @@ impl Admin {
             };
 
             let code = |response: &CreatePartitionsResponse| {
-                first_error_code(response.results.iter().map(|it| it.error_code))
+                first_error_code(response.results.iter().map(|result| result.error_code))
             };
             let outcome = call.call_controller("createPartitions", build, code).await;
             let results = outcome.map(|response| {

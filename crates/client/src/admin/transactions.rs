@@ -123,17 +123,17 @@ impl Admin {
             .call_each_target("listTransactions", requests, code)
             .await
         {
-            let outcome = outcome.map(|response| {
-                let listed = response
-                    .transaction_states
-                    .into_iter()
-                    .map(|it| TransactionListing {
-                        transactional_id: it.transactional_id,
-                        producer_id: it.producer_id,
-                        state: TransactionState::parse(&it.transaction_state),
+            let outcome =
+                outcome.map(|response| {
+                    let listed = response.transaction_states.into_iter().map(|transaction| {
+                        TransactionListing {
+                            transactional_id: transaction.transactional_id,
+                            producer_id: transaction.producer_id,
+                            state: TransactionState::parse(&transaction.transaction_state),
+                        }
                     });
-                listed.collect()
-            });
+                    listed.collect()
+                });
             results.insert(broker, outcome);
         }
 
@@ -155,28 +155,29 @@ impl Admin {
         };
 
         let read = |coordinator_id, response: DescribeTransactionsResponse| {
-            let described = response.transaction_states.into_iter().map(|it| {
-                let outcome = ApiError::check(it.error_code, None);
-                let topics = it.topics.into_iter();
-                let partitions = topics.flat_map(|it| {
-                    it.partitions
+            let described = response.transaction_states.into_iter().map(|transaction| {
+                let outcome = ApiError::check(transaction.error_code, None);
+                let topics = transaction.topics.into_iter();
+                let partitions = topics.flat_map(|topic| {
+                    topic
+                        .partitions
                         .into_iter()
-                        .map(move |p| TopicPartition::new(it.topic.clone(), p))
+                        .map(move |p| TopicPartition::new(topic.topic.clone(), p))
                 });
 
                 let description = TransactionDescription {
                     coordinator_id,
-                    state: TransactionState::parse(&it.transaction_state),
-                    producer_id: it.producer_id,
-                    producer_epoch: it.producer_epoch,
-                    transaction_timeout_ms: i64::from(it.transaction_timeout_ms),
-                    transaction_start_time_ms: (it.transaction_start_time_ms >= 0)
-                        .then_some(it.transaction_start_time_ms),
+                    state: TransactionState::parse(&transaction.transaction_state),
+                    producer_id: transaction.producer_id,
+                    producer_epoch: transaction.producer_epoch,
+                    transaction_timeout_ms: i64::from(transaction.transaction_timeout_ms),
+                    transaction_start_time_ms: (transaction.transaction_start_time_ms >= 0)
+                        .then_some(transaction.transaction_start_time_ms),
                     topic_partitions: partitions.collect(),
                 };
 
                 (
-                    TransactionalId(it.transactional_id),
+                    TransactionalId(transaction.transactional_id),
                     outcome.map(|()| description),
                 )
             });
@@ -237,10 +238,10 @@ impl Admin {
                                 let partitions = response
                                     .markers
                                     .into_iter()
-                                    .flat_map(|it| it.topics)
-                                    .flat_map(|it| it.partitions);
+                                    .flat_map(|marker| marker.topics)
+                                    .flat_map(|topic| topic.partitions);
                                 let code = partitions
-                                    .map(|it| it.error_code)
+                                    .map(|partition| partition.error_code)
                                     .next()
                                     .unwrap_or(ErrorCode::UnknownServerError.code());
                                 ApiError::check(code, None)

@@ -42,7 +42,7 @@ impl Cluster {
         let mut brokers: Vec<(BrokerRank, &Broker)> = metadata
             .brokers
             .values()
-            .map(|it| (self.inner.pool.rank_broker(it.id), it))
+            .map(|broker| (self.inner.pool.rank_broker(broker.id), broker))
             .collect();
         brokers.retain(|(_, broker)| self.preferred_broker.is_none_or(|id| id == broker.id));
 
@@ -141,7 +141,10 @@ impl Cluster {
 
     /// Binds a connection to this handle's deadline and change guard.
     fn bind_deadline(&self, connection: Connection) -> Connection {
-        let guard = if self.pinned.is_some_and(|it| it != self.incarnation()) {
+        let guard = if self
+            .pinned
+            .is_some_and(|pinned| pinned != self.incarnation())
+        {
             Some(ChangeGuard::new(|_| Err(PLANNED_ON_OLD_CLUSTER.to_owned())))
         } else {
             self.inner.guard.clone()
@@ -200,14 +203,14 @@ impl Cluster {
         let (mapped, unmapped): (Vec<&Broker>, Vec<&Broker>) = metadata
             .brokers
             .values()
-            .partition(|it| map.get(&it.host, it.port).is_some());
+            .partition(|broker| map.get(&broker.host, broker.port).is_some());
 
         let unmapped = unmapped
             .iter()
-            .filter_map(|it| {
+            .filter_map(|broker| {
                 Some(pool::format_address(&(
-                    it.host.clone(),
-                    u16::try_from(it.port).ok()?,
+                    broker.host.clone(),
+                    u16::try_from(broker.port).ok()?,
                 )))
             })
             .collect();

@@ -193,11 +193,9 @@ impl Cluster {
         .ok()?;
         let response = describe(&connection, limit).await.ok()?;
         verify_cluster_id(cluster_id, &response).ok()?;
-        Some(
-            response.brokers.iter().any(|it| {
-                it.node_id == broker.id && it.host == broker.host && it.port == broker.port
-            }),
-        )
+        Some(response.brokers.iter().any(|listed| {
+            listed.node_id == broker.id && listed.host == broker.host && listed.port == broker.port
+        }))
     }
 
     /// Connects to a bootstrap server, even if the cluster was recreated. `of_brokers` holds the
@@ -303,10 +301,10 @@ impl Cluster {
         let advertised: Vec<String> = cluster
             .brokers
             .iter()
-            .filter_map(|it| {
+            .filter_map(|broker| {
                 Some(format_address(&(
-                    it.host.clone(),
-                    u16::try_from(it.port).ok()?,
+                    broker.host.clone(),
+                    u16::try_from(broker.port).ok()?,
                 )))
             })
             .collect();

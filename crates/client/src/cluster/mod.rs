@@ -144,7 +144,7 @@ impl Cluster {
             let mut bootstrap: Vec<_> = config
                 .bootstrap_servers()
                 .iter()
-                .map(|it| map.advertised((it.host.clone(), it.port)))
+                .map(|server| map.advertised((server.host.clone(), server.port)))
                 .collect();
             let resolve_timeout = config.millis("bootstrap.resolve.timeout.ms");
 
@@ -159,7 +159,7 @@ impl Cluster {
             {
                 let (mapped, unmapped): (Vec<_>, Vec<_>) = bootstrap
                     .into_iter()
-                    .partition(|it| map.get(&it.0, it.1.into()).is_some());
+                    .partition(|address| map.get(&address.0, address.1.into()).is_some());
                 bootstrap = [
                     mapped,
                     canonical_servers(unmapped, pool.options().setup_timeout).await,
@@ -486,7 +486,9 @@ impl Cluster {
         let mut snapshots = self.inner.metadata.subscribe();
         async move {
             // This only fails when the last handle is dropped, and then nobody waits.
-            let _ = snapshots.wait_for(|it| it.incarnation != incarnation).await;
+            let _ = snapshots
+                .wait_for(|snapshot| snapshot.incarnation != incarnation)
+                .await;
         }
     }
 
@@ -696,8 +698,8 @@ impl Cluster {
         };
         let mut wanted: Vec<String> = partitions
             .iter()
-            .filter(|it| !known(it))
-            .map(|it| it.topic.clone())
+            .filter(|partition| !known(partition))
+            .map(|partition| partition.topic.clone())
             .collect();
         wanted.shared_sort();
         wanted.dedup();
@@ -722,11 +724,14 @@ impl Cluster {
         }
 
         let metadata = self.metadata();
-        let leader = |it: &TopicPartition| match (errors.get(&it.topic), metadata.partition(it)) {
+        let leader = |partition: &TopicPartition| match (
+            errors.get(&partition.topic),
+            metadata.partition(partition),
+        ) {
             (Some(error), _) => Err(error.clone()),
             (None, None) => Err(ErrorCode::UnknownTopicOrPartition.into()),
             (None, Some(_)) => metadata
-                .leader(it)
+                .leader(partition)
                 .ok_or_else(|| ErrorCode::LeaderNotAvailable.into()),
         };
         partitions.iter().map(leader).collect()
@@ -896,11 +901,11 @@ async fn controllers(
     let controllers = response
         .brokers
         .into_iter()
-        .map(|it| MetadataResponseBroker {
-            node_id: it.broker_id,
-            host: it.host,
-            port: it.port,
-            rack: it.rack,
+        .map(|controller| MetadataResponseBroker {
+            node_id: controller.broker_id,
+            host: controller.host,
+            port: controller.port,
+            rack: controller.rack,
             ..Default::default()
         });
 

@@ -7,10 +7,10 @@ use super::definitions::{DEFINITIONS, Definition, PropertyHandling, Type};
 
 /// Returns the properties that affect this kind of client, with the values of enumerated ones.
 pub fn properties(kind: ClientKind) -> Vec<(&'static str, &'static [&'static str])> {
-    let counts = |it: &&Definition| {
-        it.clients & kind.bit() != 0
+    let counts = |definition: &&Definition| {
+        definition.clients & kind.bit() != 0
             && matches!(
-                it.effect,
+                definition.effect,
                 PropertyHandling::Applied | PropertyHandling::Security
             )
     };

@@ -17,7 +17,7 @@ impl AddressMap {
         let address = |text: &str| {
             BootstrapServer::parse(CONNECT_TO, text.trim())
                 .ok()
-                .map(|it| (it.host.to_ascii_lowercase(), it.port))
+                .map(|server| (server.host.to_ascii_lowercase(), server.port))
         };
         let mut map = BTreeMap::new();
 

@@ -328,8 +328,8 @@ impl ClientConfigBuilder {
             let is_redirected = self
                 .given
                 .values()
-                .filter_map(|it| it.get(CONNECT_TO))
-                .any(|it| Some(it) != profile.properties.get(CONNECT_TO));
+                .filter_map(|properties| properties.get(CONNECT_TO))
+                .any(|value| Some(value) != profile.properties.get(CONNECT_TO));
 
             if is_redirected && !profile.name.is_empty() {
                 return Err(ConfigError::rule(
@@ -962,7 +962,7 @@ mod tests {
             .iter()
             .filter(|definition| definition.effect == PropertyHandling::Applied);
         let dropped: Vec<&str> = applied
-            .map(|it| it.name)
+            .map(|definition| definition.name)
             .filter(|name| !text.contains(&format!("\"{name}\"")))
             .collect();
         assert_eq!(
@@ -985,7 +985,7 @@ mod tests {
             .iter()
             .filter(|definition| matches!(definition.effect, PropertyHandling::Ignored { .. }));
         let read: Vec<&str> = ignored
-            .map(|it| it.name)
+            .map(|definition| definition.name)
             .filter(|name| clients.contains(&format!("\"{name}\"")))
             .collect();
         assert_eq!(

@@ -129,7 +129,7 @@ impl ServedApis {
             finalized_features: response
                 .finalized_features
                 .iter()
-                .map(|it| (it.name.clone(), it.max_version_level))
+                .map(|feature| (feature.name.clone(), feature.max_version_level))
                 .collect(),
             finalized_features_epoch: response.finalized_features_epoch,
         }

@@ -300,7 +300,7 @@ mod tests {
             topic
                 .partitions
                 .iter()
-                .map(|it| (it.partition, it.fetch_offset))
+                .map(|partition| (partition.partition, partition.fetch_offset))
         });
         let forgotten = request
             .forgotten_topics_data

@@ -504,7 +504,7 @@ impl State {
         self.buffer.retain(|fetched| {
             assigned
                 .get(&fetched.partition)
-                .is_some_and(|it| it.serial == fetched.serial)
+                .is_some_and(|state| state.serial == fetched.serial)
         });
     }
 
@@ -549,7 +549,10 @@ impl State {
             offset_epoch: epoch,
             fetch_offset: offset,
             // After a seek back, the records from the new position on have to be processed again.
-            stored: assigned.stored.take().filter(|it| it.offset <= offset),
+            stored: assigned
+                .stored
+                .take()
+                .filter(|stored| stored.offset <= offset),
             min_stored_offset: assigned.min_stored_offset.min(offset).max(0),
             record_topic: assigned.record_topic.take().filter(|_| offset >= 0),
             paused: assigned.paused,
@@ -625,7 +628,7 @@ impl State {
             let Some(assigned) = self
                 .assigned
                 .get_mut(&fetched.partition)
-                .filter(|it| it.serial == fetched.serial)
+                .filter(|state| state.serial == fetched.serial)
             else {
                 continue;
             };

@@ -80,10 +80,10 @@ impl Position {
     /// Sets the offsets of the log. The next record of `previous` is reused if it is still valid.
     pub fn set_log(&mut self, log: LogOffsets, previous: Option<&Position>) {
         self.log = log;
-        let unmoved = previous.filter(|it| it.first_unread() == self.first_unread());
+        let unmoved = previous.filter(|position| position.first_unread() == self.first_unread());
         self.next = match (
             self.first_unread().zip(self.readable_end()),
-            unmoved.map(|it| (it.next, it.readable_end())),
+            unmoved.map(|position| (position.next, position.readable_end())),
         ) {
             (None, _) => NextRecord::Unknown,
             (Some((_, end)), Some((NextRecord::Readable(record), _))) if record.offset < end => {

@@ -81,7 +81,11 @@ async fn send(
             JobResponse::InitProducerId(connection.send(&request).await?)
         }
         TxnRequest::AddPartitions(partitions) => {
-            let topics = by_topic(partitions.iter().map(|it| (&it.topic, it.partition)));
+            let topics = by_topic(
+                partitions
+                    .iter()
+                    .map(|partition| (&partition.topic, partition.partition)),
+            );
             let topics = topics
                 .into_iter()
                 .map(|(name, partitions)| AddPartitionsToTxnTopic {

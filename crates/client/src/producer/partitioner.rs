@@ -140,8 +140,8 @@ fn nth_available_partition(topic: &TopicMetadata, index: usize) -> i32 {
     let available: Vec<i32> = topic
         .partitions
         .iter()
-        .filter(|it| it.leader.is_some())
-        .map(|it| it.partition)
+        .filter(|partition| partition.leader.is_some())
+        .map(|partition| partition.partition)
         .collect();
     match available.len() {
         0 => (index % topic.partitions.len().max(1)) as i32,
@@ -230,8 +230,8 @@ impl StickyPartitioner {
         self.in_rack = topic
             .partitions
             .iter()
-            .filter(|it| it.leader.is_some_and(is_near))
-            .map(|it| it.partition)
+            .filter(|partition| partition.leader.is_some_and(is_near))
+            .map(|partition| partition.partition)
             .collect();
         self.in_rack.sort_unstable();
     }

@@ -90,7 +90,7 @@ impl Default for Sequences {
 
 impl Sequences {
     fn position(&self, batch: u64) -> Option<usize> {
-        self.in_flight.iter().position(|it| it.batch == batch)
+        self.in_flight.iter().position(|sent| sent.batch == batch)
     }
 
     pub(super) fn set_topic_id(&mut self, topic_id: Uuid) {

@@ -57,21 +57,21 @@ impl Acknowledgements {
             .rev()
             .take_while(|(_, (end, _))| *end >= first);
         let overlapping: Vec<(i64, i64, i8)> = overlapping
-            .map(|(start, (end, it))| (*start, *end, *it))
+            .map(|(start, (end, kind))| (*start, *end, *kind))
             .collect();
 
-        for (start, end, it) in overlapping {
+        for (start, end, kind) in overlapping {
             self.ranges.remove(&start);
             if start < first {
-                self.ranges.insert(start, (first - 1, it));
+                self.ranges.insert(start, (first - 1, kind));
             }
             if end > last {
-                self.ranges.insert(last + 1, (end, it));
+                self.ranges.insert(last + 1, (end, kind));
             }
         }
 
         match self.ranges.range_mut(..first).next_back() {
-            Some((_, (end, it))) if *end + 1 == first && *it == acknowledge_type => *end = last,
+            Some((_, (end, kind))) if *end + 1 == first && *kind == acknowledge_type => *end = last,
             _ => {
                 self.ranges.insert(first, (last, acknowledge_type));
             }
@@ -87,20 +87,20 @@ impl Acknowledgements {
 
     /// Returns the inclusive offset ranges whose locks are to be renewed.
     pub(super) fn renewals(&self) -> Vec<(i64, i64)> {
-        self.ranges_of(|it| it == AcknowledgeType::Renew as i8)
+        self.ranges_of(|kind| kind == AcknowledgeType::Renew as i8)
     }
 
     fn ranges_of(&self, matches: impl Fn(i8) -> bool) -> Vec<(i64, i64)> {
         self.ranges
             .iter()
-            .filter(|(_, (_, it))| matches(*it))
+            .filter(|(_, (_, kind))| matches(*kind))
             .map(|(first, (last, _))| (*first, *last))
             .collect()
     }
 
     /// Returns the inclusive offset ranges of records, excluding gaps.
     pub(super) fn records(&self) -> Vec<(i64, i64)> {
-        self.ranges_of(|it| it != GAP)
+        self.ranges_of(|kind| kind != GAP)
     }
 
     /// The batches of a request, in the order of their offsets.
@@ -138,7 +138,7 @@ impl Acknowledgements {
         }
 
         for batch in &mut batches {
-            if batch.types.iter().all(|it| *it == batch.types[0]) {
+            if batch.types.iter().all(|kind| *kind == batch.types[0]) {
                 batch.types.truncate(1);
             }
         }
@@ -155,7 +155,7 @@ mod tests {
         acknowledgements
             .batches()
             .into_iter()
-            .map(|it| (it.first_offset, it.last_offset, it.types))
+            .map(|batch| (batch.first_offset, batch.last_offset, batch.types))
             .collect()
     }
 

@@ -42,14 +42,14 @@ impl AcquiredRecordIter {
         fetched: CompletedFetch,
         mut acquired: Vec<AcquiredRecords>,
     ) -> AcquiredRecordIter {
-        acquired.shared_sort_by_key(|it| it.first_offset);
+        acquired.shared_sort_by_key(|range| range.first_offset);
         let mut ranges = VecDeque::new();
         let mut end = 0;
-        for it in acquired {
-            let last = it.last_offset.min(i64::MAX - 1);
-            let first = it.first_offset.max(end);
+        for range in acquired {
+            let last = range.last_offset.min(i64::MAX - 1);
+            let first = range.first_offset.max(end);
             if first <= last {
-                ranges.push_back((first, last, it.delivery_count));
+                ranges.push_back((first, last, range.delivery_count));
                 end = last + 1;
             }
         }

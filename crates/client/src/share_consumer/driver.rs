@@ -102,11 +102,11 @@ pub(super) async fn run(shared: Arc<Shared>) {
 
 fn merge_acks(outgoing: &[PendingAcks]) -> BTreeMap<TopicIdPartition, Acknowledgements> {
     let mut merged: BTreeMap<TopicIdPartition, Acknowledgements> = BTreeMap::new();
-    for it in outgoing {
+    for pending in outgoing {
         merged
-            .entry(it.origin.0.clone())
+            .entry(pending.origin.0.clone())
             .or_default()
-            .merge(&it.acknowledgements);
+            .merge(&pending.acknowledgements);
     }
     merged
 }
@@ -201,7 +201,7 @@ impl Driver {
             // A lock renewal cannot be piggybacked on a fetch that waits for records.
             let renews = acknowledgements
                 .values()
-                .any(|it| !it.renewals().is_empty());
+                .any(|acks| !acks.renewals().is_empty());
             let partitions = readable.remove(&node).filter(|_| !renews);
             if partitions.is_none() && sent.is_empty() {
                 self.sessions.insert(node, session);
@@ -436,12 +436,12 @@ impl Driver {
         }
 
         let Ok(response) = result else { return };
-        for it in response.node_endpoints {
+        for endpoint in response.node_endpoints {
             let broker = Broker {
-                id: it.node_id,
-                host: it.host,
-                port: it.port,
-                rack: it.rack,
+                id: endpoint.node_id,
+                host: endpoint.host,
+                port: endpoint.port,
+                rack: endpoint.rack,
             };
             self.shared.cluster.update_broker(broker);
         }
@@ -520,7 +520,12 @@ impl Driver {
             };
         }
 
-        let Some(first) = data.acquired_records.iter().map(|it| it.first_offset).min() else {
+        let Some(first) = data
+            .acquired_records
+            .iter()
+            .map(|range| range.first_offset)
+            .min()
+        else {
             return Ok(None);
         };
 
@@ -601,8 +606,8 @@ impl Driver {
                 if recovery(code) == Recovery::Retry {
                     again.insert(key);
                 }
-                if let Some(it) = sent.iter().find(|it| it.origin.0.key() == key) {
-                    self.moved(&it.origin.0, code, &data.current_leader.into());
+                if let Some(pending) = sent.iter().find(|pending| pending.origin.0.key() == key) {
+                    self.moved(&pending.origin.0, code, &data.current_leader.into());
                 }
                 outcomes.insert(key, ApiError::check(data.error_code, data.error_message));
             }
@@ -610,7 +615,7 @@ impl Driver {
 
         let (again, sent): (Vec<PendingAcks>, Vec<PendingAcks>) = sent
             .into_iter()
-            .partition(|it| again.contains(&it.origin.0.key()));
+            .partition(|pending| again.contains(&pending.origin.0.key()));
         if !again.is_empty() {
             self.back_off(node);
             self.shared
@@ -700,15 +705,15 @@ impl Driver {
 struct Leader(i32, i32);
 
 impl From<LeaderIdAndEpoch> for Leader {
-    fn from(it: LeaderIdAndEpoch) -> Leader {
-        Leader(it.leader_id, it.leader_epoch)
+    fn from(leader: LeaderIdAndEpoch) -> Leader {
+        Leader(leader.leader_id, leader.leader_epoch)
     }
 }
 
 impl From<ottla_wire::protocol::messages::share_acknowledge_response::LeaderIdAndEpoch> for Leader {
     fn from(
-        it: ottla_wire::protocol::messages::share_acknowledge_response::LeaderIdAndEpoch,
+        leader: ottla_wire::protocol::messages::share_acknowledge_response::LeaderIdAndEpoch,
     ) -> Leader {
-        Leader(it.leader_id, it.leader_epoch)
+        Leader(leader.leader_id, leader.leader_epoch)
     }
 }

@@ -40,9 +40,9 @@ pub(super) fn fetch(
 
     let changes = session.read(partitions);
     let named: BTreeSet<&TopicIdPartition> = changes.added.iter().chain(sent.keys()).collect_set();
-    let topics = by_topic(named.into_iter().map(|it| {
+    let topics = by_topic(named.into_iter().map(|named| {
         let batches = sent
-            .get(it)
+            .get(named)
             .map(Acknowledgements::batches)
             .unwrap_or_default();
         let acknowledgement_batches =
@@ -56,18 +56,18 @@ pub(super) fn fetch(
                 });
 
         let partition = FetchPartition {
-            partition_index: it.topic_partition.partition,
+            partition_index: named.topic_partition.partition,
             acknowledgement_batches: acknowledgement_batches.collect(),
             ..Default::default()
         };
-        (it.topic_id, partition)
+        (named.topic_id, partition)
     }));
 
     let removed = by_topic(
         changes
             .removed
             .iter()
-            .map(|it| (it.topic_id, it.topic_partition.partition)),
+            .map(|partition| (partition.topic_id, partition.topic_partition.partition)),
     );
 
     ShareFetchRequest {
@@ -131,7 +131,7 @@ pub(super) fn acknowledge(
     share_session_epoch: i32,
     sent: &PartitionAcks,
 ) -> ShareAcknowledgeRequest {
-    let topics = by_topic(sent.iter().map(|(it, acknowledgements)| {
+    let topics = by_topic(sent.iter().map(|(named, acknowledgements)| {
         let acknowledgement_batches = acknowledgements.batches().into_iter().map(|batch| {
             share_acknowledge_request::AcknowledgementBatch {
                 first_offset: batch.first_offset,
@@ -142,11 +142,11 @@ pub(super) fn acknowledge(
         });
 
         let partition = share_acknowledge_request::AcknowledgePartition {
-            partition_index: it.topic_partition.partition,
+            partition_index: named.topic_partition.partition,
             acknowledgement_batches: acknowledgement_batches.collect(),
             ..Default::default()
         };
-        (it.topic_id, partition)
+        (named.topic_id, partition)
     }));
 
     let topics = topics.into_iter().map(|(topic_id, partitions)| {
@@ -161,7 +161,7 @@ pub(super) fn acknowledge(
         group_id: Some(shared.settings.group_id.clone()),
         member_id: Some(shared.member_id.clone()),
         share_session_epoch,
-        is_renew_ack: sent.values().any(|it| !it.renewals().is_empty()),
+        is_renew_ack: sent.values().any(|acks| !acks.renewals().is_empty()),
         topics: topics.collect(),
         ..Default::default()
     }

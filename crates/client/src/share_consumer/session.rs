@@ -41,7 +41,7 @@ impl Session {
     pub(super) fn partition(&self, topic_id: Uuid, partition: i32) -> Option<&TopicIdPartition> {
         self.partitions
             .iter()
-            .find(|it| it.key() == (topic_id, partition))
+            .find(|member| member.key() == (topic_id, partition))
     }
 
     /// Sets the session's partitions.

@@ -55,26 +55,32 @@ fn acl_row(acl: &AclBinding) -> Value {
 
 /// Parses one exact ACL. Rejects ANY and the like, which a deletion would treat as wildcards.
 fn parse_acl(acl: &Value, pattern: &str, permission: &str) -> Result<AclBinding> {
-    let resource_type =
-        ResourceType::parse(acl.text("resourceType")?).filter(|it| !it.operations().is_empty());
+    let resource_type = ResourceType::parse(acl.text("resourceType")?)
+        .filter(|resource_type| !resource_type.operations().is_empty());
     let resource_type = resource_type.ok_or_else(|| {
         invalid_field(
             "resourceType",
             "a type such as TOPIC, GROUP, CLUSTER or TRANSACTIONAL_ID",
         )
     })?;
-    let operation = AclOperation::parse(acl.text("operation")?)
-        .filter(|it| *it == AclOperation::All || resource_type.operations().contains(it));
+    let operation = AclOperation::parse(acl.text("operation")?).filter(|operation| {
+        *operation == AclOperation::All || resource_type.operations().contains(operation)
+    });
     let names: Vec<&str> = resource_type
         .operations()
         .iter()
-        .map(|it| it.name())
+        .map(|operation| operation.name())
         .collect();
 
-    let pattern_type = PatternType::parse(pattern)
-        .filter(|it| matches!(it, PatternType::Literal | PatternType::Prefixed));
-    let permission_type = AclPermissionType::parse(permission)
-        .filter(|it| matches!(it, AclPermissionType::Allow | AclPermissionType::Deny));
+    let pattern_type = PatternType::parse(pattern).filter(|pattern_type| {
+        matches!(pattern_type, PatternType::Literal | PatternType::Prefixed)
+    });
+    let permission_type = AclPermissionType::parse(permission).filter(|permission_type| {
+        matches!(
+            permission_type,
+            AclPermissionType::Allow | AclPermissionType::Deny
+        )
+    });
     let is_the_cluster =
         resource_type == ResourceType::Cluster && acl.maybe_text("name")?.is_none_or(str::is_empty);
 
@@ -92,7 +98,7 @@ fn parse_acl(acl: &Value, pattern: &str, permission: &str) -> Result<AclBinding>
         },
         entry: AccessControlEntry {
             principal: Some(acl.name("principal")?)
-                .filter(|it| Principal::parse(it).is_some())
+                .filter(|principal| Principal::parse(principal).is_some())
                 .ok_or_else(|| invalid_field("principal", "as in User:alice"))?
                 .to_owned(),
             host: acl
@@ -352,7 +358,7 @@ pub(crate) async fn check_access(call: &ApiCall) -> Result<Value> {
             "operation",
             "permissionType",
         ]
-        .map(|it| str_or_empty(&acl[it]).to_owned())
+        .map(|field| str_or_empty(&acl[field]).to_owned())
     };
 
     let mut sentences = vec![format!(
@@ -412,10 +418,10 @@ async fn credentials(call: &ApiCall) -> Result<BTreeMap<String, Vec<(&'static st
             name,
             infos?
                 .iter()
-                .map(|it| {
+                .map(|info| {
                     (
-                        it.mechanism.map_or("UNKNOWN", Mechanism::name),
-                        it.iterations,
+                        info.mechanism.map_or("UNKNOWN", Mechanism::name),
+                        info.iterations,
                     )
                 })
                 .collect(),

@@ -23,27 +23,31 @@ fn quorum_json(info: &QuorumInfo) -> Value {
         .voters
         .iter()
         .find(|voter| voter.replica_id == info.leader_id);
-    let end = leader.map_or(info.high_watermark, |it| it.log_end_offset);
-    let now_ms = leader.and_then(|it| it.last_fetch_timestamp);
+    let end = leader.map_or(info.high_watermark, |leader| leader.log_end_offset);
+    let now_ms = leader.and_then(|leader| leader.last_fetch_timestamp);
 
-    let node = |it: &QuorumReplica, role: &str| {
-        let role = if it.replica_id == info.leader_id {
+    let node = |replica: &QuorumReplica, role: &str| {
+        let role = if replica.replica_id == info.leader_id {
             "leader"
         } else {
             role
         };
         let silence = now_ms
-            .zip(it.last_fetch_timestamp)
+            .zip(replica.last_fetch_timestamp)
             .map(|(now_ms, fetched)| now_ms.saturating_sub(fetched).max(0));
-        let lag = end.saturating_sub(it.log_end_offset.max(0)).max(0);
-        json!({"id": it.replica_id, "role": role, "end": long_as_string(it.log_end_offset), "lag": long_as_string(lag), "lastFetchMs": silence})
+        let lag = end.saturating_sub(replica.log_end_offset.max(0)).max(0);
+        json!({"id": replica.replica_id, "role": role, "end": long_as_string(replica.log_end_offset), "lag": long_as_string(lag), "lastFetchMs": silence})
     };
 
     let nodes: Value = info
         .voters
         .iter()
-        .map(|it| node(it, "follower"))
-        .chain(info.observers.iter().map(|it| node(it, "observer")))
+        .map(|replica| node(replica, "follower"))
+        .chain(
+            info.observers
+                .iter()
+                .map(|replica| node(replica, "observer")),
+        )
         .collect();
     json!({"leader": info.leader_id, "epoch": info.leader_epoch, "highWatermark": long_as_string(info.high_watermark), "nodes": nodes})
 }
@@ -140,12 +144,12 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
             .iter()
             .flat_map(RegisteredBrokers::all)
             .find(|broker| broker.id == id);
-        let disks = view.snapshot.disks.get(&id).into_iter().flatten().map(|it| {
-            json!({"path": it.path, "bytes": it.bytes, "totalBytes": it.total_bytes, "usableBytes": it.usable_bytes, "isOffline": it.is_offline})
+        let disks = view.snapshot.disks.get(&id).into_iter().flatten().map(|disk| {
+            json!({"path": disk.path, "bytes": disk.bytes, "totalBytes": disk.total_bytes, "usableBytes": disk.usable_bytes, "isOffline": disk.is_offline})
         });
         json!({
-            "id": id, "address": broker.map(|it| format!("{}:{}", it.host, it.port)), "rack": broker.and_then(|it| it.rack.as_ref()),
-            "isUp": registered.as_ref().map(|_| broker.is_some_and(|it| !it.is_fenced)), "leaders": leaders, "replicas": replicas, "notPreferred": not_preferred,
+            "id": id, "address": broker.map(|broker| format!("{}:{}", broker.host, broker.port)), "rack": broker.and_then(|broker| broker.rack.as_ref()),
+            "isUp": registered.as_ref().map(|_| broker.is_some_and(|broker| !broker.is_fenced)), "leaders": leaders, "replicas": replicas, "notPreferred": not_preferred,
             "disks": disks.collect::<Value>(),
         })
     };
@@ -155,16 +159,16 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
     answer["rows"] = counts.into_iter().map(row).collect();
 
     answer["features"] = Value::from_iter(features.iter().flat_map(|all| {
-        all.supported.iter().map(|(name, it)| {
-            let level = all.finalized.get(name).map(|it| it.max);
+        all.supported.iter().map(|(name, supported)| {
+            let level = all.finalized.get(name).map(|finalized| finalized.max);
             let releases =
-                [level, Some(it.min), Some(it.max)].map(|level| MetadataVersion(level?).name().filter(|_| name == METADATA_VERSION));
-            json!({"name": name, "level": level, "min": it.min, "max": it.max, "releases": releases})
+                [level, Some(supported.min), Some(supported.max)].map(|level| MetadataVersion(level?).name().filter(|_| name == METADATA_VERSION));
+            json!({"name": name, "level": level, "min": supported.min, "max": supported.max, "releases": releases})
         })
     }));
 
-    answer["moves"] = Value::from_iter(moves.iter().flatten().take(MAX_ROWS).map(|(at, it)| {
-        json!({"topic": at.topic, "partition": at.partition, "replicas": it.replicas, "adding": it.adding_replicas, "removing": it.removing_replicas})
+    answer["moves"] = Value::from_iter(moves.iter().flatten().take(MAX_ROWS).map(|(at, reassignment)| {
+        json!({"topic": at.topic, "partition": at.partition, "replicas": reassignment.replicas, "adding": reassignment.adding_replicas, "removing": reassignment.removing_replicas})
     }));
     answer["gaps"]
         .as_array_mut()
@@ -218,16 +222,16 @@ pub(crate) async fn elect(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let mut rows = Vec::new();
     let mut has_others = false;
     for topic in &topics {
-        for it in topic
+        for info in topic
             .partitions
             .iter()
-            .filter(|it| chosen.is_none_or(|chosen| chosen == it.partition))
+            .filter(|info| chosen.is_none_or(|chosen| chosen == info.partition))
         {
-            let Some(outlook) = predict_election(election, &it.clone().into()) else {
+            let Some(outlook) = predict_election(election, &info.clone().into()) else {
                 continue;
             };
 
-            let partition = TopicPartition::new(&topic.name, it.partition);
+            let partition = TopicPartition::new(&topic.name, info.partition);
 
             // Skip partitions that were not previewed: they could lose records unnoticed.
             if call.pinned(&partition, 0)?.is_none() {
@@ -238,8 +242,8 @@ pub(crate) async fn elect(call: &ApiCall) -> Result<ChangePlan<'_>> {
             partitions.push(partition);
             rows.push(vec![
                 topic.name.clone(),
-                it.partition.to_string(),
-                it.leader
+                info.partition.to_string(),
+                info.leader
                     .map_or_else(|| "none".to_owned(), |id| id.to_string()),
                 outlook,
             ]);
@@ -370,7 +374,11 @@ pub(crate) async fn reassign(call: &ApiCall) -> Result<ChangePlan<'_>> {
         }),
     );
 
-    let entry = |(it, now, replicas): &(TopicPartition, TopicPartitionInfo, Option<Vec<i32>>)| json!({"topic": it.topic, "partition": it.partition, "replicas": replicas.as_ref().unwrap_or(&now.replicas)});
+    let entry = |(partition, now, replicas): &(
+        TopicPartition,
+        TopicPartitionInfo,
+        Option<Vec<i32>>,
+    )| json!({"topic": partition.topic, "partition": partition.partition, "replicas": replicas.as_ref().unwrap_or(&now.replicas)});
     let file =
         json!({"version": 1, "partitions": moves.iter().map(entry).collect::<Value>()}).to_string();
     let tool = call.tool("kafka-reassign-partitions");
@@ -391,10 +399,10 @@ pub(crate) async fn reassign(call: &ApiCall) -> Result<ChangePlan<'_>> {
     };
     let rows = moves
         .iter()
-        .map(|(it, now, replicas)| {
+        .map(|(partition, now, replicas)| {
             vec![
-                it.topic.clone(),
-                it.partition.to_string(),
+                partition.topic.clone(),
+                partition.partition.to_string(),
                 join_with_commas(&now.replicas),
                 then(replicas),
             ]

@@ -124,7 +124,7 @@ fn sink_lag(info: &Value, snapshot: Option<&Snapshot>) -> Option<i64> {
     let committed: BTreeSet<(&str, i32)> = group
         .partitions
         .iter()
-        .filter(|(_, it)| it.position.committed.is_some())
+        .filter(|(_, status)| status.position.committed.is_some())
         .map(|(name, _)| (name.topic.as_str(), name.partition))
         .collect_set();
 
@@ -132,11 +132,11 @@ fn sink_lag(info: &Value, snapshot: Option<&Snapshot>) -> Option<i64> {
     for topic in snapshot?
         .topics
         .iter()
-        .filter(|it| subscription.has(it.name()))
+        .filter(|topic| subscription.has(topic.name()))
     {
-        for (index, it) in (0..).zip(&topic.partitions) {
+        for (index, log) in (0..).zip(&topic.partitions) {
             if !committed.contains(&(topic.name(), index)) {
-                lag = Some(lag.unwrap_or(0).saturating_add(it.end? - it.start?));
+                lag = Some(lag.unwrap_or(0).saturating_add(log.end? - log.start?));
             }
         }
     }
@@ -159,7 +159,7 @@ pub(super) fn is_degraded(status: &Value) -> bool {
     match state_of(status) {
         "UNASSIGNED" => true,
         "RUNNING" => parts
-            .filter_map(|it| it["last_error"]["timestamp"].as_i64())
+            .filter_map(|part| part["last_error"]["timestamp"].as_i64())
             .any(|time| time > now_ms() - RECENT_ERROR_MS),
         _ => false,
     }
@@ -191,10 +191,11 @@ async fn connector_row(
     snapshot: Option<&Snapshot>,
 ) -> Value {
     let trace = |part: &Value| part["trace"].as_str().map(mask_url_passwords);
-    let task = |it: &Value| {
-        let worker = str_or_empty(&it["worker_id"]);
-        let progress = task_progress(&progress[str_or_empty(&info["name"])][it["id"].to_string()]);
-        json!({"id": it["id"], "state": it["state"], "worker": worker, "trace": trace(it), "lastError": last_error(it), "progress": progress})
+    let task = |task: &Value| {
+        let worker = str_or_empty(&task["worker_id"]);
+        let progress =
+            task_progress(&progress[str_or_empty(&info["name"])][task["id"].to_string()]);
+        json!({"id": task["id"], "state": task["state"], "worker": worker, "trace": trace(task), "lastError": last_error(task), "progress": progress})
     };
     let group = sink_group(info, snapshot);
     let delay = async { mirror_delay(call, snapshot?, &info["config"]).await }.await;
@@ -207,27 +208,27 @@ async fn connector_row(
     })
 }
 
-fn ledger_entry(call: &ApiCall, rest: &RestClient, connector: &str, it: &Value) -> Value {
+fn ledger_entry(call: &ApiCall, rest: &RestClient, connector: &str, entry: &Value) -> Value {
     // The connector suggests this command without knowing how to reach its worker.
     let words = format!(
         "snapshot {} {}",
         shell_word(connector),
-        shell_word(str_or_empty(&it["table"]))
+        shell_word(str_or_empty(&entry["table"]))
     );
     let command = cli_command(call, rest, &words);
-    let fix = mask_url_passwords(str_or_empty(&it["cure"]))
+    let fix = mask_url_passwords(str_or_empty(&entry["cure"]))
         .replace(&format!("ottla connect {words}"), &format!("'{command}'"));
-    let sighting = |it: &Value| json!({"offset": it["offset"].as_str(), "timeMs": it["timestamp"].as_i64().unwrap_or_default()});
+    let sighting = |sighting: &Value| json!({"offset": sighting["offset"].as_str(), "timeMs": sighting["timestamp"].as_i64().unwrap_or_default()});
     json!({
-        "table": str_or_empty(&it["table"]), "column": it["column"].as_str(), "count": long_as_string(it["count"].as_i64()),
-        "problem": mask_url_passwords(str_or_empty(&it["problem"])), "commands": Vec::from_iter(fix.contains(&command).then_some(&command)),
-        "cure": fix, "first": sighting(&it["first"]), "last": sighting(&it["last"]),
+        "table": str_or_empty(&entry["table"]), "column": entry["column"].as_str(), "count": long_as_string(entry["count"].as_i64()),
+        "problem": mask_url_passwords(str_or_empty(&entry["problem"])), "commands": Vec::from_iter(fix.contains(&command).then_some(&command)),
+        "cure": fix, "first": sighting(&entry["first"]), "last": sighting(&entry["last"]),
     })
 }
 
-fn table_snapshot(it: &Value) -> Value {
-    let error = it["error"].as_str().map(mask_url_passwords);
-    json!({"table": str_or_empty(&it["table"]), "state": str_or_empty(&it["state"]), "rows": long_as_string(it["rows"].as_i64()), "error": error})
+fn table_snapshot(snapshot: &Value) -> Value {
+    let error = snapshot["error"].as_str().map(mask_url_passwords);
+    json!({"table": str_or_empty(&snapshot["table"]), "state": str_or_empty(&snapshot["state"]), "rows": long_as_string(snapshot["rows"].as_i64()), "error": error})
 }
 
 pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
@@ -369,11 +370,11 @@ pub(crate) async fn details(call: &ApiCall) -> Result<Value> {
         let shown = secrets.shown(name, str_or_empty(value));
         json!({"name": name, "isSecret": shown.is_none(), "value": shown})
     });
-    let offset = |it: &Value| json!({"partition": mask_url_passwords(&it["partition"].to_string()), "offset": it["offset"].to_string()});
+    let offset = |entry: &Value| json!({"partition": mask_url_passwords(&entry["partition"].to_string()), "offset": entry["offset"].to_string()});
     Ok(json!({
         "connector": connector_row(call, &info, &status, &progress.unwrap_or_default(), snapshot.as_deref()).await, "config": config.collect::<Value>(),
         "topics": array_or_empty(&topics[name]["topics"]), "group": (info["type"] == "sink" && info["config"].is_object()).then(|| sink_group_id(&info)),
-        "ledger": ledger_entries(&status).iter().map(|it| ledger_entry(call, rest, name, it)).collect::<Value>(),
+        "ledger": ledger_entries(&status).iter().map(|entry| ledger_entry(call, rest, name, entry)).collect::<Value>(),
         "snapshots": snapshots_of(&status).iter().map(table_snapshot).collect::<Value>(),
         "offsets": array_or_empty(&offsets["offsets"]).iter().take(MAX_ROWS).map(offset).collect::<Value>(),
     }))
@@ -386,7 +387,7 @@ pub(crate) async fn plugins(call: &ApiCall) -> Result<Value> {
         .await?
         .get("/connector-plugins")
         .await?;
-    let row = |it: &Value| json!({"class": str_or_empty(&it["class"]), "type": str_or_empty(&it["type"]), "version": str_or_empty(&it["version"])});
+    let row = |plugin: &Value| json!({"class": str_or_empty(&plugin["class"]), "type": str_or_empty(&plugin["type"]), "version": str_or_empty(&plugin["version"])});
     Ok(json!({"rows": array_or_empty(&plugins).iter().map(row).collect::<Value>()}))
 }
 
@@ -442,7 +443,7 @@ impl ConfigEdit {
                 && [old.get(*name), config.get(*name)]
                     .iter()
                     .flatten()
-                    .any(|it| is_connection_key(name, str_or_empty(it)))
+                    .any(|value| is_connection_key(name, str_or_empty(value)))
         };
 
         if let Some(((secret, _), address)) = old
@@ -500,11 +501,11 @@ pub(crate) async fn validate(call: &ApiCall) -> Result<Value> {
     let definitions = array_or_empty(&edit.checked["configs"])
         .iter()
         .map(|key| &key["definition"])
-        .filter(|it| it.is_object());
-    let keys = definitions.map(|it| {
-        let is_secret = it["type"] == "PASSWORD";
-        let default = it["default_value"].as_str().filter(|_| !is_secret);
-        json!({"name": it["name"], "isRequired": it["required"] == true, "isSecret": is_secret, "default": default, "doc": str_or_empty(&it["documentation"])})
+        .filter(|definition| definition.is_object());
+    let keys = definitions.map(|definition| {
+        let is_secret = definition["type"] == "PASSWORD";
+        let default = definition["default_value"].as_str().filter(|_| !is_secret);
+        json!({"name": definition["name"], "isRequired": definition["required"] == true, "isSecret": is_secret, "default": default, "doc": str_or_empty(&definition["documentation"])})
     });
     let errors = edit
         .errors()
@@ -698,12 +699,12 @@ pub(crate) async fn clear_ledger(call: &ApiCall) -> Result<ChangePlan<'_>> {
     );
     let entries = ledger_entries(&status)
         .iter()
-        .filter(|it| it["table"] == table)
-        .map(|it| ledger_entry(call, rest, name, it));
+        .filter(|entry| entry["table"] == table)
+        .map(|entry| ledger_entry(call, rest, name, entry));
     let rows = entries
-        .map(|it| {
+        .map(|entry| {
             ["column", "problem"]
-                .map(|field| str_or_empty(&it[field]).to_owned())
+                .map(|field| str_or_empty(&entry[field]).to_owned())
                 .into()
         })
         .collect();
@@ -762,15 +763,15 @@ async fn with_timeout<T>(work: impl Future<Output = anyhow::Result<T>>) -> Resul
 pub(crate) async fn dead_letters(call: &ApiCall) -> Result<Value> {
     let mut queue = open_dead_letter_queue(call, call.clients().connect().await?).await?;
     let causes = with_timeout(count_by_cause(&mut queue, true)).await?;
-    let rows = causes.iter().map(|it| {
-        let message = mask_url_passwords(&it.message);
+    let rows = causes.iter().map(|cause| {
+        let message = mask_url_passwords(&cause.message);
         json!({
-            "cause": message, "stage": it.stage, "message": message, "count": it.count, "firstTime": long_as_string(it.times.0), "lastTime": long_as_string(it.times.1),
-            "example": {"topic": queue.topic, "partition": it.partition, "offset": long_as_string(it.offset)},
+            "cause": message, "stage": cause.stage, "message": message, "count": cause.count, "firstTime": long_as_string(cause.times.0), "lastTime": long_as_string(cause.times.1),
+            "example": {"topic": queue.topic, "partition": cause.partition, "offset": long_as_string(cause.offset)},
         })
     });
     Ok(
-        json!({"topic": queue.topic, "waiting": causes.iter().map(|it| it.count).sum::<u64>(), "causes": rows.collect::<Value>(), "notes": []}),
+        json!({"topic": queue.topic, "waiting": causes.iter().map(|cause| cause.count).sum::<u64>(), "causes": rows.collect::<Value>(), "notes": []}),
     )
 }
 

@@ -79,7 +79,7 @@ async fn connectors(call: &ApiCall, topic: &str) -> Result<Vec<String>> {
         .as_object()
         .into_iter()
         .flatten()
-        .map(|(_, it)| &it["info"])
+        .map(|(_, connector)| &connector["info"])
         .collect();
     let mut readers = Vec::new();
     let mut writers = Vec::new();
@@ -104,16 +104,18 @@ async fn connectors(call: &ApiCall, topic: &str) -> Result<Vec<String>> {
             let has_used = used.as_ref().is_ok_and(|used| {
                 array_or_empty(&used[name]["topics"])
                     .iter()
-                    .any(|it| it == topic)
+                    .any(|candidate| candidate == topic)
             });
             let is_named = TOPIC_KEYS.iter().any(|key| {
                 str_or_empty(&info["config"][key])
                     .split(',')
-                    .any(|it| it.trim() == topic)
+                    .any(|candidate| candidate.trim() == topic)
             });
 
             match info["type"] == "sink" {
-                true if dead_letter_topic(info).is_ok_and(|it| it == topic) => queues.push(name),
+                true if dead_letter_topic(info).is_ok_and(|candidate| candidate == topic) => {
+                    queues.push(name)
+                }
                 true if has_used || subscribes_to(info, topic) => readers.push(name),
                 false if has_used || is_named => writers.push(name),
                 false if used.is_err() => unknown.push(name),
@@ -150,8 +152,8 @@ async fn sql(call: &ApiCall, topic: &str) -> Result<Vec<String>> {
         let all = ask(format!("SHOW {};", list.to_uppercase())).await?;
         let names: Vec<&str> = array_or_empty(&all[0][list])
             .iter()
-            .filter(|it| it["topic"] == topic)
-            .map(|it| str_or_empty(&it["name"]))
+            .filter(|source| source["topic"] == topic)
+            .map(|source| str_or_empty(&source["name"]))
             .collect();
         for name in &names {
             described.push(ask(format!("DESCRIBE `{}`;", name.replace('`', "``"))).await?);
@@ -167,11 +169,11 @@ async fn sql(call: &ApiCall, topic: &str) -> Result<Vec<String>> {
     for (field, verb) in [("readQueries", "read"), ("writeQueries", "written")] {
         let queries = described
             .iter()
-            .flat_map(|it| array_or_empty(&it[0]["sourceDescription"][field]));
+            .flat_map(|description| array_or_empty(&description[0]["sourceDescription"][field]));
         sentences.extend(sentence_with_names(
             &format!("Topic '{topic}' is {verb} by"),
             "query",
-            queries.map(|it| str_or_empty(&it["id"])).collect(),
+            queries.map(|query| str_or_empty(&query["id"])).collect(),
         ));
     }
 

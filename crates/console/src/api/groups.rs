@@ -100,11 +100,11 @@ pub(crate) async fn details(call: &ApiCall) -> Result<Value> {
     }
 
     let offset = |(partition, status): &(TopicPartition, PartitionStatus)| {
-        let it = &status.position;
+        let position = &status.position;
         json!({
-            "topic": partition.topic, "partition": partition.partition, "committed": long_as_string(it.committed), "end": long_as_string(it.log.end),
-            "lag": long_as_string(it.committed.and(it.unread())), "firstUnread": long_as_string(it.first_unread()), "member": current.member_of(status).map(|it| &it.id),
-            "lagSeconds": it.committed.and(it.lag_ms(current.sampled_ms)).map(|ms| ms as f64 / 1000.0), "deleted": long_as_string(it.deleted()),
+            "topic": partition.topic, "partition": partition.partition, "committed": long_as_string(position.committed), "end": long_as_string(position.log.end),
+            "lag": long_as_string(position.committed.and(position.unread())), "firstUnread": long_as_string(position.first_unread()), "member": current.member_of(status).map(|member| &member.id),
+            "lagSeconds": position.committed.and(position.lag_ms(current.sampled_ms)).map(|ms| ms as f64 / 1000.0), "deleted": long_as_string(position.deleted()),
         })
     };
 
@@ -116,11 +116,11 @@ pub(crate) async fn details(call: &ApiCall) -> Result<Value> {
         json!([])
     };
     answer["offsets"] = current.partitions.iter().map(offset).collect();
-    answer["members"] = Value::from_iter(current.members().iter().map(|it| {
-        let assignment = by_topic(it.assignment.iter().map(|partition| (&partition.topic, partition.partition)));
+    answer["members"] = Value::from_iter(current.members().iter().map(|member| {
+        let assignment = by_topic(member.assignment.iter().map(|partition| (&partition.topic, partition.partition)));
         let assignment: Value =
             assignment.into_iter().map(|(topic, partitions)| json!({"topic": topic, "partitions": partitions})).collect();
-        json!({"id": it.id, "clientId": it.client_id, "host": it.host, "instanceId": it.instance_id, "assignment": assignment})
+        json!({"id": member.id, "clientId": member.client_id, "host": member.host, "instanceId": member.instance_id, "assignment": assignment})
     }));
     Ok(view.add_freshness(answer))
 }
@@ -396,7 +396,12 @@ pub(crate) async fn delete_offsets(call: &ApiCall) -> Result<ChangePlan<'_>> {
         .into_iter()
         .filter(|(partition, _)| partition.topic == topic);
     let (rows, partitions): (Vec<_>, Vec<_>) = offsets
-        .filter_map(|(at, it)| Some((vec![at.partition.to_string(), it?.offset.to_string()], at)))
+        .filter_map(|(at, committed)| {
+            Some((
+                vec![at.partition.to_string(), committed?.offset.to_string()],
+                at,
+            ))
+        })
         .unzip();
 
     if partitions.is_empty() {

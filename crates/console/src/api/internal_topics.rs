@@ -28,11 +28,13 @@ pub(crate) async fn check_action(
         ))
     };
     match (keeper, touch) {
-        (Some(it @ TopicOwner::SqlCommands), TopicAction::Write) => {
-            Err(refused(it, "write to").advise("run the statement on the SQL page"))
+        (Some(owner @ TopicOwner::SqlCommands), TopicAction::Write) => {
+            Err(refused(owner, "write to").advise("run the statement on the SQL page"))
         }
-        (Some(it), TopicAction::Declare) if it.has_secrets() => Err(refused(it, "let SQL use")
-            .advise("open the topic's records, which are shown without their secrets")),
+        (Some(owner), TopicAction::Declare) if owner.has_secrets() => {
+            Err(refused(owner, "let SQL use")
+                .advise("open the topic's records, which are shown without their secrets"))
+        }
         (Some(TopicOwner::ConnectConfigs), _) => {
             call.clients().require_connectors_allowed().map(|()| keeper)
         }

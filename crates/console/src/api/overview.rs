@@ -60,25 +60,25 @@ fn links(check: &str, items: &[Value]) -> Vec<Value> {
 }
 
 fn from_health_check(check: &Value) -> Value {
-    let finding = |it: &Value| {
-        let message = to_sentence(str_or_empty(&it["message"]));
-        let advice = to_sentence(str_or_empty(&it["advice"]));
+    let finding = |finding: &Value| {
+        let message = to_sentence(str_or_empty(&finding["message"]));
+        let advice = to_sentence(str_or_empty(&finding["advice"]));
         let lists_topics = [
             "topicNotTiered",
             "secretTopicNotBackedUp",
             "topicBackupPending",
         ]
-        .contains(&str_or_empty(&it["kind"]));
+        .contains(&str_or_empty(&finding["kind"]));
         let subject = if lists_topics {
             "topics"
         } else {
             str_or_empty(&check["name"])
         };
-        let links = links(subject, array_or_empty(&it["items"]));
-        let mut shown = json!({"severity": it["severity"], "message": message, "advice": advice, "commands": it["commands"], "links": links});
+        let links = links(subject, array_or_empty(&finding["items"]));
+        let mut shown = json!({"severity": finding["severity"], "message": message, "advice": advice, "commands": finding["commands"], "links": links});
 
         // The message of the cause already tells of it.
-        if it["isEffect"] == true {
+        if finding["isEffect"] == true {
             shown[EFFECT] = "".into();
         }
 
@@ -88,7 +88,7 @@ fn from_health_check(check: &Value) -> Value {
     let mut shown = check.clone();
     shown["findings"] = array_or_empty(&check["findings"])
         .iter()
-        .filter(|it| it["severity"] != "ok")
+        .filter(|finding| finding["severity"] != "ok")
         .map(finding)
         .collect();
     shown
@@ -113,7 +113,9 @@ fn merge_effects(checks: &mut [Value]) {
         let findings = array_or_empty(&check["findings"]).to_vec();
         let mut kept = Vec::new();
         for mut finding in findings {
-            let effect = finding.as_object_mut().and_then(|it| it.remove(EFFECT));
+            let effect = finding
+                .as_object_mut()
+                .and_then(|fields| fields.remove(EFFECT));
             let (Some(cause), Some(effect)) = (&mut cause, effect) else {
                 kept.push(finding);
                 continue;
@@ -319,7 +321,8 @@ async fn connectors_check(call: &ApiCall) -> Value {
         .and_then(Value::as_object)
         .into_iter()
         .flatten();
-    let has_failed = |(_, it): &(&String, &Value)| state_of(&it["status"]) == "FAILED";
+    let has_failed =
+        |(_, connector): &(&String, &Value)| state_of(&connector["status"]) == "FAILED";
     let failed: Vec<&str> = all
         .clone()
         .filter(has_failed)
@@ -333,16 +336,16 @@ async fn connectors_check(call: &ApiCall) -> Value {
 
     let troubled: Vec<&str> = all
         .clone()
-        .filter(|(_, it)| is_degraded(&it["status"]))
+        .filter(|(_, connector)| is_degraded(&connector["status"]))
         .map(|(name, _)| name.as_str())
         .collect();
     let unassigned = all
         .clone()
-        .filter(|(_, it)| state_of(&it["status"]) == "UNASSIGNED")
+        .filter(|(_, connector)| state_of(&connector["status"]) == "UNASSIGNED")
         .count();
     let differing: Vec<&str> = all
         .clone()
-        .filter(|(_, it)| !ledger_entries(&it["status"]).is_empty())
+        .filter(|(_, connector)| !ledger_entries(&connector["status"]).is_empty())
         .map(|(name, _)| name.as_str())
         .collect();
 
@@ -397,15 +400,15 @@ async fn queries_check(call: &ApiCall) -> Option<(Value, Vec<String>)> {
 
     let all = Some(array_or_empty(&answer[0]["queries"]))
         .filter(|all| !all.is_empty() || !not_checked.is_empty())?;
-    let has_failed = |it: &&Value| {
+    let has_failed = |query: &&Value| {
         ["ERROR", "UNRESPONSIVE"]
             .iter()
-            .any(|state| it["statusCount"][*state].as_u64() > Some(0))
+            .any(|state| query["statusCount"][*state].as_u64() > Some(0))
     };
     let failed: Vec<&str> = all
         .iter()
         .filter(has_failed)
-        .map(|it| str_or_empty(&it["id"]))
+        .map(|query| str_or_empty(&query["id"]))
         .collect();
 
     let mut check = check_result(
@@ -418,7 +421,7 @@ async fn queries_check(call: &ApiCall) -> Option<(Value, Vec<String>)> {
     );
     check["name"] = "queries".into();
 
-    let has_error = |it: &Value| it["statusCount"]["ERROR"].as_u64() > Some(0);
+    let has_error = |query: &Value| query["statusCount"]["ERROR"].as_u64() > Some(0);
     mark_effect(&mut check, !all.iter().any(has_error));
     Some((check, failed.into_iter().map(str::to_owned).collect()))
 }

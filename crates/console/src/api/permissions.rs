@@ -24,8 +24,8 @@ async fn denied(operations: &[AclOperation], allowed: impl Future<Output = Optio
         .filter(|bits| *bits > 0);
     operations
         .iter()
-        .filter(|it| allowed.is_some_and(|bits| bits & (1 << it.code()) == 0))
-        .map(|it| it.name())
+        .filter(|operation| allowed.is_some_and(|bits| bits & (1 << operation.code()) == 0))
+        .map(|operation| operation.name())
         .collect()
 }
 
@@ -59,7 +59,7 @@ pub(super) async fn denied_on_topic(call: &ApiCall, name: &str) -> Value {
                 connection
                     .version_of::<MetadataRequest>()
                     .ok()
-                    .filter(|it| *it >= 8)?
+                    .filter(|version| *version >= 8)?
                     .min(10),
             )
             .await
@@ -99,7 +99,7 @@ pub(super) async fn denied_on_group(call: &ApiCall, name: &str) -> Value {
         let version = connection
             .version_of::<DescribeGroupsRequest>()
             .ok()
-            .filter(|it| *it >= 3)?
+            .filter(|version| *version >= 3)?
             .min(5);
 
         Some(

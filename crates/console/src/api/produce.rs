@@ -38,7 +38,8 @@ pub(crate) async fn subjects(call: &ApiCall) -> Result<Value> {
     let topic = call.topic(call.name("topic")?).await?;
     let [key, value] = PartSchema::for_key_and_value(call, &topic.name).await;
     let (keys, values) = tokio::try_join!(key.choices(), value.choices())?;
-    let [key, value] = [&keys, &values].map(|types| types.first().map(|it| &it["subject"]));
+    let [key, value] =
+        [&keys, &values].map(|types| types.first().map(|record_type| &record_type["subject"]));
     Ok(json!({"key": key, "value": value, "keyTypes": keys, "valueTypes": values}))
 }
 
@@ -111,7 +112,7 @@ async fn encode_key_or_value(
 
     // Encode an edited record with its original schema version, falling back to the latest.
     if let Some((original, bytes)) =
-        original.and_then(|it| Some((it, key_or_value(it, typed.part)?)))
+        original.and_then(|record| Some((record, key_or_value(record, typed.part)?)))
         && let Some(writer) = typed.writer_for_record(&original.headers, bytes).await?
     {
         let encoded = writer.encode_typed(typed.part, text).map(Some);
@@ -217,7 +218,7 @@ fn cli_command(call: &ApiCall, topic: &str, records: &[ParsedRecord]) -> String 
             line["headers"] = record
                 .headers
                 .iter()
-                .map(|it| json!({"key": bytes(Some(&it.key)), "value": bytes(it.value.as_deref())}))
+                .map(|header| json!({"key": bytes(Some(&header.key)), "value": bytes(header.value.as_deref())}))
                 .collect();
         }
         if let Some(partition) = record.partition {
@@ -266,7 +267,7 @@ async fn plan_produce<'a>(
     if let Some(partition) = records
         .iter()
         .filter_map(|record| record.partition)
-        .find(|it| metadata.partition(*it).is_none())
+        .find(|partition| metadata.partition(*partition).is_none())
     {
         return Err(Cause::Invalid
             .because(format!("topic '{topic}' has no partition {partition}"))
@@ -318,10 +319,10 @@ async fn plan_produce<'a>(
         command,
         Box::pin(write(call, topic, records)),
     );
-    let plan = parts.iter().fold(plan, |plan, it| {
+    let plan = parts.iter().fold(plan, |plan, schema| {
         plan.pin_value(
-            it.part.name(),
-            json!({"subject": it.subject, "message": it.message}),
+            schema.part.name(),
+            json!({"subject": schema.subject, "message": schema.message}),
         )
     });
     Ok(plan
@@ -525,7 +526,9 @@ pub(crate) async fn import(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let read = read_all(
         call.text("lines")?,
         MAX_IMPORTED_RECORDS,
-        parts.each_ref().map(|it| it.has_schema() && !keeps_bytes),
+        parts
+            .each_ref()
+            .map(|schema| schema.has_schema() && !keeps_bytes),
     );
     let (mut records, are_json): (Vec<_>, Vec<_>) =
         read.map_err(import_problem)?.into_iter().unzip();

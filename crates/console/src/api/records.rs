@@ -243,7 +243,7 @@ async fn tail_topic(
             if (is_over && !rows.is_empty())
                 || ((is_over || !is_backward) && told.is_none_or(|told| told.elapsed() > pause))
             {
-                let range = |(partition, it): (&i32, &std::ops::Range<i64>)| json!({"partition": partition, "from": long_as_string(it.start), "to": long_as_string(it.end)});
+                let range = |(partition, offsets): (&i32, &std::ops::Range<i64>)| json!({"partition": partition, "from": long_as_string(offsets.start), "to": long_as_string(offsets.end)});
                 let mut event = json!({"scanned": long_as_string(scanned + scan.scanned), "skipped": long_as_string(skipped), "cursor": null, "isLast": false});
                 event["left"] = long_as_string(if is_over { 0 } else { scan.left() });
                 event["notes"] = scan.notes.clone().into();

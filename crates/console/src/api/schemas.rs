@@ -37,7 +37,13 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
             .await,
         ) {
             let (schema_type, version, id) = latest
-                .map(|it| (Some(it.schema.schema_type.name()), it.version, it.id))
+                .map(|latest| {
+                    (
+                        Some(latest.schema.schema_type.name()),
+                        latest.version,
+                        latest.id,
+                    )
+                })
                 .unwrap_or_default();
             rows.push(json!({"name": name, "type": schema_type, "version": version, "id": id}));
         }
@@ -121,8 +127,8 @@ fn cli_command(call: &ApiCall, words: &str) -> Result<String> {
 fn references(call: &ApiCall) -> Result<Vec<Reference>> {
     call.items("references")?
         .iter()
-        .map(|it| {
-            Reference::from_exact_json(it)
+        .map(|reference| {
+            Reference::from_exact_json(reference)
                 .ok_or_else(|| invalid_field("references", "names with a subject and a version"))
         })
         .collect()
@@ -185,10 +191,13 @@ pub(crate) async fn register(call: &ApiCall) -> Result<ChangePlan<'_>> {
         flag("format", call.text("type")?.to_lowercase()),
         flag("subject", subject)
     );
-    words.extend(references(call)?.iter().map(|it| {
+    words.extend(references(call)?.iter().map(|reference| {
         flag(
             "reference",
-            format!("{}={}@{}", it.name, it.subject, it.version),
+            format!(
+                "{}={}@{}",
+                reference.name, reference.subject, reference.version
+            ),
         )
     }));
 

@@ -75,9 +75,9 @@ pub(crate) async fn details(call: &ApiCall) -> Result<Value> {
             .because(format!("topic '{name}' is new"))
             .advise("try again in a moment")
     })?;
-    let partitions = topic.metadata.partitions.iter().zip(&topic.partitions).map(|(it, log)| {
+    let partitions = topic.metadata.partitions.iter().zip(&topic.partitions).map(|(info, log)| {
         json!({
-            "partition": it.partition, "leader": it.leader, "replicas": it.replicas, "isr": it.isr, "start": long_as_string(log.start), "end": long_as_string(log.end),
+            "partition": info.partition, "leader": info.leader, "replicas": info.replicas, "isr": info.isr, "start": long_as_string(log.start), "end": long_as_string(log.end),
             "bytes": log.bytes, "remoteBytes": log.remote_bytes, "pending": long_as_string(log.pending),
         })
     });
@@ -116,8 +116,8 @@ pub(crate) async fn producers(call: &ApiCall) -> Result<Value> {
     let led = topic
         .partitions
         .iter()
-        .filter(|it| it.leader.is_some())
-        .map(|it| TopicPartition::new(&topic.name, it.partition));
+        .filter(|info| info.leader.is_some())
+        .map(|info| TopicPartition::new(&topic.name, info.partition));
     let mut producers = Vec::new();
 
     for (partition, states) in call
@@ -134,10 +134,10 @@ pub(crate) async fn producers(call: &ApiCall) -> Result<Value> {
     }
 
     producers.shared_sort_by_key(|(_, state)| std::cmp::Reverse(state.last_timestamp));
-    let rows = producers.iter().take(MAX_PRODUCERS).map(|(partition, it)| {
+    let rows = producers.iter().take(MAX_PRODUCERS).map(|(partition, producer)| {
         json!({
-            "partition": partition, "producerId": long_as_string(it.producer_id), "epoch": it.producer_epoch, "lastSequence": it.last_sequence,
-            "lastTime": long_as_string(it.last_timestamp), "transactionStart": long_as_string(it.current_transaction_start_offset),
+            "partition": partition, "producerId": long_as_string(producer.producer_id), "epoch": producer.producer_epoch, "lastSequence": producer.last_sequence,
+            "lastTime": long_as_string(producer.last_timestamp), "transactionStart": long_as_string(producer.current_transaction_start_offset),
         })
     });
     Ok(json!({"rows": rows.collect::<Value>()}))
@@ -262,7 +262,7 @@ pub(crate) async fn truncate(call: &ApiCall) -> Result<ChangePlan<'_>> {
             .await?
             .partitions
             .iter()
-            .map(|it| it.partition)
+            .map(|info| info.partition)
             .collect(),
         |chosen| vec![chosen],
     );
@@ -294,9 +294,9 @@ pub(crate) async fn truncate(call: &ApiCall) -> Result<ChangePlan<'_>> {
         "record",
     );
 
-    let rows = doomed.iter().map(|(it, offsets)| {
+    let rows = doomed.iter().map(|(partition, offsets)| {
         [
-            it.partition.into(),
+            partition.partition.into(),
             offsets.start,
             offsets.end.max(offsets.start),
             size(offsets),

@@ -81,7 +81,7 @@ async fn find_open_in_partitions(
         open.extend(
             states
                 .into_iter()
-                .filter(|it| it.current_transaction_start_offset.is_some())
+                .filter(|state| state.current_transaction_start_offset.is_some())
                 .map(|state| (partition.clone(), state)),
         );
     }
@@ -103,7 +103,7 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
         .into_values()
     {
         match listed {
-            Ok(listed) => ids.extend(listed.into_iter().map(|it| it.transactional_id)),
+            Ok(listed) => ids.extend(listed.into_iter().map(|listing| listing.transactional_id)),
             Err(error) if error.is_unsupported_version() => return Err(error.into()),
             Err(error) => gaps = vec![Problem::from(error).of("transactions may be missing")],
         }
@@ -113,9 +113,9 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
         .describe_transactions(&ids)
         .await
         .into_iter()
-        .filter_map(|(id, it)| Some((id, it.ok()?)));
+        .filter_map(|(id, result)| Some((id, result.ok()?)));
     let described: Vec<_> = described
-        .filter(|(_, it)| OPEN_STATES.contains(&it.state))
+        .filter(|(_, transaction)| OPEN_STATES.contains(&transaction.state))
         .collect();
 
     let open = find_open_in_partitions(
@@ -123,7 +123,7 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
         admin,
         described
             .iter()
-            .flat_map(|(_, it)| it.topic_partitions.clone())
+            .flat_map(|(_, transaction)| transaction.topic_partitions.clone())
             .collect(),
         &mut gaps,
     )
@@ -133,7 +133,7 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
         .list_offsets(
             &open
                 .iter()
-                .map(|(it, _)| (it.clone(), OffsetSpec::Latest))
+                .map(|(partition, _)| (partition.clone(), OffsetSpec::Latest))
                 .collect(),
             IsolationLevel::ReadUncommitted,
         )
@@ -154,17 +154,19 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
 
     let now_ms = now_ms();
     let mut rows = Vec::new();
-    for (id, it) in &described {
+    for (id, transaction) in &described {
         let own = by_producer
-            .entry(it.producer_id)
+            .entry(transaction.producer_id)
             .or_default()
-            .extract_if(.., |(partition, _)| it.topic_partitions.contains(partition));
-        let age = it
+            .extract_if(.., |(partition, _)| {
+                transaction.topic_partitions.contains(partition)
+            });
+        let age = transaction
             .transaction_start_time_ms
             .map(|start| now_ms.saturating_sub(start));
-        let partitions = own.map(|it| held(&it)).collect::<Value>();
+        let partitions = own.map(|entry| held(&entry)).collect::<Value>();
         rows.push(json!({
-            "id": id, "producerId": long_as_string(it.producer_id), "state": it.state.name(), "ageMs": age, "timeoutMs": it.transaction_timeout_ms,
+            "id": id, "producerId": long_as_string(transaction.producer_id), "state": transaction.state.name(), "ageMs": age, "timeoutMs": transaction.transaction_timeout_ms,
             "isHanging": false, "partitions": partitions,
         }));
     }

@@ -69,12 +69,12 @@ pub(crate) async fn bounds(
         topic
             .partitions
             .iter()
-            .filter(|it| chosen.is_none_or(|chosen| chosen == it.partition))
+            .filter(|info| chosen.is_none_or(|chosen| chosen == info.partition))
     };
     let list = |spec, isolation| async move {
         let led = partitions()
-            .filter(|it| it.leader.is_some())
-            .map(|it| (TopicPartition::new(&topic.name, it.partition), spec));
+            .filter(|info| info.leader.is_some())
+            .map(|info| (TopicPartition::new(&topic.name, info.partition), spec));
         admin.list_offsets(&led.collect(), isolation).await
     };
     let (starts, stables, ends) = tokio::join!(
@@ -100,7 +100,7 @@ pub(crate) async fn bounds(
     }
 
     let missing: Vec<i32> = partitions()
-        .map(|it| it.partition)
+        .map(|info| info.partition)
         .filter(|partition| !bounds.contains_key(partition))
         .collect();
 
@@ -155,7 +155,7 @@ pub(crate) async fn fetch(
     let cluster = &cluster.until(tokio::time::Instant::now() + cluster.call_timeout());
     let partitions: Vec<TopicPartition> = wanted
         .iter()
-        .map(|it| TopicPartition::new(topic, it.partition))
+        .map(|spec| TopicPartition::new(topic, spec.partition))
         .collect();
     let mut requests = BTreeMap::<(i32, bool), Vec<FetchPartition>>::new();
     let mut answers = Vec::new();
@@ -188,7 +188,7 @@ pub(crate) async fn fetch(
     let sending = requests
         .into_iter()
         .map(|((broker, is_stable), partitions)| async move {
-            let numbers: Vec<i32> = partitions.iter().map(|it| it.partition).collect();
+            let numbers: Vec<i32> = partitions.iter().map(|fetch| fetch.partition).collect();
             let answers = send(cluster, broker, topic, is_stable, partitions).await;
             answers.unwrap_or_else(|error| {
                 numbers
@@ -212,13 +212,13 @@ async fn send(
     is_stable: bool,
     partitions: Vec<FetchPartition>,
 ) -> std::result::Result<Vec<(i32, FetchResult)>, ClientError> {
-    let asked: Vec<i32> = partitions.iter().map(|it| it.partition).collect();
+    let asked: Vec<i32> = partitions.iter().map(|fetch| fetch.partition).collect();
     let request = FetchRequest {
         max_wait_ms: MAX_WAIT_MS,
         min_bytes: 1,
-        max_bytes: partitions
-            .iter()
-            .fold(0, |sum: i32, it| sum.saturating_add(it.partition_max_bytes)),
+        max_bytes: partitions.iter().fold(0, |sum: i32, fetch| {
+            sum.saturating_add(fetch.partition_max_bytes)
+        }),
         isolation_level: i8::from(is_stable),
         topics: vec![FetchTopic {
             topic: topic.to_owned(),
@@ -238,7 +238,7 @@ async fn send(
         .responses
         .into_iter()
         .flat_map(|topic| topic.partitions)
-        .map(|it| (it.partition_index, it))
+        .map(|data| (data.partition_index, data))
         .collect();
     let topic: Arc<str> = topic.into();
 
@@ -333,7 +333,7 @@ impl FetchedPartition {
 fn apply_aborted_list(batches: &mut [Batch<'_>], aborted: &[AbortedTransaction]) {
     let mut aborted: Vec<(i64, i64)> = aborted
         .iter()
-        .map(|it| (it.first_offset, it.producer_id))
+        .map(|transaction| (transaction.first_offset, transaction.producer_id))
         .collect();
     aborted.sort_unstable();
 

@@ -93,7 +93,7 @@ fn to_jq_condition(field: &Value) -> Result<String> {
 
     Ok(format!(
         ".{} | {rest} | {test}",
-        first.iter().map(|it| step(it)).collect::<String>()
+        first.iter().map(|name| step(name)).collect::<String>()
     ))
 }
 

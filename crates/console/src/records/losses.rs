@@ -248,7 +248,7 @@ fn normalize_decimal(number: &str) -> Option<(bool, String, i64)> {
     let exponent = exponent
         .parse::<i32>()
         .ok()
-        .filter(|_| !all.is_empty() && all.bytes().all(|it| it.is_ascii_digit()))?;
+        .filter(|_| !all.is_empty() && all.bytes().all(|byte| byte.is_ascii_digit()))?;
     let power = i64::from(exponent) + all.trim_end_matches('0').len().abs_diff(all.len()) as i64
         - fraction.len() as i64;
     Some(match all.trim_matches('0') {

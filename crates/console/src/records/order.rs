@@ -41,7 +41,7 @@ pub(crate) fn order_spread_keys(records: &mut [ParsedRecord]) -> usize {
     for (at, record) in records
         .iter()
         .enumerate()
-        .filter(|(_, it)| it.key.is_some() && it.partition.is_some())
+        .filter(|(_, record)| record.key.is_some() && record.partition.is_some())
     {
         places.entry(record.key.clone()).or_default().push(at);
     }

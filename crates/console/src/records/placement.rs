@@ -83,11 +83,9 @@ impl KeySearch {
         }
 
         // Skip redacted keys, or a match would confirm a guessed secret.
-        let Some(places) = self
-            .found
-            .get_mut(key)
-            .filter(|_| secrets::hidden(owner, record).is_none_or(|it| it.key == record.key))
-        else {
+        let Some(places) = self.found.get_mut(key).filter(|_| {
+            secrets::hidden(owner, record).is_none_or(|hidden| hidden.key == record.key)
+        }) else {
             return;
         };
 
@@ -98,7 +96,13 @@ impl KeySearch {
         };
         places
             .entry(record.partition)
-            .and_modify(|it| *it = if it.offset < seen.offset { seen } else { *it })
+            .and_modify(|newest| {
+                *newest = if newest.offset < seen.offset {
+                    seen
+                } else {
+                    *newest
+                }
+            })
             .or_insert(seen);
     }
 
@@ -134,9 +138,9 @@ impl KeySearch {
             .get(key)
             .into_iter()
             .flatten()
-            .filter(|(_, it)| it.has_value)
+            .filter(|(_, seen)| seen.has_value)
             .collect();
-        places.shared_sort_by_key(|(_, it)| it.time);
+        places.shared_sort_by_key(|(_, seen)| seen.time);
         places
             .into_iter()
             .map(|(partition, _)| *partition)
@@ -271,7 +275,7 @@ impl Placement {
             };
 
             match (partition, &places[..]) {
-                (Some(partition), _) if places.iter().any(|it| it != partition) => {
+                (Some(partition), _) if places.iter().any(|place| place != partition) => {
                     astray.add(key, &places)
                 }
                 (None, []) if value.is_some() && home.is_none() => new.add(key, &chosen),
@@ -373,10 +377,10 @@ impl Placement {
         let list = |list: &str| {
             let list: BTreeSet<i32> = list
                 .split_terminator(',')
-                .map(|it| it.parse().ok())
+                .map(|number| number.parse().ok())
                 .collect::<Option<_>>()?;
             list.iter()
-                .all(|it| topic.partition(*it).is_some())
+                .all(|number| topic.partition(*number).is_some())
                 .then(|| Vec::from_iter(list))
         };
         let partitions: Vec<Vec<i32>> = text

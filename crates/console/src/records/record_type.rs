@@ -81,7 +81,7 @@ pub(crate) fn sample(resolved: &ResolvedSchema, message: Option<&str>) -> anyhow
             Generator::from_schema(&*schema, &resolved.dependencies, UnionEncoding::Named);
         codec.encode(
             &generator
-                .and_then(|mut it| it.record(&mut Random::new(1)))
+                .and_then(|mut generator| generator.record(&mut Random::new(1)))
                 .map_err(anyhow::Error::msg)?,
             &mut bytes,
         )?;

@@ -179,7 +179,7 @@ fn record_memory_bytes(record: &ConsumerRecord) -> usize {
     let headers: usize = record
         .headers
         .iter()
-        .map(|it| size_of_val(it) + it.key.len() + length(&it.value))
+        .map(|header| size_of_val(header) + header.key.len() + length(&header.value))
         .sum();
     length(&record.key) + length(&record.value) + headers
 }
@@ -208,7 +208,7 @@ impl<'a> Scan<'a> {
         let keep = (READ_AHEAD_ROWS
             / bounds
                 .values()
-                .filter(|it| !it.offsets.is_empty())
+                .filter(|range| !range.offsets.is_empty())
                 .count()
                 .max(1))
         .clamp(1, max_kept);

@@ -239,14 +239,14 @@ pub(crate) fn detail(
     let mut is_cut = record.headers.len() > MAX_HEADERS
         || array_or_empty(&headers)
             .iter()
-            .any(|it| it["value"]["isCut"] == true);
+            .any(|header| header["value"]["isCut"] == true);
 
     for (at, bytes) in [seen.key, seen.value].into_iter().enumerate() {
         let pieces = bytes.map(|bytes| {
             TextSpans::from_bytes(bytes, formats.parts[at], Layout::Indented, MAX_DETAIL_BYTES)
         });
-        is_cut |= pieces.as_ref().is_some_and(|it| it.is_cut);
-        detail[PARTS[at]] = json!(pieces.map(|it| it.pieces).unwrap_or_default());
+        is_cut |= pieces.as_ref().is_some_and(|shown| shown.is_cut);
+        detail[PARTS[at]] = json!(pieces.map(|shown| shown.pieces).unwrap_or_default());
         detail["draft"][PARTS[at]] = match formats.parts[at] {
             // Without the writer's schema, only the bytes are certain to hold the whole message.
             Format::PROTOBUF => editable_text(&record.into(), at, Format::HEX),

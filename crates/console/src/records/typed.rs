@@ -146,7 +146,7 @@ impl<'a> PartSchema<'a> {
             let subject = format!("{topic}-{}", part.name());
             let registry = call.clients().registry();
             let newest_type = key_or_value(&newest, part)
-                .filter(|it| has_schema_id(part, &newest.headers, it))
+                .filter(|bytes| has_schema_id(part, &newest.headers, bytes))
                 .map(|_| RecordType::default());
 
             let mut typed = PartSchema {
@@ -213,7 +213,7 @@ impl<'a> PartSchema<'a> {
             self.message = found
                 .message
                 .clone()
-                .filter(|name| all.iter().any(|it| it.1 == *name));
+                .filter(|name| all.iter().any(|entry| entry.1 == *name));
         }
 
         if self.newest.is_some() || !found.subjects.is_empty() {
@@ -244,8 +244,8 @@ impl<'a> PartSchema<'a> {
         subjects.extend(
             self.newest
                 .iter()
-                .filter(|it| !it.subjects.contains(&self.subject))
-                .filter_map(|it| it.subjects.first().cloned()),
+                .filter(|newest| !newest.subjects.contains(&self.subject))
+                .filter_map(|newest| newest.subjects.first().cloned()),
         );
 
         let mut choices = Vec::new();
@@ -260,9 +260,11 @@ impl<'a> PartSchema<'a> {
                 .collect();
             names.resize(names.len().max(1), None);
 
-            let used = names
-                .iter()
-                .position(|name| self.newest.as_ref().is_some_and(|it| it.message == *name));
+            let used = names.iter().position(|name| {
+                self.newest
+                    .as_ref()
+                    .is_some_and(|newest| newest.message == *name)
+            });
             names[..=used.unwrap_or(0)].rotate_right(1);
             choices.extend(
                 names
@@ -310,7 +312,7 @@ impl<'a> PartSchema<'a> {
             (_, newest) => {
                 let other = newest
                     .as_ref()
-                    .filter(|it| !it.subjects.contains(&self.subject))?
+                    .filter(|newest| !newest.subjects.contains(&self.subject))?
                     .subjects
                     .first()?;
                 Some(differs(format!("the subject {}", self.subject), other))
@@ -437,7 +439,7 @@ impl<'a> PartSchema<'a> {
             SchemaId::Id(id) => registry
                 .usages(id, Some(&self.subject), true)
                 .await
-                .map(|all| all.iter().any(|it| it.0 == self.subject)),
+                .map(|all| all.iter().any(|usage| usage.0 == self.subject)),
             SchemaId::Guid(_) => async {
                 registry
                     .look_up(
@@ -511,20 +513,20 @@ async fn newest_record(call: &ApiCall, topic: &str) -> Option<ParsedRecord> {
         .ok()?;
     let wanted = bounds
         .into_iter()
-        .filter(|(_, it)| !it.offsets.is_empty())
+        .filter(|(_, range)| !range.offsets.is_empty())
         .take(RECENT_PARTITIONS)
-        .map(|(partition, it)| FetchSpec {
+        .map(|(partition, range)| FetchSpec {
             partition,
-            offset: (it.offsets.end - RECENT_OFFSETS).max(it.offsets.start),
+            offset: (range.offsets.end - RECENT_OFFSETS).max(range.offsets.start),
             max_bytes: 256 << 10,
-            is_stable: it.stable == it.offsets.end,
+            is_stable: range.stable == range.offsets.end,
         });
 
     let mut newest = None;
     for fetched in fetch::fetch(admin.cluster(), topic, &wanted.collect::<Vec<_>>())
         .await
         .into_iter()
-        .filter_map(|(_, it)| it.ok())
+        .filter_map(|(_, result)| result.ok())
     {
         for batch in fetched
             .batches()
@@ -533,7 +535,7 @@ async fn newest_record(call: &ApiCall, topic: &str) -> Option<ParsedRecord> {
         {
             let records = batch
                 .records()
-                .map_while(|it| it.ok())
+                .map_while(|result| result.ok())
                 .filter(|record| record.value.is_some());
             newest = records
                 .last()
@@ -555,10 +557,10 @@ async fn newest_record(call: &ApiCall, topic: &str) -> Option<ParsedRecord> {
 /// Returns the warnings about records that the topic's consumers may not be able to read.
 pub(crate) async fn warnings(parts: &[PartSchema<'_>; 2], records: &[ParsedRecord]) -> Vec<String> {
     let mut warnings = Vec::new();
-    for typed @ PartSchema { part, subject, .. } in parts.iter().filter(|it| {
+    for typed @ PartSchema { part, subject, .. } in parts.iter().filter(|schema| {
         records
             .iter()
-            .any(|record| key_or_value(record, it.part).is_some())
+            .any(|record| key_or_value(record, schema.part).is_some())
     }) {
         warnings.extend(typed.write_warning.get().cloned());
         if let Some(record) = records

@@ -211,10 +211,10 @@ async fn update_groups(
     new: &mut Snapshot,
     old: Option<&Snapshot>,
 ) {
-    let log = |it: &Partition| LogOffsets {
-        start: it.start,
-        stable: it.stable,
-        end: it.end,
+    let log = |partition: &Partition| LogOffsets {
+        start: partition.start,
+        stable: partition.stable,
+        end: partition.end,
     };
     let read = new.topics.iter().filter(|topic| topic.readers > 0);
 
@@ -274,8 +274,10 @@ async fn add_offsets(admin: &Admin, new: &mut Snapshot) {
                     .metadata
                     .partitions
                     .iter()
-                    .filter(|it| it.leader.is_some());
-                specs.extend(led.map(|it| (TopicPartition::new(topic.name(), it.partition), spec)));
+                    .filter(|info| info.leader.is_some());
+                specs.extend(
+                    led.map(|info| (TopicPartition::new(topic.name(), info.partition), spec)),
+                );
             }
 
             for (partition, listed) in admin.list_offsets(&specs, isolation).await {
@@ -358,7 +360,7 @@ async fn add_tiered_state(admin: &Admin, new: &mut Snapshot) {
     for topic in new.topics.iter().filter(|topic| topic.is_tiered) {
         let answering = (0..)
             .zip(&topic.partitions)
-            .filter(|(_, it)| it.end.is_some());
+            .filter(|(_, log)| log.end.is_some());
         specs.extend(answering.map(|(number, _)| {
             (
                 TopicPartition::new(topic.name(), number),

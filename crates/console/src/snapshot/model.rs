@@ -115,22 +115,25 @@ impl Topic {
         sum(self
             .partitions
             .iter()
-            .map(|it| Some((it.end? - it.start?).max(0))))
+            .map(|partition| Some((partition.end? - partition.start?).max(0))))
     }
 
     pub(crate) fn bytes(&self) -> Option<i64> {
-        sum(self.partitions.iter().map(|it| it.bytes))
+        sum(self.partitions.iter().map(|partition| partition.bytes))
     }
 
     pub(crate) fn remote_bytes(&self) -> Option<i64> {
-        sum(self.partitions.iter().map(|it| it.remote_bytes))
+        sum(self
+            .partitions
+            .iter()
+            .map(|partition| partition.remote_bytes))
     }
 
     pub(crate) fn replicas(&self) -> usize {
         self.metadata
             .partitions
             .iter()
-            .map(|it| it.replicas.len())
+            .map(|partition| partition.replicas.len())
             .min()
             .unwrap_or(0)
     }
@@ -139,7 +142,7 @@ impl Topic {
         self.metadata
             .partitions
             .iter()
-            .filter(|it| it.leader.is_none())
+            .filter(|partition| partition.leader.is_none())
             .count()
     }
 
@@ -147,7 +150,9 @@ impl Topic {
         self.metadata
             .partitions
             .iter()
-            .filter(|it| it.leader.is_some() && it.isr.len() < it.replicas.len())
+            .filter(|partition| {
+                partition.leader.is_some() && partition.isr.len() < partition.replicas.len()
+            })
             .count()
     }
 
@@ -160,8 +165,8 @@ impl Topic {
             "name": self.name(), "isInternal": self.is_internal(), "partitions": self.partitions.len(), "replicas": self.replicas(),
             "offline": self.offline(), "underReplicated": self.under_replicated(), "records": long_as_string(self.records()), "bytes": self.bytes(),
             "rate": self.rates.last(), "trend": self.rates.trend(), "readers": self.readers, "retentionMs": long_as_string(self.retention_ms),
-            "cleanupPolicy": self.cleanup_policy, "purpose": self.keeper.map(|it| to_sentence(it.purpose())),
-            "isTiered": self.is_tiered, "remoteBytes": self.remote_bytes(), "pending": long_as_string(sum(self.partitions.iter().map(|it| it.pending))),
+            "cleanupPolicy": self.cleanup_policy, "purpose": self.keeper.map(|owner| to_sentence(owner.purpose())),
+            "isTiered": self.is_tiered, "remoteBytes": self.remote_bytes(), "pending": long_as_string(sum(self.partitions.iter().map(|partition| partition.pending))),
         })
     }
 }

@@ -181,7 +181,7 @@ impl Sampler {
             state
                 .snapshot
                 .as_ref()
-                .is_some_and(|it| it.began >= since && it.detailed.is_some())
+                .is_some_and(|snapshot| snapshot.began >= since && snapshot.detailed.is_some())
                 || state
                     .failure
                     .as_ref()

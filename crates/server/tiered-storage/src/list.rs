@@ -153,12 +153,16 @@ impl SegmentList {
         match (std::mem::replace(&mut entry.state, state), state) {
             (SegmentState::CopyFinished, SegmentState::DeleteStarted) => {
                 let offsets = entry.start_offset..entry.end_offset + 1;
-                let touched = self.deleted.partition_point(|it| it.end < offsets.start)
-                    ..self.deleted.partition_point(|it| it.start <= offsets.end);
+                let touched = self
+                    .deleted
+                    .partition_point(|range| range.end < offsets.start)
+                    ..self
+                        .deleted
+                        .partition_point(|range| range.start <= offsets.end);
                 let joined = self.deleted[touched.clone()]
                     .iter()
-                    .fold(offsets, |all, it| {
-                        all.start.min(it.start)..all.end.max(it.end)
+                    .fold(offsets, |all, range| {
+                        all.start.min(range.start)..all.end.max(range.end)
                     });
                 self.deleted.splice(touched, [joined]);
             }
@@ -227,7 +231,7 @@ impl SegmentList {
         let mut list = self.clone();
         for segment in stored
             .iter()
-            .filter(|it| it.end_offset >= self.deletion_end_offset())
+            .filter(|segment| segment.end_offset >= self.deletion_end_offset())
         {
             list.apply(&Event::new(segment, SegmentState::CopyStarted));
             list.apply(&Event::new(segment, SegmentState::CopyFinished));
@@ -237,9 +241,9 @@ impl SegmentList {
 
     /// Returns the list without the segments that would continue the log from before a restore.
     pub fn trimmed_to(mut self, end: RestoredEnd) -> SegmentList {
-        let end_of = |it: &SegmentEntry| (it.last_epoch, it.end_offset);
+        let end_of = |entry: &SegmentEntry| (entry.last_epoch, entry.end_offset);
         let newest = end.newest(self.finished_segments_from(0).map(end_of));
-        self.entries.retain(|it| Some(end_of(it)) <= newest);
+        self.entries.retain(|entry| Some(end_of(entry)) <= newest);
         self
     }
 
@@ -301,7 +305,7 @@ impl SegmentList {
         let holds = |entry: &&SegmentEntry| {
             entry
                 .offsets_of(epoch)
-                .is_some_and(|it| it.contains(&offset))
+                .is_some_and(|offsets| offsets.contains(&offset))
         };
         let holding: Vec<&SegmentEntry> =
             self.finished_segments_from(offset).filter(holds).collect();

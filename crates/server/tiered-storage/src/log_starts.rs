@@ -124,8 +124,8 @@ impl LogStarts {
         let within = |start: &LogStart| {
             epochs
                 .iter()
-                .find(|it| it.0 > start.epoch)
-                .map_or(start.offset, |it| it.1.min(start.offset))
+                .find(|entry| entry.0 > start.epoch)
+                .map_or(start.offset, |entry| entry.1.min(start.offset))
         };
         self.all().map(within).max().unwrap_or(0)
     }

@@ -252,7 +252,7 @@ impl OwnerLog {
     /// Returns whether the marker has this cluster's id although the topic records no claim.
     pub fn has_unrecorded_claim(&self, found: &MarkerState, cluster_id: &str) -> bool {
         self.store_id.is_none()
-            && matches!(found, MarkerState::Marker(it) if it.cluster_id == cluster_id)
+            && matches!(found, MarkerState::Marker(marker) if marker.cluster_id == cluster_id)
     }
 
     pub fn judge(&self, found: &MarkerState, cluster_id: &str) -> OwnerStatus {
@@ -270,19 +270,24 @@ impl OwnerLog {
                 &self.last_token,
             ),
             MarkerState::Damaged(crc) => foreign("is damaged".to_owned(), crc),
-            MarkerState::Marker(it) if it.cluster_id != cluster_id => {
-                foreign(format!("belongs to cluster {}", it.cluster_id), &it.token)
-            }
-            MarkerState::Marker(it) if it.store_id.is_zero() => OwnerStatus::Free,
-            MarkerState::Marker(it) if !self.tokens.values().any(|token| *token == it.token) => {
+            MarkerState::Marker(marker) if marker.cluster_id != cluster_id => foreign(
+                format!("belongs to cluster {}", marker.cluster_id),
+                &marker.token,
+            ),
+            MarkerState::Marker(marker) if marker.store_id.is_zero() => OwnerStatus::Free,
+            MarkerState::Marker(marker)
+                if !self.tokens.values().any(|token| *token == marker.token) =>
+            {
                 foreign(
                     "belongs to another cluster with the same id, such as a clone or its original"
                         .to_owned(),
-                    &it.token,
+                    &marker.token,
                 )
             }
-            MarkerState::Marker(it) if self.store_id.is_some_and(|id| id != it.store_id) => {
-                foreign(format!("shows that {WRONG_BUCKET_MESSAGE}"), &it.token)
+            MarkerState::Marker(marker)
+                if self.store_id.is_some_and(|id| id != marker.store_id) =>
+            {
+                foreign(format!("shows that {WRONG_BUCKET_MESSAGE}"), &marker.token)
             }
             MarkerState::Marker(_) => OwnerStatus::Ours,
         }

@@ -157,10 +157,10 @@ impl Event {
 
     /// Encodes the event. Rejects segment metadata that would make Kafka's reader fail.
     pub fn encode(&self) -> Result<Bytes, String> {
-        let it = &self.segment;
-        let name = it.topic.clone();
-        let id = it.topic_id;
-        let partition = it.partition;
+        let segment = &self.segment;
+        let name = segment.topic.clone();
+        let id = segment.topic_id;
+        let partition = segment.partition;
         let body = if self.is_update {
             let topic_id_partition = updated::TopicIdPartitionEntry {
                 name,
@@ -172,20 +172,20 @@ impl Event {
             let record = RemoteLogSegmentMetadataUpdateRecord {
                 remote_log_segment_id: updated::RemoteLogSegmentIdEntry {
                     topic_id_partition,
-                    id: it.id,
+                    id: segment.id,
                     ..Default::default()
                 },
-                broker_id: it.broker_id,
-                event_timestamp_ms: it.event_timestamp_ms,
-                custom_metadata: it.custom_metadata.clone(),
+                broker_id: segment.broker_id,
+                event_timestamp_ms: segment.event_timestamp_ms,
+                custom_metadata: segment.custom_metadata.clone(),
                 remote_log_segment_state: self.state as i8,
                 ..Default::default()
             };
             record.to_bytes(0)
         } else {
-            let size = i32::try_from(it.size_bytes)
+            let size = i32::try_from(segment.size_bytes)
                 .ok()
-                .filter(|_| is_valid_segment(it));
+                .filter(|_| is_valid_segment(segment));
             let topic_id_partition = added::TopicIdPartitionEntry {
                 name,
                 id,
@@ -201,24 +201,24 @@ impl Event {
             let record = RemoteLogSegmentMetadataRecord {
                 remote_log_segment_id: added::RemoteLogSegmentIdEntry {
                     topic_id_partition,
-                    id: it.id,
+                    id: segment.id,
                     ..Default::default()
                 },
-                start_offset: it.start_offset,
-                end_offset: it.end_offset,
-                broker_id: it.broker_id,
-                max_timestamp_ms: it.max_timestamp_ms,
-                event_timestamp_ms: it.event_timestamp_ms,
-                segment_leader_epochs: it.leader_epochs.iter().map(epoch).collect(),
+                start_offset: segment.start_offset,
+                end_offset: segment.end_offset,
+                broker_id: segment.broker_id,
+                max_timestamp_ms: segment.max_timestamp_ms,
+                event_timestamp_ms: segment.event_timestamp_ms,
+                segment_leader_epochs: segment.leader_epochs.iter().map(epoch).collect(),
                 segment_size_in_bytes: size.ok_or_else(|| {
                     format!(
                         "the segment at {} has no leader epoch or an invalid size",
-                        it.start_offset
+                        segment.start_offset
                     )
                 })?,
-                custom_metadata: it.custom_metadata.clone(),
+                custom_metadata: segment.custom_metadata.clone(),
                 remote_log_segment_state: self.state as i8,
-                txn_index_empty: it.txn_index_empty,
+                txn_index_empty: segment.txn_index_empty,
                 ..Default::default()
             };
 

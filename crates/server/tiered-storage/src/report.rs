@@ -112,15 +112,15 @@ fn find_report_bytes(fields: &TaggedFields) -> Option<&Bytes> {
 
 impl TierReport {
     pub fn add_to(&self, fields: &mut TaggedFields) {
-        let partition = |(name, it): &(TopicPartition, PartitionReport)| {
+        let partition = |(name, report): &(TopicPartition, PartitionReport)| {
             json!({
-                "topic": name.topic, "partition": name.partition, "stalledMs": it.stalled_ms, "problem": it.problem,
-                "remoteBytes": it.sizes.map(|it| it.remote_bytes), "pendingBytes": it.sizes.map(|it| it.pending_bytes),
-                "unreadable": it.unreadable,
+                "topic": name.topic, "partition": name.partition, "stalledMs": report.stalled_ms, "problem": report.problem,
+                "remoteBytes": report.sizes.map(|sizes| sizes.remote_bytes), "pendingBytes": report.sizes.map(|sizes| sizes.pending_bytes),
+                "unreadable": report.unreadable,
             })
         };
 
-        let backup = self.backup.as_ref().map(|it| json!({"behindMs": it.behind_ms, "intervalMs": it.interval_ms, "problem": it.problem}));
+        let backup = self.backup.as_ref().map(|backup| json!({"behindMs": backup.behind_ms, "intervalMs": backup.interval_ms, "problem": backup.problem}));
         let mut report =
             json!({"refused": self.refused, "problem": self.problem, "backup": backup});
         report["partitions"] = self.partitions.iter().map(partition).collect();
@@ -139,39 +139,41 @@ impl TierReport {
     pub fn from_fields(fields: &TaggedFields) -> Option<TierReport> {
         let report: Value = serde_json::from_slice(find_report_bytes(fields)?).ok()?;
         let text = |value: &Value| value.as_str().map(str::to_owned);
-        let partition = |it: &Value| {
-            let sizes = it["remoteBytes"].as_u64().zip(it["pendingBytes"].as_u64());
+        let partition = |fields: &Value| {
+            let sizes = fields["remoteBytes"]
+                .as_u64()
+                .zip(fields["pendingBytes"].as_u64());
             let report = PartitionReport {
                 sizes: sizes.map(|(remote_bytes, pending_bytes)| TierSizes {
                     remote_bytes,
                     pending_bytes,
                 }),
-                stalled_ms: it["stalledMs"].as_u64()?,
-                problem: text(&it["problem"]),
-                unreadable: text(&it["unreadable"]),
+                stalled_ms: fields["stalledMs"].as_u64()?,
+                problem: text(&fields["problem"]),
+                unreadable: text(&fields["unreadable"]),
             };
 
             Some((
                 TopicPartition::new(
-                    it["topic"].as_str()?,
-                    it["partition"].as_i64()?.try_into().ok()?,
+                    fields["topic"].as_str()?,
+                    fields["partition"].as_i64()?.try_into().ok()?,
                 ),
                 report,
             ))
         };
 
-        let backup = |it: &Value| {
+        let backup = |fields: &Value| {
             Some(BackupReport {
-                behind_ms: it["behindMs"].as_u64()?,
-                interval_ms: it["intervalMs"].as_u64()?,
-                problem: text(&it["problem"]),
+                behind_ms: fields["behindMs"].as_u64()?,
+                interval_ms: fields["intervalMs"].as_u64()?,
+                problem: text(&fields["problem"]),
             })
         };
 
         let reason = |name: &Value| {
             Unrestorable::ALL
                 .into_iter()
-                .find(|it| name.as_str() == Some(it.name()))
+                .find(|reason| name.as_str() == Some(reason.name()))
         };
         let unrestorable = report["unrestorable"].as_object().into_iter().flatten();
 
@@ -203,7 +205,7 @@ mod tests {
             let sizes = is_whole.then_some(TierSizes { remote_bytes, pending_bytes });
             let one = PartitionReport { sizes, stalled_ms, problem: of_partition, unreadable };
             let backup = is_whole.then_some(BackupReport { behind_ms, interval_ms, problem: of_backup });
-            let unrestorable = Unrestorable::ALL.map(|it| (format!("{it:?}"), it)).into();
+            let unrestorable = Unrestorable::ALL.map(|reason| (format!("{reason:?}"), reason)).into();
             let report = TierReport { refused, problem, backup, unrestorable, partitions: vec![(TopicPartition::new("t", partition), one)] };
             let mut fields = TaggedFields::default();
             report.add_to(&mut fields);

@@ -209,11 +209,11 @@ pub(super) async fn show(session: &mut Session, admin: &Admin) -> anyhow::Result
         Format::Json => {
             let brokers: Vec<_> = answers
                 .iter()
-                .map(|(it, apis)| BrokerJson {
-                    id: it.id,
-                    node_id: it.id,
-                    host: &it.host,
-                    port: it.port,
+                .map(|(broker, apis)| BrokerJson {
+                    id: broker.id,
+                    node_id: broker.id,
+                    host: &broker.host,
+                    port: broker.port,
                     apis,
                 })
                 .collect();

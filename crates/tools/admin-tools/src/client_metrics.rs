@@ -212,7 +212,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             if session.compat()
                 && error
                     .downcast_ref()
-                    .is_some_and(|it| matches!(it, connect::ConnectError::File { .. })) =>
+                    .is_some_and(|cause| matches!(cause, connect::ConnectError::File { .. })) =>
         {
             return Err(connect::to_kafka_error(error));
         }

@@ -463,13 +463,13 @@ async fn unregister(
             .as_ref()
             .and_then(|brokers| brokers.iter().find(|broker| broker.id == id));
 
-        let state = broker.map_or_else(String::new, |it| {
-            let state = if it.is_fenced {
+        let state = broker.map_or_else(String::new, |broker| {
+            let state = if broker.is_fenced {
                 "not running"
             } else {
                 "running"
             };
-            format!(" ({}:{}, {state})", it.host, it.port)
+            format!(" ({}:{}, {state})", broker.host, broker.port)
         });
 
         if registered.is_none() {
@@ -480,7 +480,11 @@ async fn unregister(
         } else {
             let placements = guard::placements(admin).await?;
             if let Err(failure) = guard::check_empty(&placements, id) {
-                if !is_forced && placements.iter().any(|it| it.is_last_in_sync(id)) {
+                if !is_forced
+                    && placements
+                        .iter()
+                        .any(|placement| placement.is_last_in_sync(id))
+                {
                     let advice = format!(
                         "use 'decommission --id {id}' to move them first, or --force to unregister \
                          it anyway"
@@ -616,13 +620,17 @@ async fn list_endpoints(
     };
 
     let of_controllers = admin.cluster().is_of_controllers();
-    let endpoints = cluster.brokers.iter().map(|it| Endpoint {
-        id: it.id,
-        node_id: it.id,
-        host: &it.host,
-        port: it.port,
-        rack: it.rack.as_deref(),
-        state: (!of_controllers).then_some(if it.is_fenced { "fenced" } else { "unfenced" }),
+    let endpoints = cluster.brokers.iter().map(|broker| Endpoint {
+        id: broker.id,
+        node_id: broker.id,
+        host: &broker.host,
+        port: broker.port,
+        rack: broker.rack.as_deref(),
+        state: (!of_controllers).then_some(if broker.is_fenced {
+            "fenced"
+        } else {
+            "unfenced"
+        }),
         endpoint_type: if of_controllers {
             "controller"
         } else {
@@ -649,11 +657,11 @@ fn format_plain(endpoints: &[Endpoint<'_>]) -> String {
             .max()
             .unwrap_or(none)
     };
-    let host_width = longest(&mut endpoints.iter().map(|it| it.host), 100);
+    let host_width = longest(&mut endpoints.iter().map(|endpoint| endpoint.host), 100);
     let rack_width = longest(
         &mut endpoints
             .iter()
-            .filter_map(|it| it.rack)
+            .filter_map(|endpoint| endpoint.rack)
             .filter(|rack| !rack.is_empty()),
         10,
     );
@@ -667,23 +675,23 @@ fn format_plain(endpoints: &[Endpoint<'_>]) -> String {
         ));
     };
 
-    let has_state = endpoints.iter().all(|it| it.state.is_some());
+    let has_state = endpoints.iter().all(|endpoint| endpoint.state.is_some());
     line(
         ["ID", "HOST", "PORT", "RACK"],
         has_state.then_some("STATE"),
         "ENDPOINT_TYPE",
     );
 
-    for it in endpoints {
+    for endpoint in endpoints {
         line(
             [
-                &it.id.to_string(),
-                it.host,
-                &it.port.to_string(),
-                it.rack.unwrap_or("null"),
+                &endpoint.id.to_string(),
+                endpoint.host,
+                &endpoint.port.to_string(),
+                endpoint.rack.unwrap_or("null"),
             ],
-            it.state,
-            it.endpoint_type,
+            endpoint.state,
+            endpoint.endpoint_type,
         );
     }
 
@@ -707,15 +715,15 @@ fn table(endpoints: &[Endpoint<'_>], of_controllers: bool) -> Table {
     }
 
     let mut table = Table::new(columns);
-    for it in endpoints {
+    for endpoint in endpoints {
         let mut row = vec![
-            it.id.into(),
-            it.host.into(),
-            it.port.into(),
-            it.rack.unwrap_or("-").into(),
+            endpoint.id.into(),
+            endpoint.host.into(),
+            endpoint.port.into(),
+            endpoint.rack.unwrap_or("-").into(),
         ];
 
-        if let Some(state) = it.state {
+        if let Some(state) = endpoint.state {
             row.push(TableCell::with_tone(
                 state,
                 if state == "fenced" {

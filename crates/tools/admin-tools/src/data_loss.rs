@@ -28,7 +28,7 @@ fn may_delete_records(name: &str, old: Option<&str>, new: Option<&str>) -> bool 
     let is_on =
         |value: Option<&str>| value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
     let has = |list: Option<&str>, item: &str| {
-        list.is_some_and(|list| list.split(',').any(|it| it.trim() == item))
+        list.is_some_and(|list| list.split(',').any(|entry| entry.trim() == item))
     };
 
     match name

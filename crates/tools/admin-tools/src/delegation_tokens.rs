@@ -416,10 +416,10 @@ fn show(session: &mut Session, tokens: &[DelegationToken]) -> anyhow::Result<()>
     match session.format() {
         Format::Plain => session.out.write_all(format_plain(tokens).as_bytes())?,
         Format::Json => {
-            let object = |it: &DelegationToken| {
-                json!({"tokenId": it.token_id, "hmac": hmac(it), "owner": it.owner.to_string(), "requester": it.requester.to_string(),
-                       "renewers": renewers(it), "issueTimestamp": it.issue_timestamp, "expiryTimestamp": it.expiry_timestamp,
-                       "maxTimestamp": it.max_timestamp})
+            let object = |token: &DelegationToken| {
+                json!({"tokenId": token.token_id, "hmac": hmac(token), "owner": token.owner.to_string(), "requester": token.requester.to_string(),
+                       "renewers": renewers(token), "issueTimestamp": token.issue_timestamp, "expiryTimestamp": token.expiry_timestamp,
+                       "maxTimestamp": token.max_timestamp})
             };
             print_json(session, &tokens.iter().map(object).collect::<Vec<_>>())?;
         }
@@ -436,10 +436,10 @@ fn show(session: &mut Session, tokens: &[DelegationToken]) -> anyhow::Result<()>
                 text("HMAC").optional(),
             ]);
 
-            for it in tokens {
+            for token in tokens {
                 let expiry = TableCell::with_tone(
-                    local_minute(it.expiry_timestamp),
-                    if it.expiry_timestamp <= now_ms {
+                    local_minute(token.expiry_timestamp),
+                    if token.expiry_timestamp <= now_ms {
                         Tone::Bad
                     } else {
                         Tone::Normal
@@ -447,13 +447,13 @@ fn show(session: &mut Session, tokens: &[DelegationToken]) -> anyhow::Result<()>
                 );
 
                 table.row([
-                    it.token_id.as_str().into(),
-                    TableCell::from(&it.owner),
-                    renewers(it).join(", ").into(),
-                    local_minute(it.issue_timestamp).into(),
+                    token.token_id.as_str().into(),
+                    TableCell::from(&token.owner),
+                    renewers(token).join(", ").into(),
+                    local_minute(token.issue_timestamp).into(),
                     expiry,
-                    local_minute(it.max_timestamp).into(),
-                    hmac(it).into(),
+                    local_minute(token.max_timestamp).into(),
+                    hmac(token).into(),
                 ]);
             }
 

@@ -244,16 +244,16 @@ async fn describe(session: &mut Session, admin: &Admin, node: Option<i32>) -> an
         Format::Json => print_json(session, &features)?,
         Format::Plain => {
             let epoch = finalized_epoch.map_or_else(|| "-".to_owned(), |epoch| epoch.to_string());
-            for it in &features {
-                let level = |level| level_text(known, it.feature, level);
+            for feature in &features {
+                let level = |level| level_text(known, feature.feature, level);
                 writeln!(
                     session.out,
                     "Feature: {:<40}  SupportedMinVersion: {:<15}  SupportedMaxVersion: \
                      {:<15}  FinalizedVersionLevel: {:<15}  Epoch: {epoch}",
-                    it.feature,
-                    level(it.supported_min_version),
-                    level(it.supported_max_version),
-                    level(it.finalized_version_level)
+                    feature.feature,
+                    level(feature.supported_min_version),
+                    level(feature.supported_max_version),
+                    level(feature.finalized_version_level)
                 )?;
             }
         }
@@ -265,26 +265,26 @@ async fn describe(session: &mut Session, admin: &Admin, node: Option<i32>) -> an
                 number("EPOCH").optional(),
             ]);
 
-            for it in &features {
-                let level = |level| level_text(known, it.feature, level);
-                let in_use = it.finalized_version_level;
+            for feature in &features {
+                let level = |level| level_text(known, feature.feature, level);
+                let in_use = feature.finalized_version_level;
 
                 // Highlight features whose finalized level is below the supported maximum.
-                let tone = if in_use < it.supported_max_version {
+                let tone = if in_use < feature.supported_max_version {
                     Tone::Warning
                 } else {
                     Tone::Normal
                 };
                 let supported = format!(
                     "{} to {}",
-                    level(it.supported_min_version),
-                    level(it.supported_max_version)
+                    level(feature.supported_min_version),
+                    level(feature.supported_max_version)
                 );
-                let epoch = it
+                let epoch = feature
                     .epoch
                     .map_or_else(|| "-".to_owned(), |epoch| epoch.to_string());
                 table.row([
-                    it.feature.into(),
+                    feature.feature.into(),
                     TableCell::with_tone(level(in_use), tone),
                     supported.into(),
                     epoch.into(),

@@ -289,9 +289,9 @@ async fn select_partitions(
         .await?;
     let all: Vec<Candidate> = listings
         .into_iter()
-        .map(|it| Candidate {
-            name: it.name,
-            internal: it.is_internal,
+        .map(|listing| Candidate {
+            name: listing.name,
+            internal: listing.is_internal,
         })
         .collect();
 
@@ -323,7 +323,7 @@ async fn select_partitions(
                 .partitions
                 .iter()
                 .map(|partition| partition.partition)
-                .filter(|it| filter.partitions.contains(*it));
+                .filter(|number| filter.partitions.contains(*number));
             found.extend(numbers.map(|number| TopicPartition::new(topic.name.clone(), number)));
         }
 

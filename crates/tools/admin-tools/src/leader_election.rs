@@ -317,7 +317,7 @@ async fn partitions(
                     described?
                         .partitions
                         .iter()
-                        .map(|it| TopicPartition::new(topic.clone(), it.partition)),
+                        .map(|info| TopicPartition::new(topic.clone(), info.partition)),
                 );
             }
             Some(all)
@@ -358,12 +358,14 @@ async fn elect(
 
     let election = name(election_type);
     if session.format() == Format::Json {
-        let result = |it: &TopicPartition, result: &str| json!({"topic": it.topic, "partition": it.partition, "result": result});
-        let done = succeeded.iter().map(|it| result(it, "elected"));
+        let result = |partition: &TopicPartition, result: &str| json!({"topic": partition.topic, "partition": partition.partition, "result": result});
+        let done = succeeded
+            .iter()
+            .map(|partition| result(partition, "elected"));
         print_json(
             session,
             &done
-                .chain(noop.iter().map(|it| result(it, "not needed")))
+                .chain(noop.iter().map(|partition| result(partition, "not needed")))
                 .collect::<Vec<_>>(),
         )?;
     } else {
@@ -411,10 +413,9 @@ async fn elect(
                 "Error completing leader election ({election}) for partition: {partition}: \
                  {exception}"
             )?;
-        } else if let Some((_, id)) = down
-            .iter()
-            .find(|(it, _)| it == partition && error.is(ErrorCode::PreferredLeaderNotAvailable))
-        {
+        } else if let Some((_, id)) = down.iter().find(|(candidate, _)| {
+            candidate == partition && error.is(ErrorCode::PreferredLeaderNotAvailable)
+        }) {
             session.report(
                 &Failure::new(format!("{partition}: {error}"))
                     .caused_by(error)
@@ -452,7 +453,7 @@ async fn find_offline_preferred(
         .describe_topics(&topics.into_iter().collect::<Vec<_>>())
         .await
     {
-        for info in described.map(|it| it.partitions).unwrap_or_default() {
+        for info in described.map(|topic| topic.partitions).unwrap_or_default() {
             let first = info.replicas.first().filter(|id| down.contains(id));
             found.extend(first.map(|id| (TopicPartition::new(topic.clone(), info.partition), *id)));
         }
@@ -513,7 +514,10 @@ async fn preview(
     partitions: Option<Vec<TopicPartition>>,
 ) -> anyhow::Result<Exit> {
     let topics: BTreeSet<String> = match &partitions {
-        Some(partitions) => partitions.iter().map(|it| it.topic.clone()).collect(),
+        Some(partitions) => partitions
+            .iter()
+            .map(|partition| partition.topic.clone())
+            .collect(),
         None => admin
             .list_topics()
             .await?
@@ -545,24 +549,26 @@ async fn preview(
     }
 
     // If the user asks for all partitions, only those that would change are shown.
-    candidates.retain(|it| partitions.is_some() || it.outlook.is_some());
-    let replicas = |it: &Candidate| {
-        it.replicas
+    candidates.retain(|candidate| partitions.is_some() || candidate.outlook.is_some());
+    let replicas = |candidate: &Candidate| {
+        candidate
+            .replicas
             .iter()
             .map(ToString::to_string)
             .collect::<Vec<_>>()
             .join(",")
     };
 
-    let leader = |it: &Candidate| {
-        it.leader
+    let leader = |candidate: &Candidate| {
+        candidate
+            .leader
             .map_or_else(|| "none".to_owned(), |leader| leader.to_string())
     };
     match session.format() {
         Format::Json => {
-            let shown = candidates.iter().map(|it| {
-                json!({"topic": it.partition.topic, "partition": it.partition.partition, "leader": it.leader, "replicas": it.replicas,
-                       "needed": it.outlook.is_some(), "dryRun": true})
+            let shown = candidates.iter().map(|candidate| {
+                json!({"topic": candidate.partition.topic, "partition": candidate.partition.partition, "leader": candidate.leader, "replicas": candidate.replicas,
+                       "needed": candidate.outlook.is_some(), "dryRun": true})
             });
             print_json(session, &shown.collect::<Vec<_>>())?;
         }
@@ -575,17 +581,17 @@ async fn preview(
                 text("ELECTION"),
             ]);
 
-            for it in &candidates {
-                let outlook = it.outlook.as_deref().unwrap_or("not needed");
+            for candidate in &candidates {
+                let outlook = candidate.outlook.as_deref().unwrap_or("not needed");
                 let cells = [
-                    it.partition.topic.as_str().into(),
-                    it.partition.partition.into(),
-                    leader(it).into(),
+                    candidate.partition.topic.as_str().into(),
+                    candidate.partition.partition.into(),
+                    leader(candidate).into(),
                 ];
                 table.row(
                     cells
                         .into_iter()
-                        .chain([replicas(it).into(), TableCell::from(outlook)])
+                        .chain([replicas(candidate).into(), TableCell::from(outlook)])
                         .collect::<Vec<_>>(),
                 );
             }
@@ -593,14 +599,17 @@ async fn preview(
             table.print(session)?;
         }
         _ => {
-            for it in &candidates {
-                let outlook = it.outlook.as_deref().unwrap_or("no election is needed");
+            for candidate in &candidates {
+                let outlook = candidate
+                    .outlook
+                    .as_deref()
+                    .unwrap_or("no election is needed");
                 writeln!(
                     session.out,
                     "{}: leader {}, replicas {}: {outlook}",
-                    it.partition,
-                    leader(it),
-                    replicas(it)
+                    candidate.partition,
+                    leader(candidate),
+                    replicas(candidate)
                 )?;
             }
             if candidates.is_empty() && unknown.is_empty() {
@@ -625,7 +634,7 @@ mod tests {
         file.write_all(content).expect("written");
         let path = file.path().display().to_string();
         read_partitions_file(&path, kafkas_way)
-            .map(|it| join_partitions(&it))
+            .map(|partitions| join_partitions(&partitions))
             .map_err(|failure| failure.to_string().replace(&path, "FILE"))
     }
 

@@ -25,7 +25,7 @@ pub async fn tier_sizes(
         leaders
             .into_iter()
             .zip(partitions)
-            .filter_map(|(leader, it)| Some((leader.ok()?.0, it.clone()))),
+            .filter_map(|(leader, partition)| Some((leader.ok()?.0, partition.clone()))),
     );
 
     for (leader, led) in by_leader {
@@ -34,10 +34,13 @@ pub async fn tier_sizes(
             partitions,
             ..Default::default()
         };
-        let topics = by_topic(led.into_iter().map(|it| (it.topic, it.partition)))
-            .into_iter()
-            .map(topic)
-            .collect();
+        let topics = by_topic(
+            led.into_iter()
+                .map(|partition| (partition.topic, partition.partition)),
+        )
+        .into_iter()
+        .map(topic)
+        .collect();
         let mut request = DescribeLogDirsRequest {
             topics: Some(topics),
             ..Default::default()
@@ -53,7 +56,7 @@ pub async fn tier_sizes(
             report
                 .partitions
                 .into_iter()
-                .filter_map(|(name, it)| Some((name, it.sizes?))),
+                .filter_map(|(name, report)| Some((name, report.sizes?))),
         );
     }
 

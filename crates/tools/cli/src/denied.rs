@@ -53,7 +53,10 @@ pub(crate) fn advice(
     };
     let resource = match RESOURCE_KINDS.into_iter().find(|kind| is_refused(kind)) {
         Some(kind) => {
-            let typed = named.iter().find(|it| it.0 == kind).map(|it| it.1.as_str());
+            let typed = named
+                .iter()
+                .find(|resource| resource.0 == kind)
+                .map(|resource| resource.1.as_str());
             flag(kind, name_in(original, kind).or(typed).unwrap_or("NAME"))
         }
         None if is_refused("cluster") || message.contains("request(") => " --cluster".to_owned(),

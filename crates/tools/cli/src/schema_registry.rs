@@ -294,7 +294,7 @@ fn client_properties(options: &Options) -> anyhow::Result<Vec<Properties>> {
     let mut typed = Properties::new();
     for (key, value) in values(&["consumer-property", "producer-property", "command-property"])
         .iter()
-        .filter_map(|it| it.split_once('='))
+        .filter_map(|property| property.split_once('='))
     {
         typed.insert(key.to_owned(), value.to_owned());
     }

@@ -324,7 +324,8 @@ impl Session {
         ottla_client::internal::disable_config_logging();
 
         let parse = |filter: String| {
-            EnvFilter::try_new(loggers::with_module_paths(&filter)).map_err(|it| it.to_string())
+            EnvFilter::try_new(loggers::with_module_paths(&filter))
+                .map_err(|error| error.to_string())
         };
         let chosen = self
             .variable("KAFKA_LOG")

@@ -125,7 +125,7 @@ impl Suggestions {
 fn noun(text: &str) -> Option<&str> {
     if let Some(words) = text.strip_prefix("ottla ") {
         return words
-            .split(|it: char| !it.is_ascii_lowercase() && it != '-')
+            .split(|character: char| !character.is_ascii_lowercase() && character != '-')
             .next();
     }
 
@@ -142,8 +142,8 @@ fn command_length(text: &str) -> Option<usize> {
     let mut rest = text;
     loop {
         let (before, after) = rest.split_once('\'')?;
-        let is_value =
-            before.ends_with('=') && after.starts_with(|it| !matches!(it, ' ' | ',' | '.' | ';'));
+        let is_value = before.ends_with('=')
+            && after.starts_with(|character| !matches!(character, ' ' | ',' | '.' | ';'));
         if !is_value && !before.ends_with([' ', '$']) {
             return Some(text.len() - after.len() - 1);
         }
@@ -192,7 +192,9 @@ pub fn repeat(options: &Options, ids: &[&str]) -> String {
 fn repeated_value(name: &str, value: &str) -> Option<String> {
     if name == "command-property" {
         let (key, value) = value.split_once('=')?;
-        let is_for_connection = CONNECTION_PROPERTIES.iter().any(|it| key.starts_with(it));
+        let is_for_connection = CONNECTION_PROPERTIES
+            .iter()
+            .any(|prefix| key.starts_with(prefix));
         let value = if key.ends_with(".location") && is_reusable(value) {
             file_path(value)
         } else {

@@ -164,7 +164,7 @@ pub async fn plan_reset(
         )
         .await
         .iter()
-        .for_each(|it| session.warn(it));
+        .for_each(|warning| session.warn(warning));
     }
 
     let old = committed
@@ -192,10 +192,13 @@ pub async fn committed_offsets(
                 .await
                 .into_values()
             {
-                committed.extend(offsets?.into_iter().map(|(partition, it)| {
+                committed.extend(offsets?.into_iter().map(|(partition, result)| {
                     (
                         partition,
-                        it.ok().flatten().map(|it| it.start_offset.into()),
+                        result
+                            .ok()
+                            .flatten()
+                            .map(|offset| offset.start_offset.into()),
                     )
                 }));
             }

@@ -35,9 +35,9 @@ fn cache_cluster_id(session: &mut Session, name: &str, entry: &Entry) -> anyhow:
         return Ok(());
     }
 
-    let config = active(session, Some(name)).ok().and_then(|it| {
+    let config = active(session, Some(name)).ok().and_then(|profile| {
         ClientConfig::builder(ClientKind::Admin)
-            .profile_from(it)
+            .profile_from(profile)
             .build()
             .ok()
     });

@@ -120,7 +120,7 @@ impl DecodedParts {
                 bytes.filter(|_| self.is_raw_protobuf[at] && self.shown[at] == DataFormat::Bytes)
             {
                 let payload = Framed::read(PARTS[at], record.headers, bytes)
-                    .and_then(|it| Some(it.message(&mut [0; limits::DEPTH]).ok()?.1));
+                    .and_then(|framed| Some(framed.message(&mut [0; limits::DEPTH]).ok()?.1));
                 match raw_protobuf::decode(payload.unwrap_or(bytes), 0) {
                     Some(json) => {
                         (*text, self.shown[at]) =
@@ -136,7 +136,7 @@ impl DecodedParts {
             }
 
             let Some((deserializer, bytes)) = self.deserializers[at]
-                .filter(|it| it.prints_json())
+                .filter(|deserializer| deserializer.prints_json())
                 .zip(bytes)
             else {
                 continue;
@@ -375,7 +375,7 @@ impl RecordInspector {
             let parts = [record.key, record.value].into_iter().zip(
                 self.parts
                     .deserializers
-                    .map(|it| it == Some(Deserializer::Hex)),
+                    .map(|deserializer| deserializer == Some(Deserializer::Hex)),
             );
             let mut all = parts.chain(headers.map(|bytes| (bytes, false)));
             return all

@@ -261,7 +261,7 @@ fn random_plans_keep_placement_invariants() {
             let racks = |ids: &[i32]| {
                 ids.iter()
                     .filter_map(|id| brokers.get(id))
-                    .map(|it| &it.rack)
+                    .map(|broker| &broker.rack)
                     .collect::<BTreeSet<_>>()
                     .len()
             };
@@ -273,7 +273,7 @@ fn random_plans_keep_placement_invariants() {
             let free_racks = brokers
                 .values()
                 .filter(is_free)
-                .map(|it| &it.rack)
+                .map(|broker| &broker.rack)
                 .collect::<BTreeSet<_>>()
                 .len();
             assert!(
@@ -408,10 +408,10 @@ fn a_new_broker_gets_only_its_share_of_a_small_topic() {
         .values_mut()
         .take(3)
         .for_each(|broker| broker.state = State::Settled);
-    let new = spread(&old, &BTreeMap::new(), &sizes, &brokers, EVEN, |it| {
+    let new = spread(&old, &BTreeMap::new(), &sizes, &brokers, EVEN, |key| {
         PartitionName {
-            topic: it.0.into(),
-            partition: it.1,
+            topic: key.0.into(),
+            partition: key.1,
         }
     })
     .unwrap();

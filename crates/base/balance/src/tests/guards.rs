@@ -37,8 +37,8 @@ fn blocking_causes(round: &RoundOutput) -> Vec<Cause> {
         .events
         .iter()
         .filter_map(|event| {
-            if let Event::Hindered(it) = event {
-                Some(it.cause)
+            if let Event::Hindered(problem) = event {
+                Some(problem.cause)
             } else {
                 None
             }
@@ -78,7 +78,11 @@ fn dead_brokers_replicas_are_replaced_only_after_the_delay() {
 
     let round = world.round(&mut balancer, SECOND);
     assert_eq!(
-        round.begin.iter().map(|it| it.reason).collect::<Vec<_>>(),
+        round
+            .begin
+            .iter()
+            .map(|planned| planned.reason)
+            .collect::<Vec<_>>(),
         [Reason::BrokerDown(4); 2]
     );
     assert_eq!(world.mib()[3], 200);
@@ -262,7 +266,7 @@ fn converged_balancer_replans_when_load_changes_or_a_blocker_clears() {
 
     world.logs[..100]
         .iter_mut()
-        .for_each(|it| (it.state.size, it.state.min_isr) = (20 * MIB, 2));
+        .for_each(|log| (log.state.size, log.state.min_isr) = (20 * MIB, 2));
     assert_eq!(
         blocking_causes(&world.round(&mut balancer, SECOND)),
         [Cause::MinIsr]
@@ -273,7 +277,7 @@ fn converged_balancer_replans_when_load_changes_or_a_blocker_clears() {
             .is_empty()
     );
 
-    world.logs.iter_mut().for_each(|it| it.state.min_isr = 1);
+    world.logs.iter_mut().for_each(|log| log.state.min_isr = 1);
     assert_ne!(
         run_round_after(&mut world, &mut balancer, 10 * MINUTE).begin,
         []
@@ -289,8 +293,8 @@ fn a_partition_moves_at_most_once_in_six_hours() {
     world
         .logs
         .iter_mut()
-        .filter(|it| it.state.replicas == [2])
-        .for_each(|it| it.state.size *= 10);
+        .filter(|log| log.state.replicas == [2])
+        .for_each(|log| log.state.size *= 10);
     assert_eq!(
         blocking_causes(&world.round(&mut balancer, SECOND)),
         [Cause::Cooldown]
@@ -308,7 +312,7 @@ fn broker_has_at_most_five_concurrent_moves() {
         round
             .begin
             .iter()
-            .filter(|it| !it.copies.is_empty())
+            .filter(|planned| !planned.copies.is_empty())
             .count()
     };
     assert_eq!(
@@ -329,7 +333,7 @@ fn new_balancer_adopts_running_moves_and_plans_from_their_targets() {
     assert_eq!(
         rest.moves
             .iter()
-            .filter(|it| it.reason == Reason::Resumed)
+            .filter(|planned| planned.reason == Reason::Resumed)
             .count(),
         5
     );
@@ -360,7 +364,7 @@ fn replanning_counts_moves_already_leaving_a_full_volume() {
             .plan()
             .moves
             .iter()
-            .all(|it| it.reason == Reason::Resumed)
+            .all(|planned| planned.reason == Reason::Resumed)
     );
 }
 
@@ -424,7 +428,7 @@ fn manually_changed_or_cancelled_move_ends_the_plan() {
             .round(&mut balancer, SECOND)
             .begin
             .into_iter()
-            .find(|it| !it.copies.is_empty())
+            .find(|planned| !planned.copies.is_empty())
             .expect("a copy");
 
         if is_cancelled {
@@ -454,7 +458,7 @@ fn no_move_begins_while_another_seems_cancelled() {
         .round(&mut balancer, SECOND)
         .begin
         .into_iter()
-        .find(|it| !it.copies.is_empty())
+        .find(|planned| !planned.copies.is_empty())
         .expect("a copy");
     world.round(&mut balancer, SECOND);
     world.cancel(&one.name);
@@ -516,11 +520,14 @@ fn a_topic_may_be_deleted_while_it_moves() {
 #[test]
 fn stalled_move_is_reported_once_with_the_required_rate() {
     let mut world = World::from_racks("--").with("t", 4, &[1], 100);
-    world.logs.iter_mut().for_each(|it| it.state.rate = 3 * MIB);
+    world
+        .logs
+        .iter_mut()
+        .for_each(|log| log.state.rate = 3 * MIB);
 
     let mut balancer = one_off_balancer(&world);
     let mut stalled = |copied, time| {
-        world.logs.iter_mut().for_each(|it| it.copied = copied);
+        world.logs.iter_mut().for_each(|log| log.copied = copied);
         let events = world.round(&mut balancer, time).events;
         events
             .iter()
@@ -544,18 +551,18 @@ fn a_partition_stays_if_its_move_would_refuse_writes_or_could_not_be_throttled()
     type Change = fn(&mut Partition);
 
     let changes: [(Change, Cause); 3] = [
-        (|it| it.min_isr = 3, Cause::MinIsr),
+        (|partition| partition.min_isr = 3, Cause::MinIsr),
         (
-            |it| it.unthrottled = Some(Cause::ThrottlesAll),
+            |partition| partition.unthrottled = Some(Cause::ThrottlesAll),
             Cause::ThrottlesAll,
         ),
-        (|it| it.isr.truncate(1), Cause::OutOfSync),
+        (|partition| partition.isr.truncate(1), Cause::OutOfSync),
     ];
 
     for (change, cause) in changes {
         let mut world = skewed_cluster();
         let mut earlier = one_off_balancer(&world);
-        world.logs.iter_mut().for_each(|it| change(&mut it.state));
+        world.logs.iter_mut().for_each(|log| change(&mut log.state));
         assert_eq!(
             (world.plan().moves, problems(&world.plan())),
             (
@@ -568,7 +575,7 @@ fn a_partition_stays_if_its_move_would_refuse_writes_or_could_not_be_throttled()
                 .round(&mut earlier, SECOND)
                 .begin
                 .iter()
-                .all(|it| it.copies.is_empty()),
+                .all(|planned| planned.copies.is_empty()),
             "{cause}"
         );
     }
@@ -693,7 +700,7 @@ fn moves_survive_restarts_of_brokers_and_of_the_balancer() {
                 balancer.running().count() >= 5
                     && balancer
                         .running()
-                        .all(|(it, _)| !it.reason.is_replica_repair())
+                        .all(|(running, _)| !running.reason.is_replica_repair())
             );
         }
 

@@ -111,11 +111,12 @@ fn plan_fixes_or_reports_every_problem_and_is_idempotent() {
         let names = |reason| {
             plan.problems
                 .iter()
-                .any(|it| it.kind == ProblemKind::Unfixed(reason))
+                .any(|problem| problem.kind == ProblemKind::Unfixed(reason))
         };
-        let rejects_writes =
-            |it: &Partition| (1..it.min_isr.min(it.replicas.len())).contains(&it.isr.len());
-        let limit = if before.logs.iter().any(|it| rejects_writes(&it.state)) {
+        let rejects_writes = |partition: &Partition| {
+            (1..partition.min_isr.min(partition.replicas.len())).contains(&partition.isr.len())
+        };
+        let limit = if before.logs.iter().any(|log| rejects_writes(&log.state)) {
             95.0
         } else {
             80.0
@@ -221,7 +222,7 @@ fn large_world(random: &mut Random, brokers: u64, empty: u64, partitions: u64) -
     world
         .machines
         .values_mut()
-        .for_each(|it| it.disks[0].total = 1 << 44);
+        .for_each(|machine| machine.disks[0].total = 1 << 44);
 
     for topic in (0..partitions.div_ceil(50)).map(|number| format!("{number:06}")) {
         for _ in 0..50 {
@@ -273,7 +274,7 @@ fn plan_balances_within_5_percent_with_near_minimal_copying() {
             let log = world
                 .logs
                 .iter_mut()
-                .find(|it| it.state.name == one.name)
+                .find(|log| log.state.name == one.name)
                 .expect("a partition");
             log.state.replicas = one.to.clone();
             log.state.leader = Some(one.to[0]);
@@ -305,8 +306,8 @@ fn planning_cost_is_linear_in_partitions() {
     let looks = |count: u64| {
         let mut random = Random::new(1);
         let mut world = large_world(&mut random, 100, 10, count);
-        world.logs.iter_mut().for_each(|it| {
-            it.state.rate = random.below(MIB) * if it.state.replicas[0] < 10 { 3 } else { 1 }
+        world.logs.iter_mut().for_each(|log| {
+            log.state.rate = random.below(MIB) * if log.state.replicas[0] < 10 { 3 } else { 1 }
         });
         world.stop(50);
 

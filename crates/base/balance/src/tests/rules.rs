@@ -41,8 +41,8 @@ fn each_mode_plans_and_starts_only_its_kinds_of_moves() {
                 .is_empty();
             [(has_begun, "begins"), (!balancer.is_idle(), "plans")]
                 .iter()
-                .find(|it| it.0)
-                .map_or("", |it| it.1)
+                .find(|outcome| outcome.0)
+                .map_or("", |outcome| outcome.1)
         };
         assert_eq!(
             [broken.clone(), skewed_cluster()].map(outcome),
@@ -80,7 +80,7 @@ fn a_balancer_that_is_switched_off_still_cancels_a_move_to_a_dead_broker() {
     let begun = run_round_after(&mut world, &mut balancer, 20 * MINUTE)
         .begin
         .iter()
-        .filter(|it| !it.copies.is_empty())
+        .filter(|planned| !planned.copies.is_empty())
         .count();
     balancer.configure(ActionDelays::default(), rules_with_mode(Mode::Off));
     world.stop(3);
@@ -113,7 +113,7 @@ fn excluded_topic_is_repaired_but_not_balanced() {
     world
         .logs
         .iter_mut()
-        .for_each(|it| it.state.is_excluded = true);
+        .for_each(|log| log.state.is_excluded = true);
     assert_eq!(
         run_round_after(&mut world, &mut balancer, 20 * MINUTE).begin,
         []
@@ -122,7 +122,7 @@ fn excluded_topic_is_repaired_but_not_balanced() {
         balancer
             .problems()
             .iter()
-            .any(|it| it.cause == Cause::Excluded),
+            .any(|problem| problem.cause == Cause::Excluded),
         "{:?}",
         balancer.problems()
     );
@@ -142,7 +142,7 @@ fn disk_and_move_limits_are_configurable() {
             .round(&mut balancer_with_rules(rules), SECOND)
             .begin
             .iter()
-            .filter(|it| it.reason == Reason::VolumeFull(1))
+            .filter(|planned| planned.reason == Reason::VolumeFull(1))
             .count()
     };
 
@@ -201,12 +201,12 @@ fn unresponsive_broker_stays_cordoned_and_unknown_sizes_count_as_large() {
         .into_iter()
         .for_each(|id| world.machine(id).is_silent = true);
     world.machine(3).disks[0].is_cordoned = true;
-    world.logs.iter_mut().for_each(|it| it.state.size = 0);
+    world.logs.iter_mut().for_each(|log| log.state.size = 0);
     assert_eq!(
         run_round_after(&mut world, &mut balancer, 20 * MINUTE)
             .begin
             .iter()
-            .map(|it| &it.to)
+            .map(|planned| &planned.to)
             .collect::<Vec<_>>(),
         [&[1, 4]]
     );
@@ -227,7 +227,10 @@ fn balancing_moves_never_delay_repairs() {
             .with("t", 6, &[3, 2], 100);
     let mut balancer = balancer_with_rules(Rules::default());
     let evening = run_round_after(&mut world, &mut balancer, 20 * MINUTE).begin;
-    let copies: Vec<_> = evening.iter().filter(|it| !it.copies.is_empty()).collect();
+    let copies: Vec<_> = evening
+        .iter()
+        .filter(|planned| !planned.copies.is_empty())
+        .collect();
     world.cancel(&copies[0].name);
     run_round_after(&mut world, &mut balancer, 40 * SECOND);
 
@@ -245,7 +248,7 @@ fn balancing_moves_never_delay_repairs() {
     world.stop(2);
     (0..5).for_each(|_| drop(world.round(&mut balancer, SECOND)));
 
-    for state in world.logs.iter().map(|it| &it.state) {
+    for state in world.logs.iter().map(|log| &log.state) {
         assert!(
             state.target.as_ref().is_some_and(|to| !to.contains(&2)),
             "{state:?}"

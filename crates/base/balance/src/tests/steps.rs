@@ -7,7 +7,7 @@ use crate::spread::{self, PlacementGoal, State};
 use crate::{Balancer, Cause, LoadMetric, Plan, PlanScope, Reason, plan};
 
 fn reasons(plan: &Plan) -> Vec<Reason> {
-    let mut reasons: Vec<Reason> = plan.moves.iter().map(|it| it.reason).collect();
+    let mut reasons: Vec<Reason> = plan.moves.iter().map(|planned| planned.reason).collect();
     reasons.dedup();
     reasons
 }
@@ -31,11 +31,11 @@ fn the_partitions_with_the_fewest_replicas_in_sync_are_healed_first() {
     assert_eq!(
         plan.moves[..2]
             .iter()
-            .map(|it| it.name.to_string())
+            .map(|planned| planned.name.to_string())
             .collect::<Vec<_>>(),
         ["b-0", "a-0"]
     );
-    assert!(world.logs.iter().all(|it| it.state.isr.len() == 3));
+    assert!(world.logs.iter().all(|log| log.state.isr.len() == 3));
 }
 
 #[test]
@@ -74,7 +74,7 @@ fn repair_needs_no_sizes_and_exceeds_the_disk_limit_only_below_min_isr() {
     world
         .machines
         .values_mut()
-        .for_each(|it| it.disks[0].other = it.disks[0].total / 100 * 85);
+        .for_each(|machine| machine.disks[0].other = machine.disks[0].total / 100 * 85);
     assert_eq!(
         (world.plan().moves, problems(&world.plan())[0]),
         (vec![], (Unfixed(Reason::BrokerDown(1)), Cause::DiskLimit))
@@ -89,7 +89,7 @@ fn repair_needs_no_sizes_and_exceeds_the_disk_limit_only_below_min_isr() {
     world
         .machines
         .values_mut()
-        .for_each(|it| it.is_silent = true);
+        .for_each(|machine| machine.is_silent = true);
     assert_eq!(reasons(&world.plan()), [Reason::BrokerDown(1)]);
 }
 
@@ -129,11 +129,11 @@ fn full_volume_is_freed_minimally_and_within_its_broker_first() {
     let copies: Vec<_> = plan
         .moves
         .iter()
-        .map(|it| {
+        .map(|planned| {
             (
-                it.reason,
-                it.copies[0].broker,
-                it.copies[0].directory.as_deref(),
+                planned.reason,
+                planned.copies[0].broker,
+                planned.copies[0].directory.as_deref(),
             )
         })
         .collect();
@@ -166,8 +166,8 @@ fn nothing_moves_between_full_volumes_or_to_one_that_is_too_small() {
 #[test]
 fn other_programs_do_not_make_a_large_volume_count_as_full() {
     let mut world = World::from_racks("--").with("t", 4, &[1], 100);
-    world.machines.values_mut().for_each(|it| {
-        it.disks[0] = Disk {
+    world.machines.values_mut().for_each(|machine| {
+        machine.disks[0] = Disk {
             total: 1 << 40,
             other: 950 << 30,
             ..Disk::default()
@@ -229,10 +229,12 @@ fn leaders_are_balanced_per_topic_and_overall_without_copying() {
             .rebalance()
             .moves
             .iter()
-            .all(|it| it.copies.is_empty())
+            .all(|planned| planned.copies.is_empty())
     );
     assert_eq!(
-        world.sum(|it, id| u64::from(it.leader == Some(id) && *it.name.topic == *"b")),
+        world.sum(|partition, id| u64::from(
+            partition.leader == Some(id) && *partition.name.topic == *"b"
+        )),
         [2, 2, 2]
     );
     assert_eq!(world.leaders(), [7, 7, 7]);
@@ -244,7 +246,7 @@ fn leaders_only_mode_chains_transfers_without_copying() {
         .with("t", 2, &[1, 2], 500)
         .with("t", 1, &[2, 3], 500);
     let (mut balancer, plan) = Balancer::with_one_off_plan(world.now, &world.view(), true, false);
-    assert!(plan.moves.iter().all(|it| it.copies.is_empty()));
+    assert!(plan.moves.iter().all(|planned| planned.copies.is_empty()));
     world.finish(&mut balancer);
     assert_eq!(world.leaders(), [1, 1, 1, 0]);
 }
@@ -267,7 +269,7 @@ fn busy_leaders_are_exchanged_for_quiet_ones() {
         .with("t", 4, &[2, 1], 10);
     world.logs[..4]
         .iter_mut()
-        .for_each(|it| it.state.rate = MIB);
+        .for_each(|log| log.state.rate = MIB);
     assert_eq!(
         reasons(&world.rebalance()),
         [Reason::Skew(LoadMetric::LeaderTraffic)]
@@ -275,7 +277,11 @@ fn busy_leaders_are_exchanged_for_quiet_ones() {
     assert_eq!(
         (
             world.leaders(),
-            world.sum(|it, id| if it.leader == Some(id) { it.rate } else { 0 })
+            world.sum(|partition, id| if partition.leader == Some(id) {
+                partition.rate
+            } else {
+                0
+            })
         ),
         (vec![4, 4], vec![2 * MIB; 2])
     );
@@ -288,13 +294,13 @@ fn busy_replicas_are_exchanged_and_the_bytes_stay_even() {
         .with("t", 4, &[2], 100);
     world.logs[..4]
         .iter_mut()
-        .for_each(|it| it.state.rate = MIB);
+        .for_each(|log| log.state.rate = MIB);
     assert_eq!(
         reasons(&world.rebalance()),
         [Reason::Skew(LoadMetric::Traffic)]
     );
     assert_eq!(
-        (world.mib(), world.sum(|it, _| it.rate)),
+        (world.mib(), world.sum(|partition, _| partition.rate)),
         (vec![400; 2], vec![2 * MIB; 2])
     );
 }
@@ -307,7 +313,7 @@ fn a_new_broker_gets_some_of_every_topic_even_of_empty_ones() {
         .with("c", 30, &[1, 2], 0);
     world.rebalance();
     for topic in ["a", "b", "c"] {
-        let replicas = world.sum(|it, _| u64::from(*it.name.topic == *topic));
+        let replicas = world.sum(|partition, _| u64::from(*partition.name.topic == *topic));
         assert!(replicas[2].abs_diff(20) <= 5, "{topic}: {replicas:?}");
     }
 }
@@ -379,14 +385,14 @@ fn an_added_broker_gets_the_same_replicas_as_in_a_rebalance() {
         world
             .logs
             .iter()
-            .map(|it| (it.state.name.clone(), it.state.replicas.clone()))
+            .map(|log| (log.state.name.clone(), log.state.replicas.clone()))
             .collect()
     };
 
     let sizes = world
         .logs
         .iter()
-        .map(|it| (it.state.name.clone(), it.state.size))
+        .map(|log| (log.state.name.clone(), log.state.size))
         .collect();
 
     let broker = |id| {

@@ -70,17 +70,17 @@ impl World {
             let last = self
                 .logs
                 .last()
-                .map(|it| &it.state.name)
-                .filter(|it| *it.topic == *topic);
+                .map(|log| &log.state.name)
+                .filter(|previous| *previous.topic == *topic);
 
             let name = last.map_or(
                 PartitionName {
                     topic: topic.into(),
                     partition: 0,
                 },
-                |it| PartitionName {
-                    partition: it.partition + 1,
-                    ..it.clone()
+                |previous| PartitionName {
+                    partition: previous.partition + 1,
+                    ..previous.clone()
                 },
             );
 
@@ -149,8 +149,12 @@ impl World {
             for (id, disk, is_future) in log
                 .disks
                 .iter()
-                .map(|it| (it.0, it.1, false))
-                .chain(log.future_replicas.iter().map(|it| (it.0, it.1, true)))
+                .map(|placement| (placement.0, placement.1, false))
+                .chain(
+                    log.future_replicas
+                        .iter()
+                        .map(|placement| (placement.0, placement.1, true)),
+                )
             {
                 let size = if is_future || !log.state.replicas.contains(id) {
                     log.copied
@@ -171,8 +175,9 @@ impl World {
     /// Returns how full each disk is, in percent.
     pub(super) fn fullness(&self) -> BTreeMap<(i32, usize), f64> {
         let stored = self.stored();
-        let disks = self.machines.iter().flat_map(|(id, it)| {
-            it.disks
+        let disks = self.machines.iter().flat_map(|(id, machine)| {
+            machine
+                .disks
                 .iter()
                 .enumerate()
                 .map(move |(at, disk)| ((*id, at), disk))
@@ -183,7 +188,7 @@ impl World {
                     .get(&key)
                     .into_iter()
                     .flatten()
-                    .map(|it| it.size)
+                    .map(|replica| replica.size)
                     .sum::<u64>()
         };
         disks
@@ -192,7 +197,7 @@ impl World {
     }
 
     pub(super) fn view(&self) -> Cluster {
-        let mut cluster = Cluster::new(self.logs.iter().map(|it| it.state.clone()).collect());
+        let mut cluster = Cluster::new(self.logs.iter().map(|log| log.state.clone()).collect());
         let mut stored = self.stored();
         for (id, machine) in &self.machines {
             let directory = |(at, disk): (usize, &Disk)| {
@@ -200,7 +205,7 @@ impl World {
                     .remove(&(*id, at))
                     .filter(|_| !disk.is_offline)
                     .unwrap_or_default();
-                let used = disk.other + replicas.iter().map(|it| it.size).sum::<u64>();
+                let used = disk.other + replicas.iter().map(|replica| replica.size).sum::<u64>();
                 let space = Some((disk.total, disk.total.saturating_sub(used)));
                 Directory {
                     path: at.to_string(),
@@ -213,7 +218,7 @@ impl World {
 
             let directories = (!machine.is_down && !machine.is_silent)
                 .then(|| machine.disks.iter().enumerate().map(directory).collect());
-            let is_cordoned = machine.disks.iter().all(|it| it.is_cordoned);
+            let is_cordoned = machine.disks.iter().all(|disk| disk.is_cordoned);
             cluster.add(
                 *id,
                 Broker {
@@ -231,7 +236,7 @@ impl World {
     fn log(&mut self, name: &PartitionName) -> &mut Log {
         let at = self
             .logs
-            .binary_search_by(|it| it.state.name.cmp(name))
+            .binary_search_by(|log| log.state.name.cmp(name))
             .expect("a partition");
         &mut self.logs[at]
     }
@@ -273,7 +278,7 @@ impl World {
             let disks = &machines[&copy.broker].disks;
             let open = disks
                 .iter()
-                .position(|it| !it.is_offline && !it.is_cordoned)
+                .position(|disk| !disk.is_offline && !disk.is_cordoned)
                 .expect("an open directory");
             let disk = copy
                 .directory
@@ -391,19 +396,19 @@ impl World {
         let of = |id: &i32| {
             self.logs
                 .iter()
-                .filter(|it| it.state.replicas.contains(id))
-                .map(|it| weight(&it.state, *id))
+                .filter(|log| log.state.replicas.contains(id))
+                .map(|log| weight(&log.state, *id))
                 .sum()
         };
         self.machines.keys().map(of).collect()
     }
 
     pub(super) fn mib(&self) -> Vec<u64> {
-        self.sum(|it, _| it.size / MIB)
+        self.sum(|partition, _| partition.size / MIB)
     }
 
     pub(super) fn leaders(&self) -> Vec<u64> {
-        self.sum(|it, id| u64::from(it.leader == Some(id)))
+        self.sum(|partition, id| u64::from(partition.leader == Some(id)))
     }
 }
 
@@ -422,5 +427,8 @@ pub(super) fn abandoned_move_causes(round: &RoundOutput) -> Vec<Cause> {
 }
 
 pub(super) fn problems(plan: &Plan) -> Vec<(ProblemKind, Cause)> {
-    plan.problems.iter().map(|it| (it.kind, it.cause)).collect()
+    plan.problems
+        .iter()
+        .map(|problem| (problem.kind, problem.cause))
+        .collect()
 }

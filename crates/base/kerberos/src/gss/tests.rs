@@ -173,53 +173,67 @@ fn invalid_authenticators_are_rejected() {
     let service = Service::new("[libdefaults]\npermitted_enctypes = aes256-cts");
     let ticket = service.ticket();
     assert_contains(
-        service.accept_result(&ticket, |it| it.client.components[0] = "Ann".to_owned()),
+        service.accept_result(&ticket, |authenticator| {
+            authenticator.client.components[0] = "Ann".to_owned()
+        }),
         "in the name of Ann@A",
     );
     assert_contains(
-        service.accept_result(&ticket, |it| it.client.realm = "B\x1b[2J".to_owned()),
+        service.accept_result(&ticket, |authenticator| {
+            authenticator.client.realm = "B\x1b[2J".to_owned()
+        }),
         "in the name of ann@B\\u001b[2J",
     );
     assert_contains(
-        service.accept_result(&ticket, |it| it.time.secs += 400),
+        service.accept_result(&ticket, |authenticator| authenticator.time.secs += 400),
         "seconds ahead of this machine's",
     );
     assert_contains(
-        service.accept_result(&ticket, |it| it.time.secs -= 400),
+        service.accept_result(&ticket, |authenticator| authenticator.time.secs -= 400),
         "seconds behind this machine's",
     );
     assert_contains(
-        service.accept_result(&ticket, |it| it.time.secs -= 200),
+        service.accept_result(&ticket, |authenticator| authenticator.time.secs -= 200),
         "accepted",
     );
     assert_contains(
-        service.accept_result(&ticket, |it| it.checksum = None),
+        service.accept_result(&ticket, |authenticator| authenticator.checksum = None),
         "checksum",
     );
     assert_contains(
-        service.accept_result(&ticket, |it| it.checksum.as_mut().unwrap().kind = 16),
-        "checksum",
-    );
-    assert_contains(
-        service.accept_result(&ticket, |it| {
-            it.checksum.as_mut().unwrap().bytes.truncate(23)
+        service.accept_result(&ticket, |authenticator| {
+            authenticator.checksum.as_mut().unwrap().kind = 16
         }),
         "checksum",
     );
     assert_contains(
-        service.accept_result(&ticket, |it| it.subkey = Some(typed(23, &[0; 16]))),
+        service.accept_result(&ticket, |authenticator| {
+            authenticator.checksum.as_mut().unwrap().bytes.truncate(23)
+        }),
+        "checksum",
+    );
+    assert_contains(
+        service.accept_result(&ticket, |authenticator| {
+            authenticator.subkey = Some(typed(23, &[0; 16]))
+        }),
         "the weak rc4-hmac",
     );
     assert_contains(
-        service.accept_result(&ticket, |it| it.subkey = Some(typed(17, &[0; 16]))),
+        service.accept_result(&ticket, |authenticator| {
+            authenticator.subkey = Some(typed(17, &[0; 16]))
+        }),
         "permitted_enctypes",
     );
     assert_contains(
-        service.accept_result(&ticket, |it| it.subkey = Some(typed(18, &[0; 5]))),
+        service.accept_result(&ticket, |authenticator| {
+            authenticator.subkey = Some(typed(18, &[0; 5]))
+        }),
         "5 bytes",
     );
     assert_contains(
-        service.accept_result(&ticket, |it| it.authorization = vec![typed(8, b"")]),
+        service.accept_result(&ticket, |authenticator| {
+            authenticator.authorization = vec![typed(8, b"")]
+        }),
         "unknown type 8",
     );
     assert_contains(

@@ -280,8 +280,8 @@ impl Shared {
             let mut pause = pauses.spread(failures, &mut Random::from_entropy());
 
             // A 503 is rarely a rate limit, so only the last retry waits for one to pass.
-            let is_throttled = error.answer().is_some_and(|it| {
-                it.status == 429 || (it.status == 503 && failures as usize + 1 == retries)
+            let is_throttled = error.answer().is_some_and(|answer| {
+                answer.status == 429 || (answer.status == 503 && failures as usize + 1 == retries)
             });
             if is_throttled && !request.method().is_safe() && pause < KEY_WRITE_INTERVAL {
                 pause += KEY_WRITE_INTERVAL;

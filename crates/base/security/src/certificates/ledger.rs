@@ -49,7 +49,7 @@ impl IssuedCertificates {
     }
 
     pub(super) fn to_json(&self) -> Value {
-        let entry = |it: &Entry| json!({"holder": it.holder, "serial": STANDARD.encode(&it.serial), "notAfter": it.not_after, "revoked": it.is_revoked});
+        let entry = |entry: &Entry| json!({"holder": entry.holder, "serial": STANDARD.encode(&entry.serial), "notAfter": entry.not_after, "revoked": entry.is_revoked});
         json!({"certificates": self.entries.iter().map(entry).collect::<Vec<_>>(), "incomplete": self.incomplete})
     }
 

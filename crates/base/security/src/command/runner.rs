@@ -116,7 +116,7 @@ impl Runner {
                 .build();
             let output = runtime
                 .map_err(|error| spawn_error_message(&command, &error))
-                .and_then(|it| it.block_on(execute(&command, limit)));
+                .and_then(|runtime| runtime.block_on(execute(&command, limit)));
             sender.send_replace(Some((Instant::now(), output)));
         };
 

@@ -194,7 +194,10 @@ impl ClientInner {
 
         // Yield so that a single-threaded runtime notices connections closed by the server.
         tokio::task::yield_now().await;
-        let connect_limit = request.extensions().get::<ConnectLimit>().map(|it| it.0);
+        let connect_limit = request
+            .extensions()
+            .get::<ConnectLimit>()
+            .map(|limit| limit.0);
         let mut connection = capture_connection(&mut request);
         let mut sending = pin!(self.pool.request(request.map(Full::new)));
 

@@ -19,7 +19,7 @@ pub(super) struct SendProgress {
 impl SendProgress {
     pub(super) fn new(socket: &TcpStream) -> SendProgress {
         let ports = [socket.local_addr(), socket.peer_addr()]
-            .map(|address| address.map_or(0, |it| it.port()));
+            .map(|address| address.map_or(0, |address| address.port()));
         SendProgress {
             ports,
             written_bytes: AtomicUsize::new(0),

@@ -108,7 +108,7 @@ impl Proxy {
                 format!(
                     "{}:{}",
                     user.value,
-                    option("proxyPassword").map_or("", |it| &it.value)
+                    option("proxyPassword").map_or("", |password| &password.value)
                 )
             });
 

@@ -319,7 +319,7 @@ fn check_classes(settings: &Settings, is_strimzi: bool) -> Result<(), SettingErr
     properties
         .into_iter()
         .chain((!is_strimzi).then_some(java_class::LOGIN_HANDLER))
-        .try_for_each(|it| it.read(settings).map(drop))
+        .try_for_each(|class| class.read(settings).map(drop))
 }
 
 /// Reads `sasl.password.command`, and rejects commands that `mechanism` cannot use.

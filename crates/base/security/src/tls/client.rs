@@ -150,10 +150,10 @@ impl ClientTls {
         &self,
         presented: &[CertificateDer<'static>],
     ) -> Vec<CertificateInfo> {
-        let info = |store: &'static str, it: &Certificate| CertificateInfo {
+        let info = |store: &'static str, certificate: &Certificate| CertificateInfo {
             store,
-            subject: it.subject.text().to_owned(),
-            not_after_ms: it.not_after * 1000,
+            subject: certificate.subject.text().to_owned(),
+            not_after_ms: certificate.not_after * 1000,
         };
         let loaded = self.loaded.lock();
         let chain: Vec<Certificate> = presented
@@ -163,14 +163,17 @@ impl ClientTls {
         let issuers = loaded.trust.certificates.iter().filter(|trusted| {
             chain
                 .iter()
-                .any(|it| it.issuer.text() == trusted.subject.text())
+                .any(|certificate| certificate.issuer.text() == trusted.subject.text())
         });
 
-        let mut all: Vec<CertificateInfo> = chain.iter().map(|it| info("peer", it)).collect();
+        let mut all: Vec<CertificateInfo> = chain
+            .iter()
+            .map(|certificate| info("peer", certificate))
+            .collect();
         all.extend(
             issuers
-                .max_by_key(|it| it.not_after)
-                .map(|it| info("truststore", it)),
+                .max_by_key(|certificate| certificate.not_after)
+                .map(|certificate| info("truststore", certificate)),
         );
 
         all.extend(
@@ -181,7 +184,7 @@ impl ClientTls {
                 .0
                 .iter()
                 .flat_map(|identity| &identity.chain)
-                .map(|it| info("keystore", it)),
+                .map(|certificate| info("keystore", certificate)),
         );
 
         all

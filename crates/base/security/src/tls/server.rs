@@ -170,7 +170,7 @@ impl ServerTls {
         let lists = lists.filter_map(|list| Some(("crl", list.issuer.text(), list.next_update?)));
         let mut all: Vec<_> = own
             .chain(trusted)
-            .map(|(store, it)| (store, it.subject.text(), it.not_after))
+            .map(|(store, certificate)| (store, certificate.subject.text(), certificate.not_after))
             .chain(lists)
             .collect();
         all.shared_sort_by_key(|(store, subject, end)| (*store == "crl", *store, *subject, -end));

@@ -185,8 +185,8 @@ impl TlsUsage<'_> {
             .flat_map(|before| new_keys.0.iter().map(move |after| (before, after)))
         {
             let issuer = &after.certificate().issuer;
-            let has_issuer = |it: &Identity| {
-                it.chain[1..]
+            let has_issuer = |identity: &Identity| {
+                identity.chain[1..]
                     .iter()
                     .any(|link| link.subject == *issuer && !link.is_self_issued())
             };
@@ -321,7 +321,7 @@ fn check_crls(new: &TlsStores) -> Result<(), SettingError> {
         let is_signed = |authority: &&Certificate| {
             lists
                 .iter()
-                .any(|it| it.issuer == list.issuer && it.is_signed_by(authority))
+                .any(|other| other.issuer == list.issuer && other.is_signed_by(authority))
         };
 
         if !authorities.is_empty() && !authorities.iter().any(is_signed) {

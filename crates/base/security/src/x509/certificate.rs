@@ -291,14 +291,14 @@ impl Extensions {
             ParsedExtension::CertificatePolicies(all) => {
                 self.policies.own = all
                     .iter()
-                    .map(|it| it.policy_id.as_bytes().to_vec())
+                    .map(|policy| policy.policy_id.as_bytes().to_vec())
                     .collect()
             }
             ParsedExtension::PolicyMappings(all) => {
-                let pairs = all.mappings.iter().map(|it| {
+                let pairs = all.mappings.iter().map(|mapping| {
                     (
-                        it.issuer_domain_policy.as_bytes(),
-                        it.subject_domain_policy.as_bytes(),
+                        mapping.issuer_domain_policy.as_bytes(),
+                        mapping.subject_domain_policy.as_bytes(),
                     )
                 });
                 self.policies.mappings = pairs

@@ -15,9 +15,13 @@ impl Trust {
             let trusted = self
                 .certificates
                 .iter()
-                .find(|it| it.subject == list.issuer);
+                .find(|certificate| certificate.subject == list.issuer);
             listed.insert(
-                sanitize_for_log(trusted.map_or(&list.issuer, |it| &it.subject).text()),
+                sanitize_for_log(
+                    trusted
+                        .map_or(&list.issuer, |certificate| &certificate.subject)
+                        .text(),
+                ),
                 trusted.is_some(),
             );
         }
@@ -31,7 +35,7 @@ impl Trust {
         let is_trusted = |name: &str| {
             self.certificates
                 .iter()
-                .any(|it| sanitize_for_log(it.subject.text()) == name)
+                .any(|certificate| sanitize_for_log(certificate.subject.text()) == name)
         };
         let lost = before.iter().find(|&(name, &was_trusted)| {
             !now.contains_key(name) && (!was_trusted || is_trusted(name))

@@ -97,26 +97,26 @@ impl ServiceCommand {
 
     pub(super) fn from_line(line: &str) -> Option<ServiceCommand> {
         Some(match decode_line(line)? {
-            ("start", it) => ServiceCommand::Start(Box::new(ServiceContext {
-                bootstrap_servers: text(&it["bootstrapServers"]),
-                listen: text(&it["listen"]),
-                broker_host: it["brokerHost"].as_str().map(str::to_owned),
-                security: Some(&it["security"])
-                    .filter(|it| !it.is_null())
-                    .map(|it| Security {
-                        client: map(&it["client"], text),
-                        logins: map(&it["logins"], text),
-                        tls: map(&it["tls"], text),
-                        trust: map(&it["trust"], text),
-                        rules: map(&it["rules"], text),
-                        user: text(&it["user"]),
-                        password: Secret::new(text(&it["password"])),
+            ("start", context) => ServiceCommand::Start(Box::new(ServiceContext {
+                bootstrap_servers: text(&context["bootstrapServers"]),
+                listen: text(&context["listen"]),
+                broker_host: context["brokerHost"].as_str().map(str::to_owned),
+                security: Some(&context["security"])
+                    .filter(|security| !security.is_null())
+                    .map(|security| Security {
+                        client: map(&security["client"], text),
+                        logins: map(&security["logins"], text),
+                        tls: map(&security["tls"], text),
+                        trust: map(&security["trust"], text),
+                        rules: map(&security["rules"], text),
+                        user: text(&security["user"]),
+                        password: Secret::new(text(&security["password"])),
                     }),
-                properties: map(&it["properties"], text),
-                in_container: it["inContainer"] == true,
-                siblings: map(&it["siblings"], text),
-                sibling_topics: map(&it["siblingTopics"], text),
-                token: it["token"].as_str().map(Secret::new),
+                properties: map(&context["properties"], text),
+                in_container: context["inContainer"] == true,
+                siblings: map(&context["siblings"], text),
+                sibling_topics: map(&context["siblingTopics"], text),
+                token: context["token"].as_str().map(Secret::new),
             })),
             ("levels", levels) => {
                 ServiceCommand::Levels(map(&levels, |level| level.as_str().map(str::to_owned)))
@@ -151,15 +151,15 @@ impl Report {
     }
 
     pub fn from_line(line: &str) -> Option<Report> {
-        let info = |it: Value| ReadyInfo {
-            line: text(&it["line"]),
-            url: text(&it["url"]),
-            topics: map(&it["topics"], text),
-            token: it["token"].as_str().map(Secret::new),
+        let info = |fields: Value| ReadyInfo {
+            line: text(&fields["line"]),
+            url: text(&fields["url"]),
+            topics: map(&fields["topics"], text),
+            token: fields["token"].as_str().map(Secret::new),
         };
         Some(match decode_line(line)? {
-            ("bound", it) => Report::Bound(info(it)),
-            ("ready", it) => Report::Ready(info(it)),
+            ("bound", fields) => Report::Bound(info(fields)),
+            ("ready", fields) => Report::Ready(info(fields)),
             ("alive", loggers) => Report::Alive(list(&loggers)),
             ("connectors", names) => Report::FailedConnectors(list(&names)),
             ("signalled", _) => Report::Signalled,

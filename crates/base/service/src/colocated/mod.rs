@@ -77,7 +77,11 @@ impl ServiceContext {
             .unwrap_or(&self.listen);
         format!(
             "{}://{listen}",
-            if self.security.as_ref().is_some_and(|it| !it.tls.is_empty()) {
+            if self
+                .security
+                .as_ref()
+                .is_some_and(|security| !security.tls.is_empty())
+            {
                 "https"
             } else {
                 "http"
@@ -102,7 +106,9 @@ impl ServiceContext {
 
     /// Returns the inherited security, if the cluster has users with passwords.
     pub fn security_with_users(&self) -> Option<&Security> {
-        self.security.as_ref().filter(|it| !it.logins.is_empty())
+        self.security
+            .as_ref()
+            .filter(|security| !security.logins.is_empty())
     }
 
     /// Returns the cluster's users, if it has any. The service's properties can override them.

@@ -78,7 +78,7 @@ impl Server {
         let Some((cors, origin)) = cors.filter(|(cors, origin)| {
             cors.origins
                 .iter()
-                .any(|it| it == "*" || origin == it.as_str())
+                .any(|allowed| allowed == "*" || origin == allowed.as_str())
         }) else {
             return self.guard(request, client).await;
         };
@@ -95,7 +95,11 @@ impl Server {
         };
         let headers = response.headers_mut();
 
-        if cors.origins.iter().any(|it| origin == it.as_str()) {
+        if cors
+            .origins
+            .iter()
+            .any(|allowed| origin == allowed.as_str())
+        {
             headers.insert(
                 header::ACCESS_CONTROL_ALLOW_CREDENTIALS,
                 HeaderValue::from_static("true"),

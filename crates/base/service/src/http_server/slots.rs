@@ -106,29 +106,29 @@ impl SlotTable {
         let idle = || {
             self.by_number
                 .values()
-                .filter(|it| it.requests == 0 && !*it.wait_for_eviction.borrow())
+                .filter(|slot| slot.requests == 0 && !*slot.wait_for_eviction.borrow())
         };
 
         // A few new unauthenticated connections are probably just about to send a request.
         let are_many = self.unauthenticated * 8 > self.by_number.len();
-        let is_silent = |it: &SlotState| {
-            !it.is_admitted && it.idle_since.elapsed() > EVICTION_GRACE_PERIOD * 10
+        let is_silent = |slot: &SlotState| {
+            !slot.is_admitted && slot.idle_since.elapsed() > EVICTION_GRACE_PERIOD * 10
         };
         let of_admitted =
-            is_full && !are_many && !idle().any(is_silent) && idle().any(|it| it.is_admitted);
-        let candidates = || idle().filter(|it| it.is_admitted == of_admitted);
+            is_full && !are_many && !idle().any(is_silent) && idle().any(|slot| slot.is_admitted);
+        let candidates = || idle().filter(|slot| slot.is_admitted == of_admitted);
         let mut counts = HashMap::<&ClientKey, usize>::new();
-        candidates().for_each(|it| *counts.entry(&it.holder).or_default() += 1);
+        candidates().for_each(|slot| *counts.entry(&slot.holder).or_default() += 1);
 
-        let chosen =
-            candidates().max_by_key(|it| (counts[&it.holder], std::cmp::Reverse(it.idle_since)));
+        let chosen = candidates()
+            .max_by_key(|slot| (counts[&slot.holder], std::cmp::Reverse(slot.idle_since)));
 
         // Also evict from addresses with too many connections, so none can hold them all.
-        let has_too_many = |it: &SlotState| {
-            it.is_admitted && counts[&it.holder] > counts.get(newcomer).map_or(1, |own| own + 1)
+        let has_too_many = |slot: &SlotState| {
+            slot.is_admitted && counts[&slot.holder] > counts.get(newcomer).map_or(1, |own| own + 1)
         };
-        if let Some(chosen) =
-            chosen.filter(|it| it.idle_since.elapsed() >= EVICTION_GRACE_PERIOD || has_too_many(it))
+        if let Some(chosen) = chosen
+            .filter(|slot| slot.idle_since.elapsed() >= EVICTION_GRACE_PERIOD || has_too_many(slot))
         {
             chosen.wait_for_eviction.send_replace(true);
         }
@@ -151,11 +151,11 @@ impl Slot {
     }
 
     pub(super) fn is_busy(&self) -> bool {
-        self.with(|it| it.requests > 0)
+        self.with(|slot| slot.requests > 0)
     }
 
     pub(super) fn is_admitted(&self) -> bool {
-        self.with(|it| it.is_admitted)
+        self.with(|slot| slot.is_admitted)
     }
 
     /// Begins a request. `admits` marks the connection as admitted: the request passed all checks.

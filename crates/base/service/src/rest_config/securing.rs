@@ -91,8 +91,8 @@ pub fn java_option_properties(is_own: fn(&str) -> bool) -> anyhow::Result<Proper
     };
     let options = JavaOptions::from_env().map_err(anyhow::Error::msg)?.iter();
     Ok(options
-        .filter(|it| is_access(&it.name) || is_own(&it.name))
-        .map(|it| (it.name.clone(), it.value.clone()))
+        .filter(|option| is_access(&option.name) || is_own(&option.name))
+        .map(|option| (option.name.clone(), option.value.clone()))
         .collect())
 }
 

@@ -227,7 +227,7 @@ fn check_allowed(class: &str) -> Result<(), String> {
             if !allowed
                 .list()
                 .into_iter()
-                .any(|it| short(it) == short(class)) =>
+                .any(|provider| short(provider) == short(class)) =>
         {
             Err(format!("{allowed} does not list it"))
         }
@@ -241,7 +241,7 @@ fn check_allowed(class: &str) -> Result<(), String> {
 pub fn reloadable_ssl_values(values: &BTreeMap<String, String>) -> BTreeMap<String, String> {
     let can_change = |value: &str| {
         Reference::find(value)
-            .map(|it| Path::new(it.path))
+            .map(|reference| Path::new(reference.path))
             .is_some_and(|path| path.is_file() || path.is_dir())
     };
     let is_kept = |key: &str, value: &str| {

@@ -21,7 +21,7 @@ macro_rules! words {
             pub const ALL: &[$type] = &[$($type::$variant),*];
 
             pub fn from_code(code: i8) -> $type {
-                $type::ALL.iter().copied().find(|it| it.code() == code).unwrap_or($type::Unknown)
+                $type::ALL.iter().copied().find(|variant| variant.code() == code).unwrap_or($type::Unknown)
             }
 
             pub fn code(self) -> i8 {
@@ -39,7 +39,7 @@ macro_rules! words {
             /// Parses a name, ignoring case and underscores: `ClusterAction` or `cluster_action`.
             pub fn parse(text: &str) -> Option<$type> {
                 let plain = |text: &str| text.replace('_', "").to_ascii_uppercase();
-                $type::ALL.iter().copied().find(|it| plain(it.name()) == plain(text))
+                $type::ALL.iter().copied().find(|variant| plain(variant.name()) == plain(text))
             }
         }
 

@@ -45,27 +45,27 @@ pub struct ServiceReport {
 }
 
 pub fn to_json(services: &[ServiceReport]) -> String {
-    let entry = |it: &ServiceReport| {
+    let entry = |service: &ServiceReport| {
         let state = STATES
             .iter()
-            .find(|(state, _)| *state == it.state)
+            .find(|(state, _)| *state == service.state)
             .map(|(_, name)| *name);
-        let (ended_ms, cause) = it.last_end.clone().unzip();
-        json!({ "name": it.name, "state": state, "ends": it.ends, "endedMs": ended_ms, "cause": cause, "failed": it.failed })
+        let (ended_ms, cause) = service.last_end.clone().unzip();
+        json!({ "name": service.name, "state": state, "ends": service.ends, "endedMs": ended_ms, "cause": cause, "failed": service.failed })
     };
     services.iter().map(entry).collect::<Value>().to_string()
 }
 
 pub fn from_json(text: &[u8]) -> Option<Vec<ServiceReport>> {
-    let entry = |it: &Value| {
+    let entry = |service: &Value| {
         Some(ServiceReport {
-            name: it["name"].as_str()?.to_owned(),
-            state: STATES.iter().find(|(_, name)| it["state"] == *name)?.0,
-            ends: it["ends"].as_u64()?,
-            last_end: it["endedMs"]
+            name: service["name"].as_str()?.to_owned(),
+            state: STATES.iter().find(|(_, name)| service["state"] == *name)?.0,
+            ends: service["ends"].as_u64()?,
+            last_end: service["endedMs"]
                 .as_i64()
-                .zip(it["cause"].as_str().map(str::to_owned)),
-            failed: serde_json::from_value(it["failed"].clone()).unwrap_or_default(),
+                .zip(service["cause"].as_str().map(str::to_owned)),
+            failed: serde_json::from_value(service["failed"].clone()).unwrap_or_default(),
         })
     };
     serde_json::from_slice::<Value>(text)

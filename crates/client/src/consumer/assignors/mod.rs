@@ -90,7 +90,7 @@ impl Assignor {
         let wanted = |topic: &str| {
             members
                 .iter()
-                .any(|member| member.topics.iter().any(|it| it == topic))
+                .any(|member| member.topics.iter().any(|subscribed| subscribed == topic))
         };
         let topics: TopicRacks = topics
             .iter()

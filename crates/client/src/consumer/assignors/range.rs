@@ -160,7 +160,12 @@ fn assign_copartitioned(count: usize, topics: &mut [&mut Topic<'_>], assignment:
 
         let member = remaining[at];
         for topic in topics.iter_mut() {
-            let Some(own) = topic.members.iter().copied().find(|it| it.id == member.id) else {
+            let Some(own) = topic
+                .members
+                .iter()
+                .copied()
+                .find(|candidate| candidate.id == member.id)
+            else {
                 continue;
             };
             topic.take(own, &[partition], assignment);

@@ -65,7 +65,7 @@ fn assignments_are_those_of_kafka() {
             .as_array()
             .expect("members")
             .iter()
-            .map(|it| member(it, assignor))
+            .map(|entry| member(entry, assignor))
             .collect();
         let mut assignment = assignor.assign(&topics.collect(), &members);
         assignment.values_mut().for_each(|list| list.shared_sort());

@@ -300,10 +300,9 @@ impl Membership {
         };
 
         // If the old assignment still waits for a poll, the newer one replaces it.
-        let is_outdated = self
-            .reconciliation
-            .as_ref()
-            .is_some_and(|it| it.stage == ReconciliationStage::Waiting && it.target != target);
+        let is_outdated = self.reconciliation.as_ref().is_some_and(|reconciliation| {
+            reconciliation.stage == ReconciliationStage::Waiting && reconciliation.target != target
+        });
         if is_outdated && self.shared.state().cancel_rebalance() {
             self.shared.wake.notify_one();
             self.shared.ready.notify_waiters();
@@ -368,7 +367,7 @@ impl Membership {
 
         if let Some(reconciliation) = self
             .reconciliation
-            .take_if(|it| it.stage == ReconciliationStage::Done)
+            .take_if(|reconciliation| reconciliation.stage == ReconciliationStage::Done)
         {
             self.complete_reconciliation(reconciliation);
         }

@@ -708,7 +708,7 @@ impl Transactions {
     fn fenced(&self) -> ClientError {
         TransactionError::Fenced {
             transactional_id: self.id.to_string(),
-            producer: self.producer.map(|it| (it.id, it.epoch)),
+            producer: self.producer.map(|producer| (producer.id, producer.epoch)),
         }
         .into()
     }

@@ -243,11 +243,11 @@ fn tabulate(entity: &Value) -> (Vec<String>, Vec<Vec<Cell>>) {
         .as_array()
         .filter(|_| *name == "sourceDescription")
     {
-        let row = |it: &Value| {
+        let row = |field: &Value| {
             vec![
-                text(&it["name"]),
-                text(&it["schema"]["type"]),
-                text(&it["type"]),
+                text(&field["name"]),
+                text(&field["schema"]["type"]),
+                text(&field["type"]),
             ]
         };
         return (
@@ -260,10 +260,10 @@ fn tabulate(entity: &Value) -> (Vec<String>, Vec<Vec<Cell>>) {
         .as_array()
         .filter(|items| items.iter().all(Value::is_object))
     {
-        let columns: Vec<String> = items
-            .first()
-            .and_then(Value::as_object)
-            .map_or_else(|| vec![(*name).clone()], |it| it.keys().cloned().collect());
+        let columns: Vec<String> = items.first().and_then(Value::as_object).map_or_else(
+            || vec![(*name).clone()],
+            |object| object.keys().cloned().collect(),
+        );
         let is_secret = |item: &Value, column: &str| {
             column == "value" && is_secret_name(str_or_empty(&item["name"]))
         };

@@ -40,7 +40,7 @@ fn declaration_effect(name: &Identifier, properties: &Properties) -> Effect {
     {
         // Trim like the servers: ottla strips white space, and ksqlDB also control characters.
         Some(ottla_sql_language::Value::String(topic)) => topic
-            .trim_matches(|it: char| !it.is_ascii_graphic())
+            .trim_matches(|character: char| !character.is_ascii_graphic())
             .to_owned(),
         _ => name.name.to_string(),
     };
@@ -71,10 +71,10 @@ fn classify(statement: &Statement) -> Result<Effect> {
             }
             _ => return refused("EXPLAIN of this statement", "explain a query"),
         },
-        Statement::CreateSource(it) => declaration_effect(&it.name, &it.properties),
-        Statement::CreateAsSelect(it) => declaration_effect(&it.name, &it.properties),
-        Statement::InsertInto(it) => Effect::Insert(it.target.name.to_string()),
-        Statement::InsertValues(it) => Effect::Insert(it.target.name.to_string()),
+        Statement::CreateSource(create) => declaration_effect(&create.name, &create.properties),
+        Statement::CreateAsSelect(create) => declaration_effect(&create.name, &create.properties),
+        Statement::InsertInto(insert) => Effect::Insert(insert.target.name.to_string()),
+        Statement::InsertValues(insert) => Effect::Insert(insert.target.name.to_string()),
         Statement::AlterSource { .. }
         | Statement::CreateType { .. }
         | Statement::Pause(_)

@@ -54,8 +54,8 @@ impl<'a> Reader<'a> {
             .clients()
             .registry()
             .ok()
-            .map(|it| HttpRegistry::on_runtime(it.clone(), Handle::current()));
-        let registry = registry.map(|it| Arc::new(it) as Arc<dyn SchemaRegistry>);
+            .map(|registry| HttpRegistry::on_runtime(registry.clone(), Handle::current()));
+        let registry = registry.map(|registry| Arc::new(registry) as Arc<dyn SchemaRegistry>);
         let confinement = Confinement {
             protects_secrets: true,
             max_written_bytes: Some(MAX_WRITTEN_BYTES),

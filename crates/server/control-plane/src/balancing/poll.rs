@@ -201,7 +201,9 @@ impl BrokerReport {
         })?;
         out.i32(self.min_isr);
         out.bool(self.has_directory_rate);
-        out.array(true, &self.directories, |out, it| it.write(out))
+        out.array(true, &self.directories, |out, directory| {
+            directory.write(out)
+        })
     }
 
     fn read(from: &mut Reader) -> Result<BrokerReport, DecodeError> {
@@ -225,10 +227,10 @@ impl DirectoryReport {
         out.bool(self.is_cordoned);
         out.array(true, &self.topics, |out, (topic, replicas)| {
             out.string(true, topic)?;
-            out.array(true, replicas, |out, it| {
-                out.i32(it.partition);
-                out.bool(it.is_future);
-                [it.size.cast_signed(), it.start, it.end]
+            out.array(true, replicas, |out, replica| {
+                out.i32(replica.partition);
+                out.bool(replica.is_future);
+                [replica.size.cast_signed(), replica.start, replica.end]
                     .into_iter()
                     .for_each(|number| out.i64(number));
                 Ok(())

@@ -96,10 +96,13 @@ pub fn format_move_count(moves: usize) -> String {
 }
 
 /// Returns whether a problem needs an operator, rather than being transient or just an imbalance.
-pub fn needs_operator(it: &PlanProblem) -> bool {
-    it.kind.is_serious()
-        && it.kind != ProblemKind::Paused
-        && !matches!(it.cause, Cause::Waiting | Cause::Moving | Cause::OutOfSync)
+pub fn needs_operator(problem: &PlanProblem) -> bool {
+    problem.kind.is_serious()
+        && problem.kind != ProblemKind::Paused
+        && !matches!(
+            problem.cause,
+            Cause::Waiting | Cause::Moving | Cause::OutOfSync
+        )
 }
 
 fn final_move_state(begun: &StartedMove) -> &'static str {
@@ -186,14 +189,14 @@ impl BalancerStatus {
             .filter(|(_, at_ms)| *at_ms > now_ms)
             .min_by_key(|(_, at_ms)| *at_ms);
 
-        if let Some((it, problem)) = sight
+        if let Some((started, problem)) = sight
             .moving
             .iter()
-            .find_map(|it| Some((it, it.problem.as_ref()?)))
+            .find_map(|started| Some((started, started.problem.as_ref()?)))
         {
             (
                 "stalled",
-                format!("cannot finish the move of {}: {problem}", it.one.name),
+                format!("cannot finish the move of {}: {problem}", started.one.name),
                 None,
             )
         } else if rules.mode == Mode::Off {
@@ -221,15 +224,15 @@ impl BalancerStatus {
                 ),
                 None,
             )
-        } else if let Some(it) = sight
+        } else if let Some(problem) = sight
             .unresolved
             .iter()
-            .find(|it| needs_operator(it) && rules.allows_moves())
+            .find(|problem| needs_operator(problem) && rules.allows_moves())
         {
             (
                 "blocked",
-                format!("cannot mend all: {it}"),
-                it.cause.controller_advice(),
+                format!("cannot mend all: {problem}"),
+                problem.cause.controller_advice(),
             )
         } else if let Some((loss, at_ms)) = next_timer {
             let verb = if rules.allows_moves() {
@@ -252,7 +255,7 @@ impl BalancerStatus {
         } else if sight
             .unresolved
             .iter()
-            .any(|it| it.kind.is_serious() || it.cause == Cause::Waiting)
+            .any(|problem| problem.kind.is_serious() || problem.cause == Cause::Waiting)
         {
             (
                 "waiting",
@@ -269,12 +272,12 @@ impl BalancerStatus {
     }
 }
 
-fn started_move_json(it: &StartedMove, state: &str, elapsed_ms: u64) -> Value {
-    let mut fields = move_to_json(&it.one);
+fn started_move_json(started: &StartedMove, state: &str, elapsed_ms: u64) -> Value {
+    let mut fields = move_to_json(&started.one);
     fields["state"] = state.into();
-    fields["copiedBytes"] = it.copied.into();
+    fields["copiedBytes"] = started.copied.into();
     fields["elapsedMs"] = elapsed_ms.into();
-    fields["problem"] = it.problem.clone().into();
+    fields["problem"] = started.problem.clone().into();
     fields
 }
 
@@ -295,15 +298,15 @@ impl SharedBalancerStatus {
             shown.sight.as_ref().unwrap_or(&none),
         );
 
-        let moving = |it: &StartedMove| {
+        let moving = |started: &StartedMove| {
             started_move_json(
-                it,
-                if it.problem.is_some() {
+                started,
+                if started.problem.is_some() {
                     "stalled"
                 } else {
                     "moving"
                 },
-                now_ms.saturating_sub(it.since_ms),
+                now_ms.saturating_sub(started.since_ms),
             )
         };
 
@@ -312,17 +315,20 @@ impl SharedBalancerStatus {
             fields["state"] = "planned".into();
             fields
         };
-        let ended = |it: &FinishedMove| {
-            let mut fields =
-                started_move_json(&it.begun, final_move_state(&it.begun), it.elapsed_ms);
-            fields["timestamp"] = it.timestamp_ms.into();
+        let ended = |finished: &FinishedMove| {
+            let mut fields = started_move_json(
+                &finished.begun,
+                final_move_state(&finished.begun),
+                finished.elapsed_ms,
+            );
+            fields["timestamp"] = finished.timestamp_ms.into();
             fields
         };
 
         json!({
             "controllerId": node.node_id,
-            "mode": config.as_ref().ok().map(|it| it.rules.mode.name()),
-            "paused": config.as_ref().ok().map(|it| it.rules.is_paused),
+            "mode": config.as_ref().ok().map(|config| config.rules.mode.name()),
+            "paused": config.as_ref().ok().map(|config| config.rules.is_paused),
             "state": state,
             "message": format!("The balancer {message}."),
             "advice": advice,
@@ -331,7 +337,7 @@ impl SharedBalancerStatus {
             "plannedBytes": sight.planned_bytes,
             "planned": sight.planned.iter().map(planned).collect::<Value>(),
             "ended": shown.ended.iter().map(ended).collect::<Value>(),
-            "unmended": sight.unresolved.iter().map(|it| problem_to_json(it, it.cause.controller_advice().as_deref())).collect::<Value>(),
+            "unmended": sight.unresolved.iter().map(|problem| problem_to_json(problem, problem.cause.controller_advice().as_deref())).collect::<Value>(),
             "notes": sight.notes.iter().cloned().chain(misspelling_warnings(image)).collect::<Value>(),
         })
     }
@@ -357,7 +363,7 @@ impl SharedBalancerStatus {
         out.gauge(
             "ottla_balancer_state",
             "1 for the balancer's state.",
-            STATE_NAMES.map(|it| (Labels::one("state", it), f64::from(it == state))),
+            STATE_NAMES.map(|name| (Labels::one("state", name), f64::from(name == state))),
         );
         out.value(
             "ottla_balancer_planned_moves",
@@ -372,9 +378,9 @@ impl SharedBalancerStatus {
         );
 
         let mut unresolved: BTreeMap<(&str, &str), f64> = BTreeMap::new();
-        sight.unresolved.iter().for_each(|it| {
+        sight.unresolved.iter().for_each(|problem| {
             *unresolved
-                .entry((it.kind.name(), it.cause.kind()))
+                .entry((problem.kind.name(), problem.cause.kind()))
                 .or_default() += 1.0
         });
 
@@ -398,22 +404,22 @@ impl SharedBalancerStatus {
             sight
                 .moving
                 .iter()
-                .map(|it| (labels(&it.one), value(it)))
+                .map(|started| (labels(&started.one), value(started)))
                 .collect()
         };
 
         out.gauge(
             "ottla_balancer_move_bytes",
             "Total bytes that a running replica move must copy.",
-            each(&|it| it.one.bytes() as f64),
+            each(&|started| started.one.bytes() as f64),
         );
         out.gauge(
             "ottla_balancer_move_copied_bytes",
             "Bytes that a running replica move has copied.",
-            each(&|it| it.copied as f64),
+            each(&|started| started.copied as f64),
         );
 
-        let seconds = each(&|it| now_ms.saturating_sub(it.since_ms) as f64 / 1000.0);
+        let seconds = each(&|started| now_ms.saturating_sub(started.since_ms) as f64 / 1000.0);
         out.gauge(
             "ottla_balancer_move_seconds",
             "The elapsed time of a running replica move.",

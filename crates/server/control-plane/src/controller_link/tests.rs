@@ -82,8 +82,8 @@ fn create_topics_request(name: &str) -> CreateTopicsRequest {
 }
 
 fn create_topics_response(request: &CreateTopicsRequest, code: ErrorCode) -> CreateTopicsResponse {
-    let topics = request.topics.iter().map(|it| CreatableTopicResult {
-        name: it.name.clone(),
+    let topics = request.topics.iter().map(|topic| CreatableTopicResult {
+        name: topic.name.clone(),
         error_code: code.code(),
         ..Default::default()
     });

@@ -99,7 +99,7 @@ fn describe_voter_changes(old: &VoterSet, new: &VoterSet) -> Vec<(String, &'stat
         voter
             .endpoints
             .first()
-            .map(|it| format!("{}:{}", it.host, it.port))
+            .map(|endpoint| format!("{}:{}", endpoint.host, endpoint.port))
             .unwrap_or_default()
     };
 

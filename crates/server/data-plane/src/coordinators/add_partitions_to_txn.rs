@@ -116,7 +116,7 @@ impl BatchedCall for AddPartitions {
             let topics = by_topic(
                 call.partitions
                     .iter()
-                    .map(|it| (it.topic.clone(), it.partition)),
+                    .map(|partition| (partition.topic.clone(), partition.partition)),
             );
             let topic = |(name, partitions)| AddPartitionsToTxnTopic {
                 name,
@@ -159,22 +159,22 @@ impl BatchedCall for AddPartitions {
         for transaction in response
             .results_by_transaction
             .iter()
-            .filter(|it| it.transactional_id == self.transactional_id)
+            .filter(|result| result.transactional_id == self.transactional_id)
         {
             for topic in &transaction.topic_results {
                 let partitions = topic.results_by_partition.iter();
-                errors.extend(partitions.map(|it| {
+                errors.extend(partitions.map(|result| {
                     (
-                        (topic.name.as_str(), it.partition_index),
-                        ErrorCode::from_code(it.partition_error_code),
+                        (topic.name.as_str(), result.partition_index),
+                        ErrorCode::from_code(result.partition_error_code),
                     )
                 }));
             }
         }
 
-        let error = |it: &TopicPartition| {
+        let error = |partition: &TopicPartition| {
             errors
-                .get(&(it.topic.as_str(), it.partition))
+                .get(&(partition.topic.as_str(), partition.partition))
                 .copied()
                 .unwrap_or(ErrorCode::NetworkException)
         };

@@ -28,16 +28,18 @@ pub async fn end_offsets(
 ) -> EndOffsets {
     let mut ends = EndOffsets::new();
     let mut elsewhere: BTreeMap<i32, Vec<TopicPartition>> = BTreeMap::new();
-    for it in partitions {
-        match brokers.leader(&it.topic, it.partition) {
+    for wanted in partitions {
+        match brokers.leader(&wanted.topic, wanted.partition) {
             Some(LeaderLocation::ThisBroker) => {
                 let log = replicas
-                    .partition(&it.topic, it.partition)
+                    .partition(&wanted.topic, wanted.partition)
                     .and_then(|partition| partition.leader_log(-1));
-                ends.insert(it, log.map(|log| log.high_watermark()));
+                ends.insert(wanted, log.map(|log| log.high_watermark()));
             }
-            Some(LeaderLocation::Other(broker)) => elsewhere.entry(broker).or_default().push(it),
-            None => drop(ends.insert(it, Err(ErrorCode::LeaderNotAvailable))),
+            Some(LeaderLocation::Other(broker)) => {
+                elsewhere.entry(broker).or_default().push(wanted)
+            }
+            None => drop(ends.insert(wanted, Err(ErrorCode::LeaderNotAvailable))),
         }
     }
 
@@ -55,14 +57,14 @@ pub async fn end_offsets(
 }
 
 fn build_request(partitions: &[TopicPartition]) -> ListOffsetsRequest {
-    let partition = |it: &TopicPartition| {
+    let partition = |partition: &TopicPartition| {
         let wanted = ListOffsetsPartition {
-            partition_index: it.partition,
+            partition_index: partition.partition,
             current_leader_epoch: -1,
             timestamp: LATEST_TIMESTAMP,
             ..Default::default()
         };
-        (it.topic.clone(), wanted)
+        (partition.topic.clone(), wanted)
     };
 
     let topic = |(name, partitions)| ListOffsetsTopic {
@@ -92,17 +94,18 @@ fn extract_end_offsets(
         .unwrap_or(ErrorCode::UnknownTopicOrPartition);
     let mut ends: EndOffsets = partitions
         .into_iter()
-        .map(|it| (it, Err(missing)))
+        .map(|partition| (partition, Err(missing)))
         .collect_map();
 
     for topic in response.into_iter().flat_map(|response| response.topics) {
-        for it in topic.partitions {
-            if let Some(end) =
-                ends.get_mut(&TopicPartition::new(topic.name.clone(), it.partition_index))
-            {
-                *end = ErrorCode::from_code(it.error_code)
+        for result in topic.partitions {
+            if let Some(end) = ends.get_mut(&TopicPartition::new(
+                topic.name.clone(),
+                result.partition_index,
+            )) {
+                *end = ErrorCode::from_code(result.error_code)
                     .into_result()
-                    .map(|()| it.offset);
+                    .map(|()| result.offset);
             }
         }
     }
@@ -119,8 +122,9 @@ mod tests {
 
     #[test]
     fn partitions_without_an_answer_have_an_error() {
-        let partitions: Vec<TopicPartition> =
-            (0..3).map(|it| TopicPartition::new("t", it)).collect();
+        let partitions: Vec<TopicPartition> = (0..3)
+            .map(|index| TopicPartition::new("t", index))
+            .collect();
         let partition = |partition_index, error: ErrorCode| ListOffsetsPartitionResponse {
             partition_index,
             error_code: error.code(),

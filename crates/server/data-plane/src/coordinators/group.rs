@@ -660,7 +660,7 @@ impl GroupCoordinator {
         let is_stalled = || {
             hosted
                 .as_ref()
-                .is_ok_and(|it| it.is_stalled() || it.disk().is_none())
+                .is_ok_and(|partition| partition.is_stalled() || partition.disk().is_none())
         };
         if is_stalled() {
             Vec::new()

@@ -67,16 +67,18 @@ impl MarkerWriter {
         let mut results = Vec::new();
         let mut here = Vec::new();
         let mut elsewhere: BTreeMap<i32, Vec<TopicPartition>> = BTreeMap::new();
-        for it in partitions {
+        for topic_partition in partitions {
             match image
                 .topics
-                .partition(&it.topic, it.partition)
+                .partition(&topic_partition.topic, topic_partition.partition)
                 .map(|partition| partition.leader)
             {
-                None => results.push((it, ErrorCode::None)),
-                Some(leader) if leader == self.replicas.broker_id() => here.push(it),
-                Some(leader) if leader < 0 => results.push((it, ErrorCode::LeaderNotAvailable)),
-                Some(leader) => elsewhere.entry(leader).or_default().push(it),
+                None => results.push((topic_partition, ErrorCode::None)),
+                Some(leader) if leader == self.replicas.broker_id() => here.push(topic_partition),
+                Some(leader) if leader < 0 => {
+                    results.push((topic_partition, ErrorCode::LeaderNotAvailable))
+                }
+                Some(leader) => elsewhere.entry(leader).or_default().push(topic_partition),
             }
         }
 
@@ -115,30 +117,35 @@ impl MarkerWriter {
         let mut appended = Vec::new();
         let mut of_groups = Vec::new();
         for (at, (marker, partitions)) in markers.into_iter().enumerate() {
-            for it in partitions {
-                if it.topic == topic_name::CONSUMER_OFFSETS {
-                    let ended = self.groups.end_transaction(it.partition, marker);
-                    of_groups.push((at, it, ended));
+            for topic_partition in partitions {
+                if topic_partition.topic == topic_name::CONSUMER_OFFSETS {
+                    let ended = self
+                        .groups
+                        .end_transaction(topic_partition.partition, marker);
+                    of_groups.push((at, topic_partition, ended));
                     continue;
                 }
-                match self.append(&marker, &it) {
-                    Ok((partition, info)) => appended.push((at, it, partition, info)),
-                    Err(error) => results[at].push((it, error)),
+                match self.append(&marker, &topic_partition) {
+                    Ok((partition, info)) => appended.push((at, topic_partition, partition, info)),
+                    Err(error) => results[at].push((topic_partition, error)),
                 }
             }
         }
 
-        for (at, it, ended) in of_groups {
-            results[at].push((it, ended.await.err().unwrap_or(ErrorCode::None)));
+        for (at, topic_partition, ended) in of_groups {
+            results[at].push((
+                topic_partition,
+                ended.await.err().unwrap_or(ErrorCode::None),
+            ));
         }
 
         let deadline = tokio::time::Instant::now() + self.timeout;
-        for (at, it, partition, info) in appended {
+        for (at, topic_partition, partition, info) in appended {
             let committed = partition.committed(info.last_offset + 1, info.last_leader_epoch);
             let outcome = tokio::time::timeout_at(deadline, committed)
                 .await
                 .unwrap_or(Err(ErrorCode::RequestTimedOut));
-            results[at].push((it, outcome.err().unwrap_or(ErrorCode::None)));
+            results[at].push((topic_partition, outcome.err().unwrap_or(ErrorCode::None)));
         }
 
         results
@@ -147,9 +154,11 @@ impl MarkerWriter {
     fn append(
         &self,
         marker: &TransactionMarker,
-        it: &TopicPartition,
+        topic_partition: &TopicPartition,
     ) -> Result<(Arc<Partition>, AppendInfo), ErrorCode> {
-        let partition = self.replicas.partition(&it.topic, it.partition)?;
+        let partition = self
+            .replicas
+            .partition(&topic_partition.topic, topic_partition.partition)?;
         partition.check_disk()?;
         let batch = marker_batch(marker, self.clock.now_ms())?
             .finish()
@@ -165,7 +174,7 @@ impl MarkerWriter {
         let appended = partition
             .append_as_leader(&batch, append, -1)
             .map_err(|error| {
-                tracing::info!(partition = %it, %error, "a transaction marker was refused");
+                tracing::info!(partition = %topic_partition, %error, "a transaction marker was refused");
                 error.error_code()
             })?;
         Ok((partition, appended))
@@ -195,7 +204,10 @@ impl BatchedCall for SentMarker {
 
     fn request(calls: &[SentMarker]) -> WriteTxnMarkersRequest {
         let marker = |SentMarker { marker, partitions }: &SentMarker| {
-            let topics = by_topic(partitions.iter().map(|it| (it.topic.clone(), it.partition)));
+            let topics =
+                by_topic(partitions.iter().map(|topic_partition| {
+                    (topic_partition.topic.clone(), topic_partition.partition)
+                }));
             let topic = |(name, partition_indexes)| WritableTxnMarkerTopic {
                 name,
                 partition_indexes,
@@ -224,12 +236,12 @@ impl BatchedCall for SentMarker {
             let results = response
                 .markers
                 .iter()
-                .filter(|it| it.producer_id == self.marker.producer_id);
-            let partitions = results.flat_map(|it| &it.topics).flat_map(|topic| {
-                let result = |it: &WritableTxnMarkerPartitionResult| {
+                .filter(|result| result.producer_id == self.marker.producer_id);
+            let partitions = results.flat_map(|result| &result.topics).flat_map(|topic| {
+                let result = |answer: &WritableTxnMarkerPartitionResult| {
                     (
-                        TopicPartition::new(topic.name.clone(), it.partition_index),
-                        ErrorCode::from_code(it.error_code),
+                        TopicPartition::new(topic.name.clone(), answer.partition_index),
+                        ErrorCode::from_code(answer.error_code),
                     )
                 };
                 topic.partitions.iter().map(result).collect::<Vec<_>>()
@@ -239,9 +251,9 @@ impl BatchedCall for SentMarker {
 
         match response.map(of_producer) {
             Ok(errors) => {
-                let error = |it: &TopicPartition| {
+                let error = |partition: &TopicPartition| {
                     errors
-                        .get(it)
+                        .get(partition)
                         .copied()
                         .unwrap_or(ErrorCode::NetworkException)
                 };
@@ -300,7 +312,7 @@ mod tests {
                     .partition_indexes
                     .iter()
                     .copied()
-                    .filter(|it| *it < 2)
+                    .filter(|index| *index < 2)
                     .map(partition)
                     .collect(),
                 ..Default::default()

@@ -324,7 +324,7 @@ impl SharePersister {
         Err(ShareStateError {
             code,
             message: message
-                .filter(|it| !it.is_empty())
+                .filter(|text| !text.is_empty())
                 .unwrap_or_else(|| code.message().to_owned()),
         })
     }

@@ -115,8 +115,10 @@ async fn verify_once(
         HashMap::with_capacity(partitions.len());
     let mut unverified = BTreeSet::new();
     let disk_wait = DiskWait::default();
-    for (it, sequence) in partitions {
-        disk_wait.before(broker, &it.topic, it.partition).await;
+    for (topic_partition, sequence) in partitions {
+        disk_wait
+            .before(broker, &topic_partition.topic, topic_partition.partition)
+            .await;
         let ProducerIdAndEpoch {
             producer_id,
             producer_epoch,
@@ -124,7 +126,7 @@ async fn verify_once(
 
         let begun = broker
             .replicas
-            .partition(&it.topic, it.partition)
+            .partition(&topic_partition.topic, topic_partition.partition)
             .and_then(|partition| {
                 partition.maybe_begin_verification(
                     producer_id,
@@ -135,9 +137,9 @@ async fn verify_once(
             });
 
         if matches!(begun, Ok(Some(_))) {
-            unverified.insert(it.clone());
+            unverified.insert(topic_partition.clone());
         }
-        verified.insert(it.clone(), begun);
+        verified.insert(topic_partition.clone(), begun);
     }
 
     if unverified.is_empty() {

@@ -201,7 +201,9 @@ fn error_results(
         .map(|(name, partitions)| {
             topic_result(
                 name.to_owned(),
-                partitions.into_iter().map(|it| (it, error(name, it))),
+                partitions
+                    .into_iter()
+                    .map(|index| (index, error(name, index))),
             )
         })
         .collect()

@@ -239,7 +239,7 @@ fn denied_topic(topic: ListOffsetsTopic) -> ListOffsetsTopicResponse {
     let partitions = topic
         .partitions
         .iter()
-        .map(|it| denied(it.partition_index))
+        .map(|partition| denied(partition.partition_index))
         .collect();
     ListOffsetsTopicResponse {
         name: topic.name,

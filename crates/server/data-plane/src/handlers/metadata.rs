@@ -161,8 +161,8 @@ async fn handle(
             .cluster
             .brokers
             .values()
-            .find(|it| it.is_active())
-            .map_or(-1, |it| it.id),
+            .find(|broker| broker.is_active())
+            .map_or(-1, |broker| broker.id),
         topics,
         ..Default::default()
     };

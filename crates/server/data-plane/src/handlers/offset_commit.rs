@@ -80,11 +80,11 @@ async fn handle(
     if !request.topics.is_empty() {
         let asked = request.topics.clone();
         match broker.groups.commit_offsets(ctx, request).await {
-            Ok(committed) => committed.topics.into_iter().for_each(|it| {
+            Ok(committed) => committed.topics.into_iter().for_each(|topic| {
                 results
-                    .entry((it.name, it.topic_id))
+                    .entry((topic.name, topic.topic_id))
                     .or_default()
-                    .extend(it.partitions)
+                    .extend(topic.partitions)
             }),
             Err(error) => asked
                 .iter()
@@ -142,6 +142,10 @@ fn reject_partitions(
         results
             .entry((topic.name.clone(), topic.topic_id))
             .or_default()
-            .extend(partitions.iter().map(|it| refused(it.partition_index)));
+            .extend(
+                partitions
+                    .iter()
+                    .map(|partition| refused(partition.partition_index)),
+            );
     }
 }

@@ -59,19 +59,22 @@ async fn handle(
         return error_response(error);
     }
 
-    let batches = request.topics.into_iter().flat_map(|topic| {
-        topic.partitions.into_iter().map(move |it| {
-            let batches =
-                it.acknowledgement_batches
-                    .into_iter()
-                    .map(|batch| AcknowledgementBatch {
+    let batches =
+        request.topics.into_iter().flat_map(|topic| {
+            topic.partitions.into_iter().map(move |partition| {
+                let batches = partition.acknowledgement_batches.into_iter().map(|batch| {
+                    AcknowledgementBatch {
                         first_offset: batch.first_offset,
                         last_offset: batch.last_offset,
                         acknowledge_types: batch.acknowledge_types,
-                    });
-            ((topic.topic_id, it.partition_index), batches.collect())
-        })
-    });
+                    }
+                });
+                (
+                    (topic.topic_id, partition.partition_index),
+                    batches.collect(),
+                )
+            })
+        });
 
     let rules = AcknowledgementRules {
         supports_renew: ctx.api_version >= 2,

@@ -81,20 +81,25 @@ async fn handle(
             topic
                 .partitions
                 .iter()
-                .map(|it| (topic.topic_id, it.partition_index))
+                .map(|partition| (topic.topic_id, partition.partition_index))
         })
         .collect();
 
     let forgotten: Vec<TopicIdPartition> = request
         .forgotten_topics_data
         .iter()
-        .flat_map(|topic| topic.partitions.iter().map(|&it| (topic.topic_id, it)))
+        .flat_map(|topic| {
+            topic
+                .partitions
+                .iter()
+                .map(|&index| (topic.topic_id, index))
+        })
         .collect();
     let has_acknowledgements = request
         .topics
         .iter()
         .flat_map(|topic| &topic.partitions)
-        .any(|it| !it.acknowledgement_batches.is_empty());
+        .any(|partition| !partition.acknowledgement_batches.is_empty());
     let shares = &broker.shares;
     let max_wait_ms = u64::try_from(request.max_wait_ms).unwrap_or(0);
 
@@ -118,19 +123,22 @@ async fn handle(
     };
 
     let acknowledgements = if has_acknowledgements {
-        let batches = request.topics.iter().flat_map(|topic| {
-            topic.partitions.iter().map(|it| {
-                let batches = it
-                    .acknowledgement_batches
-                    .iter()
-                    .map(|batch| AcknowledgementBatch {
-                        first_offset: batch.first_offset,
-                        last_offset: batch.last_offset,
-                        acknowledge_types: batch.acknowledge_types.clone(),
+        let batches =
+            request.topics.iter().flat_map(|topic| {
+                topic.partitions.iter().map(|partition| {
+                    let batches = partition.acknowledgement_batches.iter().map(|batch| {
+                        AcknowledgementBatch {
+                            first_offset: batch.first_offset,
+                            last_offset: batch.last_offset,
+                            acknowledge_types: batch.acknowledge_types.clone(),
+                        }
                     });
-                ((topic.topic_id, it.partition_index), batches.collect())
-            })
-        });
+                    (
+                        (topic.topic_id, partition.partition_index),
+                        batches.collect(),
+                    )
+                })
+            });
 
         let rules = AcknowledgementRules {
             supports_renew: ctx.api_version >= 2,
@@ -160,7 +168,7 @@ async fn handle(
     };
 
     if ctx.account.is_some() {
-        let bytes = fetched.iter().map(|it| it.records.len()).sum();
+        let bytes = fetched.iter().map(|result| result.records.len()).sum();
         if broker.quotas.charge_fetch(ctx, bytes) > 0 {
             release_acquired(broker, &key, &fetched);
             fetched.clear();
@@ -185,8 +193,8 @@ async fn handle(
 
 /// Releases the records that a throttled request has acquired but does not receive.
 fn release_acquired(broker: &Broker, key: &SessionKey, fetched: &[FetchedPartition]) {
-    for it in fetched.iter().filter(|it| !it.acquired.is_empty()) {
-        let batches: Vec<AcknowledgementBatch> = it
+    for result in fetched.iter().filter(|result| !result.acquired.is_empty()) {
+        let batches: Vec<AcknowledgementBatch> = result
             .acquired
             .iter()
             .map(|acquired| AcknowledgementBatch {
@@ -196,7 +204,7 @@ fn release_acquired(broker: &Broker, key: &SessionKey, fetched: &[FetchedPartiti
             })
             .collect();
         // The release takes effect even if nobody waits for its result.
-        drop(broker.shares.acknowledge(key, it.partition, &batches));
+        drop(broker.shares.acknowledge(key, result.partition, &batches));
     }
 }
 
@@ -295,14 +303,20 @@ fn select_response_partitions(
     };
     let answers: Vec<_> = fetched
         .iter()
-        .map(|it| (it.partition, !it.records.is_empty(), it.error.is_some()))
+        .map(|result| {
+            (
+                result.partition,
+                !result.records.is_empty(),
+                result.error.is_some(),
+            )
+        })
         .collect();
     let selected = broker.shares.sessions.select(key, *epoch, &answers)?;
     Ok(fetched
         .into_iter()
         .zip(selected)
         .filter(|(_, selected)| *selected)
-        .map(|(it, _)| it)
+        .map(|(result, _)| result)
         .collect())
 }
 
@@ -323,20 +337,20 @@ fn build_response(
         }
     };
 
-    for it in fetched {
-        let (topic_id, partition_index) = it.partition;
+    for share in fetched {
+        let (topic_id, partition_index) = share.partition;
         if let Some(topic) = image.topics.topic_by_id(topic_id) {
             broker
                 .metrics
                 .topics
                 .of(&topic.name)
-                .fetched(it.error.is_none().then_some(it.records.len()));
+                .fetched(share.error.is_none().then_some(share.records.len()));
         }
 
         let mut data = PartitionData {
             partition_index,
-            records: Some(it.records),
-            acquired_records: it
+            records: Some(share.records),
+            acquired_records: share
                 .acquired
                 .iter()
                 .map(|acquired| AcquiredRecords {
@@ -349,7 +363,7 @@ fn build_response(
             ..Default::default()
         };
 
-        if let Some(error) = it.error {
+        if let Some(error) = share.error {
             data.error_code = error.code.code();
             data.error_message = error.message;
 
@@ -370,7 +384,7 @@ fn build_response(
             }
         }
 
-        if let Some(result) = acknowledged.remove(&it.partition) {
+        if let Some(result) = acknowledged.remove(&share.partition) {
             acknowledge(&mut data, result);
         }
         topics.entry(topic_id).or_default().push(data);

@@ -79,7 +79,9 @@ async fn handle(
 
         let missing: Vec<_> = topic
             .partitions
-            .extract_if(.., |it| found.partition(it.partition_index).is_none())
+            .extract_if(.., |partition| {
+                found.partition(partition.partition_index).is_none()
+            })
             .collect();
         reject_partitions(
             &mut results,
@@ -104,11 +106,11 @@ async fn handle(
             });
 
         match committed {
-            Ok(committed) => committed.topics.into_iter().for_each(|it| {
+            Ok(committed) => committed.topics.into_iter().for_each(|topic| {
                 results
-                    .entry((it.name, it.topic_id))
+                    .entry((topic.name, topic.topic_id))
                     .or_default()
-                    .extend(it.partitions)
+                    .extend(topic.partitions)
             }),
             Err(error) => asked
                 .iter()
@@ -199,6 +201,10 @@ fn reject_partitions(
         results
             .entry((topic.name.clone(), topic.topic_id))
             .or_default()
-            .extend(partitions.iter().map(|it| refused(it.partition_index)));
+            .extend(
+                partitions
+                    .iter()
+                    .map(|partition| refused(partition.partition_index)),
+            );
     }
 }

@@ -74,20 +74,20 @@ async fn handle(
     response
 }
 
-fn parse_marker(it: WritableTxnMarker) -> (TransactionMarker, Vec<TopicPartition>) {
+fn parse_marker(writable: WritableTxnMarker) -> (TransactionMarker, Vec<TopicPartition>) {
     let marker = TransactionMarker {
-        producer_id: it.producer_id,
-        producer_epoch: it.producer_epoch,
-        coordinator_epoch: it.coordinator_epoch,
-        commit: it.transaction_result,
-        transaction_version: i16::from(it.transaction_version),
+        producer_id: writable.producer_id,
+        producer_epoch: writable.producer_epoch,
+        coordinator_epoch: writable.coordinator_epoch,
+        commit: writable.transaction_result,
+        transaction_version: i16::from(writable.transaction_version),
     };
-    let topics = it.topics.into_iter();
+    let topics = writable.topics.into_iter();
     let partitions = topics.flat_map(|topic| {
         topic
             .partition_indexes
             .into_iter()
-            .map(move |it| TopicPartition::new(topic.name.clone(), it))
+            .map(move |index| TopicPartition::new(topic.name.clone(), index))
     });
     (marker, partitions.collect())
 }

@@ -253,7 +253,7 @@ mod tests {
         assert!(!is_ready(upload.stalled(20 * KIB)));
         assert!(!is_given_up(&mut upload, 20 * KIB).await, "nobody waits");
 
-        let _others = [&memory.nodes, &memory.very_large].map(|it| Arc::clone(&it.waiters));
+        let _others = [&memory.nodes, &memory.very_large].map(|pool| Arc::clone(&pool.waiters));
         assert!(!is_given_up(&mut upload, 20 * KIB).await, "other pools");
 
         let _waiter = Arc::clone(&memory.clients.waiters);

@@ -49,7 +49,9 @@ impl Publisher for UserConnections {
             }
 
             let open = connections.iter().filter_map(Weak::upgrade);
-            let closed = open.filter(|it| it.close_unless_postponed()).count();
+            let closed = open
+                .filter(|connection| connection.close_unless_postponed())
+                .count();
             if closed > 0 {
                 info!(
                     closed,

@@ -300,7 +300,10 @@ impl<'a> TieredLogReader<'a> {
                 .await?;
             for batch in Batches::new(&records).map_while(Result::ok) {
                 let header = batch.header();
-                if header.is_control() && open.iter().any(|it| it.producer_id == header.producer_id)
+                if header.is_control()
+                    && open
+                        .iter()
+                        .any(|transaction| transaction.producer_id == header.producer_id)
                 {
                     search
                         .aborts
@@ -452,7 +455,7 @@ impl<'a> TieredLogReader<'a> {
             best = best
                 .into_iter()
                 .chain(found)
-                .max_by_key(|it| rank(it.timestamp, it.offset));
+                .max_by_key(|record| rank(record.timestamp, record.offset));
         }
 
         Ok(best)

@@ -100,7 +100,7 @@ impl SharePartitions {
         }
         let opened = partitions
             .into_iter()
-            .map(|it| (it, self.open(&fetch.group_id, it).map_err(ShareError::from)));
+            .map(|id| (id, self.open(&fetch.group_id, id).map_err(ShareError::from)));
         let fetching = PendingFetch {
             shares: self,
             fetch,
@@ -122,8 +122,12 @@ impl PendingFetch<'_> {
         };
 
         // Register the waiter before the first read, so that no wake-up is missed.
-        let _of_groups: Vec<_> = loaded().map(|it| it.waiters.register(&waiter)).collect();
-        let _of_logs: Vec<_> = loaded().map(|it| it.partition.register(&waiter)).collect();
+        let _of_groups: Vec<_> = loaded()
+            .map(|share| share.waiters.register(&waiter))
+            .collect();
+        let _of_logs: Vec<_> = loaded()
+            .map(|share| share.partition.register(&waiter))
+            .collect();
         let mut is_late = self.fetch.max_wait_ms == 0;
         let mut round = None;
         let mut awaited = Vec::new();
@@ -138,7 +142,7 @@ impl PendingFetch<'_> {
             let candidates = self.candidates(&waiter, &mut round, &mut cold);
             let bytes: usize = candidates
                 .iter()
-                .filter_map(|it| it.read.as_ref().ok())
+                .filter_map(|candidate| candidate.read.as_ref().ok())
                 .map(|read| read.records.len())
                 .sum();
 
@@ -157,10 +161,13 @@ impl PendingFetch<'_> {
 
             // A failed remote read does not complete the fetch, because the member would retry in a
             // loop.
-            let is_due = |it: &Candidate| {
-                it.read.as_ref().map_or(!it.is_remote, |read| {
-                    it.is_remote && !read.records.is_empty()
-                })
+            let is_due = |candidate: &Candidate| {
+                candidate
+                    .read
+                    .as_ref()
+                    .map_or(!candidate.is_remote, |read| {
+                        candidate.is_remote && !read.records.is_empty()
+                    })
             };
             let has_min_bytes = !candidates.is_empty() && bytes >= self.fetch.min_bytes;
 
@@ -168,12 +175,12 @@ impl PendingFetch<'_> {
                 || has_min_bytes
                 || candidates
                     .iter()
-                    .any(|it| is_due(it) || self.has_backlog(it))
+                    .any(|candidate| is_due(candidate) || self.has_backlog(candidate))
             {
                 let (fetched, again) = self.acquire(candidates);
                 let has_changes = fetched
                     .iter()
-                    .any(|it| it.error.is_some() || !it.acquired.is_empty());
+                    .any(|result| result.error.is_some() || !result.acquired.is_empty());
                 if again && !has_changes && tokio::time::Instant::now() < deadline {
                     // A long run of batches without records takes many reads.
                     awaited.clear();
@@ -212,7 +219,7 @@ impl PendingFetch<'_> {
         };
         self.partitions
             .iter()
-            .filter_map(|(it, loaded)| Some(FetchedPartition::failed(*it, error(loaded)?)))
+            .filter_map(|(id, loaded)| Some(FetchedPartition::failed(*id, error(loaded)?)))
             .collect()
     }
 
@@ -332,10 +339,10 @@ impl PendingFetch<'_> {
             remaining -= result
                 .acquired
                 .iter()
-                .map(|it| it.last_offset - it.first_offset + 1)
+                .map(|range| range.last_offset - range.first_offset + 1)
                 .sum::<i64>();
             again |= result.acquired.is_empty()
-                && matches!(&loaded.lock().state, State::Active(it) if it.next_fetch_offset() != candidate.fetch_offset);
+                && matches!(&loaded.lock().state, State::Active(active) if active.next_fetch_offset() != candidate.fetch_offset);
             fetched.push(result);
         }
 

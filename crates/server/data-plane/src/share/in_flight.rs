@@ -311,38 +311,42 @@ mod tests {
 
     #[test]
     fn runs_split_where_the_state_changes_and_join_when_it_is_the_same_again() {
-        let mut it = InFlight::default();
-        it.insert(0, run(9, Available));
-        it.update(3, 5, |_, run| run.state = Acknowledged);
+        let mut in_flight = InFlight::default();
+        in_flight.insert(0, run(9, Available));
+        in_flight.update(3, 5, |_, run| run.state = Acknowledged);
         assert_eq!(
-            range_states(&it),
+            range_states(&in_flight),
             [(0, 2, Available), (3, 5, Acknowledged), (6, 9, Available)]
         );
-        it.update(0, 2, |_, run| run.state = Acknowledged);
-        assert_eq!(range_states(&it), [(0, 5, Acknowledged), (6, 9, Available)]);
-        it.update(0, 9, |_, run| run.state = Available);
-        assert_eq!(range_states(&it), [(0, 9, Available)]);
+        in_flight.update(0, 2, |_, run| run.state = Acknowledged);
+        assert_eq!(
+            range_states(&in_flight),
+            [(0, 5, Acknowledged), (6, 9, Available)]
+        );
+        in_flight.update(0, 9, |_, run| run.state = Available);
+        assert_eq!(range_states(&in_flight), [(0, 9, Available)]);
     }
 
     #[test]
     fn runs_of_different_batches_stay_apart() {
-        let mut it = InFlight::default();
-        it.insert(0, run(4, Available));
-        it.insert(5, run(9, Available));
-        it.update(0, 9, |_, run| run.state = Acknowledged);
+        let mut in_flight = InFlight::default();
+        in_flight.insert(0, run(4, Available));
+        in_flight.insert(5, run(9, Available));
+        in_flight.update(0, 9, |_, run| run.state = Acknowledged);
         assert_eq!(
-            range_states(&it),
+            range_states(&in_flight),
             [(0, 4, Acknowledged), (5, 9, Acknowledged)]
         );
     }
 
     #[test]
     fn runs_between_returns_overlapping_runs() {
-        let mut it = InFlight::default();
-        it.insert(0, run(4, Available));
-        it.insert(10, run(14, Available));
+        let mut in_flight = InFlight::default();
+        in_flight.insert(0, run(4, Available));
+        in_flight.insert(10, run(14, Available));
         let found = |first, last| {
-            it.runs_between(first, last)
+            in_flight
+                .runs_between(first, last)
                 .map(|(first, _)| first)
                 .collect::<Vec<_>>()
         };
@@ -354,13 +358,13 @@ mod tests {
 
     #[test]
     fn runs_below_the_start_offset_are_removed() {
-        let mut it = InFlight::default();
-        it.insert(0, run(4, Available));
-        it.insert(5, run(9, Available));
-        it.remove_before(7);
-        assert_eq!(range_states(&it), [(7, 9, Available)]);
-        assert_eq!(it.floor_batch(7), Some((5, 9)));
-        it.remove_before(10);
-        assert!(it.is_empty());
+        let mut in_flight = InFlight::default();
+        in_flight.insert(0, run(4, Available));
+        in_flight.insert(5, run(9, Available));
+        in_flight.remove_before(7);
+        assert_eq!(range_states(&in_flight), [(7, 9, Available)]);
+        assert_eq!(in_flight.floor_batch(7), Some((5, 9)));
+        in_flight.remove_before(10);
+        assert!(in_flight.is_empty());
     }
 }

@@ -342,7 +342,7 @@ impl SharePartitions {
             partition: index,
         };
         let mut loaded = self.loaded.lock();
-        if let Some(loaded) = loaded.get(&key).filter(|it| !it.is_abandoned()) {
+        if let Some(loaded) = loaded.get(&key).filter(|share| !share.is_abandoned()) {
             return Ok(Arc::clone(loaded));
         }
 
@@ -392,17 +392,17 @@ impl SharePartitions {
     }
 
     /// Unloads a share partition. It is reloaded on next use.
-    fn drop_loaded(&self, it: &Arc<LoadedShare>, error: ShareError) {
+    fn drop_loaded(&self, share: &Arc<LoadedShare>, error: ShareError) {
         {
             let mut loaded = self.loaded.lock();
             if loaded
-                .get(&it.key)
-                .is_some_and(|current| Arc::ptr_eq(current, it))
+                .get(&share.key)
+                .is_some_and(|current| Arc::ptr_eq(current, share))
             {
-                loaded.remove(&it.key);
+                loaded.remove(&share.key);
             }
         }
-        it.end(error);
+        share.end(error);
     }
 
     fn drop_where(&self, gone: impl Fn(&LoadedShare) -> bool, error: ErrorCode) {
@@ -410,11 +410,11 @@ impl SharePartitions {
             .loaded
             .lock()
             .values()
-            .filter(|it| gone(it))
+            .filter(|share| gone(share))
             .map(Arc::clone)
             .collect();
-        for it in gone {
-            self.drop_loaded(&it, error.into());
+        for share in gone {
+            self.drop_loaded(&share, error.into());
         }
     }
 
@@ -539,10 +539,11 @@ impl SharePartitions {
 
     /// Drops a group's share partitions once their state writes and dead letters are finished.
     fn unload_after_writes(&self, group_id: &str) {
-        let is_idle = |it: &LoadedShare| {
-            let inner = it.lock();
+        let is_idle = |share: &LoadedShare| {
+            let inner = share.lock();
             let has_dead_records = inner.dead_record_count() > 0;
-            it.is_abandoned
+            share
+                .is_abandoned
                 .fetch_or(has_dead_records && !inner.is_writing, Ordering::Relaxed);
             !has_dead_records && !inner.is_writing
         };
@@ -550,11 +551,11 @@ impl SharePartitions {
             .loaded
             .lock()
             .values()
-            .filter(|it| it.key.group_id == group_id && is_idle(it))
+            .filter(|share| share.key.group_id == group_id && is_idle(share))
             .map(Arc::clone)
             .collect();
-        for it in idle {
-            self.drop_loaded(&it, ErrorCode::NotLeaderOrFollower.into());
+        for share in idle {
+            self.drop_loaded(&share, ErrorCode::NotLeaderOrFollower.into());
         }
     }
 
@@ -563,10 +564,10 @@ impl SharePartitions {
         self.loaded
             .lock()
             .values()
-            .filter_map(|it| {
+            .filter_map(|share| {
                 Some((
-                    it.key.group_id.clone(),
-                    it.lock().dead_letter_failure.clone()?,
+                    share.key.group_id.clone(),
+                    share.lock().dead_letter_failure.clone()?,
                 ))
             })
             .collect()
@@ -574,9 +575,9 @@ impl SharePartitions {
 
     pub fn metrics(&self, out: &mut Exposition) {
         let mut waiting = BTreeMap::new();
-        for it in self.loaded.lock().values() {
-            if let count @ 1.. = it.lock().dead_record_count() {
-                *waiting.entry(it.key.group_id.clone()).or_insert(0) += count;
+        for share in self.loaded.lock().values() {
+            if let count @ 1.. = share.lock().dead_record_count() {
+                *waiting.entry(share.key.group_id.clone()).or_insert(0) += count;
             }
         }
         self.dead_letter_groups.metrics(out, &waiting);
@@ -851,13 +852,13 @@ impl Publisher for SharePartitions {
         let topics_changed =
             delta.deleted_topics().next().is_some() || delta.changed_topics().next().is_some();
         if topics_changed && !self.loaded.lock().is_empty() {
-            let is_led = |it: &LoadedShare| {
-                let topic = image.topics.topic_by_id(it.key.topic_id);
+            let is_led = |share: &LoadedShare| {
+                let topic = image.topics.topic_by_id(share.key.topic_id);
                 topic
-                    .and_then(|topic| topic.partition(it.key.partition))
+                    .and_then(|topic| topic.partition(share.key.partition))
                     .is_some_and(|partition| partition.leader == broker_id)
             };
-            self.drop_where(|it| !is_led(it), ErrorCode::NotLeaderOrFollower);
+            self.drop_where(|share| !is_led(share), ErrorCode::NotLeaderOrFollower);
         }
         if delta.features_changed() && image.features.level("share.version") < 1 {
             self.sessions.clear();

@@ -296,24 +296,27 @@ mod tests {
     }
 
     fn open(
-        it: &ShareSessions,
+        sessions: &ShareSessions,
         epoch: i32,
         requested: &[TopicIdPartition],
         forgotten: &[TopicIdPartition],
     ) -> Result<SessionContext, ErrorCode> {
-        it.open(&key("m"), epoch, connection(1), requested, forgotten, false)
+        sessions.open(&key("m"), epoch, connection(1), requested, forgotten, false)
     }
 
     #[test]
     fn a_session_remembers_its_partitions_and_counts_its_requests() {
-        let it = ShareSessions::new(1);
-        assert_eq!(open(&it, 1, &[], &[]), Err(ErrorCode::ShareSessionNotFound));
+        let sessions = ShareSessions::new(1);
         assert_eq!(
-            open(&it, 0, &[A], &[]),
+            open(&sessions, 1, &[], &[]),
+            Err(ErrorCode::ShareSessionNotFound)
+        );
+        assert_eq!(
+            open(&sessions, 0, &[A], &[]),
             Ok(SessionContext::Initial(vec![A]))
         );
         assert_eq!(
-            open(&it, 1, &[B], &[]),
+            open(&sessions, 1, &[B], &[]),
             Ok(SessionContext::Subsequent {
                 partitions: vec![A, B],
                 added: vec![B],
@@ -321,11 +324,11 @@ mod tests {
             })
         );
         assert_eq!(
-            open(&it, 1, &[], &[]),
+            open(&sessions, 1, &[], &[]),
             Err(ErrorCode::InvalidShareSessionEpoch)
         );
         assert_eq!(
-            open(&it, 2, &[], &[A]),
+            open(&sessions, 2, &[], &[A]),
             Ok(SessionContext::Subsequent {
                 partitions: vec![B],
                 added: vec![],
@@ -333,73 +336,80 @@ mod tests {
             })
         );
 
-        assert_eq!(it.acknowledge(&key("m"), 3), Ok(()));
+        assert_eq!(sessions.acknowledge(&key("m"), 3), Ok(()));
         assert_eq!(
-            it.acknowledge(&key("m"), 3),
+            sessions.acknowledge(&key("m"), 3),
             Err(ErrorCode::InvalidShareSessionEpoch)
         );
         assert_eq!(
-            it.acknowledge(&key("m"), 0),
+            sessions.acknowledge(&key("m"), 0),
             Err(ErrorCode::InvalidShareSessionEpoch)
         );
-        assert_eq!(open(&it, -1, &[], &[]), Ok(SessionContext::Final));
-        assert_eq!(it.remove(&key("m")), Some(vec![B]));
+        assert_eq!(open(&sessions, -1, &[], &[]), Ok(SessionContext::Final));
+        assert_eq!(sessions.remove(&key("m")), Some(vec![B]));
         assert_eq!(
-            open(&it, -1, &[], &[]),
+            open(&sessions, -1, &[], &[]),
             Err(ErrorCode::ShareSessionNotFound)
         );
     }
 
     #[test]
     fn the_session_count_is_limited() {
-        let it = ShareSessions::new(1);
-        assert!(open(&it, 0, &[A], &[]).is_ok());
-        assert!(open(&it, 0, &[A], &[]).is_ok(), "the same member again");
-        let other = it.open(&key("other"), 0, connection(2), &[A], &[], false);
+        let sessions = ShareSessions::new(1);
+        assert!(open(&sessions, 0, &[A], &[]).is_ok());
+        assert!(
+            open(&sessions, 0, &[A], &[]).is_ok(),
+            "the same member again"
+        );
+        let other = sessions.open(&key("other"), 0, connection(2), &[A], &[], false);
         assert_eq!(other, Err(ErrorCode::ShareSessionLimitReached));
     }
 
     #[test]
     fn a_session_does_not_begin_with_acknowledgements() {
-        let it = ShareSessions::new(1);
+        let sessions = ShareSessions::new(1);
         assert_eq!(
-            it.open(&key("m"), 0, connection(1), &[A], &[], true),
+            sessions.open(&key("m"), 0, connection(1), &[A], &[], true),
             Err(ErrorCode::InvalidRequest)
         );
     }
 
     #[test]
     fn a_subsequent_response_has_only_changed_partitions() {
-        let it = ShareSessions::new(1);
-        open(&it, 0, &[A], &[]).expect("a session");
-        open(&it, 1, &[B], &[]).expect("one more partition");
+        let sessions = ShareSessions::new(1);
+        open(&sessions, 0, &[A], &[]).expect("a session");
+        open(&sessions, 1, &[B], &[]).expect("one more partition");
         let none = [(A, false, false), (B, false, false)];
         assert_eq!(
-            it.select(&key("m"), 2, &none),
+            sessions.select(&key("m"), 2, &none),
             Ok(vec![false, true]),
             "a new partition is told of once"
         );
-        assert_eq!(it.select(&key("m"), 2, &none), Ok(vec![false, false]));
-        assert_eq!(it.select(&key("m"), 2, &[(A, false, true)]), Ok(vec![true]));
+        assert_eq!(sessions.select(&key("m"), 2, &none), Ok(vec![false, false]));
         assert_eq!(
-            it.select(&key("m"), 2, &[(A, false, false)]),
+            sessions.select(&key("m"), 2, &[(A, false, true)]),
+            Ok(vec![true])
+        );
+        assert_eq!(
+            sessions.select(&key("m"), 2, &[(A, false, false)]),
             Ok(vec![true]),
             "and that its error is gone"
         );
         assert_eq!(
-            it.select(&key("m"), 1, &none),
+            sessions.select(&key("m"), 1, &none),
             Err(ErrorCode::InvalidShareSessionEpoch)
         );
     }
 
     #[test]
     fn a_partition_that_returned_records_moves_to_the_back() {
-        let it = ShareSessions::new(1);
-        open(&it, 0, &[A, B], &[]).expect("a session");
-        it.select(&key("m"), 1, &[(A, true, false), (B, false, false)])
+        let sessions = ShareSessions::new(1);
+        open(&sessions, 0, &[A, B], &[]).expect("a session");
+        sessions
+            .select(&key("m"), 1, &[(A, true, false), (B, false, false)])
             .expect("selected");
         assert_eq!(
-            open(&it, 1, &[], &[]),
+            open(&sessions, 1, &[], &[]),
             Ok(SessionContext::Subsequent {
                 partitions: vec![B, A],
                 added: vec![],
@@ -410,12 +420,12 @@ mod tests {
 
     #[test]
     fn sessions_belong_to_connections() {
-        let it = ShareSessions::new(5);
-        open(&it, 0, &[A], &[]).expect("a session");
-        assert_eq!(it.keys_for_connection(connection(1)), [key("m")]);
-        assert_eq!(it.keys_for_connection(connection(2)), []);
-        assert!(it.has_group("g"));
-        it.remove(&key("m"));
-        assert!(!it.has_group("g"));
+        let sessions = ShareSessions::new(5);
+        open(&sessions, 0, &[A], &[]).expect("a session");
+        assert_eq!(sessions.keys_for_connection(connection(1)), [key("m")]);
+        assert_eq!(sessions.keys_for_connection(connection(2)), []);
+        assert!(sessions.has_group("g"));
+        sessions.remove(&key("m"));
+        assert!(!sessions.has_group("g"));
     }
 }

@@ -392,9 +392,9 @@ impl SharePartition {
             }
         }
 
-        for it in &taken {
+        for range in &taken {
             self.in_flight
-                .update(it.first_offset, it.last_offset, |_, run| {
+                .update(range.first_offset, range.last_offset, |_, run| {
                     run.state = RecordState::Acquired;
                     run.delivery_count = run.delivery_count.saturating_add(1);
                     run.lock = Some(lock.clone());
@@ -404,18 +404,18 @@ impl SharePartition {
         // Merge adjacent records with the same delivery count into one range, but only within this
         // batch.
         let of_earlier_batches = acquired.len();
-        for it in taken {
+        for range in taken {
             match acquired
                 .get_mut(of_earlier_batches..)
                 .and_then(<[AcquiredRange]>::last_mut)
             {
                 Some(left)
-                    if left.last_offset + 1 == it.first_offset
-                        && left.delivery_count == it.delivery_count =>
+                    if left.last_offset + 1 == range.first_offset
+                        && left.delivery_count == range.delivery_count =>
                 {
-                    left.last_offset = it.last_offset;
+                    left.last_offset = range.last_offset;
                 }
-                _ => acquired.push(it),
+                _ => acquired.push(range),
             }
         }
 
@@ -738,7 +738,7 @@ impl SharePartition {
         let is_part = |run: &RecordRange| {
             run.transition
                 .as_ref()
-                .is_some_and(|it| it.id == transition)
+                .is_some_and(|pending| pending.id == transition)
         };
         let parts: Vec<(i64, i64)> = self
             .in_flight

@@ -74,8 +74,8 @@ impl MetadataBackup {
     pub fn withholds_users(store: &Store, image: &MetadataImage) -> bool {
         let mut credentials = image.scram.credentials.iter();
         !store.is_encrypted()
-            && credentials.any(|((mechanism, name), it)| {
-                !is_marker(name) && !is_imported(image, *mechanism, &it.salt)
+            && credentials.any(|((mechanism, name), credential)| {
+                !is_marker(name) && !is_imported(image, *mechanism, &credential.salt)
             })
     }
 
@@ -92,7 +92,7 @@ impl MetadataBackup {
             .scram
             .credentials
             .values()
-            .map(|it| marker_name(&it.salt))
+            .map(|credential| marker_name(&credential.salt))
             .collect();
 
         for record in snapshot::records(image) {
@@ -408,7 +408,7 @@ impl Checkpoint {
         let present: BTreeSet<_> = self
             .present
             .iter()
-            .map(|it| (it.topic_id, it.partition))
+            .map(|position| (position.topic_id, position.partition))
             .collect_set();
         let now_ms = self.time_ms;
         self.gone.extend(
@@ -419,9 +419,9 @@ impl Checkpoint {
                     .map(|position| (now_ms, position)),
             ),
         );
-        self.gone.retain(|(since_ms, it)| {
+        self.gone.retain(|(since_ms, position)| {
             now_ms.saturating_sub(*since_ms) <= grace_ms
-                && !present.contains(&(it.topic_id, it.partition))
+                && !present.contains(&(position.topic_id, position.partition))
         });
 
         let name = format!("{folder}{:020}", next_version_number(&versions, now_ms));

@@ -26,10 +26,14 @@ impl RestoredEnd {
 
     /// Removes the segments that would continue the old cluster's log.
     pub(super) fn trim(self, segments: &mut Vec<SegmentMetadata>) {
-        let end_of =
-            |it: &SegmentMetadata| (it.leader_epochs.last().map_or(0, |it| it.0), it.end_offset);
+        let end_of = |segment: &SegmentMetadata| {
+            (
+                segment.leader_epochs.last().map_or(0, |entry| entry.0),
+                segment.end_offset,
+            )
+        };
         let newest = self.newest(segments.iter().map(end_of));
-        segments.retain(|it| Some(end_of(it)) <= newest);
+        segments.retain(|segment| Some(end_of(segment)) <= newest);
     }
 }
 

@@ -236,8 +236,8 @@ impl GroupAdjuster<'_> {
             .get(&(key.topic.as_str(), key.partition))
             .copied();
 
-        let Some(partition) =
-            partition.filter(|it| old.topic_id.is_zero() || old.topic_id == it.topic_id)
+        let Some(partition) = partition
+            .filter(|partition| old.topic_id.is_zero() || old.topic_id == partition.topic_id)
         else {
             return Ok(false);
         };
@@ -270,11 +270,11 @@ pub(super) async fn adjust_group_state(
     let mut fitting = GroupAdjuster {
         by_name: partitions
             .iter()
-            .map(|it| ((it.topic.as_str(), it.partition), it))
+            .map(|partition| ((partition.topic.as_str(), partition.partition), partition))
             .collect(),
         by_id: partitions
             .iter()
-            .map(|it| ((it.topic_id, it.partition), it))
+            .map(|partition| ((partition.topic_id, partition.partition), partition))
             .collect(),
         share_states: BTreeSet::new(),
         groups: BTreeMap::new(),

@@ -181,14 +181,14 @@ pub async fn restore(
     let mut partitions: Vec<_> = plan.partitions.iter_mut().collect();
 
     // Skip topics deleted since, whose backups are removed after the grace period.
-    partitions.retain(|it| {
+    partitions.retain(|partition| {
         present
             .as_ref()
-            .is_none_or(|present| present.topics.topic_by_id(it.topic_id).is_some())
+            .is_none_or(|present| present.topics.topic_by_id(partition.topic_id).is_some())
     });
 
     // Read source offsets first, because a newer backup of them would be unusable.
-    partitions.shared_sort_by_key(|it| !it.has_source_offsets);
+    partitions.shared_sort_by_key(|partition| !partition.has_source_offsets);
 
     for partition in partitions {
         let Some(placed) = image

@@ -473,7 +473,7 @@ impl IndexBuilder {
                 log.aborted_transactions(from, to)
                     .map_err(backup_error)?
                     .iter()
-                    .map(|it| (it.producer_id, it.first_offset)),
+                    .map(|transaction| (transaction.producer_id, transaction.first_offset)),
             );
             // Reread to detect concurrent compaction, which drops an aborted transaction's index
             // entry along with its records. The caller then retries at the same offset.
@@ -512,7 +512,7 @@ impl IndexBuilder {
         let producers = self
             .producers
             .into_values()
-            .filter(|it| it.open_since.is_some() || it.last_timestamp >= since_ms)
+            .filter(|producer| producer.open_since.is_some() || producer.last_timestamp >= since_ms)
             .collect();
         BackupIndex {
             tail: self.tail.into(),
@@ -785,12 +785,12 @@ impl BackupEnd {
             return false;
         };
         // Compaction preserves these fields. It changes the timestamp only if it removes records.
-        let identity = |it: &BatchHeader| {
+        let identity = |header: &BatchHeader| {
             (
-                it.base_offset,
-                it.next_offset(),
-                it.partition_leader_epoch,
-                it.producer_id,
+                header.base_offset,
+                header.next_offset(),
+                header.partition_leader_epoch,
+                header.producer_id,
             )
         };
         let own = own.header();

@@ -82,7 +82,7 @@ pub(super) async fn find_partial_txns(
     let places: BTreeMap<_, usize> = partitions
         .iter()
         .enumerate()
-        .map(|(at, it)| ((it.topic.as_str(), it.partition), at))
+        .map(|(at, partition)| ((partition.topic.as_str(), partition.partition), at))
         .collect_map();
 
     let mut producers: BTreeMap<i64, BTreeMap<usize, TxnProducerState>> = BTreeMap::new();

@@ -302,7 +302,7 @@ impl RestoredPartition {
                 let newer = self
                     .with_newer_backup(store)
                     .await?
-                    .and_then(|it| it.index)
+                    .and_then(|newer| newer.index)
                     .ok_or(error)?;
                 newer.check(store, self.topic_id, self.partition).await
             }
@@ -365,7 +365,10 @@ impl RestoredPartition {
                 .list_partition(&self.topic, self.topic_id, self.partition)
                 .await?;
             for (id, flaw) in flaws {
-                if !now.iter().any(|it| it.id == id && it.is_whole) {
+                if !now
+                    .iter()
+                    .any(|segment| segment.id == id && segment.is_whole)
+                {
                     return Err(flaw.into());
                 }
                 self.warnings
@@ -451,8 +454,9 @@ impl RestoredPartition {
 
         // If the last segment is superseded, earlier records are deleted, and later ones have
         // diverged.
-        let Some(mut history) = history.filter(|it| {
-            it.segments
+        let Some(mut history) = history.filter(|history| {
+            history
+                .segments
                 .last()
                 .is_some_and(|last| !starts.is_segment_superseded(last))
         }) else {
@@ -493,10 +497,9 @@ impl RestoredPartition {
             ))
         })?;
 
-        for producer in producers
-            .iter()
-            .filter(|it| it.coordinator_epoch >= 0 || it.current_txn_first_offset.is_some())
-        {
+        for producer in producers.iter().filter(|producer| {
+            producer.coordinator_epoch >= 0 || producer.current_txn_first_offset.is_some()
+        }) {
             self.producers.push(TxnProducerState {
                 id: producer.producer_id,
                 epoch: producer.producer_epoch,

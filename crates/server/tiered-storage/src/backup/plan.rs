@@ -158,7 +158,7 @@ pub(super) async fn plan_partitions(
     backup: &Backup,
     wanted: Vec<PartitionSpec>,
 ) -> Result<Vec<RestoredPartition>> {
-    let ends = match wanted.iter().any(|it| it.is_tiered) {
+    let ends = match wanted.iter().any(|partition| partition.is_tiered) {
         true => RestorePlan::load_ends(store, &backup.cluster_id).await?,
         false => RestoredEnds::default(),
     };
@@ -176,8 +176,12 @@ impl RestorePlan {
         };
 
         let mut ends = RestoredEnds::default();
-        for it in plan.partitions {
-            ends.insert((it.topic_id, it.partition), it.leader_epoch, it.end_offset);
+        for partition in plan.partitions {
+            ends.insert(
+                (partition.topic_id, partition.partition),
+                partition.leader_epoch,
+                partition.end_offset,
+            );
         }
         Ok(ends)
     }
@@ -361,7 +365,7 @@ impl RestorePlan {
         let ids: BTreeMap<&str, Uuid> = self
             .partitions
             .iter()
-            .map(|it| (it.topic.as_str(), it.topic_id))
+            .map(|partition| (partition.topic.as_str(), partition.topic_id))
             .collect_map();
         let mut records = snapshot::records(&image);
 
@@ -387,19 +391,24 @@ impl RestorePlan {
         let mut has_fewer_replicas = false;
 
         for partitions in self.partitions.chunk_by(|a, b| a.topic_id == b.topic_id) {
-            let with_records = partitions.iter().find(|it| {
-                it.end_offset > it.log_start_offset && !topic_name::is_internal(&it.topic)
+            let with_records = partitions.iter().find(|partition| {
+                partition.end_offset > partition.log_start_offset
+                    && !topic_name::is_internal(&partition.topic)
             });
             let unlimited = with_records.filter(|_| self.keeps_expired);
-            records.extend(
-                unlimited.map(|it| {
-                    config_record(&ConfigResource::topic(&it.topic), "retention.ms", "-1")
-                }),
-            );
+            records.extend(unlimited.map(|partition| {
+                config_record(
+                    &ConfigResource::topic(&partition.topic),
+                    "retention.ms",
+                    "-1",
+                )
+            }));
 
-            let known = partitions
-                .iter()
-                .filter_map(|it| image.topics.partition(&it.topic, it.partition));
+            let known = partitions.iter().filter_map(|partition| {
+                image
+                    .topics
+                    .partition(&partition.topic, partition.partition)
+            });
             let mut placed: Vec<Vec<i32>> =
                 known.map(|partition| target_replicas(partition)).collect();
 
@@ -462,11 +471,12 @@ impl RestorePlan {
             .iter()
             .filter(|partition| topic_name::is_internal(&partition.topic));
         let parts = internal
-            .filter_map(|it| {
+            .filter_map(|partition| {
                 Some(
-                    it.index
+                    partition
+                        .index
                         .as_ref()?
-                        .save(store, it.topic_id, it.partition)
+                        .save(store, partition.topic_id, partition.partition)
                         .boxed(),
                 )
             })
@@ -530,8 +540,12 @@ impl RestorePlan {
     /// latest index omits, so an in-flight backup cannot delete the objects found here.
     async fn is_outdated(&self, store: &Store) -> Result<bool> {
         let mut parts = Vec::new();
-        for it in &self.partitions {
-            let Some(planned) = it.index.as_ref().filter(|index| index.part_count() > 1) else {
+        for partition in &self.partitions {
+            let Some(planned) = partition
+                .index
+                .as_ref()
+                .filter(|index| index.part_count() > 1)
+            else {
                 continue;
             };
             parts.push(
@@ -539,8 +553,8 @@ impl RestorePlan {
                     let newest = BackupIndex::load(
                         store,
                         &TailsByIndex::new(),
-                        it.topic_id,
-                        it.partition,
+                        partition.topic_id,
+                        partition.partition,
                         &mut Vec::new(),
                     )
                     .await?;
@@ -561,7 +575,10 @@ impl RestorePlan {
             of_cluster: Some(self.old_cluster_id.clone()),
             brokers: Some(self.brokers.iter().copied().collect()),
             keeps_expired: self.keeps_expired,
-            has_properties: self.retention.as_ref().is_some_and(|it| it.has_properties),
+            has_properties: self
+                .retention
+                .as_ref()
+                .is_some_and(|retention| retention.has_properties),
             added_topics: self.added_topics.clone(),
             now_ms,
         };
@@ -721,16 +738,16 @@ fn initial_offsets(
     configs: Configs,
 ) -> Checkpoint {
     let time_ms = backup.time_ms();
-    let restored = partitions.iter().map(|it| {
+    let restored = partitions.iter().map(|restored| {
         let position = ReplicaOffsets {
-            topic_id: it.topic_id,
-            partition: it.partition,
-            leader_epoch: it.leader_epoch,
-            log_start_offset: it.log_start_offset,
-            high_watermark: it.end_offset,
-            is_compacted: !it.is_only_local && it.tiered.is_none(),
+            topic_id: restored.topic_id,
+            partition: restored.partition,
+            leader_epoch: restored.leader_epoch,
+            log_start_offset: restored.log_start_offset,
+            high_watermark: restored.end_offset,
+            is_compacted: !restored.is_only_local && restored.tiered.is_none(),
         };
-        (it.complete_until_ms.min(time_ms), position)
+        (restored.complete_until_ms.min(time_ms), position)
     });
 
     let deleted: BTreeSet<Uuid> = backup

@@ -173,8 +173,8 @@ fn finalize_log(log: &Log, partition: &RestoredPartition, time_ms: i64) -> Resul
 
         let coordinator_epoch = active
             .iter()
-            .find(|it| it.producer_id == producer.id)
-            .map_or(0, |it| it.coordinator_epoch.max(0));
+            .find(|state| state.producer_id == producer.id)
+            .map_or(0, |state| state.coordinator_epoch.max(0));
         let producer_id = producer.id;
         let producer_epoch = producer.epoch;
         let is_aborted = producer.is_aborted;

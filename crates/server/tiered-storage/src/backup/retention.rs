@@ -382,17 +382,18 @@ fn protective_configs(
     image: &MetadataImage,
     partitions: &[RestoredPartition],
 ) -> BTreeMap<&'static str, Option<&'static str>> {
-    let with_records = partitions
-        .iter()
-        .filter(|it| it.end_offset > it.log_start_offset && !topic_name::is_internal(&it.topic));
+    let with_records = partitions.iter().filter(|partition| {
+        partition.end_offset > partition.log_start_offset
+            && !topic_name::is_internal(&partition.topic)
+    });
     let with_records: BTreeSet<(&str, bool)> = with_records
-        .map(|it| (it.topic.as_str(), it.index.is_some()))
+        .map(|partition| (partition.topic.as_str(), partition.index.is_some()))
         .collect_set();
     let compacted: BTreeSet<Uuid> = backup
         .positions
         .values()
-        .filter(|(_, it)| it.is_compacted)
-        .map(|(_, it)| it.topic_id)
+        .filter(|(_, position)| position.is_compacted)
+        .map(|(_, position)| position.topic_id)
         .collect_set();
     let deleted = backup
         .metadata

@@ -379,7 +379,10 @@ pub(super) async fn rewind_source_offsets(
     for (topic, key) in topics.iter_mut().zip(&keys) {
         outputs.complete_until_ms.insert(
             topic[0].topic.clone(),
-            topic.iter().map(|it| it.complete_until_ms).collect(),
+            topic
+                .iter()
+                .map(|partition| partition.complete_until_ms)
+                .collect(),
         );
         if ["status-", "ledger-[", "snapshot-["]
             .iter()

@@ -75,7 +75,7 @@ mod tests {
                 };
                 let is_found = versions
                     .values()
-                    .any(|it| (listed_ms - allowed_ms..=listed_ms).contains(it));
+                    .any(|modified_ms| (listed_ms - allowed_ms..=listed_ms).contains(modified_ms));
                 assert!(
                     is_found || minute < 2 * duration,
                     "a copy of {duration} minutes, until minute {minute}: {versions:?}"
@@ -86,7 +86,7 @@ mod tests {
 
     #[test]
     fn the_last_two_versions_and_the_intact_one_never_expire() {
-        let versions = ModifiedTimes::from(["a", "b", "c", "d"].map(|it| (it.to_owned(), 0)));
+        let versions = ModifiedTimes::from(["a", "b", "c", "d"].map(|name| (name.to_owned(), 0)));
 
         assert_eq!(
             expired_versions(&versions, "d", DEFAULT_RETENTION_MS, START_MS),
@@ -100,7 +100,8 @@ mod tests {
 
     #[test]
     fn a_short_retention_also_removes_recent_versions() {
-        let versions = ModifiedTimes::from_iter((0..5).map(|it| (it.to_string(), it * MINUTE_MS)));
+        let versions =
+            ModifiedTimes::from_iter((0..5).map(|minute| (minute.to_string(), minute * MINUTE_MS)));
         let expired = |retention_ms| expired_versions(&versions, "", retention_ms, 4 * MINUTE_MS);
 
         assert!(expired(DEFAULT_RETENTION_MS).is_empty());

@@ -83,8 +83,8 @@ impl LogTails {
         self.tails
             .lock()
             .values()
-            .filter(|it| it.tail.has_changes())
-            .map(|it| it.tail.clone())
+            .filter(|state| state.tail.has_changes())
+            .map(|state| state.tail.clone())
             .collect()
     }
 
@@ -93,11 +93,11 @@ impl LogTails {
         let mut tails = self.tails.lock();
         tails
             .values_mut()
-            .for_each(|it| it.repeated_bytes += it.tail.size_bytes());
+            .for_each(|state| state.repeated_bytes += state.tail.size_bytes());
         tails
             .values()
-            .filter(|it| it.repeated_bytes >= MAX_REPEATED_BYTES)
-            .map(|it| it.tail.key)
+            .filter(|state| state.repeated_bytes >= MAX_REPEATED_BYTES)
+            .map(|state| state.tail.key)
             .collect()
     }
 
@@ -123,8 +123,8 @@ impl LogTails {
             .tails
             .lock()
             .get(&key)
-            .filter(|it| it.open_in_epoch == Some(leader_epoch))
-            .map(|it| it.tail.clone());
+            .filter(|state| state.open_in_epoch == Some(leader_epoch))
+            .map(|state| state.tail.clone());
         let Some(tail) = open else { return false };
         let max_bytes = (CHECKPOINT_BYTES / self.tails.lock().len().max(1))
             .clamp(MIN_TAIL_BYTES, MAX_INLINE_TAIL_BYTES);
@@ -142,7 +142,7 @@ impl LogTails {
         self.tails
             .lock()
             .entry(key)
-            .and_modify(|it| (it.tail, it.repeated_bytes) = (tail, 0));
+            .and_modify(|state| (state.tail, state.repeated_bytes) = (tail, 0));
         true
     }
 

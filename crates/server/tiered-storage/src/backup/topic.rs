@@ -96,15 +96,19 @@ pub async fn find_compacted(
     }
     let backup = Backup::load(store, &owner).await?;
     let mut wanted = plan::partitions_in(&backup.metadata.image()?, false, |_| true);
-    wanted.retain(|it| is_wanted(&it.name.topic, it.topic_id));
+    wanted.retain(|partition| is_wanted(&partition.name.topic, partition.topic_id));
     for topic in backup.metadata.deleted.iter().rev() {
-        if is_wanted(&topic.name, topic.id) && wanted.iter().all(|it| it.name.topic != topic.name) {
+        if is_wanted(&topic.name, topic.id)
+            && wanted
+                .iter()
+                .all(|partition| partition.name.topic != topic.name)
+        {
             wanted.extend((0..topic.partitions).map(|index| deleted_partition(topic, index)));
         }
     }
-    wanted.retain(|it| !it.is_tiered);
+    wanted.retain(|partition| !partition.is_tiered);
     let mut found = plan::plan_partitions(store, &backup, wanted).await?;
-    found.retain(|it| it.index.is_some() || it.has_missing_objects);
+    found.retain(|partition| partition.index.is_some() || partition.has_missing_objects);
     Ok(found)
 }
 

@@ -105,7 +105,7 @@ pub(super) async fn find_unknown_topics(
                 .list_partition(&name, id, partition)
                 .await?
                 .iter()
-                .any(|it| it.is_whole)
+                .any(|segment| segment.is_whole)
         {
             let trace = record_unknown_partition(&mut traces, id, partition)?;
             trace.name = Some(name);

@@ -9,7 +9,7 @@ const FIRST_EPOCH: &[(i32, i64)] = &[(0, 0)];
 
 /// Returns a segment of a history. Each record takes a byte, and its timestamp is its offset.
 fn segment(id: u128, offsets: Range<i64>, history: &[(i32, i64)]) -> SegmentMetadata {
-    let first = history.partition_point(|it| it.1 <= offsets.start) - 1;
+    let first = history.partition_point(|entry| entry.1 <= offsets.start) - 1;
     SegmentMetadata {
         topic: "t".to_owned(),
         id: Uuid::from_u128(id),
@@ -18,8 +18,8 @@ fn segment(id: u128, offsets: Range<i64>, history: &[(i32, i64)]) -> SegmentMeta
         max_timestamp_ms: offsets.end - 1,
         leader_epochs: history[first..]
             .iter()
-            .filter(|it| it.1 < offsets.end)
-            .map(|it| (it.0, it.1.max(offsets.start)))
+            .filter(|entry| entry.1 < offsets.end)
+            .map(|entry| (entry.0, entry.1.max(offsets.start)))
             .collect(),
         size_bytes: offsets.end.abs_diff(offsets.start),
         ..Default::default()
@@ -62,7 +62,10 @@ fn expire_by_size(view: ReplicaView<'_>, bytes: i64, local: &[(i64, u64)]) -> i6
 }
 
 fn deletable_ids(view: ReplicaView<'_>) -> Vec<u8> {
-    view.garbage(9, true).iter().map(|it| it.id.0[15]).collect()
+    view.garbage(9, true)
+        .iter()
+        .map(|segment| segment.id.0[15])
+        .collect()
 }
 
 #[test]
@@ -98,7 +101,7 @@ fn kafka_15241_diverged_segments_are_not_read_or_continued() {
     assert_eq!(
         (
             unclean.highest_remote_offset(),
-            unclean.span(12).map(|it| it.end_offset),
+            unclean.span(12).map(|span| span.end_offset),
             unclean.span(15)
         ),
         (9, Some(14), None)
@@ -107,7 +110,9 @@ fn kafka_15241_diverged_segments_are_not_read_or_continued() {
     apply_states(&mut list, &segment(3, 12..25, &elected), FINISHED);
     assert_eq!(view(&list, &elected, 0..40).highest_remote_offset(), 24);
     assert_eq!(
-        [0, 1].map(|choice| list.holding(0, 13, choice).map(|it| it.end_offset)),
+        [0, 1].map(|choice| list
+            .holding(0, 13, choice)
+            .map(|segment| segment.end_offset)),
         [Some(19), Some(24)]
     );
     assert_eq!(deletable_ids(view(&list, &[(1, 16)], 25..40)), [0, 1, 2]);
@@ -245,11 +250,11 @@ proptest! {
             (from..from + count).filter(|&offset| steps == 2 && (is_ours || offset < fork)).for_each(|offset| has[offset as usize] = true);
         }
         let epochs = [(0, start), ours[1], ours[2]];
-        let needless: Vec<Uuid> = view(&list, &epochs, local_start..64).garbage(3, true).iter().map(|it| it.id).collect();
+        let needless: Vec<Uuid> = view(&list, &epochs, local_start..64).garbage(3, true).iter().map(|segment| segment.id).collect();
         let view = ReplicaView { without: &needless, ..view(&list, &epochs, local_start..64) };
         for offset in start..64 {
             let has = has[offset as usize];
-            prop_assert_eq!(view.span(offset).is_some_and(|it| (it.start_offset..=it.end_offset).contains(&offset)), has);
+            prop_assert_eq!(view.span(offset).is_some_and(|span| (span.start_offset..=span.end_offset).contains(&offset)), has);
             prop_assert_eq!(view.holes().iter().any(|hole| hole.contains(&offset)), !has && offset < local_start);
             prop_assert!(has || !(local_start..=view.highest_remote_offset()).contains(&offset));
         }

@@ -180,7 +180,7 @@ impl<'a> ReplicaView<'a> {
                 .finished_segments_from(0)
                 .next_back()
                 .map(|entry| entry.end_offset + 1);
-            kept.max(self.list.deleted.last().map(|it| it.end))
+            kept.max(self.list.deleted.last().map(|range| range.end))
                 .map_or(0, |end| end.min(first))
         };
         self.chain(first)
@@ -214,8 +214,9 @@ impl<'a> ReplicaView<'a> {
     pub fn repair_events(self, stored: &[SegmentMetadata]) -> Vec<Event> {
         let holes = self.holes();
         let mut events = Vec::new();
-        for segment in stored.iter().filter(|it| {
-            SegmentEntry::new(it, CopyFinished).is_some_and(|entry| self.fills_gap(&entry, &holes))
+        for segment in stored.iter().filter(|segment| {
+            SegmentEntry::new(segment, CopyFinished)
+                .is_some_and(|entry| self.fills_gap(&entry, &holes))
         }) {
             let states: &[SegmentState] = match self.list.state(segment.id) {
                 Some(DeleteStarted) => &[DeleteFinished, CopyStarted, CopyFinished],
@@ -410,11 +411,13 @@ fn count_over_size_limit(parts: &[SegmentSlice<'_>], local: &[(i64, u64)], limit
     let mut local = local.iter().rev().peekable();
     let mut remote = parts.iter().rev().peekable();
     for (at, (_, offsets)) in parts.iter().enumerate().rev() {
-        while let Some(&(base_offset, size_bytes)) = local.next_if(|it| it.0 >= offsets.end) {
+        while let Some(&(base_offset, size_bytes)) =
+            local.next_if(|segment| segment.0 >= offsets.end)
+        {
             kept += size_bytes;
             counted_from = base_offset;
         }
-        while let Some(part) = remote.next_if(|it| it.0.start_offset >= offsets.end) {
+        while let Some(part) = remote.next_if(|part| part.0.start_offset >= offsets.end) {
             if local.peek().is_none() && is_whole_segment(part) && part.1.end <= counted_from {
                 kept += u64::from(part.0.size_bytes);
                 counted_from = part.0.start_offset;

@@ -285,15 +285,15 @@ mod tests {
         let options = Options::parse(command(), &words, false).map_err(|usage| usage.0)?;
         let entries = entries(&options).map_err(|error| error.to_string())?;
 
-        let line = |resource: &ResourcePattern, it: &AccessControlEntry| {
+        let line = |resource: &ResourcePattern, entry: &AccessControlEntry| {
             format!(
                 "{} {} {} {} {} {}",
                 resource.resource_type,
                 resource.name,
-                it.permission_type,
-                it.principal,
-                it.host,
-                it.operation
+                entry.permission_type,
+                entry.principal,
+                entry.host,
+                entry.operation
             )
         };
 
@@ -321,7 +321,7 @@ mod tests {
                 "User:b h READ",
                 "User:b h WRITE"
             ]
-            .map(|it| format!("TOPIC t ALLOW {it}"))
+            .map(|entry| format!("TOPIC t ALLOW {entry}"))
             .into())
         );
         assert_eq!(

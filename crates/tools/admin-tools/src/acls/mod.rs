@@ -367,7 +367,7 @@ async fn list(
         group_by_resource(
             bindings
                 .iter()
-                .filter(|it| it.entry.principal == principal)
+                .filter(|binding| binding.entry.principal == principal)
                 .cloned(),
         )
     };
@@ -376,7 +376,9 @@ async fn list(
         group_by_resource(
             bindings
                 .iter()
-                .filter(|it| principals.is_empty() || principals.contains(&it.entry.principal))
+                .filter(|binding| {
+                    principals.is_empty() || principals.contains(&binding.entry.principal)
+                })
                 .cloned(),
         )
     };

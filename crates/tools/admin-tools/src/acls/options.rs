@@ -80,8 +80,8 @@ pub(super) fn command() -> Command {
 pub fn operation_names() -> Vec<String> {
     AclOperation::ALL
         .iter()
-        .filter(|it| **it != AclOperation::Any)
-        .map(|it| to_pascal_case(it.name()))
+        .filter(|operation| **operation != AclOperation::Any)
+        .map(|operation| to_pascal_case(operation.name()))
         .collect()
 }
 
@@ -236,7 +236,7 @@ pub(super) fn pattern_type(options: &Options) -> Result<PatternType, Usage> {
     let found = PatternType::ALL
         .iter()
         .copied()
-        .find(|it| it.name().eq_ignore_ascii_case(text));
+        .find(|pattern_type| pattern_type.name().eq_ignore_ascii_case(text));
     found.ok_or_else(|| {
         options.mistake(
             format!("Cannot parse argument '{text}' of option resource-pattern-type"),

@@ -119,13 +119,13 @@ fn json_array<'a>(status: &'a Value, name: &str) -> &'a [Value] {
     status[name].as_array().map_or(&[], Vec::as_slice)
 }
 
-fn format_with_advice(it: &Value) -> String {
-    let message = json_text(&it["message"]);
-    if it["advice"].is_string() {
+fn format_with_advice(problem: &Value) -> String {
+    let message = json_text(&problem["message"]);
+    if problem["advice"].is_string() {
         format!(
             "{}; {}.",
             message.trim_end_matches('.'),
-            json_text(&it["advice"])
+            json_text(&problem["advice"])
         )
     } else {
         message
@@ -141,7 +141,7 @@ fn print_details(session: &mut Session, status: &Value) -> anyhow::Result<()> {
         &planned[..planned.len().min(MAX_MOVES_SHOWN)],
     ];
 
-    if moves.iter().any(|it| !it.is_empty()) {
+    if moves.iter().any(|list| !list.is_empty()) {
         writeln!(session.out)?;
         moves_table(moves.into_iter().flatten()).print(session)?;
     }
@@ -158,7 +158,7 @@ fn print_details(session: &mut Session, status: &Value) -> anyhow::Result<()> {
     for one in moves
         .into_iter()
         .flatten()
-        .filter(|it| it["problem"].is_string())
+        .filter(|one| one["problem"].is_string())
     {
         lines.push(format!(
             "{}-{}: {}.",
@@ -168,16 +168,16 @@ fn print_details(session: &mut Session, status: &Value) -> anyhow::Result<()> {
         ));
     }
 
-    lines.extend(json_array(status, "unmended").iter().map(|it| {
+    lines.extend(json_array(status, "unmended").iter().map(|problem| {
         format!(
             "Not mended: {}.",
-            format_with_advice(it).trim_end_matches('.')
+            format_with_advice(problem).trim_end_matches('.')
         )
     }));
     lines.extend(
         json_array(status, "notes")
             .iter()
-            .map(|it| format!("Note: {}.", json_text(it))),
+            .map(|note| format!("Note: {}.", json_text(note))),
     );
 
     if !lines.is_empty() {
@@ -201,8 +201,8 @@ fn moves_table<'a>(moves: impl Iterator<Item = &'a Value>) -> Table {
         text("REASON"),
     ]);
 
-    for it in moves {
-        let with_directory = |id: &Value| match json_array(it, "logDirs")
+    for one in moves {
+        let with_directory = |id: &Value| match json_array(one, "logDirs")
             .iter()
             .find(|directory| directory["nodeId"] == *id)
         {
@@ -211,32 +211,32 @@ fn moves_table<'a>(moves: impl Iterator<Item = &'a Value>) -> Table {
         };
 
         let bytes = |name: &str| {
-            it[name]
+            one[name]
                 .as_u64()
                 .map_or_else(|| "-".to_owned(), |bytes| HumanBytes(bytes).to_string())
         };
 
         let cells = [
-            json_text(&it["topic"]),
-            it["partition"].to_string(),
-            json_array(it, "replicas")
+            json_text(&one["topic"]),
+            one["partition"].to_string(),
+            json_array(one, "replicas")
                 .iter()
                 .map(Value::to_string)
                 .collect::<Vec<_>>()
                 .join(","),
-            json_array(it, "newReplicas")
+            json_array(one, "newReplicas")
                 .iter()
                 .map(with_directory)
                 .collect::<Vec<_>>()
                 .join(","),
-            json_text(&it["state"]),
+            json_text(&one["state"]),
             bytes("copiedBytes"),
             bytes("bytes"),
-            it["elapsedMs"].as_u64().map_or_else(
+            one["elapsedMs"].as_u64().map_or_else(
                 || "-".to_owned(),
                 |ms| format!("{:#}", HumanDuration(Duration::from_millis(ms))),
             ),
-            json_text(&it["message"]),
+            json_text(&one["message"]),
         ];
         table.row(cells.map(TableCell::from));
     }

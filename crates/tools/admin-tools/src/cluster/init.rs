@@ -353,7 +353,7 @@ fn write_all(
             let beside = format!("{name}.new");
             if fs::read(&path).is_ok_and(|found| !plan.generated.contains(&content_hash(&found))) {
                 let renamed = |text: &str| text.replace(&earlier.cluster_id, &plan.cluster_id);
-                let own = fs::read_to_string(&path).ok().map(|it| renamed(&it));
+                let own = fs::read_to_string(&path).ok().map(|text| renamed(&text));
                 let updated = match (own, earlier_properties.get(&path)) {
                     (Some(own), Some(before)) => {
                         let before = renamed(before);
@@ -368,7 +368,7 @@ fn write_all(
                         own
                     }
                 };
-                contents.extend(updated.map(|it| (name.to_owned(), it)));
+                contents.extend(updated.map(|text| (name.to_owned(), text)));
                 edited.push(path);
                 contents.push((beside, text));
             } else {
@@ -386,7 +386,7 @@ fn warn_of_conflicts(session: &mut Session, file: &Path, edited: &str, before: &
     let file = file.display();
     let own_lines: Vec<&str> = edited
         .lines()
-        .filter(|line| before.lines().all(|it| it != *line))
+        .filter(|line| before.lines().all(|other| other != *line))
         .collect();
     let edits = own_lines.join("\n");
     let [Ok(edits), Ok(before), Ok(after)] = [edits.as_str(), before, after].map(properties::parse)
@@ -417,7 +417,7 @@ fn apply_changes(edited: &str, before: &str, after: &str) -> String {
         return edited.to_owned();
     }
 
-    let is_in = |text: &str, line: &str| text.lines().any(|it| it == line);
+    let is_in = |text: &str, line: &str| text.lines().any(|other| other == line);
     let kept = edited
         .lines()
         .filter(|line| line.is_empty() || is_in(after, line) || !is_in(before, line));

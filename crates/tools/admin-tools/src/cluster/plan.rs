@@ -59,7 +59,7 @@ pub(super) async fn plan(
     let placements = guard::placements(admin).await?;
     let topics: BTreeSet<&str> = placements
         .iter()
-        .map(|it| it.partition.topic.as_str())
+        .map(|placement| placement.partition.topic.as_str())
         .collect_set();
     guard::check_brokers_listed(&registered, &placements, &[])?;
 
@@ -94,7 +94,7 @@ pub(super) async fn plan(
     let mut summary = plan_moves(request, &disks, &under_way, &placements)?;
     summary
         .moves
-        .shared_sort_by_key(|it| !under_way.contains_key(&it.partition));
+        .shared_sort_by_key(|planned| !under_way.contains_key(&planned.partition));
     summary.warn(session, &disks);
     stalls::warn(session, admin, &summary.moves).await;
 
@@ -130,7 +130,7 @@ fn check_preconditions(
             .get(&id)
             .into_iter()
             .flatten()
-            .find(|it| !topics.contains(it.topic.as_str()))
+            .find(|partition| !topics.contains(partition.topic.as_str()))
         {
             let failure = Failure::new(format!(
                 "broker {id} holds {hidden}, but the cluster does not list that topic"
@@ -142,14 +142,18 @@ fn check_preconditions(
         }
     }
 
-    let is_own = |it: &PartitionReassignment| {
-        it.adding_replicas
+    let is_own = |reassignment: &PartitionReassignment| {
+        reassignment
+            .adding_replicas
             .iter()
-            .chain(&it.removing_replicas)
+            .chain(&reassignment.removing_replicas)
             .any(|id| request.ids.contains(id))
     };
 
-    match under_way.iter().find(|(_, it)| !is_own(it)) {
+    match under_way
+        .iter()
+        .find(|(_, reassignment)| !is_own(reassignment))
+    {
         Some((partition, _)) => Err(Failure::new(format!(
             "{partition} is already being reassigned"
         ))
@@ -285,9 +289,9 @@ fn plan_moves(
     let mut others = Assignment::new();
     for placement in placements {
         let (from, mut to) = match under_way.get(&placement.partition) {
-            Some(it) => (
-                subtract_ids(&it.replicas, &it.adding_replicas),
-                subtract_ids(&it.replicas, &it.removing_replicas),
+            Some(reassignment) => (
+                subtract_ids(&reassignment.replicas, &reassignment.adding_replicas),
+                subtract_ids(&reassignment.replicas, &reassignment.removing_replicas),
             ),
             None => (placement.replicas.clone(), placement.replicas.clone()),
         };
@@ -322,12 +326,12 @@ fn plan_moves(
     proposed.append(&mut others);
 
     // Include ongoing reassignments explicitly, or a reverted move would look like a no-op.
-    for (partition, it) in under_way {
+    for (partition, reassignment) in under_way {
         if let Some(from) = current
             .get_mut(partition)
             .filter(|from| proposed.get(partition) == Some(&**from))
         {
-            from.clone_from(&it.replicas);
+            from.clone_from(&reassignment.replicas);
         }
     }
 

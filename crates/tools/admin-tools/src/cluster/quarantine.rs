@@ -48,12 +48,12 @@ pub(super) async fn run(
     let has_name = |entry: &ReportedEntry, name: &str| {
         !name.is_empty() && Path::new(&entry.path).ends_with(name)
     };
-    entries.retain(|(_, it)| topics.is_empty() || topics.contains(&it.topic.as_str()));
-    entries.retain(|(_, it)| names.is_empty() || names.iter().any(|name| has_name(it, name)));
+    entries.retain(|(_, entry)| topics.is_empty() || topics.contains(&entry.topic.as_str()));
+    entries.retain(|(_, entry)| names.is_empty() || names.iter().any(|name| has_name(entry, name)));
 
     if let Some(name) = names
         .iter()
-        .find(|name| !entries.iter().any(|(_, it)| has_name(it, name)))
+        .find(|name| !entries.iter().any(|(_, entry)| has_name(entry, name)))
     {
         let message = format!("no quarantined log matches --name '{}'", printable(name));
         return Err(Failure::new(message)
@@ -65,7 +65,7 @@ pub(super) async fn run(
     let deletes = is_purge && !options.has("dry-run") && !entries.is_empty();
     let bytes = entries
         .iter()
-        .fold(0, |sum, (_, it)| it.bytes.saturating_add(sum));
+        .fold(0, |sum, (_, entry)| entry.bytes.saturating_add(sum));
     let total = format!(
         "{} ({})",
         pluralize(entries.len(), "quarantined log"),
@@ -166,7 +166,7 @@ async fn purge(admin: &Admin, entries: &[(i32, ReportedEntry)]) -> anyhow::Resul
         let mut request = AlterReplicaLogDirsRequest::default();
         report::add_field(
             &mut request.unknown_tagged_fields,
-            &chunk.iter().map(|(_, it)| it.path.as_str()).collect(),
+            &chunk.iter().map(|(_, entry)| entry.path.as_str()).collect(),
         );
 
         let Some(Value::Array(failed)) = report::field(
@@ -222,22 +222,22 @@ fn table(entries: &[(i32, ReportedEntry)], format: Format) -> Table {
     );
 
     let mut table = Table::new(columns);
-    for (id, it) in entries {
+    for (id, entry) in entries {
         let size = if format == Format::Table {
-            HumanBytes(it.bytes).to_string()
+            HumanBytes(entry.bytes).to_string()
         } else {
-            it.bytes.to_string()
+            entry.bytes.to_string()
         };
-        let expires = it
+        let expires = entry
             .expires_at_ms
             .map_or_else(|| "never".to_owned(), utc_text);
 
         let mut cells = Vec::from(
             [
                 &id.to_string(),
-                &it.topic,
-                &it.partition.to_string(),
-                &it.kind,
+                &entry.topic,
+                &entry.partition.to_string(),
+                &entry.kind,
                 &size,
                 &expires,
             ]
@@ -246,15 +246,15 @@ fn table(entries: &[(i32, ReportedEntry)], format: Format) -> Table {
 
         cells.extend(
             has_path_column
-                .then_some(&it.path)
+                .then_some(&entry.path)
                 .into_iter()
-                .chain([&it.note])
+                .chain([&entry.note])
                 .map(TableCell::from),
         );
 
         table.row(cells);
         if !has_path_column {
-            table.note(&it.path);
+            table.note(&entry.path);
         }
     }
 

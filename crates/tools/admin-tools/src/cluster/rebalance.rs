@@ -123,7 +123,7 @@ pub(super) async fn run(
     if !request.is_leaders_only {
         throttles = Throttles::load_for_rebalance(
             admin,
-            topics.iter().map(|it| it.name.as_str()).collect_set(),
+            topics.iter().map(|topic| topic.name.as_str()).collect_set(),
             request.throttle,
         )
         .await?;
@@ -139,7 +139,7 @@ pub(super) async fn run(
     for (text, _) in request.excluded.iter().filter(|(_, pattern)| {
         !topics
             .iter()
-            .any(|it| pattern.is_match(&it.name).unwrap_or(true))
+            .any(|topic| pattern.is_match(&topic.name).unwrap_or(true))
     }) {
         session.warn(format_args!(
             "--exclude-topics: '{text}' matches no topic; it must match a whole name, as \
@@ -207,7 +207,7 @@ async fn run_once(
     let unresolved = plan
         .problems
         .iter()
-        .filter(|it| it.kind.is_serious())
+        .filter(|problem| problem.kind.is_serious())
         .count();
 
     if session.format() == Format::Json {

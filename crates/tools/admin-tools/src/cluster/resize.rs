@@ -211,7 +211,7 @@ async fn execute(
             admin,
             moves
                 .iter()
-                .map(|it| (it.partition.clone(), it.to.clone()))
+                .map(|planned| (planned.partition.clone(), planned.to.clone()))
                 .collect_map(),
         )
         .await?;
@@ -278,7 +278,7 @@ async fn cordon(
 async fn finish_moves(session: &mut Session, admin: &Admin, moves: &[Move]) -> anyhow::Result<()> {
     let topics: BTreeSet<String> = moves
         .iter()
-        .map(|it| it.partition.topic.clone())
+        .map(|planned| planned.partition.topic.clone())
         .collect_set();
     let topics: Vec<String> = topics.into_iter().collect();
     let end = Instant::now() + PROPAGATION_TIMEOUT;
@@ -287,22 +287,22 @@ async fn finish_moves(session: &mut Session, admin: &Admin, moves: &[Move]) -> a
         let described = admin.describe_topics(&topics).await;
 
         // Ignore topics that were deleted during the move.
-        let astray = moves.iter().find_map(|it| {
+        let astray = moves.iter().find_map(|planned| {
             let partitions = &described
-                .get(&it.partition.topic)?
+                .get(&planned.partition.topic)?
                 .as_ref()
                 .ok()?
                 .partitions;
             let now = &partitions
-                .get(usize::try_from(it.partition.partition).ok()?)?
+                .get(usize::try_from(planned.partition.partition).ok()?)?
                 .replicas;
 
-            (*now != it.to).then(|| {
+            (*now != planned.to).then(|| {
                 format!(
                     "{} is on {} and not on {}",
-                    it.partition,
+                    planned.partition,
                     format_ids(now),
-                    format_ids(&it.to)
+                    format_ids(&planned.to)
                 )
             })
         });
@@ -320,7 +320,10 @@ async fn finish_moves(session: &mut Session, admin: &Admin, moves: &[Move]) -> a
         }
     }
 
-    let partitions: Vec<TopicPartition> = moves.iter().map(|it| it.partition.clone()).collect();
+    let partitions: Vec<TopicPartition> = moves
+        .iter()
+        .map(|planned| planned.partition.clone())
+        .collect();
     let results = admin
         .elect_leaders(ElectionType::Preferred, Some(partitions.as_slice()))
         .await?;

@@ -159,21 +159,21 @@ async fn wait_for_scrub(
 
 fn print(session: &mut Session, outcomes: &[(i32, DamageReport)]) -> anyhow::Result<()> {
     if session.format() == Format::Json {
-        let broker = |(id, it): &(i32, DamageReport)| {
+        let broker = |(id, report): &(i32, DamageReport)| {
             let damaged =
-                it.damaged.iter().map(|it| json!({"partition": it.partition, "description": it.description, "advice": it.advice}));
-            json!({"broker": id, "bytes": it.scrubbed_bytes, "found": it.found, "repaired": it.repaired, "damaged": damaged.collect::<Value>()})
+                report.damaged.iter().map(|damage| json!({"partition": damage.partition, "description": damage.description, "advice": damage.advice}));
+            json!({"broker": id, "bytes": report.scrubbed_bytes, "found": report.found, "repaired": report.repaired, "damaged": damaged.collect::<Value>()})
         };
         return print_json(session, &outcomes.iter().map(broker).collect::<Value>());
     }
 
     let mut table = Table::new(["BROKER", "BYTES", "FOUND", "REPAIRED", "DAMAGED"].map(number));
-    for (id, it) in outcomes {
+    for (id, report) in outcomes {
         let counts = [
-            it.scrubbed_bytes,
-            it.found,
-            it.repaired,
-            it.damaged.len() as u64,
+            report.scrubbed_bytes,
+            report.found,
+            report.repaired,
+            report.damaged.len() as u64,
         ];
         table.row(
             [id.to_string()]

@@ -161,7 +161,9 @@ impl Throttles {
         for ((topic, list), entries) in &lists {
             if rate.is_some()
                 && entries.contains("*")
-                && moves.iter().any(|it| it.partition.topic == *topic)
+                && moves
+                    .iter()
+                    .any(|planned| planned.partition.topic == *topic)
             {
                 let failure =
                     Failure::new(format!("topic '{topic}' already has a throttle, {list}=*"));
@@ -596,7 +598,7 @@ fn replicas_to_throttle<'a>(
 ) -> Vec<(&'a TopicPartition, i32, ThrottleSide)> {
     let mut all: Vec<_> = shifts
         .iter()
-        .map(|it| (&it.topic_partition, it.broker_id, DIRECTORY))
+        .map(|shift| (&shift.topic_partition, shift.broker_id, DIRECTORY))
         .collect();
     for one in moves {
         all.extend(

@@ -103,7 +103,7 @@ impl Changes {
         if let Some(name) = names.into_iter().find(|name| {
             !name
                 .chars()
-                .all(|it| it.is_ascii_alphanumeric() || signs.contains(it))
+                .all(|character| character.is_ascii_alphanumeric() || signs.contains(character))
         }) {
             return Err(
                 Failure::new(format!("Invalid character found for config key: {name}")).into(),

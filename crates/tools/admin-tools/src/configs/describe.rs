@@ -332,12 +332,12 @@ fn java_text(value: Option<&str>) -> &str {
 }
 
 fn format_entry(entry: &ConfigEntry) -> String {
-    let synonyms = entry.synonyms.iter().map(|it| {
+    let synonyms = entry.synonyms.iter().map(|synonym| {
         format!(
             "{}:{}={}",
-            it.source,
-            it.name,
-            java_text(it.value.as_deref())
+            synonym.source,
+            synonym.name,
+            java_text(synonym.value.as_deref())
         )
     });
     let synonyms = synonyms.collect::<Vec<_>>().join(", ");
@@ -358,7 +358,7 @@ fn default_value(type_: EntityType, entry: &ConfigEntry) -> Option<String> {
     let of_cluster = entry
         .synonyms
         .iter()
-        .find(|it| it.source == ConfigSource::DefaultConfig);
+        .find(|synonym| synonym.source == ConfigSource::DefaultConfig);
     let of_definition = || match known::definition(type_, &entry.name)?.default {
         DefaultValue::Text(text) => Some(text.to_owned()),
         DefaultValue::Required | DefaultValue::Null => None,
@@ -370,7 +370,7 @@ fn default_value(type_: EntityType, entry: &ConfigEntry) -> Option<String> {
             let unit = synonyms::of_topic_config(&entry.name)
                 .into_iter()
                 .find(|(name, _)| *name == synonym.name)
-                .map_or(1, |it| it.1);
+                .map_or(1, |entry| entry.1);
             let value = synonym.value.as_deref()?;
             Some(if unit == 1 {
                 value.to_owned()
@@ -392,7 +392,7 @@ fn configs_json(type_: EntityType, name: &str, entries: &[ConfigEntry]) -> Value
             let synonyms: Vec<Value> = entry
                 .synonyms
                 .iter()
-                .map(|it| json!({"name": it.name, "value": it.value, "source": it.source.name()}))
+                .map(|synonym| json!({"name": synonym.name, "value": synonym.value, "source": synonym.source.name()}))
                 .collect();
 
             let details = json!({

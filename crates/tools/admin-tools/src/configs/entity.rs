@@ -95,7 +95,7 @@ impl EntityType {
             type_.name() == text
                 || lenient
                     && (type_.name().eq_ignore_ascii_case(text)
-                        || flag.is_some_and(|it| it.eq_ignore_ascii_case(text)))
+                        || flag.is_some_and(|flag| flag.eq_ignore_ascii_case(text)))
         };
         TYPES.into_iter().find(is_meant)
     }

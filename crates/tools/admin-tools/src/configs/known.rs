@@ -38,7 +38,7 @@ fn quota_names(type_: EntityType) -> Vec<&'static str> {
         &USER_AND_CLIENT_QUOTAS
     }
     .iter()
-    .map(|it| it.0)
+    .map(|quota| quota.0)
     .collect();
     if type_ == EntityType::Users {
         names.extend(["SCRAM-SHA-256", "SCRAM-SHA-512"]);

@@ -27,15 +27,13 @@ pub(super) async fn warn_if_leaderless(
                 .await
                 .into_iter()
                 .flatten()
-                .map(|it| it.name),
+                .map(|listing| listing.name),
         ),
     };
     for topic in admin.describe_topics(&topics).await.into_values().flatten() {
-        if let Some(found) = topic
-            .partitions
-            .iter()
-            .find(|it| it.leader.is_none() && it.elr.iter().any(|elr| !elr.is_empty()))
-        {
+        if let Some(found) = topic.partitions.iter().find(|partition| {
+            partition.leader.is_none() && partition.elr.iter().any(|elr| !elr.is_empty())
+        }) {
             session.warn(format_args!(
                 "{}-{} has no leader, and a change of min.insync.replicas clears its eligible \
                  leader replicas, so it can need an unclean election after its brokers return; \

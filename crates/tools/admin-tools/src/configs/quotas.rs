@@ -246,7 +246,7 @@ fn rows((entity, described): (&ClientQuotaEntity, &EntityQuotas)) -> Vec<Row> {
             .iter()
             .chain(&IP_QUOTAS)
             .find(|(known, _)| *known == name)
-            .map_or("", |it| it.1)
+            .map_or("", |quota| quota.1)
     };
 
     let quotas = described

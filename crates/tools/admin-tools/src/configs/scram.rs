@@ -202,7 +202,12 @@ mod tests {
         [parse_as_kafka, parse].map(|parse| {
             let credential = parse(Mechanism::ScramSha256, value);
             credential
-                .map(|it| (it.iterations, it.password.map(str::to_owned)))
+                .map(|credential| {
+                    (
+                        credential.iterations,
+                        credential.password.map(str::to_owned),
+                    )
+                })
                 .map_err(|failure| failure.to_string())
         })
     }

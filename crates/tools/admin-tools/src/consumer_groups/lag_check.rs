@@ -81,8 +81,8 @@ impl LagLimits {
         for group in &mut groups {
             count_compacted(admin, group).await;
 
-            for (partition, it) in &group.partitions {
-                if let (Some(targets), Some(end)) = (&mut self.targets, it.position.log.end) {
+            for (partition, status) in &group.partitions {
+                if let (Some(targets), Some(end)) = (&mut self.targets, status.position.log.end) {
                     targets.entry(partition.clone()).or_insert(end);
                 }
             }
@@ -141,13 +141,13 @@ impl LagLimits {
 
     /// Names a partition in which the group has not reached the target of `--catch-up`.
     fn missed_target(&self, group: &GroupStatus) -> Option<String> {
-        group.partitions.iter().find_map(|(partition, it)| {
+        group.partitions.iter().find_map(|(partition, status)| {
             let target = *self.targets.as_ref()?.get(partition)?;
-            let position = &it.position;
+            let position = &status.position;
 
             // A consumer need not commit past markers and aborted records, so those count as read.
             let mut reached = position.committed?;
-            if it.compacted == 0 && position.deleted() == 0 {
+            if status.compacted == 0 && position.deleted() == 0 {
                 reached = position.log.end? - position.unread()?;
             }
             (reached < target).then(|| {
@@ -172,9 +172,9 @@ impl LagLimits {
         }
 
         let max_ms = self.age_ms?;
-        let has_unknown_age = group
-            .positions()
-            .any(|it| it.committed.is_some() && it.lag_ms(group.sampled_ms).is_none());
+        let has_unknown_age = group.positions().any(|position| {
+            position.committed.is_some() && position.lag_ms(group.sampled_ms).is_none()
+        });
         // Compaction also overtakes a running consumer between two commits.
         let is_running = !group.members().is_empty()
             || group.last_commit_age_ms().is_some_and(|ms| ms <= max_ms);
@@ -196,8 +196,9 @@ impl LagLimits {
         are_named: bool,
         is_final: bool,
     ) -> Vec<Violation> {
-        let is_used =
-            |(_, it): &(_, PartitionStatus)| it.member.is_some() || it.position.committed.is_some();
+        let is_used = |(_, status): &(_, PartitionStatus)| {
+            status.member.is_some() || status.position.committed.is_some()
+        };
         let mut checked = groups
             .iter()
             .filter(|group| are_named || group.partitions.iter().any(is_used))
@@ -218,17 +219,21 @@ impl LagLimits {
 }
 
 fn compacted(group: &GroupStatus) -> i64 {
-    group.partitions.iter().map(|(_, it)| it.compacted).sum()
+    group
+        .partitions
+        .iter()
+        .map(|(_, status)| status.compacted)
+        .sum()
 }
 
 /// Returns whether the lag is unknown only where a member has never committed, and no record has
 /// been seen to arrive.
 fn lacks_only_quiet_partitions(group: &GroupStatus) -> bool {
     let mut quiet = 0;
-    for (_, it) in &group.partitions {
-        match (it.position.offset_lag(), it.position.log.end) {
+    for (_, status) in &group.partitions {
+        match (status.position.offset_lag(), status.position.log.end) {
             (Some(..0), _) | (_, None) => return false,
-            (None, _) if it.member.is_some() && !it.position.log.is_empty() => quiet += 1,
+            (None, _) if status.member.is_some() && !status.position.log.is_empty() => quiet += 1,
             _ => {}
         }
     }

@@ -285,7 +285,7 @@ impl Reset<'_> {
         if let ResetTarget::Current = target
             && let Some(partition) = partitions
                 .iter()
-                .find(|it| committed.get(it) == Some(&None))
+                .find(|partition| committed.get(partition) == Some(&None))
         {
             let mut failure = Failure::new(format!(
                 "Expected a valid current offset for topic partition: {partition}"

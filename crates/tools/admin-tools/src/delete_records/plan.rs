@@ -134,9 +134,9 @@ async fn partitions(
         .await?;
     let all: Vec<Candidate> = listings
         .into_iter()
-        .map(|it| Candidate {
-            name: it.name,
-            internal: it.is_internal,
+        .map(|listing| Candidate {
+            name: listing.name,
+            internal: listing.is_internal,
         })
         .collect();
 

@@ -22,10 +22,10 @@ const FETCH_BYTES: i32 = 1 << 20;
 pub(crate) async fn count_compacted(admin: &Admin, group: &mut GroupStatus) {
     let mut gaps = BTreeMap::new();
     let mut wanted = Vec::new();
-    for (partition, it) in &mut group.partitions {
+    for (partition, status) in &mut group.partitions {
         // A gap of one offset is not worth a request: every transaction leaves one.
-        if let NextRecord::Readable(next) = it.position.next
-            && let Some(first) = it.position.first_unread()
+        if let NextRecord::Readable(next) = status.position.next
+            && let Some(first) = status.position.first_unread()
             && next.offset - first > 1
         {
             let fetch = FetchPartition {
@@ -35,7 +35,7 @@ pub(crate) async fn count_compacted(admin: &Admin, group: &mut GroupStatus) {
                 ..Default::default()
             };
             wanted.push((partition.topic.clone(), fetch));
-            gaps.insert(&*partition, (first..next.offset, &mut it.compacted));
+            gaps.insert(&*partition, (first..next.offset, &mut status.compacted));
         }
     }
 
@@ -48,7 +48,7 @@ pub(crate) async fn count_compacted(admin: &Admin, group: &mut GroupStatus) {
         for data in topic.partitions {
             let partition = TopicPartition::new(&topic.topic, data.partition_index);
             if let Some((gap, compacted)) = gaps.get_mut(&partition)
-                && let Some(bytes) = data.records.as_ref().and_then(|it| it.as_bytes())
+                && let Some(bytes) = data.records.as_ref().and_then(|records| records.as_bytes())
                 && lacks_offsets(bytes, gap)
             {
                 **compacted = gap.end - gap.start;

@@ -114,10 +114,10 @@ impl GroupStatus {
         let (partition, _) = self
             .partitions
             .iter()
-            .filter(|(partition, it)| {
-                !assigned.contains(&partition.topic) && it.position.unread() > Some(0)
+            .filter(|(partition, status)| {
+                !assigned.contains(&partition.topic) && status.position.unread() > Some(0)
             })
-            .max_by_key(|(_, it)| it.position.unread())?;
+            .max_by_key(|(_, status)| status.position.unread())?;
         Some(format!("no member reads topic '{}'", partition.topic))
     }
 
@@ -135,7 +135,10 @@ impl GroupStatus {
         let lag = self.lag();
         let lag = match lag.total {
             _ if self.partitions.is_empty() => "no committed offsets".to_owned(),
-            None if self.positions().any(|it| it.committed.is_none()) => {
+            None if self
+                .positions()
+                .any(|position| position.committed.is_none()) =>
+            {
                 "lag unknown until it commits".to_owned()
             }
             None => "lag unknown".to_owned(),
@@ -166,14 +169,14 @@ impl GroupStatus {
 
     /// Returns a string such as `transaction 'job-7' in orders-0, open for 2m 5s`.
     pub fn blocking_transaction(&self) -> Option<String> {
-        let (partition, it) = self.blocked_partition()?;
-        let name = match (&it.transaction, it.position.blocking_producer_id()) {
+        let (partition, status) = self.blocked_partition()?;
+        let name = match (&status.transaction, status.position.blocking_producer_id()) {
             (Some(transaction), _) => format!("transaction '{}'", transaction.transactional_id),
             (None, Some(producer_id)) => format!("a transaction of producer {producer_id}"),
             (None, None) => "an open transaction".to_owned(),
         };
 
-        let age = it
+        let age = status
             .transaction_age_ms(self.sampled_ms)
             .map(|ms| format!(", open for {}", duration_text(ms)));
         Some(format!("{name} in {partition}{}", age.unwrap_or_default()))
@@ -264,7 +267,7 @@ impl GroupStatus {
     fn unknown_lag_notes(&self) -> Vec<Note> {
         let mut notes = Vec::new();
 
-        let is_past_end = |it: &Position| it.offset_lag().is_some_and(i64::is_negative);
+        let is_past_end = |position: &Position| position.offset_lag().is_some_and(i64::is_negative);
         if let Some(partitions) = self.partition_count_text(is_past_end) {
             let message = format!("This group has committed past the end of {partitions}.");
             let advice = "The topic was created again or has lost records, and the group may skip \
@@ -272,7 +275,7 @@ impl GroupStatus {
             notes.push(Note::warning(message, advice));
         }
 
-        if let Some(partitions) = self.partition_count_text(|it| it.log.end.is_none()) {
+        if let Some(partitions) = self.partition_count_text(|position| position.log.end.is_none()) {
             notes.push(Note::warning(
                 format!("The lag in {partitions} is unknown."),
                 "No leader has responded, or you may not describe the topic.",
@@ -299,7 +302,9 @@ impl GroupStatus {
     }
 
     fn unknown_age_note(&self) -> Option<Note> {
-        let is_unknown = |it: &Position| it.next == NextRecord::Unknown && it.unread() > Some(0);
+        let is_unknown = |position: &Position| {
+            position.next == NextRecord::Unknown && position.unread() > Some(0)
+        };
         let partitions = self.partition_count_text(is_unknown)?;
 
         Some(Note::info(
@@ -329,7 +334,10 @@ impl GroupStatus {
 
     /// Returns a string such as `3 partitions`, or `None` if the condition applies to none.
     fn partition_count_text(&self, applies: fn(&Position) -> bool) -> Option<String> {
-        let count = self.positions().filter(|it| applies(it)).count();
+        let count = self
+            .positions()
+            .filter(|position| applies(position))
+            .count();
         (count > 0).then(|| pluralize(count, "partition"))
     }
 
@@ -371,7 +379,7 @@ impl GroupStatus {
         let position = &partition.position;
         let blocked_by = position.is_blocked().then(|| {
             json!({
-                "transactionalId": partition.transaction.as_ref().map(|it| &it.transactional_id),
+                "transactionalId": partition.transaction.as_ref().map(|transaction| &transaction.transactional_id),
                 "producerId": position.blocking_producer_id(),
                 "openSeconds": ms_to_seconds(partition.transaction_age_ms(self.sampled_ms)),
             })

@@ -79,12 +79,12 @@ pub struct GroupStatus {
 
 impl From<ConsumerGroupDescription> for GroupStatus {
     fn from(group: ConsumerGroupDescription) -> GroupStatus {
-        let members = group.members.into_iter().map(|it| Member {
-            id: it.member_id,
-            client_id: it.client_id,
-            host: it.host,
-            instance_id: it.group_instance_id,
-            assignment: it.assignment,
+        let members = group.members.into_iter().map(|member| Member {
+            id: member.member_id,
+            client_id: member.client_id,
+            host: member.host,
+            instance_id: member.group_instance_id,
+            assignment: member.assignment,
         });
         let protocol = if group.is_simple_consumer_group {
             ""
@@ -181,7 +181,11 @@ impl GroupStatus {
     /// Returns the total lag as Kafka's tool computes it.
     pub(crate) fn offset_lag(&self) -> Lag {
         // A partition that never had a record has no lag, even without a committed offset.
-        let lag = |it: &Position| it.offset_lag().or(it.log.end.filter(|end| *end == 0));
+        let lag = |position: &Position| {
+            position
+                .offset_lag()
+                .or(position.log.end.filter(|end| *end == 0))
+        };
         Lag::sum(self.positions().map(lag))
     }
 
@@ -191,8 +195,9 @@ impl GroupStatus {
             return self.offset_lag();
         }
 
-        let is_unknown =
-            |it: &Position| it.unread().is_none() || it.offset_lag().is_some_and(i64::is_negative);
+        let is_unknown = |position: &Position| {
+            position.unread().is_none() || position.offset_lag().is_some_and(i64::is_negative)
+        };
         let is_partial = self.partitions.is_empty()
             || !self.uncommitted.is_empty()
             || self.positions().any(is_unknown);
@@ -215,7 +220,7 @@ impl GroupStatus {
     /// Returns the sum of the known unread offset counts, or `None` if none is known.
     pub fn unread(&self) -> Option<i64> {
         self.positions()
-            .filter(|it| it.committed.is_some())
+            .filter(|position| position.committed.is_some())
             .filter_map(Position::unread)
             .reduce(i64::saturating_add)
     }
@@ -229,7 +234,9 @@ impl GroupStatus {
 
     /// Returns the age of the oldest unread record that is known.
     pub fn lag_ms(&self) -> Option<i64> {
-        let committed = self.positions().filter(|it| it.committed.is_some());
+        let committed = self
+            .positions()
+            .filter(|position| position.committed.is_some());
         Position::max_lag_ms(committed, self.sampled_ms)
     }
 
@@ -237,8 +244,9 @@ impl GroupStatus {
         let mut rates = self.trend.rates(self.commits.interval_ms());
 
         // Progress on other partitions must not hide a stuck one.
-        let is_stuck = self.partitions.iter().any(|(_, it)| {
-            it.stall
+        let is_stuck = self.partitions.iter().any(|(_, partition)| {
+            partition
+                .stall
                 .is_some_and(|stall| self.sampled_ms - stall.since_ms >= self.commits.timeout_ms())
         });
         if is_stuck {

@@ -56,12 +56,12 @@ pub async fn list(admin: &Admin) -> (Vec<GroupStatus>, Option<ClientError>) {
     listings.shared_sort_by(|one, other| one.group_id.cmp(&other.group_id));
     listings.dedup_by(|one, other| one.group_id == other.group_id);
 
-    let groups = listings.into_iter().map(|it| {
+    let groups = listings.into_iter().map(|listing| {
         GroupStatus::new(
-            it.group_id,
-            it.type_.unwrap_or(GroupType::Classic),
-            it.protocol,
-            it.state.unwrap_or(GroupState::Unknown),
+            listing.group_id,
+            listing.type_.unwrap_or(GroupType::Classic),
+            listing.protocol,
+            listing.state.unwrap_or(GroupState::Unknown),
         )
     });
     (groups.collect(), first_error)
@@ -133,10 +133,11 @@ async fn describe(
     groups: &[GroupStatus],
 ) -> Results<String, (GroupState, Vec<Member>)> {
     let mut all = Results::new();
-    let mut classic = names(groups, |it| !it.has_consumer_protocol());
+    let mut classic = names(groups, |group| !group.has_consumer_protocol());
 
-    let consumers = names(groups, |it| {
-        it.has_consumer_protocol() && matches!(it.kind, GroupType::Classic | GroupType::Consumer)
+    let consumers = names(groups, |group| {
+        group.has_consumer_protocol()
+            && matches!(group.kind, GroupType::Classic | GroupType::Consumer)
     });
     for (name, group) in admin.describe_consumer_groups(&consumers).await {
         match group {
@@ -152,11 +153,11 @@ async fn describe(
 
     for (name, group) in admin.describe_classic_groups(&classic).await {
         let described = group.map(|group| {
-            let members = group.members.into_iter().map(|it| Member {
-                id: it.member_id,
-                client_id: it.client_id,
-                host: it.host,
-                instance_id: it.group_instance_id,
+            let members = group.members.into_iter().map(|member| Member {
+                id: member.member_id,
+                client_id: member.client_id,
+                host: member.host,
+                instance_id: member.group_instance_id,
                 assignment: BTreeSet::new(),
             });
             (group.state, members.collect())
@@ -164,30 +165,30 @@ async fn describe(
         all.insert(name, described);
     }
 
-    let share = names(groups, |it| it.kind == GroupType::Share);
+    let share = names(groups, |group| group.kind == GroupType::Share);
     for (name, group) in admin.describe_share_groups(&share).await {
         let described = group.map(|group| {
-            let members = group.members.into_iter().map(|it| Member {
-                id: it.member_id,
-                client_id: it.client_id,
-                host: it.host,
+            let members = group.members.into_iter().map(|member| Member {
+                id: member.member_id,
+                client_id: member.client_id,
+                host: member.host,
                 instance_id: None,
-                assignment: it.assignment,
+                assignment: member.assignment,
             });
             (group.state, members.collect())
         });
         all.insert(name, described);
     }
 
-    let streams = names(groups, |it| it.kind == GroupType::Streams);
+    let streams = names(groups, |group| group.kind == GroupType::Streams);
     for (name, group) in admin.describe_streams_groups(&streams).await {
         let described = group.map(|group| {
-            let members = group.members.iter().map(|it| Member {
-                id: it.member_id.clone(),
-                client_id: it.client_id.clone(),
-                host: it.host.clone(),
-                instance_id: it.instance_id.clone(),
-                assignment: member_partitions(&group, it),
+            let members = group.members.iter().map(|member| Member {
+                id: member.member_id.clone(),
+                client_id: member.client_id.clone(),
+                host: member.host.clone(),
+                instance_id: member.instance_id.clone(),
+                assignment: member_partitions(&group, member),
             });
             (group.state, members.collect())
         });
@@ -228,13 +229,13 @@ pub async fn load_members_and_offsets(
 
 /// Loads committed offsets for already described groups. Returns the first error.
 pub async fn offsets(admin: &Admin, groups: &mut [GroupStatus]) -> Result<(), ClientError> {
-    let others = names(groups, |it| {
-        it.members.is_some() && it.kind != GroupType::Share
+    let others = names(groups, |group| {
+        group.members.is_some() && group.kind != GroupType::Share
     });
     let mut committed = offsets_of_groups(admin, &others).await;
 
-    let share = names(groups, |it| {
-        it.members.is_some() && it.kind == GroupType::Share
+    let share = names(groups, |group| {
+        group.members.is_some() && group.kind == GroupType::Share
     });
     let all_partitions = share.into_iter().map(|name| (name, None)).collect_map();
     let mut share_offsets = admin.list_share_group_offsets(&all_partitions).await;
@@ -263,18 +264,23 @@ pub async fn offsets(admin: &Admin, groups: &mut [GroupStatus]) -> Result<(), Cl
             (Some(Ok(offsets)), _) => {
                 // A negative offset, which KafkaJS commits for a reset, means that there is none.
                 // Kafka's tool still lists the partition.
-                for (partition, it) in offsets {
-                    match it {
-                        Ok(Some(it)) => add(partition, Some(it.offset), it.leader_epoch, None),
+                for (partition, result) in offsets {
+                    match result {
+                        Ok(Some(committed)) => add(
+                            partition,
+                            Some(committed.offset),
+                            committed.leader_epoch,
+                            None,
+                        ),
                         Ok(None) => add(partition, None, None, None),
                         Err(_) => {}
                     }
                 }
             }
             (_, Some(Ok(offsets))) => {
-                for (partition, it) in offsets {
-                    if let Ok(Some(it)) = it {
-                        add(partition, Some(it.start_offset), None, it.lag);
+                for (partition, result) in offsets {
+                    if let Ok(Some(offset)) = result {
+                        add(partition, Some(offset.start_offset), None, offset.lag);
                     }
                 }
             }
@@ -318,8 +324,8 @@ pub(crate) async fn fetch_log_offsets(
                 let with_leader = description
                     .partitions
                     .iter()
-                    .filter(|it| it.leader.is_some())
-                    .map(|it| TopicPartition::new(&topic, it.partition));
+                    .filter(|info| info.leader.is_some())
+                    .map(|info| TopicPartition::new(&topic, info.partition));
                 partitions.extend(with_leader.filter(is_wanted));
                 logs.insert(
                     topic,

@@ -55,7 +55,11 @@ impl PartitionStatus {
 
     /// Returns the age of the transaction blocking this partition.
     pub(super) fn transaction_age_ms(&self, now_ms: i64) -> Option<i64> {
-        match self.transaction.as_ref().and_then(|it| it.start_ms) {
+        match self
+            .transaction
+            .as_ref()
+            .and_then(|transaction| transaction.start_ms)
+        {
             Some(start_ms) => Some((now_ms - start_ms).max(0)),
             None => self.position.lag_ms(now_ms),
         }
@@ -83,14 +87,14 @@ impl GroupStatus {
     pub(super) fn blocked_partition(&self) -> Option<&(TopicPartition, PartitionStatus)> {
         self.partitions
             .iter()
-            .filter(|(_, it)| it.position.is_blocked())
-            .max_by_key(|(_, it)| it.transaction_age_ms(self.sampled_ms))
+            .filter(|(_, state)| state.position.is_blocked())
+            .max_by_key(|(_, state)| state.transaction_age_ms(self.sampled_ms))
     }
 
     /// Returns the longest stall and its partition, if it exceeds the stall timeout.
     pub(super) fn stalled_partition(&self) -> Option<(i64, &TopicPartition)> {
-        let stalls = self.partitions.iter().filter_map(|(partition, it)| {
-            Some((it.stall_duration_ms(self.sampled_ms)?, partition))
+        let stalls = self.partitions.iter().filter_map(|(partition, state)| {
+            Some((state.stall_duration_ms(self.sampled_ms)?, partition))
         });
         stalls
             .max()
@@ -102,8 +106,8 @@ impl GroupStatus {
     pub fn uncommitted_partition(&self) -> Option<(i64, &TopicPartition)> {
         self.partitions
             .iter()
-            .filter_map(|(partition, it)| {
-                Some((self.sampled_ms - it.uncommitted_since_ms?, partition))
+            .filter_map(|(partition, state)| {
+                Some((self.sampled_ms - state.uncommitted_since_ms?, partition))
             })
             .max()
     }
@@ -112,14 +116,14 @@ impl GroupStatus {
     pub fn is_blocked_for_long(&self) -> bool {
         let age_ms = self
             .blocked_partition()
-            .and_then(|(_, it)| it.transaction_age_ms(self.sampled_ms));
+            .and_then(|(_, state)| state.transaction_age_ms(self.sampled_ms));
         self.status() == Status::Blocked && age_ms >= Some(MIN_TIMEOUT_MS)
     }
 
     /// Returns whether the group has been observed too briefly to rule out a stall.
     pub fn may_be_stalled(&self) -> bool {
-        let is_undecided = |it: &PartitionStatus| {
-            it.stall.is_some_and(|stall| {
+        let is_undecided = |state: &PartitionStatus| {
+            state.stall.is_some_and(|stall| {
                 stall.began_earlier && self.sampled_ms - stall.since_ms < MIN_TIMEOUT_MS
             })
         };
@@ -130,7 +134,7 @@ impl GroupStatus {
             || self
                 .partitions
                 .iter()
-                .any(|(_, it)| it.member.is_some() && is_undecided(it))
+                .any(|(_, state)| state.member.is_some() && is_undecided(state))
     }
 
     /// Returns whether retention deleted records that a running group had not read. A single offset
@@ -138,16 +142,16 @@ impl GroupStatus {
     pub fn is_losing_records(&self) -> bool {
         self.partitions
             .iter()
-            .filter(|(_, it)| it.member.is_some() || self.runs_without_members())
-            .any(|(_, it)| it.position.deleted() > 1 && it.position.unread() > Some(0))
+            .filter(|(_, state)| state.member.is_some() || self.runs_without_members())
+            .any(|(_, state)| state.position.deleted() > 1 && state.position.unread() > Some(0))
     }
 
     fn has_stopped(&self) -> bool {
         // Many clients commit only after consuming, so recent unread records do not imply a stopped
         // client.
-        let mut readable = self.positions().filter(|it| !it.is_blocked());
-        let has_old_records =
-            readable.any(|it| it.lag_ms(self.sampled_ms) >= Some(self.commits.timeout_ms()));
+        let mut readable = self.positions().filter(|position| !position.is_blocked());
+        let has_old_records = readable
+            .any(|position| position.lag_ms(self.sampled_ms) >= Some(self.commits.timeout_ms()));
 
         self.commits.have_stopped(self.sampled_ms)
             && (self.commits.repeat_offsets
@@ -167,8 +171,9 @@ impl GroupStatus {
         }
 
         let is_running = !self.members().is_empty() || self.runs_without_members();
-        let is_blocked = self.blocked_partition().is_some_and(|(_, it)| {
-            it.transaction_age_ms(self.sampled_ms)
+        let is_blocked = self.blocked_partition().is_some_and(|(_, state)| {
+            state
+                .transaction_age_ms(self.sampled_ms)
                 .is_none_or(|ms| ms >= BLOCKED_AFTER_MS)
         });
 

@@ -47,17 +47,21 @@ pub(crate) fn finish_sample(
 ) -> GroupStatus {
     let given: Vec<Position> = group.positions().copied().collect();
     group.set_log_offsets(
-        &[("t".to_owned(), given.iter().map(|it| it.log).collect())].into(),
+        &[(
+            "t".to_owned(),
+            given.iter().map(|given| given.log).collect(),
+        )]
+        .into(),
         previous,
         second * 1000,
     );
-    for ((_, it), given) in group
+    for ((_, state), given) in group
         .partitions
         .iter_mut()
         .zip(given)
-        .filter(|((_, it), _)| it.position.next == NextRecord::Unknown)
+        .filter(|((_, state), _)| state.position.next == NextRecord::Unknown)
     {
-        it.position.next = given.next;
+        state.position.next = given.next;
     }
     group.track_progress(previous);
     group
@@ -231,7 +235,7 @@ fn a_reader_behind_a_transaction_is_blocked_and_never_stalled() {
 
     let later = [5, 30, 100]
         .map(|second| finish_sample(blocked.clone(), Some(&first), second))
-        .map(|it| (it.status(), it.is_blocked_for_long()));
+        .map(|group| (group.status(), group.is_blocked_for_long()));
     assert_eq!(
         later,
         [

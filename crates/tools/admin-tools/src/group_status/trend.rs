@@ -41,7 +41,7 @@ pub(super) struct Trend(VecDeque<Sample>);
 impl Trend {
     /// Adds a sample. It replaces the newest one if that came too soon after its predecessor.
     pub(super) fn add(&mut self, sample: Sample) {
-        let mut times = self.0.iter().rev().map(|it| it.at_ms);
+        let mut times = self.0.iter().rev().map(|earlier| earlier.at_ms);
         if let (Some(last), Some(before)) = (times.next(), times.next())
             && last - before < MIN_SAMPLE_INTERVAL_MS
         {
@@ -56,13 +56,13 @@ impl Trend {
     fn older_than(&self, age_ms: i64, now_ms: i64) -> impl Iterator<Item = &Sample> {
         let count = self
             .0
-            .partition_point(|it| now_ms - it.at_ms >= age_ms)
+            .partition_point(|earlier| now_ms - earlier.at_ms >= age_ms)
             .max(1);
         self.0
             .iter()
             .take(count)
             .rev()
-            .filter(move |it| it.at_ms < now_ms)
+            .filter(move |earlier| earlier.at_ms < now_ms)
     }
 
     pub(super) fn rates(&self, commit_interval_ms: Option<i64>) -> Rates {
@@ -79,8 +79,8 @@ impl Trend {
         let commit_interval_ms = COMMIT_INTERVAL_MS.max(commit_interval_ms.unwrap_or(0));
 
         Rates {
-            consumed_per_second: rate(|it| it.consumed),
-            produced_per_second: rate(|it| it.produced),
+            consumed_per_second: rate(|sample| sample.consumed),
+            produced_per_second: rate(|sample| sample.produced),
             seconds_to_catch_up: self.seconds_to_catch_up(now, commit_interval_ms),
         }
     }
@@ -95,7 +95,7 @@ impl Trend {
         let recent = self
             .older_than(2 * commit_interval_ms, now.at_ms)
             .next()
-            .filter(|it| it.consumed < now.consumed)?;
+            .filter(|sample| sample.consumed < now.consumed)?;
 
         // The group is keeping up if its lag is at most two commit intervals of records.
         if lag <= now.produced?.saturating_sub(recent.produced?) {
@@ -119,7 +119,7 @@ impl Trend {
         const SPARKLINE_CHARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
 
         let skipped = self.0.len().saturating_sub(GRAPH_SAMPLES);
-        let lags = self.0.iter().skip(skipped).map(|it| it.lag);
+        let lags = self.0.iter().skip(skipped).map(|sample| sample.lag);
         let max_lag = lags.clone().flatten().max().unwrap_or(0).max(1);
 
         let bar = |lag: i64| {

@@ -67,7 +67,7 @@ pub async fn update(
         let to_fetch = groups
             .iter()
             .flat_map(|group| &group.partitions)
-            .filter(|(_, it)| it.position.unread() > Some(0))
+            .filter(|(_, state)| state.position.unread() > Some(0))
             .map(|(partition, _)| partition.topic.as_str())
             .collect_set();
         let _ = timeout(limit, lookups.check_read_access(admin, to_fetch)).await;
@@ -78,7 +78,7 @@ pub async fn update(
 
         let may_be_committing = groups
             .iter_mut()
-            .filter(|it| it.commits_without_members() || it.unread() > Some(0));
+            .filter(|group| group.commits_without_members() || group.unread() > Some(0));
         lookups
             .last_commits(admin, may_be_committing.collect())
             .await;
@@ -108,8 +108,9 @@ impl LookupLimits {
         };
 
         for topic in admin.cluster().send_to_any(&request).await.ok()?.topics {
-            let allows =
-                |it: AclOperation| topic.topic_authorized_operations & (1 << it.code()) != 0;
+            let allows = |operation: AclOperation| {
+                topic.topic_authorized_operations & (1 << operation.code()) != 0
+            };
             // A broker that omits even Describe does not report the operations.
             if allows(AclOperation::Describe) && !allows(AclOperation::Read) {
                 self.denied.extend(topic.name);
@@ -126,15 +127,15 @@ impl LookupLimits {
             let largest = group
                 .positions()
                 .enumerate()
-                .max_by_key(|(_, it)| it.unread())
+                .max_by_key(|(_, position)| position.unread())
                 .map(|(index, _)| index);
-            for (index, (partition, it)) in group.partitions.iter_mut().enumerate() {
-                let queue = if largest == Some(index) || it.stall.is_some() {
+            for (index, (partition, state)) in group.partitions.iter_mut().enumerate() {
+                let queue = if largest == Some(index) || state.stall.is_some() {
                     &mut first
                 } else {
                     &mut rest
                 };
-                queue.push((&*partition, &mut it.position));
+                queue.push((&*partition, &mut state.position));
             }
         }
 
@@ -146,10 +147,10 @@ impl LookupLimits {
 
     /// Reads the last commit times of the groups without members that are due for a check.
     pub(crate) async fn last_commits(&mut self, admin: &Admin, mut groups: Vec<&mut GroupStatus>) {
-        groups.retain(|it| {
-            it.members().is_empty()
-                && it.kind != GroupType::Share
-                && it.commits.needs_check(it.sampled_ms)
+        groups.retain(|group| {
+            group.members().is_empty()
+                && group.kind != GroupType::Share
+                && group.commits.needs_check(group.sampled_ms)
         });
         if groups.is_empty() || self.denied.contains(CONSUMER_OFFSETS) {
             return;
@@ -181,12 +182,12 @@ impl LookupLimits {
 async fn lookup_newest_records(admin: &Admin, groups: &mut [GroupStatus]) {
     let groups: Vec<_> = groups
         .iter_mut()
-        .filter(|it| it.behind_newest_ms.is_none())
+        .filter(|group| group.behind_newest_ms.is_none())
         .collect();
     let mut specs = BTreeMap::new();
     for group in &groups {
-        for (partition, it) in &group.partitions {
-            if it.position.lag_ms(group.sampled_ms) >= Some(MIN_TIMEOUT_MS) {
+        for (partition, state) in &group.partitions {
+            if state.position.lag_ms(group.sampled_ms) >= Some(MIN_TIMEOUT_MS) {
                 specs.insert(partition.clone(), OffsetSpec::MaxTimestamp);
             }
         }
@@ -199,9 +200,9 @@ async fn lookup_newest_records(admin: &Admin, groups: &mut [GroupStatus]) {
         .list_offsets(&specs, IsolationLevel::ReadUncommitted)
         .await;
     for group in groups {
-        let distances = group.partitions.iter().filter_map(|(partition, it)| {
+        let distances = group.partitions.iter().filter_map(|(partition, state)| {
             let newest_ms = newest.get(partition)?.as_ref().ok()?.timestamp;
-            let NextRecord::Readable(next) = it.position.next else {
+            let NextRecord::Readable(next) = state.position.next else {
                 return None;
             };
             Some(newest_ms.saturating_sub(next.timestamp?).max(0))
@@ -214,14 +215,14 @@ async fn lookup_newest_records(admin: &Admin, groups: &mut [GroupStatus]) {
 /// return every producer of the last day.
 async fn lookup_transactions(admin: &Admin, groups: &mut [GroupStatus]) {
     let mut unnamed = BTreeMap::<i64, Vec<&mut Option<OpenTransaction>>>::new();
-    for (_, it) in groups.iter_mut().flat_map(|group| &mut group.partitions) {
-        if it.transaction.is_none()
-            && let Some(producer_id) = it.position.blocking_producer_id()
+    for (_, state) in groups.iter_mut().flat_map(|group| &mut group.partitions) {
+        if state.transaction.is_none()
+            && let Some(producer_id) = state.position.blocking_producer_id()
         {
             unnamed
                 .entry(producer_id)
                 .or_default()
-                .push(&mut it.transaction);
+                .push(&mut state.transaction);
         }
     }
     if unnamed.is_empty() {
@@ -237,7 +238,7 @@ async fn lookup_transactions(admin: &Admin, groups: &mut [GroupStatus]) {
         .into_values()
         .flatten()
         .flatten()
-        .map(|it| it.transactional_id)
+        .map(|listing| listing.transactional_id)
         .collect();
 
     for (transactional_id, description) in admin.describe_transactions(&ids).await {
@@ -263,33 +264,33 @@ impl GroupStatus {
         now_ms: i64,
     ) {
         let mut has_advanced = false;
-        for (partition, it) in &mut self.partitions {
+        for (partition, state) in &mut self.partitions {
             let log = logs
                 .get(&partition.topic)
                 .and_then(|logs| logs.get(partition.partition as usize));
             let before = previous.and_then(|previous| previous.partition(partition));
 
-            it.position.set_log(
+            state.position.set_log(
                 log.copied().unwrap_or_default(),
                 before.map(|before| &before.position),
             );
             let Some(before) = before else { continue };
 
-            has_advanced |= it.position.committed > before.position.committed;
-            if it.position.committed == before.position.committed
-                && it.member.is_some() == before.member.is_some()
+            has_advanced |= state.position.committed > before.position.committed;
+            if state.position.committed == before.position.committed
+                && state.member.is_some() == before.member.is_some()
             {
-                it.stall = before.stall;
+                state.stall = before.stall;
             }
-            if it.position.next == before.position.next {
-                it.transaction.clone_from(&before.transaction);
+            if state.position.next == before.position.next {
+                state.transaction.clone_from(&before.transaction);
             }
 
             // Records that were there before do not count: the consumer may have begun at the end.
-            if it.member.is_some() && it.position.committed.is_none() {
-                let stable_offsets = before.position.log.stable.zip(it.position.log.stable);
+            if state.member.is_some() && state.position.committed.is_none() {
+                let stable_offsets = before.position.log.stable.zip(state.position.log.stable);
                 let has_grown = stable_offsets.is_some_and(|(old, new)| new > old);
-                it.uncommitted_since_ms =
+                state.uncommitted_since_ms =
                     before.uncommitted_since_ms.or(has_grown.then_some(now_ms));
             }
         }
@@ -326,7 +327,9 @@ impl GroupStatus {
             let topic = &partitions[0].0.topic;
             let committed = partitions
                 .iter()
-                .filter(|(_, it)| it.position.committed.is_some() && !it.position.log.is_empty())
+                .filter(|(_, state)| {
+                    state.position.committed.is_some() && !state.position.log.is_empty()
+                })
                 .count();
 
             if let Some(&total) = non_empty.get(topic.as_str())
@@ -344,26 +347,27 @@ impl GroupStatus {
         let began_earlier =
             previous.is_none_or(|previous| now_ms - previous.sampled_ms > MAX_SAMPLE_INTERVAL_MS);
 
-        for (_, it) in &mut self.partitions {
-            let has_work = match it.position.next {
+        for (_, state) in &mut self.partitions {
+            let has_work = match state.position.next {
                 NextRecord::Readable(record) => record.retry_at_ms <= Some(now_ms),
-                NextRecord::Unknown => it.position.unread() > Some(0),
+                NextRecord::Unknown => state.position.unread() > Some(0),
                 NextRecord::Nothing | NextRecord::Blocked(_) => false,
             };
             // A group keeps the offsets of topics that its members no longer subscribe to.
-            let is_read = it.member.is_some() || !has_members;
+            let is_read = state.member.is_some() || !has_members;
 
             let new_stall = StallPeriod {
                 since_ms: now_ms,
                 began_earlier,
-                first_end: it.position.readable_end(),
+                first_end: state.position.readable_end(),
             };
-            it.stall = (has_work && is_read).then(|| it.stall.unwrap_or(new_stall));
+            state.stall = (has_work && is_read).then(|| state.stall.unwrap_or(new_stall));
         }
 
         // Sums over different partitions are not comparable: an offline one would look like
         // progress.
-        let known = |it: &Position| (it.committed.is_some(), it.log.end.is_some());
+        let known =
+            |position: &Position| (position.committed.is_some(), position.log.end.is_some());
         if let Some(previous) = previous
             && previous
                 .positions()
@@ -382,8 +386,8 @@ impl GroupStatus {
         let lag = lag.total.filter(|total| *total > 0 || !lag.is_partial);
         let sample = Sample {
             at_ms: now_ms,
-            consumed: sum(|it| it.committed),
-            produced: sum(|it| it.log.end),
+            consumed: sum(|position| position.committed),
+            produced: sum(|position| position.log.end),
             lag,
         };
         self.trend.add(sample);

@@ -81,7 +81,10 @@ pub(crate) async fn run(
     let columns = options.has("state").then(|| {
         let width = max_width(groups.iter().map(|group| group.group.as_str()), 15);
         let line = |group: &str, state: &str| pad(&[(group, width), (state, 0)]) + "\n";
-        let rows: String = groups.iter().map(|it| line(&it.group, &it.state)).collect();
+        let rows: String = groups
+            .iter()
+            .map(|row| line(&row.group, &row.state))
+            .collect();
         line("GROUP", "STATE") + &rows
     });
     print(session, &groups, columns)?;

@@ -138,8 +138,9 @@ impl Columns {
 
         let (Some(topic), Some(partition), Some(offset)) = (topic, partition, offset) else {
             // Fall back to the layout of `--export` if the other names fit it.
-            let exported = Columns::from_count(names.len()).filter(|it| {
-                names[it.partition].contains("partition") && names[it.offset].contains("offset")
+            let exported = Columns::from_count(names.len()).filter(|columns| {
+                names[columns.partition].contains("partition")
+                    && names[columns.offset].contains("offset")
             });
             return exported.ok_or_else(|| "no column is called TOPIC".to_owned());
         };
@@ -270,7 +271,8 @@ fn find_separator(text: &str) -> char {
     };
 
     // `max_by_key` returns the last maximum, so reversing makes the earlier separator win a tie.
-    let field_count = |&separator: &char| split_fields(line, separator).map_or(0, |it| it.len());
+    let field_count =
+        |&separator: &char| split_fields(line, separator).map_or(0, |fields| fields.len());
     SEPARATORS
         .into_iter()
         .rev()

@@ -39,9 +39,12 @@ fn replicas(quorum: &QuorumInfo) -> Result<Vec<(Role, &QuorumReplica)>, Failure>
     let followers = quorum
         .voters
         .iter()
-        .filter(|it| !is_leader(it))
-        .map(|it| (Role::Follower, it));
-    let observers = quorum.observers.iter().map(|it| (Role::Observer, it));
+        .filter(|voter| !is_leader(voter))
+        .map(|voter| (Role::Follower, voter));
+    let observers = quorum
+        .observers
+        .iter()
+        .map(|observer| (Role::Observer, observer));
     Ok([(Role::Leader, leader)]
         .into_iter()
         .chain(followers)
@@ -69,13 +72,13 @@ pub(super) async fn replication(
     let quorum = admin.describe_metadata_quorum().await?;
     let replicas = replicas(&quorum)?;
     let end = replicas[0].1.log_end_offset;
-    let rows = replicas.iter().map(|(status, it)| ReplicaJson {
-        node_id: it.replica_id,
-        directory_id: it.replica_directory_id.to_string(),
-        log_end_offset: it.log_end_offset,
-        lag: end - it.log_end_offset,
-        last_fetch_timestamp: it.last_fetch_timestamp,
-        last_caught_up_timestamp: it.last_caught_up_timestamp,
+    let rows = replicas.iter().map(|(status, replica)| ReplicaJson {
+        node_id: replica.replica_id,
+        directory_id: replica.replica_directory_id.to_string(),
+        log_end_offset: replica.log_end_offset,
+        lag: end - replica.log_end_offset,
+        last_fetch_timestamp: replica.last_fetch_timestamp,
+        last_caught_up_timestamp: replica.last_caught_up_timestamp,
         status: *status,
     });
 
@@ -101,15 +104,15 @@ pub(super) async fn replication(
             ];
 
             let mut lines = Vec::new();
-            for it in &rows {
+            for row in &rows {
                 lines.push(vec![
-                    it.node_id.to_string(),
-                    it.directory_id.clone(),
-                    it.log_end_offset.to_string(),
-                    it.lag.to_string(),
-                    time(it.last_fetch_timestamp, "last fetch")?,
-                    time(it.last_caught_up_timestamp, "last caught up")?,
-                    it.status.name().to_owned(),
+                    row.node_id.to_string(),
+                    row.directory_id.clone(),
+                    row.log_end_offset.to_string(),
+                    row.lag.to_string(),
+                    time(row.last_fetch_timestamp, "last fetch")?,
+                    time(row.last_caught_up_timestamp, "last caught up")?,
+                    row.status.name().to_owned(),
                 ]);
             }
 
@@ -150,16 +153,16 @@ fn table(rows: &[ReplicaJson], quorum: &QuorumInfo) -> Table {
         text("DIRECTORY").optional(),
     ]);
 
-    for it in rows {
-        let caught_up = match it.last_caught_up_timestamp {
-            _ if it.status == Role::Leader => "-".to_owned(),
+    for row in rows {
+        let caught_up = match row.last_caught_up_timestamp {
+            _ if row.status == Role::Leader => "-".to_owned(),
             Some(ms) => format_age(now_ms, ms, "", false).unwrap_or_default(),
             None => "never".to_owned(),
         };
 
         let status = TableCell::with_tone(
-            it.status.name(),
-            if it.status == Role::Leader {
+            row.status.name(),
+            if row.status == Role::Leader {
                 Tone::Good
             } else {
                 Tone::Normal
@@ -167,8 +170,8 @@ fn table(rows: &[ReplicaJson], quorum: &QuorumInfo) -> Table {
         );
 
         let lag = TableCell::with_tone(
-            it.lag,
-            if it.lag > 0 {
+            row.lag,
+            if row.lag > 0 {
                 Tone::Warning
             } else {
                 Tone::Normal
@@ -177,19 +180,21 @@ fn table(rows: &[ReplicaJson], quorum: &QuorumInfo) -> Table {
 
         let address = quorum
             .nodes
-            .get(&it.node_id)
+            .get(&row.node_id)
             .and_then(|listeners| listeners.first());
-        let address =
-            address.map_or_else(|| "-".to_owned(), |it| format!("{}:{}", it.host, it.port));
+        let address = address.map_or_else(
+            || "-".to_owned(),
+            |listener| format!("{}:{}", listener.host, listener.port),
+        );
 
         table.row([
-            it.node_id.into(),
+            row.node_id.into(),
             status,
-            it.log_end_offset.into(),
+            row.log_end_offset.into(),
             lag,
             caught_up.into(),
             address.into(),
-            it.directory_id.as_str().into(),
+            row.directory_id.as_str().into(),
         ]);
     }
 
@@ -369,7 +374,7 @@ mod tests {
         let roles: Vec<(Role, i32)> = replicas(&quorum)
             .unwrap()
             .iter()
-            .map(|(role, it)| (*role, it.replica_id))
+            .map(|(role, replica)| (*role, replica.replica_id))
             .collect();
         assert_eq!(
             roles,

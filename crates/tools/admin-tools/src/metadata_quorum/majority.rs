@@ -85,14 +85,14 @@ fn has_majority(voters: usize, silent: usize) -> bool {
 /// fetch with a different directory ID does not count.
 fn inactive_voters(quorum: &QuorumInfo, voters: &[&QuorumReplica], since_ms: i64) -> Vec<i32> {
     let runs = |voter: &QuorumReplica| {
-        let is_same = |it: &&QuorumReplica| {
-            (it.replica_id, it.replica_directory_id)
+        let is_same = |replica: &&QuorumReplica| {
+            (replica.replica_id, replica.replica_directory_id)
                 == (voter.replica_id, voter.replica_directory_id)
         };
         voter.replica_id == quorum.leader_id
             || replicas(quorum)
                 .filter(is_same)
-                .any(|it| it.last_fetch_timestamp > Some(since_ms))
+                .any(|replica| replica.last_fetch_timestamp > Some(since_ms))
     };
     voters
         .iter()

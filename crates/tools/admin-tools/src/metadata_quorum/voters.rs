@@ -270,10 +270,9 @@ async fn check_addition(
     let id = controller.id;
     let quorum = require_dynamic_quorum(admin).await?;
     let is_voter = quorum.voters.iter().any(|voter| voter.replica_id == id);
-    let observer = quorum
-        .observers
-        .iter()
-        .find(|it| (it.replica_id, it.replica_directory_id) == (id, controller.directory_id));
+    let observer = quorum.observers.iter().find(|observer| {
+        (observer.replica_id, observer.replica_directory_id) == (id, controller.directory_id)
+    });
 
     match observer {
         Some(observer) if !is_voter && !options.has("force") => {

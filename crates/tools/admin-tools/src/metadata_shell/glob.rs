@@ -122,7 +122,7 @@ mod tests {
     #[test]
     fn wildcards_match_whole_names() {
         let matches = |glob: &str, name: &str| {
-            glob_to_regex(glob).map(|it| Pattern::whole(&it).unwrap().is_match(name).unwrap())
+            glob_to_regex(glob).map(|regex| Pattern::whole(&regex).unwrap().is_match(name).unwrap())
         };
         assert_eq!(matches("by{Name,Id}", "byId"), Some(true));
         assert_eq!(matches("by{Name,Id}", "byIds"), Some(false));

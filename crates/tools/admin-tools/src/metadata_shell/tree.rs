@@ -124,7 +124,7 @@ impl Tree {
             Node::ConfigsOf(resource) => image
                 .configs
                 .resource(resource)
-                .map(|it| it.keys().cloned().collect())
+                .map(|configs| configs.keys().cloned().collect())
                 .unwrap_or_default(),
             Node::ClientQuotas => image
                 .client_quotas
@@ -136,7 +136,7 @@ impl Tree {
                 .client_quotas
                 .entities
                 .get(entity)
-                .map(|it| it.keys().cloned().collect())
+                .map(|quotas| quotas.keys().cloned().collect())
                 .unwrap_or_default(),
             Node::ProducerIds => fixed(&["nextProducerId"]),
             Node::Acls => fixed(&["byId"]),
@@ -316,13 +316,13 @@ fn format_provenance(provenance: &Provenance) -> String {
 fn format_endpoints(listeners: &[Endpoint]) -> String {
     let mut sorted: Vec<&Endpoint> = listeners.iter().collect();
     sorted.shared_sort_by(|a, b| a.name.cmp(&b.name));
-    let text = |it: &Endpoint| {
+    let text = |endpoint: &Endpoint| {
         let protocol = ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"]
-            .get(usize::try_from(it.security_protocol).unwrap_or(usize::MAX));
+            .get(usize::try_from(endpoint.security_protocol).unwrap_or(usize::MAX));
         let protocol = protocol.unwrap_or(&"UNKNOWN");
         format!(
             "Endpoint(listenerName='{}', securityProtocol={protocol}, host='{}', port={})",
-            it.name, it.host, it.port
+            endpoint.name, endpoint.host, endpoint.port
         )
     };
     join_items(sorted.into_iter().map(text))
@@ -336,40 +336,41 @@ fn format_features(supported: &std::collections::BTreeMap<String, (i16, i16)>) -
     }))
 }
 
-fn format_broker(it: &BrokerRegistration) -> String {
+fn format_broker(broker: &BrokerRegistration) -> String {
     format!(
         "BrokerRegistration(id={}, epoch={}, incarnationId={}, listeners=[{}], \
          supportedFeatures={{{}}}, rack={}, fenced={}, inControlledShutdown={}, \
          isMigratingZkBroker=false, directories={}, cordonedDirectories={})",
-        it.id,
-        it.epoch,
-        it.incarnation_id,
-        format_endpoints(&it.listeners),
-        format_features(&it.supported_features),
-        format_optional(it.rack.as_ref()),
-        it.fenced,
-        it.in_controlled_shutdown,
-        format_list(&it.directories),
-        it.cordoned_directories
+        broker.id,
+        broker.epoch,
+        broker.incarnation_id,
+        format_endpoints(&broker.listeners),
+        format_features(&broker.supported_features),
+        format_optional(broker.rack.as_ref()),
+        broker.fenced,
+        broker.in_controlled_shutdown,
+        format_list(&broker.directories),
+        broker
+            .cordoned_directories
             .as_deref()
             .map_or_else(|| "null".to_owned(), format_list::<Uuid>)
     )
 }
 
-fn format_controller(it: &ControllerRegistration) -> String {
+fn format_controller(controller: &ControllerRegistration) -> String {
     format!(
         "ControllerRegistration(id={}, incarnationId={}, zkMigrationReady={}, listeners=[{}], \
          supportedFeatures={{{}}})",
-        it.id,
-        it.incarnation_id,
-        it.zk_migration_ready,
-        format_endpoints(&it.listeners),
-        format_features(&it.supported_features)
+        controller.id,
+        controller.incarnation_id,
+        controller.zk_migration_ready,
+        format_endpoints(&controller.listeners),
+        format_features(&controller.supported_features)
     )
 }
 
-fn format_partition(it: &PartitionRegistration) -> String {
-    let recovery = match it.leader_recovery_state {
+fn format_partition(partition: &PartitionRegistration) -> String {
+    let recovery = match partition.leader_recovery_state {
         LeaderRecoveryState::Recovered => "RECOVERED",
         LeaderRecoveryState::Recovering => "RECOVERING",
     };
@@ -377,16 +378,16 @@ fn format_partition(it: &PartitionRegistration) -> String {
         "PartitionRegistration(replicas={}, directories={}, isr={}, removingReplicas={}, \
          addingReplicas={}, elr={}, lastKnownElr={}, leader={}, leaderRecoveryState={recovery}, \
          leaderEpoch={}, partitionEpoch={})",
-        format_list(&it.replicas),
-        format_list(&it.directories),
-        format_list(&it.isr),
-        format_list(&it.removing_replicas),
-        format_list(&it.adding_replicas),
-        format_list(&it.elr),
-        format_list(&it.last_known_elr),
-        it.leader,
-        it.leader_epoch,
-        it.partition_epoch
+        format_list(&partition.replicas),
+        format_list(&partition.directories),
+        format_list(&partition.isr),
+        format_list(&partition.removing_replicas),
+        format_list(&partition.adding_replicas),
+        format_list(&partition.elr),
+        format_list(&partition.last_known_elr),
+        partition.leader,
+        partition.leader_epoch,
+        partition.partition_epoch
     )
 }
 
@@ -398,7 +399,7 @@ fn code_name(names: &'static [&'static str], code: i8) -> &'static str {
         .unwrap_or("UNKNOWN")
 }
 
-fn format_acl(it: &AccessControlEntry) -> String {
+fn format_acl(acl: &AccessControlEntry) -> String {
     const RESOURCES: &[&str] = &[
         "UNKNOWN",
         "ANY",
@@ -435,42 +436,42 @@ fn format_acl(it: &AccessControlEntry) -> String {
     format!(
         "StandardAcl[resourceType={}, resourceName={}, patternType={}, principal={}, host={}, \
          operation={}, permissionType={}]",
-        code_name(RESOURCES, it.resource_type),
-        it.resource_name,
-        code_name(PATTERNS, it.pattern_type),
-        it.principal,
-        it.host,
-        code_name(OPERATIONS, it.operation),
-        code_name(PERMISSIONS, it.permission_type)
+        code_name(RESOURCES, acl.resource_type),
+        acl.resource_name,
+        code_name(PATTERNS, acl.pattern_type),
+        acl.principal,
+        acl.host,
+        code_name(OPERATIONS, acl.operation),
+        code_name(PERMISSIONS, acl.permission_type)
     )
 }
 
-fn format_credential(it: &ScramCredential) -> String {
+fn format_credential(credential: &ScramCredential) -> String {
     let hex = |bytes: &[u8]| {
         bytes
             .iter()
             .map(|byte| format!("{byte:02x}"))
             .collect::<String>()
     };
-    let salt = hex(&it.salt);
-    let stored = hex(&it.stored_key);
-    let server = hex(&it.server_key);
+    let salt = hex(&credential.salt);
+    let stored = hex(&credential.stored_key);
+    let server = hex(&credential.server_key);
     format!(
         "ScramCredentialData(salt={salt}, storedKey={stored}, serverKey={server}, iterations={})",
-        it.iterations
+        credential.iterations
     )
 }
 
 /// Formats a token with the same unbalanced parentheses as Kafka.
-fn format_token(it: &DelegationToken) -> String {
+fn format_token(token: &DelegationToken) -> String {
     format!(
         "DelegationTokenDatatokenId={}(owner={}(tokenRequester={}(renewers={}, issueTimestamp={}, maxTimestamp={}), expiryTimestamp={}",
-        it.token_id,
-        it.owner,
-        it.requester,
-        it.renewers.join(" "),
-        it.issue_timestamp_ms,
-        it.max_timestamp_ms,
-        it.expiration_timestamp_ms
+        token.token_id,
+        token.owner,
+        token.requester,
+        token.renewers.join(" "),
+        token.issue_timestamp_ms,
+        token.max_timestamp_ms,
+        token.expiration_timestamp_ms
     )
 }

@@ -118,11 +118,14 @@ fn capacity(directories: &BTreeMap<String, LogDirDescription>) -> (State, Option
     let is_cordoned = !directories.is_empty()
         && directories
             .values()
-            .all(|it| it.is_cordoned || it.error.is_some());
+            .all(|directory| directory.is_cordoned || directory.error.is_some());
 
     // Deduplicate volumes: log dirs on the same volume report the same total and usable bytes.
     let mut volumes: BTreeMap<(i64, i64), (Volume, bool)> = BTreeMap::new();
-    for directory in directories.values().filter(|it| it.error.is_none()) {
+    for directory in directories
+        .values()
+        .filter(|directory| directory.error.is_none())
+    {
         let Some((total, usable)) = directory.total_bytes.zip(directory.usable_bytes) else {
             continue;
         };
@@ -135,7 +138,7 @@ fn capacity(directories: &BTreeMap<String, LogDirDescription>) -> (State, Option
         volume.held = directory
             .replicas
             .values()
-            .map(|it| clamp_size(it.size))
+            .map(|replica| clamp_size(replica.size))
             .fold(volume.held, u64::saturating_add);
         *is_open |= is_cordoned || !directory.is_cordoned;
     }
@@ -170,7 +173,7 @@ mod tests {
             &directories
                 .iter()
                 .enumerate()
-                .map(|(at, it)| (format!("/{at}"), directory(it)))
+                .map(|(at, spec)| (format!("/{at}"), directory(spec)))
                 .collect(),
         )
     }

@@ -49,11 +49,11 @@ pub(crate) async fn placements(admin: &Admin) -> Result<Vec<Placement>, ClientEr
         .iter()
         .filter_map(|listing| metadata.topic(&listing.name))
     {
-        placements.extend(topic.partitions.iter().map(|it| Placement {
-            partition: TopicPartition::new(topic.name.clone(), it.partition),
-            leader: it.leader,
-            replicas: it.replicas.clone(),
-            isr: it.isr.clone(),
+        placements.extend(topic.partitions.iter().map(|info| Placement {
+            partition: TopicPartition::new(topic.name.clone(), info.partition),
+            leader: info.leader,
+            replicas: info.replicas.clone(),
+            isr: info.isr.clone(),
         }));
     }
     Ok(placements)
@@ -111,7 +111,10 @@ pub(crate) fn check_brokers_listed(
     excused: &[i32],
 ) -> Result<(), Failure> {
     let listed: Vec<i32> = registered.all().map(|broker| broker.id).collect();
-    for placement in placements.iter().filter(|it| it.isr.len() > 1) {
+    for placement in placements
+        .iter()
+        .filter(|placement| placement.isr.len() > 1)
+    {
         if let Some(id) = placement
             .isr
             .iter()
@@ -163,7 +166,7 @@ pub fn check_cancel(placement: &Placement, adding: &[i32]) -> Result<(), Failure
 pub(crate) fn check_empty(placements: &[Placement], id: i32) -> Result<(), Failure> {
     let held: Vec<&Placement> = placements
         .iter()
-        .filter(|it| it.replicas.contains(&id))
+        .filter(|placement| placement.replicas.contains(&id))
         .collect();
     let Some(first) = held.first() else {
         return Ok(());
@@ -176,7 +179,7 @@ pub(crate) fn check_empty(placements: &[Placement], id: i32) -> Result<(), Failu
     let last: Vec<&Placement> = held
         .iter()
         .copied()
-        .filter(|it| it.is_last_in_sync(id))
+        .filter(|placement| placement.is_last_in_sync(id))
         .collect();
 
     Err(Failure::new(match last.as_slice() {

@@ -16,10 +16,12 @@ pub(crate) fn spread(
     brokers: &Brokers,
     wish: PlacementGoal,
 ) -> Result<Assignment, Failure> {
-    let name = |it: &TopicPartition| PartitionName {
-        topic: it.topic.as_str().into(),
-        partition: it.partition,
+    let name = |key: &TopicPartition| PartitionName {
+        topic: key.topic.as_str().into(),
+        partition: key.partition,
     };
     let planned = ottla_balance::spread::spread(partitions, others, sizes, brokers, wish, name);
-    planned.map_err(|it| guard::too_few_brokers(&it.partition, it.count, it.usable, it.obstacle))
+    planned.map_err(|error| {
+        guard::too_few_brokers(&error.partition, error.count, error.usable, error.obstacle)
+    })
 }

@@ -16,14 +16,17 @@ pub(crate) const MIN_ISR: &str = "min.insync.replicas";
 
 /// Warns if a move would block `acks=all` writes. Skips topics with unreadable configs.
 pub async fn warn(session: &mut Session, admin: &Admin, moves: &[Move]) {
-    let copied: Vec<&Move> = moves.iter().filter(|it| !it.added().is_empty()).collect();
+    let copied: Vec<&Move> = moves
+        .iter()
+        .filter(|planned| !planned.added().is_empty())
+        .collect();
     if copied.is_empty() {
         return;
     }
 
     let topics: BTreeSet<&str> = copied
         .iter()
-        .map(|it| it.partition.topic.as_str())
+        .map(|planned| planned.partition.topic.as_str())
         .collect_set();
     let topics: Vec<ConfigResource> = topics.into_iter().map(ConfigResource::topic).collect();
     let names = [MIN_ISR.to_owned()];
@@ -44,10 +47,10 @@ pub async fn warn(session: &mut Session, admin: &Admin, moves: &[Move]) {
         );
     }
 
-    let mut stalled = copied.iter().filter(|it| {
+    let mut stalled = copied.iter().filter(|planned| {
         min_isrs
-            .get(it.partition.topic.as_str())
-            .is_some_and(|least| it.from.len() < *least)
+            .get(planned.partition.topic.as_str())
+            .is_some_and(|least| planned.from.len() < *least)
     });
     let Some(first) = stalled.next() else { return };
     let others = match stalled.count() {

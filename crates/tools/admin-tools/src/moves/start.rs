@@ -20,7 +20,7 @@ pub(crate) const RETRY_DELAY: Duration = Duration::from_millis(200);
 pub(crate) async fn start(admin: &Admin, moves: &[Move]) -> BTreeMap<TopicPartition, ClientError> {
     let mut targets: BTreeMap<TopicPartition, Option<Vec<i32>>> = moves
         .iter()
-        .map(|it| (it.partition.clone(), Some(it.to.clone())))
+        .map(|planned| (planned.partition.clone(), Some(planned.to.clone())))
         .collect_map();
     let end = Instant::now() + PROPAGATION_TIMEOUT;
 

@@ -186,7 +186,7 @@ impl Summary {
         let busiest = self
             .brokers
             .values()
-            .map(|it| it.sent.max(it.received))
+            .map(|change| change.sent.max(change.received))
             .max()
             .unwrap_or(0);
         Cost {
@@ -209,14 +209,14 @@ impl Summary {
             text("NEW-REPLICAS"),
             number("TO-COPY"),
         ]);
-        for it in &self.moves {
-            let topic = TableCell::from(&it.partition.topic);
-            let bytes = HumanBytes(it.bytes());
+        for planned in &self.moves {
+            let topic = TableCell::from(&planned.partition.topic);
+            let bytes = HumanBytes(planned.bytes());
             table.row([
                 topic,
-                it.partition.partition.into(),
-                format_ids(&it.from).into(),
-                format_ids(&it.to).into(),
+                planned.partition.partition.into(),
+                format_ids(&planned.from).into(),
+                format_ids(&planned.to).into(),
                 bytes.into(),
             ]);
         }
@@ -292,7 +292,7 @@ impl Summary {
         let mut gathered = self
             .moves
             .iter()
-            .filter(|it| racks(&it.to) < racks(&it.from).min(it.to.len()));
+            .filter(|planned| racks(&planned.to) < racks(&planned.from).min(planned.to.len()));
         if let Some(first) = gathered.next() {
             let others = match gathered.count() {
                 0 => String::new(),
@@ -307,11 +307,11 @@ impl Summary {
 
     /// `estimatedSeconds` is null without a throttle.
     pub(crate) fn json(&self) -> Value {
-        let share = |it: &BrokerLoad| json!({"bytes": it.bytes, "replicas": it.replicas, "leaders": it.leaders});
-        let broker = |(id, it): (&i32, &Change)| json!({"nodeId": id, "before": share(&it.before), "after": share(&it.after)});
-        let one = |it: &Move| {
-            let TopicPartition { topic, partition } = &it.partition;
-            json!({"topic": topic, "partition": partition, "replicas": it.from, "newReplicas": it.to, "bytes": it.bytes()})
+        let share = |load: &BrokerLoad| json!({"bytes": load.bytes, "replicas": load.replicas, "leaders": load.leaders});
+        let broker = |(id, change): (&i32, &Change)| json!({"nodeId": id, "before": share(&change.before), "after": share(&change.after)});
+        let one = |planned: &Move| {
+            let TopicPartition { topic, partition } = &planned.partition;
+            json!({"topic": topic, "partition": partition, "replicas": planned.from, "newReplicas": planned.to, "bytes": planned.bytes()})
         };
         json!({
             "bytes": self.bytes(),

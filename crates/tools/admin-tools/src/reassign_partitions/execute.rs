@@ -105,10 +105,10 @@ pub(super) async fn fetch_assignment(
         let partitions = description
             .map_err(java_exception::wrap_future_error)?
             .partitions;
-        assignment.extend(partitions.into_iter().map(|it| {
+        assignment.extend(partitions.into_iter().map(|info| {
             (
-                TopicPartition::new(topic.clone(), it.partition),
-                it.replicas,
+                TopicPartition::new(topic.clone(), info.partition),
+                info.replicas,
             )
         }));
     }
@@ -419,7 +419,7 @@ async fn check(
         let changed = proposed.iter().find(|(partition, replicas)| {
             current
                 .get(*partition)
-                .is_some_and(|it| it.len() != replicas.len())
+                .is_some_and(|assigned| assigned.len() != replicas.len())
         });
 
         if let Some((partition, replicas)) = changed {
@@ -519,7 +519,7 @@ pub(super) async fn move_log_dirs(
             let plural = if pending.len() == 1 { "" } else { "s" };
             let names: Vec<String> = pending
                 .keys()
-                .map(|it| format!("{}-{}", it.topic_partition, it.broker_id))
+                .map(|replica| format!("{}-{}", replica.topic_partition, replica.broker_id))
                 .collect();
             let text = format!(
                 "Timed out before log directory move{plural} could be started for: {}",

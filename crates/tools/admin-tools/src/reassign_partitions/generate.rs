@@ -110,9 +110,9 @@ impl Request {
             .map_err(java_exception::wrap_future_error)?;
         let all: Vec<Candidate> = listings
             .into_iter()
-            .map(|it| Candidate {
-                name: it.name,
-                internal: it.is_internal,
+            .map(|listing| Candidate {
+                name: listing.name,
+                internal: listing.is_internal,
             })
             .collect();
 
@@ -124,7 +124,7 @@ impl Request {
                 .unwrap_or_default();
             partitions
                 .into_iter()
-                .map(|it| (TopicPartition::new(name, it.partition), it.replicas))
+                .map(|info| (TopicPartition::new(name, info.partition), info.replicas))
                 .collect_map()
         };
 
@@ -228,7 +228,7 @@ impl Request {
 
         if self.to.is_empty() {
             let mut placements = guard::placements(admin).await?;
-            placements.retain(|it| current.contains_key(&it.partition));
+            placements.retain(|placement| current.contains_key(&placement.partition));
             guard::check_brokers_listed(&registered, &placements, &self.removed)?;
         }
 
@@ -303,7 +303,7 @@ impl Request {
             let of_topic: Vec<&Vec<i32>> = current
                 .iter()
                 .filter(|(partition, _)| partition.topic == *topic)
-                .map(|(_, it)| it)
+                .map(|(_, replicas)| replicas)
                 .collect();
             let factor = of_topic.first().map_or(0, |replicas| replicas.len() as i16);
             let placed = place(brokers.iter().cloned(), of_topic.len(), factor, &mut random)

@@ -238,10 +238,10 @@ async fn list(session: &mut Session, admin: &Admin) -> anyhow::Result<Exit> {
         .map_err(java_exception::wrap_future_error)?;
     match session.format() {
         Format::Json => {
-            let row = |(partition, it): (&TopicPartition, &PartitionReassignment)| {
+            let row = |(partition, reassignment): (&TopicPartition, &PartitionReassignment)| {
                 let topic = &partition.topic;
                 let number = partition.partition;
-                json!({"topic": topic, "partition": number, "replicas": it.replicas, "adding": it.adding_replicas, "removing": it.removing_replicas})
+                json!({"topic": topic, "partition": number, "replicas": reassignment.replicas, "adding": reassignment.adding_replicas, "removing": reassignment.removing_replicas})
             };
             print_json(session, &moving.iter().map(row).collect::<Vec<Value>>())?;
         }
@@ -254,10 +254,13 @@ async fn list(session: &mut Session, admin: &Admin) -> anyhow::Result<Exit> {
                 text("REMOVING"),
             ]);
 
-            for (partition, it) in &moving {
-                let [replicas, adding, removing] =
-                    [&it.replicas, &it.adding_replicas, &it.removing_replicas]
-                        .map(|it| TableCell::from(format_ids(it)));
+            for (partition, reassignment) in &moving {
+                let [replicas, adding, removing] = [
+                    &reassignment.replicas,
+                    &reassignment.adding_replicas,
+                    &reassignment.removing_replicas,
+                ]
+                .map(|ids| TableCell::from(format_ids(ids)));
                 table.row([
                     TableCell::from(&partition.topic),
                     partition.partition.into(),
@@ -287,12 +290,12 @@ fn format_reassignments(moving: &BTreeMap<TopicPartition, PartitionReassignment>
         }
     };
 
-    let line = |(partition, it): (&TopicPartition, &PartitionReassignment)| {
-        let adding = part("adding", &it.adding_replicas);
-        let removing = part("removing", &it.removing_replicas);
+    let line = |(partition, reassignment): (&TopicPartition, &PartitionReassignment)| {
+        let adding = part("adding", &reassignment.adding_replicas);
+        let removing = part("removing", &reassignment.removing_replicas);
         format!(
             "{partition}: replicas: {}.{adding}{removing}",
-            format_ids(&it.replicas)
+            format_ids(&reassignment.replicas)
         )
     };
     let lines: Vec<String> = moving.iter().map(line).collect();
@@ -305,7 +308,7 @@ mod tests {
 
     #[test]
     fn moves_are_listed_as_kafka_does() {
-        let it = PartitionReassignment {
+        let reassignment = PartitionReassignment {
             replicas: vec![1, 2, 3],
             adding_replicas: vec![3],
             removing_replicas: vec![1, 2],
@@ -316,7 +319,7 @@ mod tests {
             removing_replicas: vec![2],
         };
         let moving = BTreeMap::from([
-            (TopicPartition::new("t", 0), it),
+            (TopicPartition::new("t", 0), reassignment),
             (TopicPartition::new("t", 1), shrinking),
         ]);
         assert_eq!(

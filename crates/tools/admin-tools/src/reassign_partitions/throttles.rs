@@ -96,8 +96,8 @@ fn throttled_replicas(
 ) -> String {
     let texts: BTreeSet<String> = moves
         .iter()
-        .flat_map(|(partition, it)| {
-            brokers(it)
+        .flat_map(|(partition, planned)| {
+            brokers(planned)
                 .iter()
                 .map(move |broker| format!("{partition}:{broker}"))
         })
@@ -148,10 +148,13 @@ pub(super) async fn set_inter_broker(
 ) -> anyhow::Result<()> {
     let moves = merge_moves(under_way, proposed, current);
     let topic = |(topic, moves): (&String, &BTreeMap<i32, Move>)| {
-        let leaders = set(LEADER_REPLICAS, throttled_replicas(moves, |it| &it.sources));
+        let leaders = set(
+            LEADER_REPLICAS,
+            throttled_replicas(moves, |planned| &planned.sources),
+        );
         let followers = set(
             FOLLOWER_REPLICAS,
-            throttled_replicas(moves, |it| &it.destinations),
+            throttled_replicas(moves, |planned| &planned.destinations),
         );
         (ConfigResource::topic(topic), vec![leaders, followers])
     };
@@ -159,7 +162,7 @@ pub(super) async fn set_inter_broker(
     let mut brokers: BTreeSet<i32> = moves
         .values()
         .flat_map(BTreeMap::values)
-        .flat_map(|it| it.sources.union(&it.destinations))
+        .flat_map(|planned| planned.sources.union(&planned.destinations))
         .copied()
         .collect_set();
 
@@ -294,11 +297,11 @@ mod tests {
         let current = Assignment::from([(partition(0), vec![1, 2, 3]), (partition(10), vec![1])]);
         let moves = merge_moves(&under_way, &proposed, &current);
         assert_eq!(
-            throttled_replicas(&moves["t"], |it| &it.sources),
+            throttled_replicas(&moves["t"], |planned| &planned.sources),
             "0:1,0:2,10:1"
         );
         assert_eq!(
-            throttled_replicas(&moves["t"], |it| &it.destinations),
+            throttled_replicas(&moves["t"], |planned| &planned.destinations),
             "0:4,10:2"
         );
     }

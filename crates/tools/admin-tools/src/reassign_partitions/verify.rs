@@ -164,7 +164,7 @@ async fn states(
                 (
                     partitions
                         .get(at)
-                        .map(|it| it.replicas.clone())
+                        .map(|info| info.replicas.clone())
                         .unwrap_or_default(),
                     false,
                 )

@@ -92,7 +92,11 @@ async fn fetch_copied_sizes(
     let running = RegisteredBrokers::fetch(admin).await?.running();
     let brokers: Vec<i32> = running
         .into_iter()
-        .filter(|id| moving.values().any(|it| it.replicas.contains(id)))
+        .filter(|id| {
+            moving
+                .values()
+                .any(|reassignment| reassignment.replicas.contains(id))
+        })
         .collect();
     let mut sizes: BTreeMap<TopicPartitionReplica, u64> = BTreeMap::new();
 
@@ -119,11 +123,11 @@ async fn fetch_copied_sizes(
     };
     let mut copies = BTreeMap::new();
 
-    for (partition, it) in moving {
-        let sources = it
+    for (partition, reassignment) in moving {
+        let sources = reassignment
             .replicas
             .iter()
-            .filter(|broker| !it.adding_replicas.contains(broker));
+            .filter(|broker| !reassignment.adding_replicas.contains(broker));
         let total = sources
             .map(|broker| size(partition, *broker))
             .max()
@@ -138,7 +142,7 @@ async fn fetch_copied_sizes(
                 },
             )
         };
-        copies.extend(it.adding_replicas.iter().map(copy));
+        copies.extend(reassignment.adding_replicas.iter().map(copy));
     }
 
     Ok(copies)

@@ -225,9 +225,9 @@ async fn replicas(
         .await?;
     let all: Vec<Candidate> = listings
         .into_iter()
-        .map(|it| Candidate {
-            name: it.name,
-            internal: it.is_internal,
+        .map(|listing| Candidate {
+            name: listing.name,
+            internal: listing.is_internal,
         })
         .collect();
 
@@ -259,10 +259,10 @@ async fn replicas(
         .filter_map(|name| metadata.topic(name));
 
     let partitions = topics.flat_map(|topic| {
-        topic.partitions.iter().map(|it| {
+        topic.partitions.iter().map(|info| {
             (
-                TopicPartition::new(topic.name.clone(), it.partition),
-                it.replicas.clone(),
+                TopicPartition::new(topic.name.clone(), info.partition),
+                info.replicas.clone(),
             )
         })
     });
@@ -485,8 +485,8 @@ async fn verify(
             let (behind, partition, offset) = lag;
             let count = replicas.len();
             let name = partition.map(ToString::to_string).unwrap_or_default();
-            let topic = partition.map(|it| &it.topic);
-            let number = partition.map(|it| it.partition);
+            let topic = partition.map(|key| &key.topic);
+            let number = partition.map(|key| key.partition);
             let event = json!({"event": "lag", "maxLag": behind, "topic": topic, "partition": number, "offset": offset, "partitions": count});
 
             print_event(

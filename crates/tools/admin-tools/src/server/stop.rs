@@ -75,7 +75,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 
     let is_meant = |mark: &ServerMarker| match (node_id, role) {
         (Some(id), _) => mark.node_id == id,
-        (None, Some(role)) => mark.roles.iter().any(|it| it == role),
+        (None, Some(role)) => mark.roles.iter().any(|own_role| own_role == role),
         (None, None) => true,
     };
     let mut running = find_running("serve")?;
@@ -130,7 +130,7 @@ fn wait_for_exit(stopping: &[(Pid, ServerMarker)], limit: Duration) -> anyhow::R
     let began = Instant::now();
     while let Some((process, mark)) = find_running("serve")?
         .into_iter()
-        .find(|(process, _)| stopping.iter().any(|(it, _)| it == process))
+        .find(|(process, _)| stopping.iter().any(|(stopped, _)| stopped == process))
     {
         if began.elapsed() >= limit {
             let failure = Failure::new(format!(
@@ -185,7 +185,7 @@ pub(super) fn stop_all(
     let began = Instant::now();
     while let Some((process, _)) = find_running(kind.command)?
         .into_iter()
-        .find(|it| stopping.contains(it))
+        .find(|running| stopping.contains(running))
     {
         if began.elapsed() >= session.wait_limit().unwrap_or(STOP_TIMEOUT) {
             let failure = Failure::new(format!(

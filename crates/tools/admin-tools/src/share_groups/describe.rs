@@ -91,7 +91,7 @@ async fn offsets(
             });
         }
 
-        let total_lag = Lag::sum(partitions.iter().map(|it| it.lag)).total;
+        let total_lag = Lag::sum(partitions.iter().map(|partition| partition.lag)).total;
         all.push(GroupOffsets {
             group: group.group_id.clone(),
             state: group.state.to_string(),

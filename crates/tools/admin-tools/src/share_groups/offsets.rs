@@ -158,7 +158,7 @@ async fn start_offsets(
         .filter(|(partition, _)| partitions.contains(partition))
     {
         let offset = offset.map_err(java_exception::wrap_cause)?;
-        current.insert(partition, offset.map(|it| it.start_offset.into()));
+        current.insert(partition, offset.map(|offset| offset.start_offset.into()));
     }
     Ok(current)
 }

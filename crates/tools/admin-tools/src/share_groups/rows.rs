@@ -196,12 +196,15 @@ pub(super) fn members_plain(group: &Group, verbose: bool) -> String {
     let widths = [
         Some(max_width([group.group.as_str()], 15)),
         Some(max_width(
-            members.iter().map(|it| it.consumer_id.as_str()),
+            members.iter().map(|member| member.consumer_id.as_str()),
             15,
         )),
-        Some(max_width(members.iter().map(|it| it.host.as_str()), 15)),
         Some(max_width(
-            members.iter().map(|it| it.client_id.as_str()),
+            members.iter().map(|member| member.host.as_str()),
+            15,
+        )),
+        Some(max_width(
+            members.iter().map(|member| member.client_id.as_str()),
             15,
         )),
         Some(12),

@@ -241,7 +241,7 @@ async fn reset(
         Format::Table => print_table(session, request, &plan)?,
         Format::Json => {
             let offsets = |offsets: &NewOffsets| -> Vec<serde_json::Value> {
-                offsets.iter().map(|(it, offset)| json!({"topic": it.topic, "partition": it.partition, "newOffset": offset})).collect()
+                offsets.iter().map(|(key, offset)| json!({"topic": key.topic, "partition": key.partition, "newOffset": offset})).collect()
             };
             print_json(
                 session,
@@ -504,11 +504,11 @@ async fn plan_offsets(
         }
 
         plan.inputs = offsets::new_offsets(session, admin, group, &partitions, &target?).await?;
-        for (it, offset) in plan.inputs.iter().filter(|_| plain) {
+        for (key, offset) in plan.inputs.iter().filter(|_| plain) {
             writeln!(
                 session.out,
                 "Topic: {} Partition: {} Offset: {offset}",
-                it.topic, it.partition
+                key.topic, key.partition
             )?;
         }
     }
@@ -555,7 +555,7 @@ async fn partitions(
             description?
                 .partitions
                 .iter()
-                .map(|it| TopicPartition::new(topic.clone(), it.partition)),
+                .map(|info| TopicPartition::new(topic.clone(), info.partition)),
         );
     }
     Ok(partitions)

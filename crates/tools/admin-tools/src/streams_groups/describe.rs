@@ -166,7 +166,10 @@ async fn print_offsets(
     for group in groups {
         let reading = offsets::offsets(admin, group, !is_plain);
         let partitions = session.with_progress("Reading offsets", reading).await?;
-        let total_lag = partitions.iter().map(|it| it.lag.max(0)).sum();
+        let total_lag = partitions
+            .iter()
+            .map(|partition| partition.lag.max(0))
+            .sum();
         shown.push(GroupOffsets {
             group: group.group_id.clone(),
             state: group.state.to_string(),

@@ -287,7 +287,7 @@ async fn require_committed(
     let committed = fetch_committed(admin, group).await?;
     let foreign: Vec<String> = partitions
         .iter()
-        .filter(|it| !committed.contains_key(it))
+        .filter(|partition| !committed.contains_key(partition))
         .map(ToString::to_string)
         .collect();
     if foreign.is_empty() {

@@ -291,9 +291,21 @@ pub(super) fn state_table(groups: &[Group]) -> Table {
 
 pub(super) fn members_plain(group: &Group, verbose: bool) -> String {
     let group_width = max_width([group.group.as_str()], 15);
-    let member_width = max_width(group.members.iter().map(|it| it.member_id.as_str()), 15);
-    let process_width = max_width(group.members.iter().map(|it| it.process_id.as_str()), 15);
-    let client_width = max_width(group.members.iter().map(|it| it.client_id.as_str()), 15);
+    let member_width = max_width(
+        group.members.iter().map(|member| member.member_id.as_str()),
+        15,
+    );
+    let process_width = max_width(
+        group
+            .members
+            .iter()
+            .map(|member| member.process_id.as_str()),
+        15,
+    );
+    let client_width = max_width(
+        group.members.iter().map(|member| member.client_id.as_str()),
+        15,
+    );
     let line = |[
         group,
         target_epoch,

@@ -309,7 +309,7 @@ pub(super) fn format_table(
         let shows_elr = topic
             .partitions
             .iter()
-            .any(|it| it.elr.as_ref().is_some_and(|elr| !elr.is_empty()));
+            .any(|info| info.elr.as_ref().is_some_and(|elr| !elr.is_empty()));
 
         let mut columns = vec![
             number("PARTITION").or("PART"),
@@ -459,7 +459,7 @@ mod tests {
         let topics = filter(vec![topic()], &filters, &[1, 2].into());
         topics
             .iter()
-            .flat_map(|topic| topic.partitions.iter().map(|it| it.partition))
+            .flat_map(|topic| topic.partitions.iter().map(|info| info.partition))
             .collect()
     }
 

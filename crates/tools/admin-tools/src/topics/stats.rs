@@ -107,7 +107,7 @@ pub(super) async fn fetch(
         let partitions = topic
             .partitions
             .iter()
-            .map(|it| of_partition(TopicPartition::new(&topic.name, it.partition)))
+            .map(|info| of_partition(TopicPartition::new(&topic.name, info.partition)))
             .collect_map();
         let groups = groups.as_ref().ok().map(|groups| {
             groups

@@ -122,12 +122,12 @@ async fn partitions(
                 to_user_error(session, what, error.clone(), kafkas_message(&error))
             })?;
 
-            let kept = described.partitions.iter().filter(|it| {
+            let kept = described.partitions.iter().filter(|info| {
                 search
                     .broker
-                    .is_none_or(|broker| it.replicas.contains(&broker))
+                    .is_none_or(|broker| info.replicas.contains(&broker))
             });
-            partitions.extend(kept.map(|it| TopicPartition::new(topic.clone(), it.partition)));
+            partitions.extend(kept.map(|info| TopicPartition::new(topic.clone(), info.partition)));
         }
     }
 

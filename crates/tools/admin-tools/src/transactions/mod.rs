@@ -421,12 +421,12 @@ async fn list(
         match result {
             Ok(mut listings) => {
                 listings.shared_sort_by(|a, b| a.transactional_id.cmp(&b.transactional_id));
-                let row = |it: TransactionListing| {
+                let row = |transaction: TransactionListing| {
                     vec![
-                        json!(it.transactional_id),
+                        json!(transaction.transactional_id),
                         json!(broker),
-                        json!(it.producer_id),
-                        json!(it.state.name()),
+                        json!(transaction.producer_id),
+                        json!(transaction.state.name()),
                     ]
                 };
                 rows.extend(listings.into_iter().map(row));
@@ -504,24 +504,24 @@ async fn fetch_transaction(
 }
 
 async fn describe(session: &mut Session, admin: &Admin, id: &str) -> anyhow::Result<Exit> {
-    let it = fetch_transaction(session, admin, id).await?;
-    let duration = it
+    let transaction = fetch_transaction(session, admin, id).await?;
+    let duration = transaction
         .transaction_start_time_ms
         .map(|start| SystemClock::new().now_ms() - start);
-    let partitions: Vec<String> = it
+    let partitions: Vec<String> = transaction
         .topic_partitions
         .iter()
         .map(ToString::to_string)
         .collect();
 
     let row = vec![
-        json!(it.coordinator_id),
+        json!(transaction.coordinator_id),
         json!(id),
-        json!(it.producer_id),
-        json!(it.producer_epoch),
-        json!(it.state.name()),
-        json!(it.transaction_timeout_ms),
-        json!(it.transaction_start_time_ms),
+        json!(transaction.producer_id),
+        json!(transaction.producer_epoch),
+        json!(transaction.state.name()),
+        json!(transaction.transaction_timeout_ms),
+        json!(transaction.transaction_start_time_ms),
         json!(duration),
         json!(partitions),
     ];
@@ -621,14 +621,14 @@ async fn describe_producers(
             )
         })?;
 
-    let row = |it: &ProducerState| {
+    let row = |producer: &ProducerState| {
         vec![
-            json!(it.producer_id),
-            json!(it.producer_epoch),
-            json!(it.coordinator_epoch),
-            json!(it.last_sequence),
-            json!(it.last_timestamp),
-            json!(it.current_transaction_start_offset),
+            json!(producer.producer_id),
+            json!(producer.producer_epoch),
+            json!(producer.coordinator_epoch),
+            json!(producer.last_sequence),
+            json!(producer.last_timestamp),
+            json!(producer.current_transaction_start_offset),
         ]
     };
     let rows: Vec<Vec<Value>> = states.iter().map(row).collect();

@@ -217,7 +217,7 @@ async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exi
             event["error"] = json!(error.to_string());
         }
 
-        if let Some(counts) = pattern.as_ref().map(|it| it.record_response(partition.partition, &offsets))
+        if let Some(counts) = pattern.as_ref().map(|pattern| pattern.record_response(partition.partition, &offsets))
             && outcome.is_ok()
         {
             event["ackTypeCounts"] = json!(counts);
@@ -307,8 +307,11 @@ async fn read(
 
         emit_records(emitter, &records, request.verbose);
         if let Some(pattern) = request.pattern.as_ref().filter(|_| !events.is_broken()) {
-            for it in &records {
-                consumer.acknowledge(it, pattern.choose(it.record.partition, it.record.offset))?;
+            for record in &records {
+                consumer.acknowledge(
+                    record,
+                    pattern.choose(record.record.partition, record.record.offset),
+                )?;
             }
         }
 

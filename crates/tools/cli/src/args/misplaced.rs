@@ -29,7 +29,7 @@ pub(super) fn other_tools_hint(command: &Command, name: &str, other_tools: Other
     };
     let mut owners: Vec<&str> = others
         .iter()
-        .filter(|other| shown_options(other).any(|it| it == meant))
+        .filter(|other| shown_options(other).any(|option| option == meant))
         .map(Command::get_name)
         .collect();
 

@@ -31,8 +31,8 @@ fn rewrite(command: &Command, args: &[String], strict: bool) -> Result<Rewritten
 
 fn rewrite_line(line: &str) -> Result<String, String> {
     rewrite(&sample_command(), &split_words(line), false)
-        .map(|it| it.words.join(" "))
-        .map_err(|it| it.0)
+        .map(|rewritten| rewritten.words.join(" "))
+        .map_err(|error| error.0)
 }
 
 #[test]
@@ -207,7 +207,7 @@ fn typographic_dashes_and_quotes_are_normalized() {
 fn flags_of_earlier_releases_name_their_successors() {
     let read = |line: &str| {
         rewrite(&sample_command(), &split_words(line), false)
-            .map(|it| (it.words.join(" "), it.notices.join("; ")))
+            .map(|rewritten| (rewritten.words.join(" "), rewritten.notices.join("; ")))
     };
     let renamed = "--broker-list is now called --bootstrap-server";
     assert_eq!(

@@ -295,8 +295,8 @@ fn is_transient(session: &Session, error: &ClientError) -> bool {
             let hopeless: BTreeSet<&str> = failures
                 .failures
                 .iter()
-                .filter(|it| is_permanent(&it.error))
-                .map(|it| &*it.server)
+                .filter(|failure| is_permanent(&failure.error))
+                .map(|failure| &*failure.server)
                 .collect_set();
             failures
                 .failures

@@ -132,8 +132,8 @@ impl Page {
         for paragraph in text
             .replace("\\\n", "")
             .split("\n\n")
-            .map(|it| it.trim_matches('\n'))
-            .filter(|it| !it.is_empty())
+            .map(|paragraph| paragraph.trim_matches('\n'))
+            .filter(|paragraph| !paragraph.is_empty())
         {
             let (heading, rows) = paragraph.split_once('\n').unwrap_or_default();
             let rows = rows.lines().map(str::trim);

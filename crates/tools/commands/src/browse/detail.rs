@@ -293,7 +293,7 @@ impl RecordDetail {
             .laid_out
             .take()
             .filter(|(wrapped_at, _)| *wrapped_at == width)
-            .map_or_else(|| self.bodies(width), |it| it.1);
+            .map_or_else(|| self.bodies(width), |cached| cached.1);
         self.height = area.height.into();
         self.rows = bodies.iter().map(Body::rows).sum();
         self.top = self.top.min(self.rows.saturating_sub(self.height));

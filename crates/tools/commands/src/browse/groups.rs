@@ -160,12 +160,15 @@ impl Groups {
                 (opened.shows_members, opened.selection.at) = (!opened.shows_members, 0)
             }
             Key::Open if !opened.shows_members => {
-                if let Some((it, row)) =
+                if let Some((partition, row)) =
                     group.and_then(|group| group.partitions.get(opened.selection.at))
                 {
                     return ViewRequest::Records(
-                        it.topic.clone(),
-                        Some((it.partition, row.position.first_unread().unwrap_or(0))),
+                        partition.topic.clone(),
+                        Some((
+                            partition.partition,
+                            row.position.first_unread().unwrap_or(0),
+                        )),
                     );
                 }
             }
@@ -236,7 +239,7 @@ impl Groups {
         let partitions = group.partitions.len() as i64;
         let idle = group
             .idle_text()
-            .map_or(String::new(), |it| format!(", {it}"));
+            .map_or(String::new(), |text| format!(", {text}"));
         format!(
             "{}, {}, {}{idle}",
             group.label(),

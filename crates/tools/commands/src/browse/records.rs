@@ -168,7 +168,9 @@ impl Records {
             (Key::Letter('p'), None) => {
                 return ViewRequest::Ask(
                     PromptKind::Partition,
-                    partition.map(|it| it.to_string()).unwrap_or_default(),
+                    partition
+                        .map(|number| number.to_string())
+                        .unwrap_or_default(),
                 );
             }
             (Key::Letter('t'), None) => return ViewRequest::Ask(PromptKind::Time, String::new()),

@@ -61,7 +61,7 @@ pub(super) fn check(
         if image
             .topics
             .partition(&name.topic, name.partition)
-            .is_some_and(|it| it.replicas.len() > 1)
+            .is_some_and(|partition| partition.replicas.len() > 1)
         {
             replicated.push(log.dir.clone());
         }

@@ -247,7 +247,7 @@ pub(super) fn run(
         let is_stray = |log: &CheckedLog| {
             first
                 .iter()
-                .any(|it| it.repair == Repair::SetAside && it.path == log.dir)
+                .any(|finding| finding.repair == Repair::SetAside && finding.path == log.dir)
         };
 
         for log in report.logs.iter().filter(|log| is_stray(log)) {

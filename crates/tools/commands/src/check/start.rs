@@ -44,7 +44,7 @@ pub(super) fn run(
     if session.format() == Format::Json {
         let findings: Vec<Value> = findings
             .iter()
-            .map(|it| json!({"severity": severity(it), "area": it.area, "message": it.message}))
+            .map(|finding| json!({"severity": severity(finding), "area": finding.area, "message": finding.message}))
             .collect();
         print_json(
             session,

@@ -253,11 +253,11 @@ fn print_kinds(session: &mut Session, own: &[OwnCommand]) -> anyhow::Result<Exit
         )
     });
 
-    let own = own.iter().map(|own| (own.command)()).map(|it| {
+    let own = own.iter().map(|own| (own.command)()).map(|command| {
         (
-            format!("ottla {}", it.get_name()),
-            it.get_name().to_owned(),
-            it,
+            format!("ottla {}", command.get_name()),
+            command.get_name().to_owned(),
+            command,
         )
     });
 

@@ -266,7 +266,7 @@ impl CopyMode {
         if names.first().is_some_and(|name| name.contains(','))
             || ["include", "exclude", "to-dir", "from-dir"]
                 .iter()
-                .any(|it| options.has(it))
+                .any(|flag| options.has(flag))
         {
             return CopyMode::parse_multi_topic(options);
         }

@@ -95,7 +95,7 @@ impl CopySource {
         let open_transactions = (0..)
             .zip(ends.iter().zip(&stable))
             .filter(|(_, (end, stable))| stable.offset < end.offset)
-            .map(|it| it.0);
+            .map(|entry| entry.0);
         let open_transactions = open_transactions.collect();
 
         description.partitions = ranges

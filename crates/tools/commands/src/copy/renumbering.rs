@@ -30,7 +30,7 @@ pub(super) async fn predict_offset_change(
 ) -> Option<String> {
     let mut new = (0..)
         .zip(&origin.description.partitions)
-        .filter(|(partition, _)| sink.is_none_or(|it| it.position(*partition).is_none()));
+        .filter(|(partition, _)| sink.is_none_or(|sink| sink.position(*partition).is_none()));
     let starts_differ = new.any(|(partition, extent)| {
         extent.start != target_ends.get(partition as usize).copied().unwrap_or(0)
     });

@@ -103,7 +103,7 @@ pub(super) async fn copy(
 
     if session.format() == Format::Json {
         let rows =
-            rows.iter().map(|(it, old, new)| json!({"topic": it.topic, "partition": it.partition, "oldOffset": old, "newOffset": new}));
+            rows.iter().map(|(key, old, new)| json!({"topic": key.topic, "partition": key.partition, "oldOffset": old, "newOffset": new}));
         let offsets: Vec<_> = rows.collect();
         print_json(
             session,

@@ -48,7 +48,7 @@ pub(super) fn has_other_nodes(
 fn has_address_of_sole_broker(advertised: &str) -> bool {
     let addresses: Vec<(&str, &str)> = advertised
         .split(',')
-        .filter_map(|it| it.trim().split_once("://")?.1.rsplit_once(':'))
+        .filter_map(|listener| listener.trim().split_once("://")?.1.rsplit_once(':'))
         .collect();
     let is_local = |host: &str| ["localhost", "127.0.0.1"].contains(&host);
     let is_only = |host: &str| ["kafka", "broker"].contains(&host);

@@ -190,7 +190,7 @@ fn properties_from_env(
                 ".acl.",
             ]
             .iter()
-            .any(|it| name.contains(it));
+            .any(|part| name.contains(part));
 
             let twin = variable
                 .strip_prefix("KAFKA_CFG_")

@@ -86,7 +86,7 @@ pub(super) fn restore_listener_names(
         } else if let Some(stem) = name
             .strip_suffix(".file")
             .filter(|_| !variables::is_known(&name))
-            .and_then(|it| restore_name(it, &listeners))
+            .and_then(|stem| restore_name(stem, &listeners))
         {
             set_from_file(&mut all, stem, &value, &read_file(&value)?);
         } else {

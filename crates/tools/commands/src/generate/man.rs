@@ -48,7 +48,7 @@ const EXAMPLE_COLUMNS: usize = 70;
 pub(super) fn pages(own: &[OwnCommand]) -> anyhow::Result<Vec<(String, String)>> {
     let mut commands: Vec<(String, Command)> = SHORT_COMMANDS
         .iter()
-        .map(|it| (format!("ottla {}", it.name()), it.command()))
+        .map(|short| (format!("ottla {}", short.name()), short.command()))
         .collect();
     commands.extend(
         own.iter()
@@ -193,13 +193,14 @@ fn see_also(program: &str) -> String {
     let tool = shorts()
         .find(|(short, _)| short == program)
         .map_or(program, |(_, tool)| tool);
-    let related = ["ottla", tool]
-        .map(str::to_owned)
-        .into_iter()
-        .chain(shorts().filter(|it| it.1 == tool).map(|it| it.0));
+    let related = ["ottla", tool].map(str::to_owned).into_iter().chain(
+        shorts()
+            .filter(|short| short.1 == tool)
+            .map(|short| short.0),
+    );
     let links: Vec<String> = related
-        .filter(|it| it != program)
-        .map(|it| format!("\\fB{}\\fR(1)", escape_roff(&it.replace(' ', "-"))))
+        .filter(|name| name != program)
+        .map(|name| format!("\\fB{}\\fR(1)", escape_roff(&name.replace(' ', "-"))))
         .collect();
 
     if links.is_empty() {

@@ -63,7 +63,7 @@ pub(super) fn evaluate(facts: &Snapshot) -> Option<Check> {
         if facts.balancer["mode"] == "balance" {
             check.findings[known..]
                 .iter_mut()
-                .for_each(|it| BALANCER_HINT.clone_into(&mut it.advice));
+                .for_each(|finding| BALANCER_HINT.clone_into(&mut finding.advice));
         }
     }
 
@@ -78,7 +78,7 @@ fn add_balancer(check: &mut Check, status: &Value) {
         .as_array()
         .into_iter()
         .flatten()
-        .filter(|it| it["reason"] == "brokerDown" || it["reason"] == "diskFailed")
+        .filter(|one| one["reason"] == "brokerDown" || one["reason"] == "diskFailed")
     {
         healing.add(format_args!(
             "{}-{}",
@@ -97,14 +97,15 @@ fn add_balancer(check: &mut Check, status: &Value) {
     );
 
     // The state names one problem at most, and none while other partitions are moving.
-    for it in status["unmended"]
+    for problem in status["unmended"]
         .as_array()
         .into_iter()
         .flatten()
-        .filter(|it| it["cause"] == "diskLimit" && status["mode"] != "advise")
+        .filter(|problem| problem["cause"] == "diskLimit" && status["mode"] != "advise")
     {
-        let [message, advice, shown] = [&it["message"], &it["advice"], &status["message"]]
-            .map(|text| text.as_str().unwrap_or_default());
+        let [message, advice, shown] =
+            [&problem["message"], &problem["advice"], &status["message"]]
+                .map(|text| text.as_str().unwrap_or_default());
         if !shown.contains(message) {
             check.warn("balancerBlocked", message.to_owned(), advice);
         }
@@ -134,8 +135,8 @@ fn add_balancer(check: &mut Check, status: &Value) {
 
 /// Returns why the current load is not representative. Other checks report these conditions.
 fn skip_reason(facts: &Snapshot) -> Option<&'static str> {
-    let disks = facts.brokers.values().filter_map(|it| {
-        if let Broker::Running { disks, .. } = it {
+    let disks = facts.brokers.values().filter_map(|broker| {
+        if let Broker::Running { disks, .. } = broker {
             disks.as_ref().ok()
         } else {
             None
@@ -146,7 +147,7 @@ fn skip_reason(facts: &Snapshot) -> Option<&'static str> {
         .flatten()
         .flat_map(|disk| &disk.topics)
         .flat_map(|topic| &topic.partitions)
-        .any(|it| it.is_future_key);
+        .any(|partition| partition.is_future_key);
 
     if facts.partitions().any(|(_, partition)| {
         partition
@@ -160,7 +161,7 @@ fn skip_reason(facts: &Snapshot) -> Option<&'static str> {
     } else {
         facts
             .partitions()
-            .any(|(_, it)| facts.in_sync(it).count() < it.replica_nodes.len())
+            .any(|(_, partition)| facts.in_sync(partition).count() < partition.replica_nodes.len())
             .then_some("replicas are out of sync")
     }
 }
@@ -171,14 +172,14 @@ fn planner_input(facts: &Snapshot) -> Cluster {
     let mut partitions = Vec::new();
     for topic in &facts.topics {
         let name: Arc<str> = topic.name.as_str().into();
-        partitions.extend(topic.partitions.iter().map(|it| Partition {
+        partitions.extend(topic.partitions.iter().map(|info| Partition {
             name: PartitionName {
                 topic: Arc::clone(&name),
-                partition: it.partition_index,
+                partition: info.partition_index,
             },
-            replicas: it.replica_nodes.clone(),
-            leader: Some(it.leader_id).filter(|id| *id >= 0),
-            isr: it.isr_nodes.clone(),
+            replicas: info.replica_nodes.clone(),
+            leader: Some(info.leader_id).filter(|id| *id >= 0),
+            isr: info.isr_nodes.clone(),
             ..Partition::default()
         }));
     }
@@ -209,19 +210,19 @@ fn planner_input(facts: &Snapshot) -> Cluster {
 
 fn directory(cluster: &Cluster, disk: &Disk) -> Directory {
     let mut replicas = Vec::new();
-    for (topic, it) in disk
+    for (topic, replica) in disk
         .topics
         .iter()
-        .flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it)))
+        .flat_map(|topic| topic.partitions.iter().map(move |replica| (topic, replica)))
     {
         let stored = |partition| StoredReplica {
             partition,
-            size: clamp_size(it.partition_size),
+            size: clamp_size(replica.partition_size),
             is_future: false,
         };
         replicas.extend(
             cluster
-                .position(&topic.name, it.partition_index)
+                .position(&topic.name, replica.partition_index)
                 .map(stored),
         );
     }
@@ -249,7 +250,7 @@ fn add_findings(check: &mut Check, plan: &Plan) {
             Reason::Skew(LoadMetric::Directories) => one
                 .copies
                 .iter()
-                .for_each(|it| *lopsided.entry(it.broker).or_default() += one.size),
+                .for_each(|copy| *lopsided.entry(copy.broker).or_default() += one.size),
             _ => {}
         }
     }
@@ -262,14 +263,18 @@ fn add_findings(check: &mut Check, plan: &Plan) {
         REBALANCE_HINT,
     );
 
-    let copies_nothing = plan.moves.iter().all(|it| it.copies.is_empty());
+    let copies_nothing = plan.moves.iter().all(|planned| planned.copies.is_empty());
     for (measure, kind) in [
         (LoadMetric::Leaders, "leaderSkew"),
         (LoadMetric::Bytes, "byteSkew"),
         (LoadMetric::Replicas, "replicaSkew"),
     ] {
         // Omit replica skew if byte skew was reported: they usually coincide and have the same fix.
-        if measure == LoadMetric::Replicas && check.findings.iter().any(|it| it.kind == "byteSkew")
+        if measure == LoadMetric::Replicas
+            && check
+                .findings
+                .iter()
+                .any(|finding| finding.kind == "byteSkew")
         {
             continue;
         }

@@ -41,7 +41,7 @@ pub(super) fn evaluate(facts: &Snapshot) -> Check {
     with_cause(
         &mut check,
         facts,
-        |it| it.unreadable.as_ref(),
+        |report| report.unreadable.as_ref(),
         Status::Problem,
         ["remoteReadFailing", "unreadable", advice],
     );
@@ -58,7 +58,7 @@ pub(super) fn evaluate(facts: &Snapshot) -> Check {
     with_cause(
         &mut check,
         facts,
-        |it| it.problem.as_ref(),
+        |report| report.problem.as_ref(),
         Status::Warning,
         [
             "tieringFailing",
@@ -92,7 +92,7 @@ pub(super) fn evaluate(facts: &Snapshot) -> Check {
     let pending = facts
         .uploads
         .iter()
-        .map(|it| it.pending.unsigned_abs())
+        .map(|upload| upload.pending.unsigned_abs())
         .fold(0, u64::saturating_add);
     check.summary = format!(
         "{} of {} not uploaded yet{backup}",
@@ -114,20 +114,20 @@ fn with_cause(
     let mut items = AffectedItems::new("replica");
     let mut first = None;
     for (id, report) in &facts.tiers {
-        for (name, it) in report
+        for (name, state) in report
             .partitions
             .iter()
-            .filter(|(_, it)| cause(it).is_some())
+            .filter(|(_, state)| cause(state).is_some())
         {
-            let pending = it
+            let pending = state
                 .sizes
-                .filter(|_| it.stalled_ms > 0)
+                .filter(|_| state.stalled_ms > 0)
                 .map(|sizes| format!(" ({} not uploaded)", HumanBytes(sizes.pending_bytes)));
             items.add(format_args!(
                 "{name} on broker {id}{}",
                 pending.unwrap_or_default()
             ));
-            first = first.or(cause(it));
+            first = first.or(cause(state));
         }
     }
 
@@ -139,23 +139,23 @@ fn with_cause(
 
 fn late_uploads(facts: &Snapshot) -> AffectedItems {
     let mut items = AffectedItems::new("partition");
-    for (name, it) in facts
+    for (name, state) in facts
         .tiers
         .values()
         .flat_map(|report| &report.partitions)
-        .filter(|(_, it)| it.stalled_ms >= MAX_UPLOAD_DELAY_MS)
+        .filter(|(_, state)| state.stalled_ms >= MAX_UPLOAD_DELAY_MS)
     {
         items.add(format_args!(
             "{name} ({}, for {} min)",
-            HumanBytes(it.sizes.unwrap_or_default().pending_bytes),
-            it.stalled_ms / 60_000
+            HumanBytes(state.sizes.unwrap_or_default().pending_bytes),
+            state.stalled_ms / 60_000
         ));
     }
 
     for upload in facts
         .uploads
         .iter()
-        .filter(|it| !facts.tiers.contains_key(&it.leader))
+        .filter(|upload| !facts.tiers.contains_key(&upload.leader))
     {
         let Upload {
             partition,
@@ -260,7 +260,7 @@ fn list_unrestorable_topics(check: &mut Check, facts: &Snapshot) {
 
         let reported = facts.tiers.values().flat_map(|report| &report.unrestorable);
         let topics: BTreeSet<String> = reported
-            .filter(|(_, it)| **it == reason)
+            .filter(|(_, cause)| **cause == reason)
             .map(|(topic, _)| topic.clone())
             .collect();
         check.advise(

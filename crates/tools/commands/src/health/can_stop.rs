@@ -27,7 +27,7 @@ pub(super) fn outage<'a>(
 
 pub(super) fn evaluate(facts: &Snapshot, node: i32) -> Report {
     let is_unknown = !facts.brokers.contains_key(&node)
-        && matches!(&facts.quorum, Quorum::Led(it) if it.log_end_offset(node).is_none());
+        && matches!(&facts.quorum, Quorum::Led(leader) if leader.log_end_offset(node).is_none());
     let checks = if is_unknown {
         let mut check = Check::new("nodes");
         let advice = "'ottla metadata-quorum describe --replication' lists the ids";
@@ -75,7 +75,8 @@ fn check_quorum(facts: &Snapshot, node: i32) -> Check {
     if left >= majority {
         check.summary = outcome;
     } else {
-        let is_lasting = !leader.has_spare_voter() && voters.iter().any(|it| it.replica_id == node);
+        let is_lasting =
+            !leader.has_spare_voter() && voters.iter().any(|voter| voter.replica_id == node);
         let advice = if is_lasting {
             "waiting does not help; add controllers until there are three, or stop the node anyway \
              if the cluster may pause"
@@ -209,15 +210,16 @@ fn check_partitions(facts: &Snapshot, node: i32) -> Check {
 
     // A reassignment removes a replica only after its replacement is in sync, so it is safe.
     let is_moving = |topic: &str, index: &i32| {
-        facts
-            .adding
-            .as_ref()
-            .is_ok_and(|all| all.get(topic).is_some_and(|it| it.contains_key(index)))
+        facts.adding.as_ref().is_ok_and(|all| {
+            all.get(topic)
+                .is_some_and(|adding| adding.contains_key(index))
+        })
     };
     let moves = facts
         .partitions()
-        .filter(|(topic, it)| {
-            it.replica_nodes.contains(&node) && is_moving(&topic.name, &it.partition_index)
+        .filter(|(topic, partition)| {
+            partition.replica_nodes.contains(&node)
+                && is_moving(&topic.name, &partition.partition_index)
         })
         .count();
 

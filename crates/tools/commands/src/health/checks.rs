@@ -79,7 +79,7 @@ fn add_effects_to_cause(checks: &mut [Check]) {
     for finding in others
         .iter()
         .flat_map(|check| &check.findings)
-        .filter(|it| it.is_effect)
+        .filter(|finding| finding.is_effect)
     {
         let (effect, names) = finding.message.split_once(": ").unwrap_or_default();
         let subject = finding.items.counted();
@@ -161,9 +161,9 @@ fn check_nodes(facts: &Snapshot) -> Check {
     {
         // Decommissioning needs enough other brokers for all replicas.
         let others = facts.brokers.len() - fenced.count;
-        let is_needed = facts
-            .partitions()
-            .any(|(_, it)| it.replica_nodes.contains(id) && it.replica_nodes.len() > others);
+        let is_needed = facts.partitions().any(|(_, partition)| {
+            partition.replica_nodes.contains(id) && partition.replica_nodes.len() > others
+        });
         let mut advice = format!(
             "start broker {id} or read its log, and stop no other node. If its machine is lost, \
              start a new one with the same node.id"
@@ -275,10 +275,10 @@ fn check_connectors(facts: &Snapshot) -> Option<Check> {
     let running = facts
         .services
         .iter()
-        .filter(|it| it.state == State::Running);
+        .filter(|service| service.state == State::Running);
     // The nodes can briefly disagree about a connector's next attempt.
     let by_name = running
-        .flat_map(|it| &it.failed)
+        .flat_map(|service| &service.failed)
         .map(|text| (text.split(NEXT_ATTEMPT).next(), text))
         .collect_map();
     for text in by_name.values() {
@@ -296,7 +296,7 @@ fn check_share_groups(facts: &Snapshot) -> Option<Check> {
     let blocked: BTreeMap<&String, &String> = facts
         .damage
         .values()
-        .flat_map(|it| &it.blocked_groups)
+        .flat_map(|report| &report.blocked_groups)
         .collect();
     let mut check = Check::new(SHARE_GROUPS_CHECK);
     let mut groups = AffectedItems::new("group");
@@ -334,7 +334,7 @@ fn check_quorum(facts: &Snapshot) -> Check {
         let id = voter.replica_id;
         let mut observers = leader.log.observers.iter();
         if leader.is_silent(voter)
-            && observers.any(|it| it.replica_id == id && !leader.is_silent(it))
+            && observers.any(|observer| observer.replica_id == id && !leader.is_silent(observer))
         {
             let message =
                 format!("node {id} runs but cannot vote, because its metadata disk is new");
@@ -404,7 +404,7 @@ fn check_partitions(facts: &Snapshot) -> Check {
             .ok()
             .and_then(|adding| adding.get(&topic.name)?.get(&partition.partition_index));
         let is_missing = |id: &i32| {
-            !facts.in_sync(partition).any(|it| it == *id)
+            !facts.in_sync(partition).any(|replica| replica == *id)
                 && !adding.is_some_and(|adding| adding.contains(id))
         };
         let effective_min_isr = topic.effective_min_isr(partition);
@@ -690,13 +690,15 @@ fn check_quarantine(facts: &Snapshot) -> Option<Check> {
         {
             let on_disk = entries
                 .iter()
-                .filter(|it| Path::new(&it.path).parent() == Some(Path::new(&disk.path)));
-            let bytes = on_disk.map(|it| it.bytes).fold(0, u64::saturating_add);
+                .filter(|entry| Path::new(&entry.path).parent() == Some(Path::new(&disk.path)));
+            let bytes = on_disk
+                .map(|entry| entry.bytes)
+                .fold(0, u64::saturating_add);
             let [share, used] = [
                 i128::from(bytes),
                 i128::from(disk.total_bytes - disk.usable_bytes),
             ]
-            .map(|it| it * 100 / i128::from(disk.total_bytes));
+            .map(|amount| amount * 100 / i128::from(disk.total_bytes));
             if share >= QUARANTINE_PERCENT && used >= QUARANTINE_DISK_PERCENT {
                 large.add(format_args!(
                     "{} of broker {id} ({}, {share} % of the disk)",
@@ -738,7 +740,7 @@ fn check_quarantine(facts: &Snapshot) -> Option<Check> {
         "filling up with quarantined logs",
         advice,
     );
-    let sizes = facts.quarantine.values().flatten().map(|it| it.bytes);
+    let sizes = facts.quarantine.values().flatten().map(|entry| entry.bytes);
     let count = sizes.clone().count();
     let bytes = HumanBytes(sizes.fold(0, u64::saturating_add));
     check.summary = format!(
@@ -766,14 +768,14 @@ fn check_certificates(facts: &Snapshot) -> Check {
             } => {
                 has_tls = true;
                 check.skip(certificates.as_ref().err());
-                for it in certificates.iter().flatten() {
-                    let owner = if it.store == "peer" {
+                for certificate in certificates.iter().flatten() {
+                    let owner = if certificate.store == "peer" {
                         format!("of broker {id}")
                     } else {
-                        format!("in this client's {}", it.store)
+                        format!("in this client's {}", certificate.store)
                     };
                     owners
-                        .entry((it.not_after_ms, it.subject.as_str()))
+                        .entry((certificate.not_after_ms, certificate.subject.as_str()))
                         .or_insert(owner);
                 }
             }

@@ -90,9 +90,12 @@ impl Snapshot {
     }
 
     pub(super) fn is_damaged(&self, broker: i32, partition: &str) -> bool {
-        self.damage
-            .get(&broker)
-            .is_some_and(|damage| damage.damaged.iter().any(|it| it.partition == partition))
+        self.damage.get(&broker).is_some_and(|damage| {
+            damage
+                .damaged
+                .iter()
+                .any(|entry| entry.partition == partition)
+        })
     }
 
     /// Returns the ISR members that are reachable. A dead broker stays in the ISR for several

@@ -491,9 +491,9 @@ impl BrokerProbes {
             topics,
             ..Default::default()
         };
-        let answer = send_once(&source, &request)
-            .await
-            .and_then(|it| check_error_code(it.error_code, DESCRIBE_CLUSTER).map(|()| it));
+        let answer = send_once(&source, &request).await.and_then(|response| {
+            check_error_code(response.error_code, DESCRIBE_CLUSTER).map(|()| response)
+        });
 
         match answer {
             Ok(metadata) if !metadata.brokers.is_empty() => Ok((source, metadata)),
@@ -548,25 +548,28 @@ async fn disks(connection: &Connection, stored: &mut DiskContents) -> Fetched<Ve
     )?;
 
     let mut disks = Vec::new();
-    for it in response.results {
-        for topic in &it.topics {
-            let current = topic.partitions.iter().filter(|it| !it.is_future_key);
-            stored.sizes.extend(current.map(|it| {
+    for result in response.results {
+        for topic in &result.topics {
+            let current = topic
+                .partitions
+                .iter()
+                .filter(|replica| !replica.is_future_key);
+            stored.sizes.extend(current.map(|replica| {
                 (
-                    TopicPartition::new(topic.name.as_str(), it.partition_index),
-                    it.partition_size,
+                    TopicPartition::new(topic.name.as_str(), replica.partition_index),
+                    replica.partition_size,
                 )
             }));
             stored.topics.push(topic.name.clone());
         }
 
         disks.push(Disk {
-            path: it.log_dir,
-            is_offline: it.error_code != 0,
-            total_bytes: it.total_bytes,
-            usable_bytes: it.usable_bytes,
-            is_cordoned: it.is_cordoned,
-            topics: it.topics,
+            path: result.log_dir,
+            is_offline: result.error_code != 0,
+            total_bytes: result.total_bytes,
+            usable_bytes: result.usable_bytes,
+            is_cordoned: result.is_cordoned,
+            topics: result.topics,
         });
     }
 
@@ -732,9 +735,9 @@ async fn largest_min_isrs(
     let mut of_brokers: Fetched<usize> = Ok(0);
 
     // Querying one topic without an override is enough to learn each broker's default.
-    let heir = told.iter().position(|it| {
+    let heir = told.iter().position(|answer| {
         matches!(
-            it,
+            answer,
             Ok(MinIsr {
                 is_inherited: true,
                 ..
@@ -748,8 +751,8 @@ async fn largest_min_isrs(
                 continue;
             }
             for other in min_isrs(connection, &names[heir..=heir]).await {
-                of_brokers =
-                    of_brokers.and_then(|largest| other.map(|it| largest.max(it.replicas)));
+                of_brokers = of_brokers
+                    .and_then(|largest| other.map(|min_isr| largest.max(min_isr.replicas)));
             }
         }
     }
@@ -761,7 +764,7 @@ async fn largest_min_isrs(
                 replicas,
                 is_inherited: true,
             }) => of_brokers.clone().map(|largest| largest.max(replicas)),
-            own => own.map(|it| it.replicas),
+            own => own.map(|min_isr| min_isr.replicas),
         });
     }
 
@@ -803,7 +806,7 @@ async fn adding_replicas(controller: &Connection) -> Fetched<AddingReplicas> {
             topic
                 .partitions
                 .into_iter()
-                .map(|it| (it.partition_index, it.adding_replicas))
+                .map(|partition| (partition.partition_index, partition.adding_replicas))
                 .collect_map(),
         );
     }

@@ -47,11 +47,12 @@ pub(super) async fn find(
     connections: &BTreeMap<i32, Connection>,
     facts: &Snapshot,
 ) -> (Vec<TopicPartition>, Option<DataGap>) {
-    let all = by_topic(
-        facts
-            .partitions()
-            .map(|(topic, it)| (it.leader_id, (topic.name.as_str(), it.partition_index))),
-    );
+    let all = by_topic(facts.partitions().map(|(topic, partition)| {
+        (
+            partition.leader_id,
+            (topic.name.as_str(), partition.partition_index),
+        )
+    }));
     let (open, gap) = open_transactions(connections, all).await;
     let has_old = open
         .iter()
@@ -269,7 +270,7 @@ async fn latest_offsets(
         for partition in topic
             .partitions
             .iter()
-            .filter(|it| it.error_code == ErrorCode::None.code())
+            .filter(|partition| partition.error_code == ErrorCode::None.code())
         {
             offsets.insert(
                 TopicPartition::new(topic.name.clone(), partition.partition_index),
@@ -294,8 +295,8 @@ async fn find_coordinated(
         .brokers
         .values()
         .any(|broker| matches!(broker, Broker::Unreachable(_)))
-        || facts.partitions().any(|(topic, it)| {
-            topic.name == TRANSACTION_STATE && !connections.contains_key(&it.leader_id)
+        || facts.partitions().any(|(topic, partition)| {
+            topic.name == TRANSACTION_STATE && !connections.contains_key(&partition.leader_id)
         })
     {
         return Err(DataGap::transient(
@@ -316,7 +317,7 @@ async fn find_coordinated(
         let mut transactional_ids: Vec<String> = listed
             .transaction_states
             .into_iter()
-            .map(|it| it.transactional_id)
+            .map(|state| state.transactional_id)
             .collect();
         transactional_ids.push(UNUSED_NAME.to_owned());
 

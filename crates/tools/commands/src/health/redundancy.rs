@@ -20,7 +20,11 @@ const MAX_TOPICS_IN_COMMAND: usize = 20;
 /// Returns the check of the brokers' and services' topics, and unless the cluster is a single
 /// node, the check of the quorum and all other topics.
 pub(super) fn evaluate(facts: &Snapshot) -> (Check, Option<Check>) {
-    let names: BTreeSet<&str> = facts.topics.iter().map(|it| it.name.as_str()).collect_set();
+    let names: BTreeSet<&str> = facts
+        .topics
+        .iter()
+        .map(|topic| topic.name.as_str())
+        .collect_set();
     let is_internal =
         |topic: &str| TopicOwner::from_name(topic, &|name| names.contains(name)).is_some();
 
@@ -38,7 +42,12 @@ pub(super) fn evaluate(facts: &Snapshot) -> (Check, Option<Check>) {
     let mut check = check_topics(facts, "redundancy", &|topic, is_general| {
         is_general || !is_internal(topic)
     });
-    if is_default_too_high(facts) && check.findings.iter().any(|it| it.kind == "minIsrTooHigh") {
+    if is_default_too_high(facts)
+        && check
+            .findings
+            .iter()
+            .any(|finding| finding.kind == "minIsrTooHigh")
+    {
         internal.applies = false;
         internal.summary = "see redundancy".to_owned();
     }
@@ -68,8 +77,8 @@ pub(super) fn evaluate(facts: &Snapshot) -> (Check, Option<Check>) {
     let is_unknown = facts.topics.iter().any(|topic| topic.min_isr.is_err());
     let is_degraded = facts
         .partitions()
-        .any(|(_, it)| facts.in_sync(it).count() < it.replica_nodes.len());
-    let has_all_voters = matches!(&facts.quorum, Quorum::Led(leader) if !leader.log.current_voters.iter().any(|it| leader.is_silent(it)));
+        .any(|(_, partition)| facts.in_sync(partition).count() < partition.replica_nodes.len());
+    let has_all_voters = matches!(&facts.quorum, Quorum::Led(leader) if !leader.log.current_voters.iter().any(|voter| leader.is_silent(voter)));
     if is_unknown || is_degraded || !has_all_voters || !internal.findings.is_empty() {
         check.applies = false;
         check.summary = "not confirmed; see the other checks".to_owned();

@@ -99,8 +99,8 @@ impl Report {
             .flat_map(|check| &check.gaps)
             .find(|gap| gap.may_pass);
         problem
-            .map(|it| (it.kind, it.message.as_str()))
-            .or(gap.map(|it| ("notChecked", it.reason.as_str())))
+            .map(|finding| (finding.kind, finding.message.as_str()))
+            .or(gap.map(|gap| ("notChecked", gap.reason.as_str())))
     }
 
     /// Returns whether there is a problem that waiting cannot fix.
@@ -254,7 +254,7 @@ impl Check {
         severity: Status,
         is_advisory: bool,
     ) {
-        for [_, message, advice] in facts.notices.iter().filter(|it| it[0] == kind) {
+        for [_, message, advice] in facts.notices.iter().filter(|notice| notice[0] == kind) {
             self.findings.push(Finding {
                 is_advisory,
                 ..Finding::new(severity, kind, message.clone(), advice)
@@ -263,7 +263,11 @@ impl Check {
     }
 
     pub(super) fn mark_effect(&mut self, kind: &str, is_effect: bool) {
-        for finding in self.findings.iter_mut().filter(|it| it.kind == kind) {
+        for finding in self
+            .findings
+            .iter_mut()
+            .filter(|finding| finding.kind == kind)
+        {
             finding.is_effect = is_effect;
         }
     }

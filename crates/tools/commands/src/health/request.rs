@@ -79,7 +79,7 @@ pub(super) async fn topic_configs(
             Ok(response) => response
                 .results
                 .into_iter()
-                .map(|it| (it.resource_name, (it.error_code, it.configs)))
+                .map(|result| (result.resource_name, (result.error_code, result.configs)))
                 .collect_map(),
             Err(gap) => {
                 values.resize(names.len(), Err(gap));

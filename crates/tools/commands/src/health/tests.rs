@@ -312,8 +312,8 @@ fn the_quarantine_is_a_warning_only_if_its_space_is_needed() {
             checks::check_cluster(&facts)
                 .checks
                 .iter()
-                .find(|it| it.name == "quarantine")
-                .map(|it| it.status()),
+                .find(|check| check.name == "quarantine")
+                .map(|check| check.status()),
             Some(status)
         );
     }

@@ -50,16 +50,16 @@ pub(super) async fn find(
         let [enable, disable, segment_bytes] = KEYS.map(|key| {
             configs
                 .iter()
-                .find(|it| it.name == key)
-                .and_then(|it| it.value.as_deref())
+                .find(|entry| entry.name == key)
+                .and_then(|entry| entry.value.as_deref())
         });
         if enable != Some("true") || disable == Some("true") {
             continue;
         }
 
-        for it in &topic.partitions {
-            let partition = TopicPartition::new(topic.name.as_str(), it.partition_index);
-            let leader = it.leader_id;
+        for info in &topic.partitions {
+            let partition = TopicPartition::new(topic.name.as_str(), info.partition_index);
+            let leader = info.leader_id;
             let local_bytes = sizes
                 .get(&leader)
                 .and_then(|sizes| sizes.get(&partition))
@@ -121,11 +121,14 @@ async fn query_leader(leader: Connection, mut uploads: Vec<Upload>) -> Fetched<V
         for (at, timestamp) in TIMESTAMPS.into_iter().enumerate() {
             let request = request(batch, timestamp);
             for topic in send_once(&leader, &request).await?.topics {
-                for it in topic.partitions {
-                    check_error_code(it.error_code, "Describe on some topics")?;
+                for result in topic.partitions {
+                    check_error_code(result.error_code, "Describe on some topics")?;
                     offsets
-                        .entry(TopicPartition::new(topic.name.as_str(), it.partition_index))
-                        .or_default()[at] = it.offset;
+                        .entry(TopicPartition::new(
+                            topic.name.as_str(),
+                            result.partition_index,
+                        ))
+                        .or_default()[at] = result.offset;
                 }
             }
         }
@@ -149,11 +152,12 @@ fn request(uploads: &[Upload], timestamp: i64) -> ListOffsetsRequest {
         timestamp,
         ..Default::default()
     };
-    let topics = by_topic(
-        uploads
-            .iter()
-            .map(|it| (it.partition.topic.clone(), wanted(it.partition.partition))),
-    );
+    let topics = by_topic(uploads.iter().map(|upload| {
+        (
+            upload.partition.topic.clone(),
+            wanted(upload.partition.partition),
+        )
+    }));
     let topics = topics
         .into_iter()
         .map(|(name, partitions)| ListOffsetsTopic {

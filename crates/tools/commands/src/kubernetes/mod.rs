@@ -126,7 +126,8 @@ async fn finish(session: &mut Session, options: &Options) -> anyhow::Result<()> 
     let (admin, brokers) = loop {
         let obstacle = match connect_and_list(&config).await {
             Ok((admin, brokers)) => {
-                let missing = (0..release.replicas).find(|id| brokers.all().all(|it| it.id != *id));
+                let missing =
+                    (0..release.replicas).find(|id| brokers.all().all(|broker| broker.id != *id));
                 let Some(id) = missing else {
                     break (admin, brokers);
                 };

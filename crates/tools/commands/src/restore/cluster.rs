@@ -306,7 +306,7 @@ fn confirmation_prompt(plan: &RestorePlan) -> String {
     let incomplete = match plan
         .partitions
         .iter()
-        .filter(|it| it.has_missing_objects)
+        .filter(|partition| partition.has_missing_objects)
         .count()
     {
         0 => String::new(),
@@ -327,12 +327,14 @@ fn report<'a>(plan: &'a RestorePlan, target: &Target, is_dry: bool) -> Report<'a
 
     let has_plaintext = |key: &str| {
         let value = target.properties.get(key);
-        value.map(|it| it.to_uppercase().contains("PLAINTEXT"))
+        value.map(|value| value.to_uppercase().contains("PLAINTEXT"))
     };
     // Without the map, a controller's listener is PLAINTEXT.
     let is_secured = has_plaintext("listener.security.protocol.map") == Some(false);
     if is_secured {
-        report.warnings.retain(|it| it != WAS_SECURED_WARNING);
+        report
+            .warnings
+            .retain(|warning| warning != WAS_SECURED_WARNING);
     }
     report
 }

@@ -127,7 +127,7 @@ impl Target {
         let is_enabled = self
             .properties
             .get("remote.log.storage.system.enable")
-            .is_some_and(|it| it.trim().eq_ignore_ascii_case("true"));
+            .is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
         let prefix = self
             .properties
             .get("remote.log.storage.manager.impl.prefix")

@@ -46,12 +46,12 @@ impl<'a> Report<'a> {
         let (internal, partitions): (Vec<_>, Vec<_>) = plan
             .partitions
             .iter()
-            .partition(|it| topic_name::is_internal(&it.topic));
+            .partition(|partition| topic_name::is_internal(&partition.topic));
         let mut warnings = warnings(&plan.warnings, &plan.partitions);
         let behind: Vec<String> = internal
             .iter()
-            .filter(|it| it.lost_offsets > 0)
-            .map(|it| it.name().to_string())
+            .filter(|partition| partition.lost_offsets > 0)
+            .map(|partition| partition.name().to_string())
             .collect();
 
         if !behind.is_empty() {
@@ -116,8 +116,8 @@ impl<'a> Report<'a> {
     fn local_topics(&self) -> BTreeSet<&str> {
         self.partitions
             .iter()
-            .filter(|it| it.is_only_local)
-            .map(|it| it.topic.as_str())
+            .filter(|partition| partition.is_only_local)
+            .map(|partition| partition.topic.as_str())
             .collect_set()
     }
 
@@ -137,16 +137,21 @@ impl<'a> Report<'a> {
             text("MORE-LOST"),
         ]);
 
-        for it in &self.partitions {
-            let topic = TableCell::from(&it.topic);
+        for partition in &self.partitions {
+            let topic = TableCell::from(&partition.topic);
             table.row([
                 topic,
-                it.partition.into(),
-                it.log_start_offset.into(),
-                it.end_offset.into(),
-                it.lost_offsets.into(),
-                it.source().into(),
-                (if it.is_loss_exact { "no" } else { "unknown" }).into(),
+                partition.partition.into(),
+                partition.log_start_offset.into(),
+                partition.end_offset.into(),
+                partition.lost_offsets.into(),
+                partition.source().into(),
+                (if partition.is_loss_exact {
+                    "no"
+                } else {
+                    "unknown"
+                })
+                .into(),
             ]);
         }
 
@@ -219,16 +224,16 @@ impl<'a> Report<'a> {
     }
 
     fn json(&self) -> Value {
-        let partitions = self.partitions.iter().map(|it| {
+        let partitions = self.partitions.iter().map(|partition| {
             json!({
-                "topic": it.topic,
-                "topicId": it.topic_id.to_string(),
-                "partition": it.partition,
-                "startOffset": it.log_start_offset,
-                "endOffset": it.end_offset,
-                "lostOffsets": it.lost_offsets,
-                "mayHaveLostMore": !it.is_loss_exact,
-                "source": it.source(),
+                "topic": partition.topic,
+                "topicId": partition.topic_id.to_string(),
+                "partition": partition.partition,
+                "startOffset": partition.log_start_offset,
+                "endOffset": partition.end_offset,
+                "lostOffsets": partition.lost_offsets,
+                "mayHaveLostMore": !partition.is_loss_exact,
+                "source": partition.source(),
             })
         });
 
@@ -238,17 +243,17 @@ impl<'a> Report<'a> {
                 .collect::<Value>()
         };
 
-        let torn = self.torn.iter().map(|it| {
+        let torn = self.torn.iter().map(|transaction| {
             json!({
-                "producerId": it.producer_id,
-                "transactionalId": it.transactional_id,
-                "cut": open(&it.cut),
-                "undecided": open(&it.undecided),
-                "behind": it.behind,
+                "producerId": transaction.producer_id,
+                "transactionalId": transaction.transactional_id,
+                "cut": open(&transaction.cut),
+                "undecided": open(&transaction.undecided),
+                "behind": transaction.behind,
             })
         });
 
-        let unknown = |it: &UnknownTopic| json!({"topic": it.name, "topicId": it.id.to_string(), "partitions": it.partitions, "source": it.source()});
+        let unknown = |topic: &UnknownTopic| json!({"topic": topic.name, "topicId": topic.id.to_string(), "partitions": topic.partitions, "source": topic.source()});
         json!({
             "dryRun": self.is_dry,
             "oldClusterId": self.old_cluster_id,
@@ -302,7 +307,7 @@ fn format_unknown_topic(topic: &UnknownTopic) -> String {
 fn connector_json(connector: &AffectedConnector) -> Value {
     let parsed =
         |text: &String| serde_json::from_str::<Value>(text).unwrap_or_else(|_| json!(text));
-    let offset = |it: &SourceOffset| json!({"partition": parsed(&it.partition), "lastOffset": parsed(&it.last), "restoredOffset": it.restored.as_ref().map(parsed)});
+    let offset = |entry: &SourceOffset| json!({"partition": parsed(&entry.partition), "lastOffset": parsed(&entry.last), "restoredOffset": entry.restored.as_ref().map(parsed)});
     json!({
         "connector": connector.name,
         "offsetsTopic": connector.offsets_topic,
@@ -312,14 +317,17 @@ fn connector_json(connector: &AffectedConnector) -> Value {
 }
 
 fn offset_lines(connector: &AffectedConnector) -> Vec<String> {
-    let line = |it: &SourceOffset| {
-        let change = it
+    let line = |entry: &SourceOffset| {
+        let change = entry
             .restored
             .as_ref()
             .map_or("is held back".to_owned(), |offset| {
                 format!("goes back to {offset}")
             });
-        format!("{} {}: {} {change}", connector.name, it.partition, it.last)
+        format!(
+            "{} {}: {} {change}",
+            connector.name, entry.partition, entry.last
+        )
     };
     connector.offsets.iter().map(line).collect()
 }

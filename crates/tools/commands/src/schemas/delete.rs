@@ -93,7 +93,7 @@ pub(super) async fn run(
     if session.format() == Format::Json {
         let versions: Value = doomed
             .iter()
-            .map(|it| json!({"version": it.number, "id": it.id, "keptBy": it.kept_by}))
+            .map(|version| json!({"version": version.number, "id": version.id, "keptBy": version.kept_by}))
             .collect();
         print_json(
             session,

@@ -50,7 +50,10 @@ pub(super) const PRODUCE: ShortCommand = ShortCommand {
 fn produce(args: &mut ShortArgs) -> Result<(), Usage> {
     // JSON records and templates may name their own topics.
     let names_topics = args.values("input").last() == Some(&"json")
-        || args.values("format").iter().any(|it| it.contains("%t"));
+        || args
+            .values("format")
+            .iter()
+            .any(|format| format.contains("%t"));
     if !args.has("topic") && (args.peek().is_some() || !names_topics) {
         let topic = args.operand("TOPIC")?;
         args.add("topic", topic);

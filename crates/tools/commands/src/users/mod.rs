@@ -246,7 +246,9 @@ async fn set_password(
         || random_password().map_err(anyhow::Error::msg),
         secret::from_file,
     )?;
-    let mechanism = credentials.last().map_or(Mechanism::ScramSha512, |it| it.0);
+    let mechanism = credentials
+        .last()
+        .map_or(Mechanism::ScramSha512, |credential| credential.0);
     let properties = client_file::properties(session, options, mechanism.name(), user, &password)?;
     let path = options.value("file")?;
     let content = client_file::to_text(options, &properties);
@@ -261,10 +263,12 @@ async fn set_password(
 
     // Set both mechanisms, because some clients have only one.
     let upsertions = [Mechanism::ScramSha512, Mechanism::ScramSha256].map(|mechanism| {
-        let known = credentials.iter().find(|it| it.0 == mechanism);
+        let known = credentials
+            .iter()
+            .find(|credential| credential.0 == mechanism);
         Alteration::Upsertion {
             mechanism,
-            iterations: known.map_or(mechanism.min_iterations(), |it| it.1),
+            iterations: known.map_or(mechanism.min_iterations(), |credential| credential.1),
             password: password.clone(),
         }
     });

@@ -79,9 +79,12 @@ impl KeySample {
 
         let admin = Admin::new(cluster.clone());
         let list = async |spec| {
-            let with_leader = metadata.partitions.iter().filter(|it| it.leader.is_some());
+            let with_leader = metadata
+                .partitions
+                .iter()
+                .filter(|info| info.leader.is_some());
             let specs = with_leader
-                .map(|it| (TopicPartition::new(topic, it.partition), spec))
+                .map(|info| (TopicPartition::new(topic, info.partition), spec))
                 .collect();
             admin
                 .list_offsets(&specs, IsolationLevel::ReadCommitted)
@@ -133,7 +136,9 @@ impl KeySample {
             );
             for mut batches in peeked.await? {
                 let partition = batches.partition();
-                let request = wanted.extract_if(.., |it| it.partition == partition).next();
+                let request = wanted
+                    .extract_if(.., |request| request.partition == partition)
+                    .next();
                 let first_offset = request.map_or(0, |request| request.offset);
 
                 // The first batch may start earlier, even with records that were deleted.

@@ -225,7 +225,13 @@ mod tests {
             |number: Option<i64>| number.map_or("-".to_owned(), |number| number.to_string());
         let headers: Vec<String> = headers
             .iter()
-            .map(|it| format!("{}={}", text(Some(&it.key)), text(it.value.as_deref())))
+            .map(|header| {
+                format!(
+                    "{}={}",
+                    text(Some(&header.key)),
+                    text(header.value.as_deref())
+                )
+            })
             .collect();
 
         let partition = number(record.partition.map(i64::from));

@@ -75,7 +75,7 @@ pub(super) async fn is_compacted(admin: &Admin, topic: &str) -> bool {
             && entry
                 .value
                 .as_ref()
-                .is_some_and(|it| it.contains("compact"))
+                .is_some_and(|policy| policy.contains("compact"))
     })
 }
 

@@ -264,7 +264,7 @@ impl ReadLoop<'_> {
             response
                 .topics
                 .iter()
-                .any(|it| it.error_code == ErrorCode::UnknownTopicOrPartition.code())
+                .any(|topic| topic.error_code == ErrorCode::UnknownTopicOrPartition.code())
         };
         if !found.is_ok_and(is_missing) {
             return Ok(false);

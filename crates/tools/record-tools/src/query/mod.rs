@@ -218,10 +218,10 @@ fn variable(name: &str, record: &PrintableRecord<'_>) -> Val {
             let headers = record.headers.iter();
             Val::obj(
                 headers
-                    .map(|it| {
+                    .map(|header| {
                         (
-                            json::string(&String::from_utf8_lossy(&it.key)),
-                            text_or_bytes(it.value.as_deref()),
+                            json::string(&String::from_utf8_lossy(&header.key)),
+                            text_or_bytes(header.value.as_deref()),
                         )
                     })
                     .collect(),

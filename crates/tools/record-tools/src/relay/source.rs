@@ -121,8 +121,8 @@ impl Source {
         };
         let mut wanted: Vec<(i32, i64)> = (0..)
             .zip(&self.unread)
-            .filter(|(_, it)| !it.is_empty())
-            .map(|(at, it)| (at, it.start))
+            .filter(|(_, range)| !range.is_empty())
+            .map(|(at, range)| (at, range.start))
             .collect();
         self.order.arrange(&mut wanted, |(partition, _)| partition);
 
@@ -175,7 +175,7 @@ impl Source {
                     .aborted_transactions
                     .iter()
                     .flatten()
-                    .map(|it| (it.first_offset, it.producer_id))
+                    .map(|transaction| (transaction.first_offset, transaction.producer_id))
                     .collect();
 
                 select_committed(partition, &topic.bytes_of(&data)?, aborted, unread.clone())

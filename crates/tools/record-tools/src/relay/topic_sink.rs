@@ -513,7 +513,7 @@ impl TopicSink {
                 .responses
                 .into_iter()
                 .flat_map(|topic| topic.partition_responses)
-                .map(|it| (it.index, it))
+                .map(|answer| (answer.index, answer))
                 .collect_map();
 
             for (partition, header) in headers {
@@ -541,7 +541,7 @@ impl TopicSink {
             let reason = answer
                 .record_errors
                 .into_iter()
-                .find_map(|it| it.batch_index_error_message)
+                .find_map(|error| error.batch_index_error_message)
                 .or(answer.error_message);
             let is_of_schema = reason
                 .as_deref()

@@ -343,7 +343,7 @@ impl Reader {
             count.records += records.len() as u64;
             count.bytes += records
                 .iter()
-                .map(|it| size(&it.record.key) + size(&it.record.value))
+                .map(|delivered| size(&delivered.record.key) + size(&delivered.record.value))
                 .sum::<u64>();
             self.total
                 .fetch_add(records.len() as u64, Ordering::Relaxed);

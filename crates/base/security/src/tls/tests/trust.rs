@@ -53,9 +53,9 @@ fn leaf_pem(issued: &Issued) -> &str {
 }
 
 fn ca(subject: &str, issuer: Option<&Issued>, change: Change) -> Issued {
-    issue_certificate(subject, &[], issuer, |it| {
-        it.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        change(it);
+    issue_certificate(subject, &[], issuer, |params| {
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        change(params);
     })
 }
 
@@ -67,15 +67,16 @@ fn leaf(issuer: &Issued, change: Change) -> Issued {
     issue_certificate("CN=leaf", &["localhost"], Some(issuer), change)
 }
 
-fn expire(it: &mut CertificateParams) {
-    it.not_before = rcgen::date_time_ymd(2001, 1, 1);
-    it.not_after = rcgen::date_time_ymd(2002, 3, 4);
+fn expire(params: &mut CertificateParams) {
+    params.not_before = rcgen::date_time_ymd(2001, 1, 1);
+    params.not_after = rcgen::date_time_ymd(2002, 3, 4);
 }
 
-fn add_critical_extension(it: &mut CertificateParams) {
-    it.custom_extensions
+fn add_critical_extension(params: &mut CertificateParams) {
+    params
+        .custom_extensions
         .push(CustomExtension::from_oid_content(&[1, 2, 3], vec![5, 0]));
-    it.custom_extensions[0].set_criticality(true);
+    params.custom_extensions[0].set_criticality(true);
 }
 
 fn signer(keystore: &str) -> CertifiedKey {
@@ -143,11 +144,11 @@ fn assert_refused(presented: &Issued, trusted: &Issued, cause: &str) {
 
 #[test]
 fn any_certificate_in_the_chain_can_be_the_trust_anchor() {
-    let root = ca("CN=root", None, |it| {
-        it.is_ca = IsCa::Ca(BasicConstraints::Constrained(1))
+    let root = ca("CN=root", None, |params| {
+        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(1))
     });
-    let middle = ca("CN=middle", Some(&root), |it| {
-        it.is_ca = IsCa::Ca(BasicConstraints::Constrained(0))
+    let middle = ca("CN=middle", Some(&root), |params| {
+        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0))
     });
     let mut leaf = leaf(&middle, |_| {});
     let namesake = ca("CN=middle", None, |_| {});
@@ -180,15 +181,15 @@ fn a_wrong_certificate_is_refused_even_if_the_truststore_has_it() {
     let cases: [(Change, &str); 5] = [
         (expire, "the certificate expired on 2002-03-04 00:00 UTC"),
         (
-            |it| it.not_before = rcgen::date_time_ymd(9000, 1, 1),
+            |params| params.not_before = rcgen::date_time_ymd(9000, 1, 1),
             "the certificate is not valid before 9000-01-01",
         ),
         (
-            |it| it.extended_key_usages = vec![CodeSigning],
+            |params| params.extended_key_usages = vec![CodeSigning],
             "its extended key usage lacks",
         ),
         (
-            |it| it.key_usages = vec![KeyUsagePurpose::KeyAgreement],
+            |params| params.key_usages = vec![KeyUsagePurpose::KeyAgreement],
             "lacks digitalSignature",
         ),
         (
@@ -204,11 +205,13 @@ fn a_wrong_certificate_is_refused_even_if_the_truststore_has_it() {
         assert_refused(&leaf, &leaf, cause);
     }
 
-    let usage_is_null = leaf(&root, |it| {
-        it.custom_extensions.push(CustomExtension::from_oid_content(
-            &[2, 5, 29, 37],
-            vec![5, 0],
-        ))
+    let usage_is_null = leaf(&root, |params| {
+        params
+            .custom_extensions
+            .push(CustomExtension::from_oid_content(
+                &[2, 5, 29, 37],
+                vec![5, 0],
+            ))
     });
     assert_refused(&usage_is_null, &root, "malformed extension 2.5.29.37");
 }
@@ -220,17 +223,20 @@ fn a_wrong_authority_is_refused() {
             expire,
             "is signed by \"CN=middle\", which expired on 2002-03-04",
         ),
-        (|it| it.is_ca = IsCa::NoCa, "which is not an authority"),
         (
-            |it| it.is_ca = IsCa::ExplicitNoCa,
+            |params| params.is_ca = IsCa::NoCa,
             "which is not an authority",
         ),
         (
-            |it| it.key_usages = vec![KeyUsagePurpose::DigitalSignature],
+            |params| params.is_ca = IsCa::ExplicitNoCa,
+            "which is not an authority",
+        ),
+        (
+            |params| params.key_usages = vec![KeyUsagePurpose::DigitalSignature],
             "lacks keyCertSign",
         ),
         (
-            |it| it.extended_key_usages = vec![CodeSigning],
+            |params| params.extended_key_usages = vec![CodeSigning],
             "its extended key usage lacks",
         ),
         (add_critical_extension, "extension 1.2.3"),
@@ -245,8 +251,8 @@ fn a_wrong_authority_is_refused() {
         );
     }
 
-    let last = ca("CN=last", Some(&root), |it| {
-        it.is_ca = IsCa::Ca(BasicConstraints::Constrained(0))
+    let last = ca("CN=last", Some(&root), |params| {
+        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0))
     });
     assert_refused(
         &leaf(&ca("CN=extra", Some(&last), |_| {}), |_| {}),
@@ -350,9 +356,9 @@ fn certificate_path_search_is_bounded() {
 #[test]
 fn name_constraints_hold() {
     let root = root();
-    let middle = ca("CN=middle", Some(&root), |it| {
+    let middle = ca("CN=middle", Some(&root), |params| {
         let permitted_subtrees = vec![GeneralSubtree::DnsName("localhost".to_owned())];
-        it.name_constraints = Some(NameConstraints {
+        params.name_constraints = Some(NameConstraints {
             permitted_subtrees,
             excluded_subtrees: Vec::new(),
         });
@@ -374,7 +380,7 @@ fn name_constraints_hold() {
             "CN=other",
             &[],
             Some(&middle),
-            |it| it.is_ca = IsCa::ExplicitNoCa,
+            |params| params.is_ca = IsCa::ExplicitNoCa,
         ))]);
         assert_contains(
             &connect_to("other", &client(&[&truststore]), &by_subject)
@@ -397,11 +403,11 @@ fn wrong_key_usage_is_rejected_and_explained() {
         connect(&client(&parts), &server(&parts)).unwrap_err()
     };
     assert_contains(
-        &fail(|it| it.extended_key_usages = vec![ServerAuth]).client,
+        &fail(|params| params.extended_key_usages = vec![ServerAuth]).client,
         "the broker refuses the certificate \"CN=leaf\", which is not for clients",
     );
     assert_contains(
-        &fail(|it| it.extended_key_usages = vec![ClientAuth]).server,
+        &fail(|params| params.extended_key_usages = vec![ClientAuth]).server,
         "the client refuses the certificate \"CN=leaf\", which is not for servers",
     );
     assert_contains(

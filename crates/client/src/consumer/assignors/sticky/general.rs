@@ -65,7 +65,7 @@ impl<'a> Movements<'a> {
         let pair = self.of_partition.remove(partition)?;
         if let Some(pairs) = self.by_topic.get_mut(&partition.topic) {
             if let Some(set) = pairs.get_mut(&pair) {
-                set.partitions.retain(|it| it != partition);
+                set.partitions.retain(|other| other != partition);
                 if set.partitions.is_empty() {
                     pairs.remove(&pair);
                 }
@@ -420,7 +420,7 @@ impl<'a> Builder<'a> {
         self.order.remove(&(self.count(to), to));
         self.movements.moved(&partition, from, to);
         if let Some(list) = self.current.get_mut(from) {
-            list.retain(|it| *it != partition);
+            list.retain(|other| *other != partition);
         }
         self.current.entry(to).or_default().push(partition.clone());
         self.owner.insert(partition, to);

@@ -128,7 +128,7 @@ pub(super) fn assign(topics: &TopicRacks, members: &[Member], kind: Kind) -> Ass
     if kind == Kind::Cooperative {
         for (partition, member) in moving {
             if let Some(list) = assignment.get_mut(&member) {
-                list.retain(|it| *it != partition);
+                list.retain(|other| *other != partition);
             }
         }
     }
@@ -188,7 +188,11 @@ fn claims<'a>(
             } else {
                 claims.owned[at].1.push(partition.clone());
             }
-            if let Some(position) = claims.owned[other].1.iter().position(|it| it == partition) {
+            if let Some(position) = claims.owned[other]
+                .1
+                .iter()
+                .position(|owned| owned == partition)
+            {
                 claims.owned[other].1.remove(position);
             }
             owners.insert(partition.clone(), at);
@@ -296,7 +300,7 @@ fn read_user_data(bytes: Bytes) -> Result<PreviousAssignment, DecodeError> {
     let partitions = topics.into_iter().flat_map(|(topic, partitions)| {
         partitions
             .into_iter()
-            .map(move |it| TopicPartition::new(topic.clone(), it))
+            .map(move |index| TopicPartition::new(topic.clone(), index))
     });
     Ok(PreviousAssignment {
         partitions: partitions.collect(),

@@ -215,17 +215,17 @@ impl Writer {
         // stored state may have them as undeliverable.
         let markers = broker.append_queue.run_heavy(|| {
             let is_marker = |offset| match &remote {
-                Some(bytes) => Batches::new(bytes)
-                    .map_while(Result::ok)
-                    .any(|it| it.header().is_control() && it.header().base_offset == offset),
+                Some(bytes) => Batches::new(bytes).map_while(Result::ok).any(|batch| {
+                    batch.header().is_control() && batch.header().base_offset == offset
+                }),
                 None => log_batches::is_marker(&log, offset),
             };
             let uncopied = letters
                 .iter()
-                .filter(|it| !matches!(it.content, CopiedContent::Copied { .. }));
+                .filter(|letter| !matches!(letter.content, CopiedContent::Copied { .. }));
             uncopied
-                .map(|it| it.record)
-                .filter(|it| is_marker(it.offset))
+                .map(|letter| letter.record)
+                .filter(|record| is_marker(record.offset))
                 .collect::<Vec<_>>()
         });
 
@@ -233,9 +233,9 @@ impl Writer {
         drop(remote);
 
         if !markers.is_empty() {
-            letters.retain(|it| {
+            letters.retain(|letter| {
                 markers
-                    .binary_search_by_key(&it.record.offset, |marker| marker.offset)
+                    .binary_search_by_key(&letter.record.offset, |marker| marker.offset)
                     .is_err()
             });
             self.archive(loaded, &markers).await?;

@@ -68,14 +68,14 @@ const LARGE_FETCH: Fetch = Fetch {
 };
 
 fn fetch(
-    it: &mut SharePartition,
+    partition: &mut SharePartition,
     now_ms: u64,
     name: &str,
     fetch: &Fetch,
     batches: &[(i64, i64)],
 ) -> Vec<(i64, i64, i16)> {
     let member_id = member(name);
-    let fetch_offset = it.next_fetch_offset();
+    let fetch_offset = partition.next_fetch_offset();
     let batches: Vec<LogBatch> = log(batches)
         .into_iter()
         .filter(|batch| batch.last_offset >= fetch_offset)
@@ -87,15 +87,15 @@ fn fetch(
         max_records: fetch.max_records,
         fetch_offset,
     };
-    let acquired = it.acquire(now_ms, &SETTINGS, &params, &batches);
+    let acquired = partition.acquire(now_ms, &SETTINGS, &params, &batches);
     acquired
         .into_iter()
-        .map(|it| (it.first_offset, it.last_offset, it.delivery_count))
+        .map(|range| (range.first_offset, range.last_offset, range.delivery_count))
         .collect()
 }
 
 fn acknowledge(
-    it: &mut SharePartition,
+    partition: &mut SharePartition,
     now_ms: u64,
     name: &str,
     first: i64,
@@ -107,157 +107,190 @@ fn acknowledge(
         last_offset: last,
         acknowledge_types: types.to_vec(),
     };
-    it.acknowledge(now_ms, &SETTINGS, name, &[batch])
+    partition
+        .acknowledge(now_ms, &SETTINGS, name, &[batch])
         .map_err(|error| error.code)
 }
 
-fn accept(it: &mut SharePartition, now_ms: u64, name: &str, first: i64, last: i64) {
-    let change = acknowledge(it, now_ms, name, first, last, &[ACCEPT])
+fn accept(partition: &mut SharePartition, now_ms: u64, name: &str, first: i64, last: i64) {
+    let change = acknowledge(partition, now_ms, name, first, last, &[ACCEPT])
         .expect("accepted")
         .expect("a change");
-    it.complete(now_ms, &SETTINGS, change.transition, true);
+    partition.complete(now_ms, &SETTINGS, change.transition, true);
 }
 
 #[test]
 fn batch_mode_acquires_whole_batches_and_record_limit_mode_is_exact() {
-    let mut it = new_partition(0);
+    let mut partition = new_partition(0);
     let five = Fetch {
         max_records: 5,
         ..LARGE_FETCH
     };
     assert_eq!(
-        fetch(&mut it, 0, "a", &five, &[(0, 2), (3, 9), (10, 12)]),
+        fetch(&mut partition, 0, "a", &five, &[(0, 2), (3, 9), (10, 12)]),
         [(0, 9, 1)]
     );
-    assert_eq!(it.next_fetch_offset(), 10);
+    assert_eq!(partition.next_fetch_offset(), 10);
 
-    let mut it = new_partition(0);
+    let mut partition = new_partition(0);
     let five = Fetch {
         mode: AcquireMode::RecordLimit,
         ..five
     };
     assert_eq!(
-        fetch(&mut it, 0, "a", &five, &[(0, 2), (3, 9), (10, 12)]),
+        fetch(&mut partition, 0, "a", &five, &[(0, 2), (3, 9), (10, 12)]),
         [(0, 4, 1)]
     );
-    assert_eq!(it.next_fetch_offset(), 5);
+    assert_eq!(partition.next_fetch_offset(), 5);
     assert_eq!(
-        fetch(&mut it, 0, "b", &five, &[(0, 2), (3, 9), (10, 12)]),
+        fetch(&mut partition, 0, "b", &five, &[(0, 2), (3, 9), (10, 12)]),
         [(5, 9, 1)]
     );
-    assert_eq!(fetch(&mut it, 0, "b", &five, &[(10, 12)]), [(10, 12, 1)]);
+    assert_eq!(
+        fetch(&mut partition, 0, "b", &five, &[(10, 12)]),
+        [(10, 12, 1)]
+    );
 }
 
 #[test]
 fn large_acquisitions_split_at_log_batch_boundaries() {
-    let mut it = new_partition(0);
+    let mut partition = new_partition(0);
     let small = Fetch {
         batch_size: 4,
         ..LARGE_FETCH
     };
     assert_eq!(
-        fetch(&mut it, 0, "a", &small, &[(0, 2), (3, 4), (5, 9), (10, 10)]),
+        fetch(
+            &mut partition,
+            0,
+            "a",
+            &small,
+            &[(0, 2), (3, 4), (5, 9), (10, 10)]
+        ),
         [(0, 4, 1), (5, 9, 1), (10, 10, 1)]
     );
 }
 
 #[test]
 fn acquired_records_are_not_delivered_to_other_members() {
-    let mut it = new_partition(0);
-    assert_eq!(fetch(&mut it, 0, "a", &LARGE_FETCH, &[(0, 9)]), [(0, 9, 1)]);
-    assert_eq!(fetch(&mut it, 0, "b", &LARGE_FETCH, &[(0, 9)]), []);
+    let mut partition = new_partition(0);
     assert_eq!(
-        fetch(&mut it, 0, "b", &LARGE_FETCH, &[(10, 14)]),
+        fetch(&mut partition, 0, "a", &LARGE_FETCH, &[(0, 9)]),
+        [(0, 9, 1)]
+    );
+    assert_eq!(fetch(&mut partition, 0, "b", &LARGE_FETCH, &[(0, 9)]), []);
+    assert_eq!(
+        fetch(&mut partition, 0, "b", &LARGE_FETCH, &[(10, 14)]),
         [(10, 14, 1)]
     );
 }
 
 #[test]
 fn accepted_records_advance_the_start_offset_once_persisted() {
-    let mut it = new_partition(0);
-    fetch(&mut it, 0, "a", &LARGE_FETCH, &[(0, 9), (10, 14)]);
-    let change = acknowledge(&mut it, 0, "a", 0, 4, &[ACCEPT])
+    let mut partition = new_partition(0);
+    fetch(&mut partition, 0, "a", &LARGE_FETCH, &[(0, 9), (10, 14)]);
+    let change = acknowledge(&mut partition, 0, "a", 0, 4, &[ACCEPT])
         .expect("accepted")
         .expect("a change");
     assert_eq!(
         change.state_batches,
         [state(0, 4, delivery_state::ACKNOWLEDGED, 1)]
     );
-    assert_eq!((it.start_offset(), it.delivery_complete_count()), (0, 5));
-
-    it.complete(0, &SETTINGS, change.transition, true);
-    assert_eq!((it.start_offset(), it.delivery_complete_count()), (5, 0));
-    accept(&mut it, 0, "a", 8, 14);
     assert_eq!(
         (
-            it.start_offset(),
-            it.end_offset(),
-            it.delivery_complete_count()
+            partition.start_offset(),
+            partition.delivery_complete_count()
+        ),
+        (0, 5)
+    );
+
+    partition.complete(0, &SETTINGS, change.transition, true);
+    assert_eq!(
+        (
+            partition.start_offset(),
+            partition.delivery_complete_count()
+        ),
+        (5, 0)
+    );
+    accept(&mut partition, 0, "a", 8, 14);
+    assert_eq!(
+        (
+            partition.start_offset(),
+            partition.end_offset(),
+            partition.delivery_complete_count()
         ),
         (5, 14, 7)
     );
 
-    accept(&mut it, 0, "a", 5, 7);
+    accept(&mut partition, 0, "a", 5, 7);
     assert_eq!(
-        (it.start_offset(), it.end_offset(), it.next_fetch_offset()),
+        (
+            partition.start_offset(),
+            partition.end_offset(),
+            partition.next_fetch_offset()
+        ),
         (15, 15, 15)
     );
 }
 
 #[test]
 fn records_stay_acquired_if_the_state_write_fails() {
-    let mut it = new_partition(0);
-    fetch(&mut it, 0, "a", &LARGE_FETCH, &[(0, 9)]);
-    let change = acknowledge(&mut it, 0, "a", 0, 9, &[ACCEPT])
+    let mut partition = new_partition(0);
+    fetch(&mut partition, 0, "a", &LARGE_FETCH, &[(0, 9)]);
+    let change = acknowledge(&mut partition, 0, "a", 0, 9, &[ACCEPT])
         .expect("accepted")
         .expect("a change");
     assert_eq!(
-        acknowledge(&mut it, 0, "a", 0, 9, &[ACCEPT]),
+        acknowledge(&mut partition, 0, "a", 0, 9, &[ACCEPT]),
         Err(ErrorCode::InvalidRecordState),
         "on its way already"
     );
-    it.complete(1, &SETTINGS, change.transition, false);
-    assert_eq!(fetch(&mut it, 1, "b", &LARGE_FETCH, &[(0, 9)]), []);
-    accept(&mut it, 1, "a", 0, 9);
-    assert_eq!(it.start_offset(), 10);
+    partition.complete(1, &SETTINGS, change.transition, false);
+    assert_eq!(fetch(&mut partition, 1, "b", &LARGE_FETCH, &[(0, 9)]), []);
+    accept(&mut partition, 1, "a", 0, 9);
+    assert_eq!(partition.start_offset(), 10);
 }
 
 #[test]
 fn a_lock_that_expired_during_a_failed_write_is_gone() {
-    let mut it = new_partition(0);
-    fetch(&mut it, 0, "a", &LARGE_FETCH, &[(0, 9)]);
-    let change = acknowledge(&mut it, 0, "a", 0, 9, &[ACCEPT])
+    let mut partition = new_partition(0);
+    fetch(&mut partition, 0, "a", &LARGE_FETCH, &[(0, 9)]);
+    let change = acknowledge(&mut partition, 0, "a", 0, 9, &[ACCEPT])
         .expect("accepted")
         .expect("a change");
     assert!(
-        it.expire_locks(2000, &SETTINGS).is_empty(),
+        partition.expire_locks(2000, &SETTINGS).is_empty(),
         "not while it is being written"
     );
-    it.complete(2000, &SETTINGS, change.transition, false);
+    partition.complete(2000, &SETTINGS, change.transition, false);
     assert_eq!(
-        fetch(&mut it, 2000, "b", &LARGE_FETCH, &[(0, 9)]),
+        fetch(&mut partition, 2000, "b", &LARGE_FETCH, &[(0, 9)]),
         [(0, 9, 2)]
     );
 }
 
 #[test]
 fn released_and_expired_records_are_redelivered() {
-    let mut it = new_partition(0);
-    fetch(&mut it, 0, "a", &LARGE_FETCH, &[(0, 9)]);
-    let change = acknowledge(&mut it, 0, "a", 2, 3, &[RELEASE])
+    let mut partition = new_partition(0);
+    fetch(&mut partition, 0, "a", &LARGE_FETCH, &[(0, 9)]);
+    let change = acknowledge(&mut partition, 0, "a", 2, 3, &[RELEASE])
         .expect("released")
         .expect("a change");
-    assert_eq!(it.next_fetch_offset(), 10, "not before it is persisted");
-
-    it.complete(0, &SETTINGS, change.transition, true);
-    assert_eq!(it.next_fetch_offset(), 2);
     assert_eq!(
-        fetch(&mut it, 500, "b", &LARGE_FETCH, &[(0, 9)]),
+        partition.next_fetch_offset(),
+        10,
+        "not before it is persisted"
+    );
+
+    partition.complete(0, &SETTINGS, change.transition, true);
+    assert_eq!(partition.next_fetch_offset(), 2);
+    assert_eq!(
+        fetch(&mut partition, 500, "b", &LARGE_FETCH, &[(0, 9)]),
         [(2, 3, 2)]
     );
-    assert_eq!(it.next_lock_expiry(), Some(1000));
+    assert_eq!(partition.next_lock_expiry(), Some(1000));
 
-    let expired = it.expire_locks(1000, &SETTINGS);
+    let expired = partition.expire_locks(1000, &SETTINGS);
     assert_eq!(
         expired,
         [
@@ -265,20 +298,20 @@ fn released_and_expired_records_are_redelivered() {
             state(4, 9, delivery_state::AVAILABLE, 1)
         ]
     );
-    assert_eq!(it.next_lock_expiry(), Some(1500));
+    assert_eq!(partition.next_lock_expiry(), Some(1500));
     assert_eq!(
-        acknowledge(&mut it, 1000, "a", 0, 1, &[ACCEPT]),
+        acknowledge(&mut partition, 1000, "a", 0, 1, &[ACCEPT]),
         Err(ErrorCode::InvalidRecordState)
     );
 }
 
 #[test]
 fn each_offset_may_have_its_own_acknowledge_type() {
-    let mut it = new_partition(0);
-    fetch(&mut it, 0, "a", &LARGE_FETCH, &[(0, 4)]);
+    let mut partition = new_partition(0);
+    fetch(&mut partition, 0, "a", &LARGE_FETCH, &[(0, 4)]);
 
     let change = acknowledge(
-        &mut it,
+        &mut partition,
         10,
         "a",
         0,
@@ -297,15 +330,18 @@ fn each_offset_may_have_its_own_acknowledge_type() {
         ]
     );
 
-    it.complete(10, &SETTINGS, change.transition, true);
-    assert_eq!((it.start_offset(), it.next_fetch_offset()), (1, 1));
-    assert_eq!(it.next_lock_expiry(), Some(1010), "the renewed one");
+    partition.complete(10, &SETTINGS, change.transition, true);
+    assert_eq!(
+        (partition.start_offset(), partition.next_fetch_offset()),
+        (1, 1)
+    );
+    assert_eq!(partition.next_lock_expiry(), Some(1010), "the renewed one");
 }
 
 #[test]
 fn renewing_can_be_forbidden() {
-    let mut it = new_partition(0);
-    fetch(&mut it, 0, "a", &LARGE_FETCH, &[(0, 4)]);
+    let mut partition = new_partition(0);
+    fetch(&mut partition, 0, "a", &LARGE_FETCH, &[(0, 4)]);
     let settings = ShareSettings {
         renew_enabled: false,
         ..SETTINGS
@@ -315,32 +351,32 @@ fn renewing_can_be_forbidden() {
         last_offset: 4,
         acknowledge_types: vec![ACCEPT, ACCEPT, RENEW, ACCEPT, ACCEPT],
     };
-    let refused = it
+    let refused = partition
         .acknowledge(5, &settings, "a", &[batch])
         .expect_err("refused");
     assert_eq!(refused.code, ErrorCode::InvalidRecordState);
-    accept(&mut it, 5, "a", 0, 4);
+    accept(&mut partition, 5, "a", 0, 4);
 }
 
 #[test]
 fn acknowledging_unacquired_records_fails_atomically() {
-    let mut it = new_partition(0);
-    fetch(&mut it, 0, "a", &LARGE_FETCH, &[(0, 4)]);
-    fetch(&mut it, 0, "b", &LARGE_FETCH, &[(5, 9)]);
+    let mut partition = new_partition(0);
+    fetch(&mut partition, 0, "a", &LARGE_FETCH, &[(0, 4)]);
+    fetch(&mut partition, 0, "b", &LARGE_FETCH, &[(5, 9)]);
     assert_eq!(
-        acknowledge(&mut it, 0, "a", 0, 9, &[ACCEPT]),
+        acknowledge(&mut partition, 0, "a", 0, 9, &[ACCEPT]),
         Err(ErrorCode::InvalidRecordState)
     );
     assert_eq!(
-        acknowledge(&mut it, 0, "b", 5, 10, &[ACCEPT]),
+        acknowledge(&mut partition, 0, "b", 5, 10, &[ACCEPT]),
         Err(ErrorCode::InvalidRequest)
     );
     assert_eq!(
-        acknowledge(&mut it, 0, "b", 20, 21, &[ACCEPT]),
+        acknowledge(&mut partition, 0, "b", 20, 21, &[ACCEPT]),
         Err(ErrorCode::InvalidRequest)
     );
     assert_eq!(
-        acknowledge(&mut it, 0, "b", 5, 6, &[9]),
+        acknowledge(&mut partition, 0, "b", 5, 6, &[9]),
         Err(ErrorCode::InvalidRequest)
     );
 
@@ -354,12 +390,16 @@ fn acknowledging_unacquired_records_fails_atomically() {
         last_offset: 6,
         acknowledge_types: vec![ACCEPT],
     };
-    assert!(it.acknowledge(0, &SETTINGS, "a", &[good, bad]).is_err());
-    assert_eq!(it.delivery_complete_count(), 0);
+    assert!(
+        partition
+            .acknowledge(0, &SETTINGS, "a", &[good, bad])
+            .is_err()
+    );
+    assert_eq!(partition.delivery_complete_count(), 0);
 
-    accept(&mut it, 0, "a", 0, 4);
+    accept(&mut partition, 0, "a", 0, 4);
     assert_eq!(
-        acknowledge(&mut it, 0, "a", 0, 3, &[ACCEPT]),
+        acknowledge(&mut partition, 0, "a", 0, 3, &[ACCEPT]),
         Ok(None),
         "long over"
     );
@@ -367,35 +407,37 @@ fn acknowledging_unacquired_records_fails_atomically() {
 
 #[test]
 fn a_leaving_member_releases_its_records() {
-    let mut it = new_partition(0);
-    fetch(&mut it, 0, "a", &LARGE_FETCH, &[(0, 4)]);
-    fetch(&mut it, 0, "b", &LARGE_FETCH, &[(5, 9)]);
-    let change = it.release_acquired(&SETTINGS, "a").expect("a change");
+    let mut partition = new_partition(0);
+    fetch(&mut partition, 0, "a", &LARGE_FETCH, &[(0, 4)]);
+    fetch(&mut partition, 0, "b", &LARGE_FETCH, &[(5, 9)]);
+    let change = partition
+        .release_acquired(&SETTINGS, "a")
+        .expect("a change");
     assert_eq!(
         change.state_batches,
         [state(0, 4, delivery_state::AVAILABLE, 1)]
     );
-    it.complete(0, &SETTINGS, change.transition, true);
+    partition.complete(0, &SETTINGS, change.transition, true);
     assert_eq!(
-        fetch(&mut it, 0, "b", &LARGE_FETCH, &[(0, 4), (5, 9)]),
+        fetch(&mut partition, 0, "b", &LARGE_FETCH, &[(0, 4), (5, 9)]),
         [(0, 4, 2)]
     );
-    assert_eq!(it.release_acquired(&SETTINGS, "a"), None);
+    assert_eq!(partition.release_acquired(&SETTINGS, "a"), None);
 }
 
 #[test]
 fn failing_records_are_throttled_then_delivered_singly_then_archived() {
-    let mut it = new_partition(0);
+    let mut partition = new_partition(0);
     let mut sizes = Vec::new();
     for round in 0.. {
         let now = round * 1000;
-        let got = fetch(&mut it, now, "a", &LARGE_FETCH, &[(0, 7)]);
+        let got = fetch(&mut partition, now, "a", &LARGE_FETCH, &[(0, 7)]);
         let Some(&(first, last, count)) = got.first() else {
             break;
         };
         assert!(count <= 5);
         sizes.push((last - first + 1, count));
-        it.expire_locks(now + 1000, &SETTINGS);
+        partition.expire_locks(now + 1000, &SETTINGS);
     }
 
     assert_eq!(&sizes[..3], [(8, 1), (8, 2), (8, 3)]);
@@ -406,15 +448,15 @@ fn failing_records_are_throttled_then_delivered_singly_then_archived() {
             .filter(|(_, count)| *count == 5)
             .all(|(size, _)| *size == 1)
     );
-    assert_eq!(it.start_offset(), 8);
+    assert_eq!(partition.start_offset(), 8);
 }
 
 #[test]
 fn in_flight_records_are_limited() {
-    let mut it = new_partition(0);
+    let mut partition = new_partition(0);
     assert_eq!(
         fetch(
-            &mut it,
+            &mut partition,
             0,
             "a",
             &LARGE_FETCH,
@@ -422,17 +464,20 @@ fn in_flight_records_are_limited() {
         ),
         [(0, 249, 1)]
     );
-    assert!(!it.can_acquire(&SETTINGS));
-    assert_eq!(fetch(&mut it, 0, "b", &LARGE_FETCH, &[(250, 260)]), []);
+    assert!(!partition.can_acquire(&SETTINGS));
+    assert_eq!(
+        fetch(&mut partition, 0, "b", &LARGE_FETCH, &[(250, 260)]),
+        []
+    );
 
-    let change = acknowledge(&mut it, 0, "a", 50, 59, &[RELEASE])
+    let change = acknowledge(&mut partition, 0, "a", 50, 59, &[RELEASE])
         .expect("released")
         .expect("a change");
-    it.complete(0, &SETTINGS, change.transition, true);
-    assert!(it.can_acquire(&SETTINGS));
+    partition.complete(0, &SETTINGS, change.transition, true);
+    assert!(partition.can_acquire(&SETTINGS));
     assert_eq!(
         fetch(
-            &mut it,
+            &mut partition,
             0,
             "b",
             &LARGE_FETCH,
@@ -444,7 +489,7 @@ fn in_flight_records_are_limited() {
 
 #[test]
 fn gaps_between_persisted_states_are_given_out_first() {
-    let mut it = loaded_partition(
+    let mut partition = loaded_partition(
         0,
         vec![
             state(3, 4, delivery_state::ACKNOWLEDGED, 1),
@@ -452,25 +497,35 @@ fn gaps_between_persisted_states_are_given_out_first() {
         ],
     );
     assert_eq!(
-        (it.start_offset(), it.end_offset(), it.next_fetch_offset()),
+        (
+            partition.start_offset(),
+            partition.end_offset(),
+            partition.next_fetch_offset()
+        ),
         (0, 8, 0)
     );
-    let got = fetch(&mut it, 0, "a", &LARGE_FETCH, &[(0, 9)]);
+    let got = fetch(&mut partition, 0, "a", &LARGE_FETCH, &[(0, 9)]);
     assert_eq!(got, [(0, 2, 1), (5, 6, 1), (7, 8, 3), (9, 9, 1)]);
-    accept(&mut it, 0, "a", 0, 2);
-    assert_eq!(it.start_offset(), 5);
+    accept(&mut partition, 0, "a", 0, 2);
+    assert_eq!(partition.start_offset(), 5);
 }
 
 #[test]
 fn loading_advances_the_start_offset_past_completed_records() {
-    let it = loaded_partition(
+    let partition = loaded_partition(
         0,
         vec![
             state(0, 4, delivery_state::ACKNOWLEDGED, 1),
             state(5, 8, delivery_state::AVAILABLE, 2),
         ],
     );
-    assert_eq!((it.start_offset(), it.delivery_complete_count()), (5, 0));
+    assert_eq!(
+        (
+            partition.start_offset(),
+            partition.delivery_complete_count()
+        ),
+        (5, 0)
+    );
 
     for broken in [
         state(5, 4, 0, 1),
@@ -489,32 +544,32 @@ fn loading_advances_the_start_offset_past_completed_records() {
 
 #[test]
 fn compacted_offsets_are_archived() {
-    let mut it = new_partition(0);
-    fetch(&mut it, 0, "a", &LARGE_FETCH, &[(0, 9)]);
-    it.expire_locks(1000, &SETTINGS);
+    let mut partition = new_partition(0);
+    fetch(&mut partition, 0, "a", &LARGE_FETCH, &[(0, 9)]);
+    partition.expire_locks(1000, &SETTINGS);
     assert_eq!(
-        fetch(&mut it, 1000, "a", &LARGE_FETCH, &[(6, 9)]),
+        fetch(&mut partition, 1000, "a", &LARGE_FETCH, &[(6, 9)]),
         [(6, 9, 2)]
     );
-    assert_eq!(it.start_offset(), 6);
+    assert_eq!(partition.start_offset(), 6);
 }
 
 #[test]
 fn a_gap_may_cover_all_released_records_of_a_full_window() {
-    let mut it = new_partition(0);
-    fetch(&mut it, 0, "a", &LARGE_FETCH, &[(0, 199)]);
-    it.expire_locks(1000, &SETTINGS);
+    let mut partition = new_partition(0);
+    fetch(&mut partition, 0, "a", &LARGE_FETCH, &[(0, 199)]);
+    partition.expire_locks(1000, &SETTINGS);
     assert_eq!(
-        fetch(&mut it, 1000, "a", &LARGE_FETCH, &[(5000, 5001)]),
+        fetch(&mut partition, 1000, "a", &LARGE_FETCH, &[(5000, 5001)]),
         [(5000, 5001, 1)]
     );
-    assert_eq!(it.start_offset(), 5000);
+    assert_eq!(partition.start_offset(), 5000);
 }
 
 #[test]
 fn gaps_behind_an_acquired_record_form_one_run() {
-    let mut it = new_partition(0);
-    fetch(&mut it, 0, "a", &LARGE_FETCH, &[(0, 0)]);
+    let mut partition = new_partition(0);
+    fetch(&mut partition, 0, "a", &LARGE_FETCH, &[(0, 0)]);
 
     let member_id = member("b");
     for offset in (1..=1000).map(|number| number * 1_000_000) {
@@ -523,39 +578,42 @@ fn gaps_behind_an_acquired_record_form_one_run() {
             mode: AcquireMode::RecordLimit,
             batch_size: 1,
             max_records: 1,
-            fetch_offset: it.next_fetch_offset(),
+            fetch_offset: partition.next_fetch_offset(),
         };
         let marker = LogBatch {
             base_offset: offset,
             last_offset: offset,
             gaps: vec![(offset, offset)],
         };
-        assert_eq!(it.acquire(0, &SETTINGS, &params, &[marker]), []);
+        assert_eq!(partition.acquire(0, &SETTINGS, &params, &[marker]), []);
     }
-    assert_eq!(it.in_flight.runs().count(), 2);
-    assert_eq!(it.delivery_complete_count(), 1_000_000_000);
+    assert_eq!(partition.in_flight.runs().count(), 2);
+    assert_eq!(partition.delivery_complete_count(), 1_000_000_000);
 
-    accept(&mut it, 0, "a", 0, 0);
-    assert_eq!(it.start_offset(), 1_000_000_001);
+    accept(&mut partition, 0, "a", 0, 0);
+    assert_eq!(partition.start_offset(), 1_000_000_001);
 }
 
 #[test]
 fn records_deleted_by_retention_are_dropped_even_if_acquired() {
-    let mut it = new_partition(0);
-    fetch(&mut it, 0, "a", &LARGE_FETCH, &[(0, 9)]);
-    it.advance_log_start_offset(&SETTINGS, 6);
-    assert_eq!((it.start_offset(), it.end_offset()), (6, 9));
-    it.advance_log_start_offset(&SETTINGS, 3);
-    assert_eq!(it.start_offset(), 6);
-    accept(&mut it, 0, "a", 0, 9);
-    assert_eq!((it.start_offset(), it.end_offset()), (10, 10));
-    it.advance_log_start_offset(&SETTINGS, 50);
-    assert_eq!((it.start_offset(), it.next_fetch_offset()), (50, 50));
+    let mut partition = new_partition(0);
+    fetch(&mut partition, 0, "a", &LARGE_FETCH, &[(0, 9)]);
+    partition.advance_log_start_offset(&SETTINGS, 6);
+    assert_eq!((partition.start_offset(), partition.end_offset()), (6, 9));
+    partition.advance_log_start_offset(&SETTINGS, 3);
+    assert_eq!(partition.start_offset(), 6);
+    accept(&mut partition, 0, "a", 0, 9);
+    assert_eq!((partition.start_offset(), partition.end_offset()), (10, 10));
+    partition.advance_log_start_offset(&SETTINGS, 50);
+    assert_eq!(
+        (partition.start_offset(), partition.next_fetch_offset()),
+        (50, 50)
+    );
 }
 
 #[test]
 fn records_of_aborted_transactions_are_taken_out() {
-    let mut it = new_partition(0);
+    let mut partition = new_partition(0);
     let member_id = member("a");
     let mut batches = log(&[(0, 4), (5, 9), (10, 10), (11, 14)]);
     batches[1].gaps = vec![(5, 9)];
@@ -566,24 +624,24 @@ fn records_of_aborted_transactions_are_taken_out() {
         max_records: 1000,
         fetch_offset: 0,
     };
-    let got: Vec<_> = it
+    let got: Vec<_> = partition
         .acquire(0, &SETTINGS, &params, &batches)
         .iter()
-        .map(|it| (it.first_offset, it.last_offset))
+        .map(|range| (range.first_offset, range.last_offset))
         .collect();
     assert_eq!(got, [(0, 4), (10, 14)]);
-    accept(&mut it, 0, "a", 0, 4);
-    assert_eq!(it.start_offset(), 10);
+    accept(&mut partition, 0, "a", 0, 4);
+    assert_eq!(partition.start_offset(), 10);
 }
 
 #[test]
 fn the_written_state_reflects_the_partitions_progress() {
-    let mut it = new_partition(4);
-    fetch(&mut it, 0, "a", &LARGE_FETCH, &[(4, 9)]);
-    let change = acknowledge(&mut it, 0, "a", 6, 6, &[REJECT])
+    let mut partition = new_partition(4);
+    fetch(&mut partition, 0, "a", &LARGE_FETCH, &[(4, 9)]);
+    let change = acknowledge(&mut partition, 0, "a", 6, 6, &[REJECT])
         .expect("rejected")
         .expect("a change");
-    let write = it.write_state(change.state_batches);
+    let write = partition.write_state(change.state_batches);
     assert_eq!(
         (
             write.state_epoch,
@@ -602,15 +660,15 @@ fn a_pending_dead_letter_pins_the_start_offset_despite_retention() {
         max_delivery_count: 1,
         ..SETTINGS
     };
-    let mut it = new_partition(0);
-    fetch(&mut it, 0, "a", &LARGE_FETCH, &[(0, 3)]);
+    let mut partition = new_partition(0);
+    fetch(&mut partition, 0, "a", &LARGE_FETCH, &[(0, 3)]);
 
     let batch = AcknowledgementBatch {
         first_offset: 0,
         last_offset: 2,
         acknowledge_types: vec![GAP, REJECT, RELEASE],
     };
-    let change = it
+    let change = partition
         .acknowledge(0, &settings, "a", &[batch])
         .expect("taken")
         .expect("a change");
@@ -618,17 +676,20 @@ fn a_pending_dead_letter_pins_the_start_offset_despite_retention() {
         change.state_batches,
         [state(0, 0, 4, 1), state(1, 1, 3, 1), state(2, 2, 3, 1)]
     );
-    assert_eq!(it.dead_record_count(), 0, "the write may still fail");
+    assert_eq!(partition.dead_record_count(), 0, "the write may still fail");
 
-    it.complete(0, &settings, change.transition, true);
+    partition.complete(0, &settings, change.transition, true);
     assert_eq!(
-        it.expire_locks(1000, &settings),
+        partition.expire_locks(1000, &settings),
         [state(3, 3, delivery_state::ARCHIVING, 1)]
     );
 
-    it.advance_log_start_offset(&settings, 10);
-    assert_eq!((it.start_offset(), it.next_fetch_offset()), (1, 10));
-    let dead = it.dead_records(&settings, 10);
+    partition.advance_log_start_offset(&settings, 10);
+    assert_eq!(
+        (partition.start_offset(), partition.next_fetch_offset()),
+        (1, 10)
+    );
+    let dead = partition.dead_records(&settings, 10);
     let causes: Vec<_> = dead
         .iter()
         .map(|record| (record.offset, record.cause))
@@ -642,6 +703,6 @@ fn a_pending_dead_letter_pins_the_start_offset_despite_retention() {
         ]
     );
 
-    it.archive_dead(&dead);
-    assert_eq!(it.start_offset(), 10);
+    partition.archive_dead(&dead);
+    assert_eq!(partition.start_offset(), 10);
 }

@@ -90,11 +90,11 @@ impl OldCluster {
 /// Returns the dynamic configs that a restore adds, each as `BROKER/NAME=VALUE`.
 fn added_configs(restored: &RestoredConfigs) -> String {
     let configs = restored.records.iter().map(|record| match &record.record {
-        MetadataRecord::Config(it) => format!(
+        MetadataRecord::Config(config) => format!(
             "{}/{}={}",
-            it.resource_name,
-            it.name,
-            it.value.as_deref().expect("a value")
+            config.resource_name,
+            config.name,
+            config.value.as_deref().expect("a value")
         ),
         other => panic!("{other:?}"),
     });

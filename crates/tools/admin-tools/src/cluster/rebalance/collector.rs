@@ -107,7 +107,12 @@ impl StateCollector {
         throttles: &Throttles,
     ) -> anyhow::Result<Cluster> {
         let cluster = self.look(admin, throttles).await?;
-        if self.running.len() < 2 || cluster.partitions().iter().all(|it| it.size == 0) {
+        if self.running.len() < 2
+            || cluster
+                .partitions()
+                .iter()
+                .all(|partition| partition.size == 0)
+        {
             return Ok(cluster);
         }
         sleep(SAMPLE_TIME).await;
@@ -115,7 +120,7 @@ impl StateCollector {
         if cluster
             .partitions()
             .iter()
-            .map(|it| self.meter.rate(&it.name))
+            .map(|partition| self.meter.rate(&partition.name))
             .fold(0, u64::saturating_add)
             < BUSY_BYTES_PER_SEC
         {
@@ -149,19 +154,19 @@ impl StateCollector {
             .is_none_or(|at| at.elapsed() >= REFRESH_INTERVAL);
         let topics = placements
             .iter()
-            .map(|it| it.partition.topic.as_str())
+            .map(|placement| placement.partition.topic.as_str())
             .collect_set();
         self.read_rules(admin, topics, is_due).await?;
 
         let mut shifts: BTreeMap<&TopicPartition, Vec<i32>> = BTreeMap::new();
         for (id, directory) in directories
             .iter()
-            .flat_map(|(id, all)| all.values().map(move |it| (*id, it)))
+            .flat_map(|(id, all)| all.values().map(move |directory| (*id, directory)))
         {
             directory
                 .replicas
                 .iter()
-                .filter(|(_, it)| it.is_future)
+                .filter(|(_, replica)| replica.is_future)
                 .for_each(|(partition, _)| shifts.entry(partition).or_default().push(id));
         }
 
@@ -187,7 +192,7 @@ impl StateCollector {
 
             let described = metadata
                 .topic(&key.topic)
-                .and_then(|it| it.partitions.get(usize::try_from(key.partition).ok()?));
+                .and_then(|topic| topic.partitions.get(usize::try_from(key.partition).ok()?));
             let mut partition = Partition {
                 name: PartitionName {
                     topic: Arc::clone(&topic),
@@ -197,7 +202,7 @@ impl StateCollector {
                 leader: placement.leader,
                 isr: placement.isr,
                 offline: described
-                    .map(|it| it.offline_replicas.clone())
+                    .map(|partition| partition.offline_replicas.clone())
                     .unwrap_or_default(),
                 min_isr,
                 unthrottled,
@@ -209,18 +214,19 @@ impl StateCollector {
                 .get(key)
                 .is_some_and(|brokers| brokers.iter().all(|id| throttles.owns_throttle(key, *id)));
 
-            if let Some(it) = under_way.get(key) {
+            if let Some(reassignment) = under_way.get(key) {
                 let without = |left_out: &[i32]| {
-                    it.replicas
+                    reassignment
+                        .replicas
                         .iter()
                         .copied()
                         .filter(|id| !left_out.contains(id))
                         .collect::<Vec<_>>()
                 };
-                partition.replicas = without(&it.adding_replicas);
-                partition.target = Some(without(&it.removing_replicas));
-                partition.is_marked = !it.adding_replicas.is_empty()
-                    && it
+                partition.replicas = without(&reassignment.adding_replicas);
+                partition.target = Some(without(&reassignment.removing_replicas));
+                partition.is_marked = !reassignment.adding_replicas.is_empty()
+                    && reassignment
                         .adding_replicas
                         .iter()
                         .all(|id| throttles.owns_throttle(key, *id));
@@ -233,7 +239,7 @@ impl StateCollector {
         for broker in registered.all() {
             let directories = directories.remove(&broker.id).map(|all| {
                 all.into_iter()
-                    .map(|(path, it)| directory(&cluster, path, it))
+                    .map(|(path, description)| directory(&cluster, path, description))
                     .collect()
             });
             let rack = broker.rack.clone().filter(|_| !self.ignores_racks);
@@ -297,7 +303,7 @@ impl StateCollector {
             .retain(|topic, _| !is_due && topics.contains(topic.as_str()));
         let unread: Vec<ConfigResource> = topics
             .into_iter()
-            .filter(|it| !self.rules.contains_key(*it))
+            .filter(|topic| !self.rules.contains_key(*topic))
             .map(ConfigResource::topic)
             .collect();
         let names = [
@@ -325,8 +331,8 @@ impl StateCollector {
             let value = |name: &str| {
                 configs
                     .iter()
-                    .find(|it| it.name == name)
-                    .and_then(|it| it.value.as_deref())
+                    .find(|entry| entry.name == name)
+                    .and_then(|entry| entry.value.as_deref())
                     .unwrap_or_default()
                     .trim()
             };
@@ -351,23 +357,22 @@ impl StateCollector {
     /// Feeds the leaders' log end offsets to the traffic meter.
     async fn measure_traffic(&mut self, admin: &Admin, cluster: &Cluster) {
         let written = || {
-            cluster
-                .partitions()
-                .iter()
-                .filter(|it| it.size > 0 && it.leader.is_some_and(|id| cluster.is_running(id)))
+            cluster.partitions().iter().filter(|partition| {
+                partition.size > 0 && partition.leader.is_some_and(|id| cluster.is_running(id))
+            })
         };
-        let start = |it: &Partition| match self.rules.get(&*it.name.topic) {
+        let start = |partition: &Partition| match self.rules.get(&*partition.name.topic) {
             Some(TopicRules {
                 is_tiered: true, ..
             }) => OffsetSpec::EarliestLocal,
             _ => OffsetSpec::Earliest,
         };
         let starts = written()
-            .map(|it| (topic_partition(&it.name), start(it)))
+            .map(|partition| (topic_partition(&partition.name), start(partition)))
             .collect_map();
 
         let ends = written()
-            .map(|it| (topic_partition(&it.name), OffsetSpec::Latest))
+            .map(|partition| (topic_partition(&partition.name), OffsetSpec::Latest))
             .collect_map();
         let level = IsolationLevel::ReadUncommitted;
         let both = async {
@@ -381,34 +386,41 @@ impl StateCollector {
         };
 
         let now = self.now();
-        for it in written() {
-            let key = topic_partition(&it.name);
+        for partition in written() {
+            let key = topic_partition(&partition.name);
             if let (Some(Ok(start)), Some(Ok(end))) = (starts.get(&key), ends.get(&key)) {
-                self.meter
-                    .observe(now, &it.name, start.offset..end.offset, it.size);
+                self.meter.observe(
+                    now,
+                    &partition.name,
+                    start.offset..end.offset,
+                    partition.size,
+                );
             }
         }
         self.meter.expire(now);
     }
 }
 
-fn directory(cluster: &Cluster, path: String, it: LogDirDescription) -> Directory {
-    let replicas = it.replicas.into_iter().filter_map(|(key, it)| {
-        Some(StoredReplica {
-            partition: cluster.position(&key.topic, key.partition)?,
-            size: clamp_size(it.size),
-            is_future: it.is_future,
-        })
-    });
-    let space = it
+fn directory(cluster: &Cluster, path: String, description: LogDirDescription) -> Directory {
+    let replicas = description
+        .replicas
+        .into_iter()
+        .filter_map(|(key, replica)| {
+            Some(StoredReplica {
+                partition: cluster.position(&key.topic, key.partition)?,
+                size: clamp_size(replica.size),
+                is_future: replica.is_future,
+            })
+        });
+    let space = description
         .total_bytes
-        .zip(it.usable_bytes)
+        .zip(description.usable_bytes)
         .map(|(total, usable)| (total.unsigned_abs(), usable.unsigned_abs()));
     Directory {
         path,
         space,
-        is_offline: it.error.is_some(),
-        is_cordoned: it.is_cordoned,
+        is_offline: description.error.is_some(),
+        is_cordoned: description.is_cordoned,
         replicas: replicas.collect(),
     }
 }

@@ -65,8 +65,8 @@ fn replica(one: &Move, broker_id: i32) -> TopicPartitionReplica {
 }
 
 fn is_permanent(error: &anyhow::Error) -> bool {
-    let is_denied = |it: &ClientError| {
-        it.authentication().is_some() || it.is(ErrorCode::ClusterAuthorizationFailed)
+    let is_denied = |error: &ClientError| {
+        error.authentication().is_some() || error.is(ErrorCode::ClusterAuthorizationFailed)
     };
     error.is::<std::io::Error>() || error.downcast_ref::<ClientError>().is_some_and(is_denied)
 }
@@ -197,7 +197,7 @@ impl BalancerLoop {
         while self.survey.now() < end
             && RegisteredBrokers::fetch(admin)
                 .await
-                .is_ok_and(|it| it.running() == self.survey.running)
+                .is_ok_and(|brokers| brokers.running() == self.survey.running)
         {
             sleep(end.saturating_sub(self.survey.now()).min(2 * BUSY_INTERVAL)).await;
         }
@@ -248,7 +248,7 @@ impl BalancerLoop {
         let moving: BTreeSet<TopicPartition> = self
             .balancer
             .running()
-            .map(|(it, _)| topic_partition(&it.name))
+            .map(|(running, _)| topic_partition(&running.name))
             .collect_set();
 
         // The balancer repeats a cancellation or an election that had no effect.
@@ -300,13 +300,13 @@ impl BalancerLoop {
         admin: &Admin,
         moves: &[Move],
     ) -> anyhow::Result<()> {
-        let reassigned = moves.iter().filter(|it| it.from != it.to);
+        let reassigned = moves.iter().filter(|planned| planned.from != planned.to);
         let mut reassigned: Vec<summary::Move> = reassigned
-            .map(|it| {
+            .map(|planned| {
                 summary::Move::with_unknown_size(
-                    topic_partition(&it.name),
-                    it.from.clone(),
-                    it.to.clone(),
+                    topic_partition(&planned.name),
+                    planned.from.clone(),
+                    planned.to.clone(),
                 )
             })
             .collect();
@@ -330,7 +330,7 @@ impl BalancerLoop {
         }
 
         let mut refusals: BTreeMap<TopicPartition, ClientError> = BTreeMap::new();
-        if moves.iter().any(|it| !it.copies.is_empty())
+        if moves.iter().any(|planned| !planned.copies.is_empty())
             || (!self.has_set_rates && self.balancer.running().next().is_some())
         {
             let topics = match self
@@ -340,9 +340,9 @@ impl BalancerLoop {
             {
                 Ok(topics) => topics,
                 Err(error) => {
-                    moves
-                        .iter()
-                        .for_each(|it| self.balancer.refused(self.survey.now(), &it.name));
+                    moves.iter().for_each(|planned| {
+                        self.balancer.refused(self.survey.now(), &planned.name)
+                    });
                     self.give_up(
                         session,
                         &moves.iter().collect::<Vec<_>>(),
@@ -353,11 +353,11 @@ impl BalancerLoop {
                 }
             };
 
-            let copying = moves.iter().filter(|it| !it.copies.is_empty());
-            refusals.extend(copying.filter_map(|it| {
+            let copying = moves.iter().filter(|planned| !planned.copies.is_empty());
+            refusals.extend(copying.filter_map(|planned| {
                 Some((
-                    topic_partition(&it.name),
-                    topics.get(&*it.name.topic)?.clone(),
+                    topic_partition(&planned.name),
+                    topics.get(&*planned.name.topic)?.clone(),
                 ))
             }));
             self.has_set_rates = true;
@@ -375,11 +375,11 @@ impl BalancerLoop {
             refusals.extend(error.map(|error| (replica.topic_partition, error)));
         }
 
-        reassigned.retain(|it| !refusals.contains_key(&it.partition));
+        reassigned.retain(|planned| !refusals.contains_key(&planned.partition));
         if !reassigned.is_empty() {
             // An operator may have started a move since the snapshot. The next round abandons ours.
             let under_way = admin.list_partition_reassignments(None).await?;
-            reassigned.retain(|it| !under_way.contains_key(&it.partition));
+            reassigned.retain(|planned| !under_way.contains_key(&planned.partition));
         }
 
         if !reassigned.is_empty() {
@@ -453,11 +453,11 @@ impl BalancerLoop {
                         &format!("{} is done", one.name),
                     )?;
                 }
-                Event::Hindered(it) => self.log(
+                Event::Hindered(problem) => self.log(
                     session,
                     "unmended",
-                    show::blocker_json(it),
-                    &show::with_advice(it, it.cause),
+                    show::blocker_json(problem),
+                    &show::with_advice(problem, problem.cause),
                 )?,
                 Event::Suspended { broker, limit } => {
                     self.progress.hide();
@@ -493,7 +493,7 @@ impl BalancerLoop {
             return Ok(());
         };
 
-        let one = |it: &&Move| json!({"topic": &*it.name.topic, "partition": it.name.partition, "cause": cause.kind(), "message": why});
+        let one = |planned: &&Move| json!({"topic": &*planned.name.topic, "partition": planned.name.partition, "cause": cause.kind(), "message": why});
         let all: Vec<Value> = moves.iter().map(one).collect();
         if !self.is_logging {
             self.given_up.extend(all.iter().cloned());
@@ -507,7 +507,7 @@ impl BalancerLoop {
         self.progress.give_up(
             &moves
                 .iter()
-                .map(|it| topic_partition(&it.name))
+                .map(|planned| topic_partition(&planned.name))
                 .collect_set(),
         );
 

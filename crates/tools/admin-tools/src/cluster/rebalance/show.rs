@@ -71,16 +71,16 @@ fn moves_table(moves: &[Move]) -> Table {
         text("REASON"),
     ]);
 
-    for it in moves {
-        let topic = TableCell::from(&it.name.topic);
-        let bytes = HumanBytes(it.bytes());
+    for planned in moves {
+        let topic = TableCell::from(&planned.name.topic);
+        let bytes = HumanBytes(planned.bytes());
         table.row([
             topic,
-            it.name.partition.into(),
-            format_ids(&it.from).into(),
-            it.destinations().into(),
+            planned.name.partition.into(),
+            format_ids(&planned.from).into(),
+            planned.destinations().into(),
             bytes.into(),
-            it.reason.into(),
+            planned.reason.into(),
         ]);
     }
 
@@ -90,7 +90,7 @@ fn moves_table(moves: &[Move]) -> Table {
 fn brokers_table(shares: &[BrokerLoad]) -> Table {
     let has_traffic = shares
         .iter()
-        .any(|it| it.load(LoadMetric::Traffic) != [0, 0]);
+        .any(|share| share.load(LoadMetric::Traffic) != [0, 0]);
     let mut columns = vec![
         number("BROKER"),
         number("SIZE"),
@@ -100,11 +100,12 @@ fn brokers_table(shares: &[BrokerLoad]) -> Table {
     columns.extend(has_traffic.then(|| number("WRITES/S").optional()));
 
     let mut table = Table::new(columns);
-    for it in shares {
+    for share in shares {
         let both = |measure: LoadMetric| {
             let is_count = matches!(measure, LoadMetric::Replicas | LoadMetric::Leaders);
             TableCell::from(
-                it.load(measure)
+                share
+                    .load(measure)
                     .map(|load| {
                         if is_count {
                             load.to_string()
@@ -117,7 +118,7 @@ fn brokers_table(shares: &[BrokerLoad]) -> Table {
         };
 
         let mut row = vec![
-            TableCell::from(it.broker),
+            TableCell::from(share.broker),
             both(LoadMetric::Bytes),
             both(LoadMetric::Replicas),
             both(LoadMetric::Leaders),
@@ -158,11 +159,11 @@ pub(super) fn preview(
         writeln!(session.out, "{}", cost.line())?;
     }
 
-    Ok(plan.problems.iter().try_for_each(|it| {
+    Ok(plan.problems.iter().try_for_each(|problem| {
         writeln!(
             session.out,
             "Not mended: {}.",
-            printable(&with_advice(it, it.cause))
+            printable(&with_advice(problem, problem.cause))
         )
     })?)
 }
@@ -182,19 +183,19 @@ pub(super) fn print_plan(session: &mut Session, plan: &Plan, cost: &Cost) -> any
     }
     plan.problems
         .iter()
-        .for_each(|it| session.warn(with_advice(it, it.cause)));
+        .for_each(|problem| session.warn(with_advice(problem, problem.cause)));
     Ok(())
 }
 
-pub(super) fn blocker_json(it: &PlanProblem) -> Value {
-    problem_to_json(it, it.cause.advice().as_deref())
+pub(super) fn blocker_json(problem: &PlanProblem) -> Value {
+    problem_to_json(problem, problem.cause.advice().as_deref())
 }
 
 /// Returns the result as JSON. Its `plan` object extends the one that `add-broker` prints.
 pub(super) fn json(plan: &Plan, cost: &Cost, is_dry_run: bool) -> Value {
-    let broker = |it: &BrokerLoad| {
+    let broker = |share: &BrokerLoad| {
         let [before, after] = [0, 1].map(|at| {
-            let load = |measure: LoadMetric| it.load(measure)[at];
+            let load = |measure: LoadMetric| share.load(measure)[at];
             json!({
                 "bytes": load(LoadMetric::Bytes),
                 "replicas": load(LoadMetric::Replicas),
@@ -203,7 +204,7 @@ pub(super) fn json(plan: &Plan, cost: &Cost, is_dry_run: bool) -> Value {
                 "leaderBytesPerSecond": load(LoadMetric::LeaderTraffic),
             })
         });
-        json!({"nodeId": it.broker, "before": before, "after": after})
+        json!({"nodeId": share.broker, "before": before, "after": after})
     };
 
     json!({

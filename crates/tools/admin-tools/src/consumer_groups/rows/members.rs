@@ -40,19 +40,19 @@ pub(crate) fn members_plain(group: &GroupMembers, verbose: bool) -> String {
     let members = &group.members;
     let assignments: Vec<(String, String)> = members
         .iter()
-        .map(|it| {
+        .map(|member| {
             (
-                assignment_text(&it.assignment),
-                assignment_text(&it.target_assignment),
+                assignment_text(&member.assignment),
+                assignment_text(&member.target_assignment),
             )
         })
         .collect();
     let instance_ids = members
         .iter()
-        .filter_map(|it| it.group_instance_id.as_deref());
+        .filter_map(|member| member.group_instance_id.as_deref());
     let has_instance_ids = instance_ids.clone().any(|id| !id.is_empty());
-    let is_migrating = members.iter().any(|it| it.upgraded == Some(true))
-        && members.iter().any(|it| it.upgraded == Some(false));
+    let is_migrating = members.iter().any(|member| member.upgraded == Some(true))
+        && members.iter().any(|member| member.upgraded == Some(false));
 
     let group_width = if members.is_empty() {
         15
@@ -64,13 +64,16 @@ pub(crate) fn members_plain(group: &GroupMembers, verbose: bool) -> String {
     let widths = [
         Some(group_width),
         Some(max_width(
-            members.iter().map(|it| it.consumer_id.as_str()),
+            members.iter().map(|member| member.consumer_id.as_str()),
             15,
         )),
         has_instance_ids.then_some(max_width(instance_ids, 17)),
-        Some(max_width(members.iter().map(|it| it.host.as_str()), 15)),
         Some(max_width(
-            members.iter().map(|it| it.client_id.as_str()),
+            members.iter().map(|member| member.host.as_str()),
+            15,
+        )),
+        Some(max_width(
+            members.iter().map(|member| member.client_id.as_str()),
             15,
         )),
         Some(15),

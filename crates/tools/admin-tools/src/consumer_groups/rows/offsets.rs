@@ -54,17 +54,19 @@ impl GroupOffsets<'_> {
     pub(crate) fn new(group: &GroupStatus, kafkas_order: bool) -> GroupOffsets<'_> {
         let partitions = partitions(group, kafkas_order)
             .into_iter()
-            .map(|(partition, it)| PartitionOffsets {
+            .map(|(partition, state)| PartitionOffsets {
                 topic: &partition.topic,
                 partition: partition.partition,
-                leader_epoch: it.leader_epoch,
-                current_offset: it.position.committed,
-                log_end_offset: it.position.log.end,
-                lag: it.position.offset_lag(),
-                consumer_id: group.member_of(it).map(|member| member.id.as_str()),
-                host: group.member_of(it).map(|member| member.host.as_str()),
-                client_id: group.member_of(it).map(|member| member.client_id.as_str()),
-                status: group.is_inspected.then(|| group.partition_json(it)),
+                leader_epoch: state.leader_epoch,
+                current_offset: state.position.committed,
+                log_end_offset: state.position.log.end,
+                lag: state.position.offset_lag(),
+                consumer_id: group.member_of(state).map(|member| member.id.as_str()),
+                host: group.member_of(state).map(|member| member.host.as_str()),
+                client_id: group
+                    .member_of(state)
+                    .map(|member| member.client_id.as_str()),
+                status: group.is_inspected.then(|| group.partition_json(state)),
             });
 
         GroupOffsets {
@@ -85,9 +87,11 @@ pub(crate) fn partitions(
 ) -> Vec<&(TopicPartition, PartitionStatus)> {
     let mut partitions: Vec<_> = group.partitions.iter().collect();
     if kafkas_order {
-        partitions.shared_sort_by_key(|(_, it)| {
-            let assigned = group.member_of(it).map(|member| member.assignment.len());
-            (Reverse(assigned), it.member)
+        partitions.shared_sort_by_key(|(_, status)| {
+            let assigned = group
+                .member_of(status)
+                .map(|member| member.assignment.len());
+            (Reverse(assigned), status.member)
         });
     }
     partitions
@@ -211,18 +215,18 @@ pub(crate) fn offsets_table(
         table.row(shown_cells);
     };
 
-    for (partition, it) in rows {
-        let lag = group.lag_in(&it.position);
-        let behind_ms = lag.and(it.position.lag_ms(group.sampled_ms));
-        let member = group.member_of(it);
+    for (partition, status) in rows {
+        let lag = group.lag_in(&status.position);
+        let behind_ms = lag.and(status.position.lag_ms(group.sampled_ms));
+        let member = group.member_of(status);
         add_row([
             (&partition.topic).into(),
             partition.partition.into(),
-            or_dash(&it.position.committed).into(),
-            or_dash(&it.position.log.end).into(),
+            or_dash(&status.position.committed).into(),
+            or_dash(&status.position.log.end).into(),
             TableCell::with_tone(or_dash(&lag), lag_tone(lag)),
             or_dash(&behind_ms.map(duration_text)).into(),
-            it.position.deleted().into(),
+            status.position.deleted().into(),
             or_dash(&member.map(|member| &member.id)).into(),
             or_dash(&member.map(|member| &member.host)).into(),
             or_dash(&member.map(|member| &member.client_id)).into(),
@@ -276,7 +280,7 @@ mod tests {
         let order = |kafkas| {
             partitions(&group, kafkas)
                 .iter()
-                .map(|(it, _)| it.partition)
+                .map(|(key, _)| key.partition)
                 .collect::<Vec<_>>()
         };
         assert_eq!([order(true), order(false)], [[2, 3, 0, 1], [0, 1, 2, 3]]);

@@ -46,7 +46,7 @@ impl View {
         let end_offsets = groups
             .iter()
             .flat_map(|group| &group.partitions)
-            .filter_map(|(partition, it)| Some((partition.clone(), it.position.log.end?)));
+            .filter_map(|(partition, status)| Some((partition.clone(), status.position.log.end?)));
         self.produced.add(at_ms, end_offsets.collect_map());
 
         self.time = time;
@@ -80,7 +80,7 @@ impl View {
                 .map(|seconds| duration_text((seconds * 1000.0) as i64));
             let idle = group
                 .idle_text()
-                .map_or(String::new(), |it| format!(", {it}"));
+                .map_or(String::new(), |text| format!(", {text}"));
             block += &format!(
                 "# {}: {}, lag {}, {} consumed/s, {} produced/s, caught up in {}{idle}\n",
                 group.name,
@@ -149,8 +149,8 @@ impl View {
 
         for group in shown {
             let mut partitions = rows::partitions(group, self.kafkas_order);
-            partitions.retain(|(_, it)| is_single || group.lag_in(&it.position) != Some(0));
-            partitions.shared_sort_by_key(|(_, it)| Reverse(group.lag_in(&it.position)));
+            partitions.retain(|(_, status)| is_single || group.lag_in(&status.position) != Some(0));
+            partitions.shared_sort_by_key(|(_, status)| Reverse(group.lag_in(&status.position)));
 
             let table = rows::offsets_table(group, &partitions, width, color);
             lines.push(String::new());

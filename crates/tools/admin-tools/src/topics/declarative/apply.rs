@@ -199,7 +199,10 @@ async fn confirm(
         session.warn(warning);
     }
 
-    let growing: Vec<String> = increases.iter().map(|it| it.topic.to_owned()).collect();
+    let growing: Vec<String> = increases
+        .iter()
+        .map(|increase| increase.topic.to_owned())
+        .collect();
     let affects_service = data_loss::warn_internal_topics(session, admin, &growing).await?;
     let destructive: Vec<&str> = plan
         .iter()

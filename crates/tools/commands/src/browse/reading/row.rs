@@ -84,9 +84,9 @@ impl Row {
             })
         });
 
-        let header = |it: &RecordHeader| RecordHeader {
-            key: keep(&it.key, 2),
-            value: it.value.as_ref().map(|value| keep(value, 2)),
+        let header = |header: &RecordHeader| RecordHeader {
+            key: keep(&header.key, 2),
+            value: header.value.as_ref().map(|value| keep(value, 2)),
         };
         Row {
             partition: record.partition,

@@ -94,7 +94,7 @@ impl Source {
         for partition in topic
             .partitions
             .iter()
-            .filter(|it| chosen.is_none_or(|chosen| chosen == it.partition))
+            .filter(|partition| chosen.is_none_or(|chosen| chosen == partition.partition))
         {
             if partition.leader.is_none() {
                 return Err(format!(

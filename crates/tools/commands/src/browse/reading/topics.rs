@@ -122,12 +122,12 @@ async fn list(admin: &Admin) -> Result<(Vec<String>, HashMap<String, ListedTopic
         let leaders = topic
             .partitions
             .iter()
-            .map(|it| (it.partition_index, it.leader_id))
+            .map(|partition| (partition.partition_index, partition.leader_id))
             .collect();
         let under_replicated = topic
             .partitions
             .iter()
-            .filter(|it| it.isr_nodes.len() < it.replica_nodes.len())
+            .filter(|partition| partition.isr_nodes.len() < partition.replica_nodes.len())
             .count();
         names.push(name.clone());
         listing.insert(
@@ -169,7 +169,7 @@ async fn measure(
             listed
                 .leaders
                 .iter()
-                .filter(|it| it.1 >= 0)
+                .filter(|leader| leader.1 >= 0)
                 .map(|&(number, leader)| (TopicPartition::new(name.as_str(), number), leader)),
         );
     }
@@ -216,7 +216,7 @@ async fn measure(
                 (now - began).as_millis() as u64,
                 partitions
                     .iter()
-                    .filter_map(|it| Some((it.clone(), end(it)?)))
+                    .filter_map(|partition| Some((partition.clone(), end(partition)?)))
                     .collect_map(),
             );
             measured.metered = Some(now);
@@ -232,7 +232,7 @@ async fn measure(
             ));
         }
 
-        let offline = listed.leaders.iter().filter(|it| it.1 < 0).count();
+        let offline = listed.leaders.iter().filter(|leader| leader.1 < 0).count();
         let warning = match partitions
             .iter()
             .find_map(|partition| ends.get(partition)?.as_ref().err())
@@ -248,7 +248,9 @@ async fn measure(
             partitions: partitions.len(),
             records: partitions
                 .iter()
-                .map(|it| Some(end(it)? - starts.get(it)?.as_ref().ok()?.offset))
+                .map(|partition| {
+                    Some(end(partition)? - starts.get(partition)?.as_ref().ok()?.offset)
+                })
                 .sum(),
             size_bytes: measured.size.and_then(|(_, size)| size),
             per_second: measured.meter.per_second(),

@@ -47,10 +47,14 @@ impl SendLoop<'_> {
             record_json::write_unsent(&mut line, &record);
         } else {
             // The input is more readable than the bytes that a schema or serializer makes of it.
-            let serializers = self.args.schemas.as_ref().map(|it| it.serializers);
+            let serializers = self
+                .args
+                .schemas
+                .as_ref()
+                .map(|schemas| schemas.serializers);
             let [key_source, value_source] = [0, 1].map(|part| {
-                let is_encoded =
-                    self.has_schema[part] || serializers.is_some_and(|it| it[part].is_some());
+                let is_encoded = self.has_schema[part]
+                    || serializers.is_some_and(|serializers| serializers[part].is_some());
                 if is_encoded { input } else { record }
             });
             record.key = key_source.key;

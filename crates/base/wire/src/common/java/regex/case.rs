@@ -37,7 +37,7 @@ impl Case {
             .iter()
             .take_while(move |letter| letter.folded == folded)
             .map(|letter| letter.itself)
-            .filter(move |it| *it != character)
+            .filter(move |variant| *variant != character)
     }
 
     /// Returns the case variants of a range's characters that fall outside the range.

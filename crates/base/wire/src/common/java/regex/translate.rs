@@ -400,7 +400,7 @@ impl Translator {
     fn numbered_reference(&mut self, mut number: usize) -> Result<Fragment, InvalidRegex> {
         let groups = self.facts.group_count;
         while let Some(longer) = self.reader.attempt(|reader| {
-            Some(number * 10 + reader.digit(10)? as usize).filter(|it| *it <= groups)
+            Some(number * 10 + reader.digit(10)? as usize).filter(|longer| *longer <= groups)
         }) {
             number = longer;
         }

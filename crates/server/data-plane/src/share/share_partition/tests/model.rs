@@ -236,7 +236,7 @@ impl Simulation {
 
         let total: i64 = acquired
             .iter()
-            .map(|it| it.last_offset - it.first_offset + 1)
+            .map(|range| range.last_offset - range.first_offset + 1)
             .sum();
         assert!(
             mode == AcquireMode::BatchOptimized || total <= max_records,
@@ -252,9 +252,9 @@ impl Simulation {
         );
 
         let records: BTreeSet<i64> = batches.iter().flat_map(records_of).collect();
-        for it in acquired {
-            self.delivery_count_is_bounded(it);
-            for offset in it.first_offset..=it.last_offset {
+        for range in acquired {
+            self.delivery_count_is_bounded(range);
+            for offset in range.first_offset..=range.last_offset {
                 assert!(
                     records.contains(&offset),
                     "seed {}: {offset} is no record",
@@ -503,10 +503,10 @@ impl Simulation {
         );
     }
 
-    fn delivery_count_is_bounded(&self, it: AcquiredRange) {
+    fn delivery_count_is_bounded(&self, range: AcquiredRange) {
         assert!(
-            (1..=self.settings.max_delivery_count).contains(&it.delivery_count),
-            "seed {}: {it:?}",
+            (1..=self.settings.max_delivery_count).contains(&range.delivery_count),
+            "seed {}: {range:?}",
             self.seed
         );
     }
