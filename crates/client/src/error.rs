@@ -28,7 +28,11 @@ pub enum ClientError {
     #[error(transparent)]
     Api(#[from] ApiError),
     /// The call timed out. `last` is the most recent retriable error.
-    #[error("{call} did not finish within {} ms{}", timeout.as_millis(), DisplayCause(last.as_deref()))]
+    #[error(
+        "{call} did not finish within {} ms{}",
+        timeout.as_millis(),
+        DisplayCause(last.as_deref())
+    )]
     TimedOut {
         call: &'static str,
         timeout: Duration,

@@ -468,7 +468,12 @@ pub(super) fn connect_any_except<'a>(
                                 waiting.retain(|(other, _, _)| *other != index);
                                 failures.retain(|(other, _, _)| *other != index);
                             }
-                            failures.push((index, rank, ConnectFailure { server: format_address(&servers[index]), address: Some(address), error }));
+                            let failure = ConnectFailure {
+                                server: format_address(&servers[index]),
+                                address: Some(address),
+                                error,
+                            };
+                            failures.push((index, rank, failure));
                             launch = Instant::now();
                         }
                         Some(Err(_)) | None => {}
@@ -477,12 +482,21 @@ pub(super) fn connect_any_except<'a>(
                 found = lookups.join_next(), if !lookups.is_empty() => {
                     match found {
                         Some(Ok((index, Ok(found)))) => {
-                            let found = found.into_iter().filter(|address| !skipped.contains(address));
-                            waiting.extend(found.enumerate().map(|(rank, address)| (index, rank, address)));
+                            let addresses = found
+                                .into_iter()
+                                .filter(|address| !skipped.contains(address))
+                                .enumerate()
+                                .map(|(rank, address)| (index, rank, address));
+                            waiting.extend(addresses);
                         }
                         Some(Ok((index, Err(error)))) => {
-                            let server = format_address(&credentials.address_map.actual(&servers[index]));
-                            failures.push((index, 0, ConnectFailure { server, address: None, error }));
+                            let actual = credentials.address_map.actual(&servers[index]);
+                            let failure = ConnectFailure {
+                                server: format_address(&actual),
+                                address: None,
+                                error,
+                            };
+                            failures.push((index, 0, failure));
                         }
                         Some(Err(_)) | None => {}
                     }
@@ -490,12 +504,18 @@ pub(super) fn connect_any_except<'a>(
                 () = sleep_until(launch), if !waiting.is_empty() => {
                     if let Some((index, rank, address)) = waiting.pop_first() {
                         let mut options = options.clone();
-                        options.setup_timeout = options.setup_timeout.saturating_sub(start.elapsed()).max(Duration::from_millis(1));
+                        let remaining = options.setup_timeout.saturating_sub(start.elapsed());
+                        options.setup_timeout = remaining.max(Duration::from_millis(1));
+
                         let (credentials, host) = (credentials.clone(), servers[index].0.clone());
                         attempts.spawn(async move {
-                            let outcome = match Connection::connect_as(&credentials, &host, address, &options).await {
+                            let connecting =
+                                Connection::connect_as(&credentials, &host, address, &options);
+                            let outcome = match connecting.await {
                                 // Report the overall timeout, which covers all attempts.
-                                Err(ConnectError::TimedOut(_)) => Err(ConnectError::TimedOut(limit)),
+                                Err(ConnectError::TimedOut(_)) => {
+                                    Err(ConnectError::TimedOut(limit))
+                                }
                                 outcome => outcome,
                             };
                             (index, rank, address, outcome)
@@ -505,7 +525,8 @@ pub(super) fn connect_any_except<'a>(
                 }
                 else => {
                     failures.shared_sort_by_key(|(index, rank, _)| (*index, *rank));
-                    return Err(ConnectFailures { failures: failures.into_iter().map(|(_, _, failure)| failure).collect() });
+                    let failures = failures.into_iter().map(|(_, _, failure)| failure).collect();
+                    return Err(ConnectFailures { failures });
                 }
             }
         }

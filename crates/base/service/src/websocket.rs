@@ -84,10 +84,12 @@ async fn run(upgrade: OnUpgrade, mut messages: mpsc::Receiver<Message>) -> io::R
         tokio::select! {
             read = &mut reading => return write(&mut writer, CLOSE, &read?).await,
             Some(ping) = pinged.recv() => write(&mut writer, PONG, &ping).await?,
-            message = messages.recv() => match message.unwrap_or(Message::Close(1000, String::new())) {
-                Message::Text(text) => write(&mut writer, TEXT, &text).await?,
-                Message::Close(code, reason) => break (code, reason),
-            },
+            message = messages.recv() => {
+                match message.unwrap_or(Message::Close(1000, String::new())) {
+                    Message::Text(text) => write(&mut writer, TEXT, &text).await?,
+                    Message::Close(code, reason) => break (code, reason),
+                }
+            }
         }
     };
 

@@ -38,7 +38,12 @@ pub fn offsets_of_groups<'a>(
         }
 
         let mut unsupported = groups.to_vec();
-        unsupported.retain(|group| matches!(results.get(group), Some(Err(error)) if error.is_unsupported_version()));
+        unsupported.retain(|group| {
+            matches!(
+                results.get(group),
+                Some(Err(error)) if error.is_unsupported_version()
+            )
+        });
 
         for groups in unsupported.chunks(CONCURRENT_REQUESTS) {
             let mut requests = JoinSet::new();

@@ -53,7 +53,11 @@ macro_rules! named {
 
             /// Returns the value with this name, ignoring case, or else `Unknown`.
             pub fn parse(name: &str) -> $type {
-                $type::ALL.iter().copied().find(|variant| variant.name().eq_ignore_ascii_case(name)).unwrap_or($type::Unknown)
+                $type::ALL
+                    .iter()
+                    .copied()
+                    .find(|variant| variant.name().eq_ignore_ascii_case(name))
+                    .unwrap_or($type::Unknown)
             }
         }
 
@@ -68,7 +72,17 @@ pub(super) use named;
 
 named! {
     /// The state of a group.
-    GroupState { Unknown, PreparingRebalance, CompletingRebalance, Stable, Dead, Empty, Assigning, Reconciling, NotReady }
+    GroupState {
+        Unknown,
+        PreparingRebalance,
+        CompletingRebalance,
+        Stable,
+        Dead,
+        Empty,
+        Assigning,
+        Reconciling,
+        NotReady
+    }
 }
 
 named! {

@@ -23,7 +23,16 @@ use crate::error::{ApiError, ClientError};
 
 named! {
     /// The state of a transaction.
-    TransactionState { Unknown, Ongoing, PrepareAbort, PrepareCommit, CompleteAbort, CompleteCommit, Empty, PrepareEpochFence }
+    TransactionState {
+        Unknown,
+        Ongoing,
+        PrepareAbort,
+        PrepareCommit,
+        CompleteAbort,
+        CompleteCommit,
+        Empty,
+        PrepareEpochFence
+    }
 }
 
 /// Selects transactions to list. An empty list or `None` matches all.

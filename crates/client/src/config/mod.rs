@@ -757,7 +757,14 @@ fn is_known(key: &str) -> bool {
         || EXTRA_SECURITY_PROPERTIES.iter().any(|(name, _)| *name == key)
         || key.starts_with("config.providers.")
         // Serializers and deserializers read these settings themselves.
-        || ["key.serializer.", "value.serializer.", "key.deserializer.", "value.deserializer."].iter().any(|prefix| key.starts_with(prefix))
+        || [
+            "key.serializer.",
+            "value.serializer.",
+            "key.deserializer.",
+            "value.deserializer.",
+        ]
+        .iter()
+        .any(|prefix| key.starts_with(prefix))
 }
 
 #[cfg(test)]

@@ -260,7 +260,12 @@ pub enum RequestError {
         api: ApiKey,
         timeout: Duration,
     },
-    #[error("the broker {peer} does not support {} at any version this client speaks ({}){}", name(*api), Versions(*ours), BrokerVersions(*theirs))]
+    #[error(
+        "the broker {peer} does not support {} at any version this client speaks ({}){}",
+        name(*api),
+        Versions(*ours),
+        BrokerVersions(*theirs)
+    )]
     UnsupportedVersion {
         peer: SocketAddr,
         api: ApiKey,

@@ -434,7 +434,12 @@ impl PendingCall {
         if let Ok(millis @ 1..) = u64::try_from(throttle_time_ms)
             && self.version >= first_throttled_version(self.api)
         {
-            tracing::debug!(peer = %self.connection.peer(), api = self.api.name(), millis, "throttled");
+            tracing::debug!(
+                peer = %self.connection.peer(),
+                api = self.api.name(),
+                millis,
+                "throttled"
+            );
             self.connection
                 .handle
                 .shared
@@ -685,7 +690,9 @@ impl Connection {
 
                 tokio::select! {
                     _ = stopped.wait_for(|stopped| *stopped) => {
-                        return shared.upgrade().is_some_and(|shared| shared.state().closed != Some(Disconnect::ClosedHere));
+                        return shared.upgrade().is_some_and(|shared| {
+                            shared.state().closed != Some(Disconnect::ClosedHere)
+                        });
                     }
                     () = idle => {
                         if let (Some(shared), Some(max_idle)) = (shared.upgrade(), max_idle) {

@@ -23,7 +23,10 @@ pub enum ConsumerError {
         offset: i64,
     },
     /// The log was truncated below the position, and there is no reset policy.
-    #[error("the log of {partition} was truncated below the position {offset}{}", DisplayEndOffset(*.end_offset))]
+    #[error(
+        "the log of {partition} was truncated below the position {offset}{}",
+        DisplayEndOffset(*.end_offset)
+    )]
     LogTruncation {
         partition: TopicPartition,
         offset: i64,

@@ -502,7 +502,11 @@ impl Driver {
     ) -> Result<Option<AcquiredRecordIter>, ShareConsumerError> {
         let code = ErrorCode::from_code(data.error_code);
         if code.is_error() {
-            tracing::debug!(partition = %partition.topic_partition, error = code.name(), "the broker rejected a share fetch");
+            tracing::debug!(
+                partition = %partition.topic_partition,
+                error = code.name(),
+                "the broker rejected a share fetch"
+            );
             self.fetch_timers
                 .entry(node)
                 .or_default()

@@ -204,7 +204,13 @@ impl Gcs {
         let response = match field("type") {
             "service_account" => {
                 let now = now_ms / 1000;
-                let claims = serde_json::json!({"iss": field("client_email"), "scope": SCOPE, "aud": issuer, "iat": now, "exp": now + 3600});
+                let claims = serde_json::json!({
+                    "iss": field("client_email"),
+                    "scope": SCOPE,
+                    "aud": issuer,
+                    "iat": now,
+                    "exp": now + 3600,
+                });
                 let signed = sign_jwt(field("private_key").as_bytes(), None, &claims)
                     .map_err(|problem| format!("private_key {problem}"))?;
                 let fields = [

@@ -267,7 +267,11 @@ impl Directory {
     /// Returns warnings about ways in which these revoked users could still connect.
     #[doc(hidden)]
     pub fn revocation_warnings(&self, revoked: &[&str]) -> Vec<String> {
-        let unknown = revoked.iter().filter(|holder| self.state.ledger.incomplete.iter().any(|name| name == **holder)).map(|holder| {
+        let incomplete = &self.state.ledger.incomplete;
+        let unknown = revoked
+            .iter()
+            .filter(|holder| incomplete.iter().any(|name| name == **holder));
+        let unknown = unknown.map(|holder| {
             format!(
                 "an older release issued certificates for {holder} and recorded only the last: if \
                  an earlier one has leaked, start over with a new directory"

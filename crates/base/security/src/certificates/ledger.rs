@@ -49,8 +49,18 @@ impl IssuedCertificates {
     }
 
     pub(super) fn to_json(&self) -> Value {
-        let entry = |entry: &Entry| json!({"holder": entry.holder, "serial": STANDARD.encode(&entry.serial), "notAfter": entry.not_after, "revoked": entry.is_revoked});
-        json!({"certificates": self.entries.iter().map(entry).collect::<Vec<_>>(), "incomplete": self.incomplete})
+        let entry = |entry: &Entry| {
+            json!({
+                "holder": entry.holder,
+                "serial": STANDARD.encode(&entry.serial),
+                "notAfter": entry.not_after,
+                "revoked": entry.is_revoked,
+            })
+        };
+        json!({
+            "certificates": self.entries.iter().map(entry).collect::<Vec<_>>(),
+            "incomplete": self.incomplete,
+        })
     }
 
     /// Adds the first certificate in `pem` to the ledger, if any.

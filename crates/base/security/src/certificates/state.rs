@@ -116,7 +116,11 @@ impl State {
         let json = json!({
             "hosts": self.hosts,
             "advertisedHost": self.advertised_host,
-            "passwords": self.passwords.iter().map(|(user, password)| (user, password.expose())).collect_map(),
+            "passwords": self
+                .passwords
+                .iter()
+                .map(|(user, password)| (user, password.expose()))
+                .collect_map(),
             "nodePassword": self.node_password.expose(),
             "certificate": self.authority.certificate(),
             "key": self.authority.0.key.expose(),

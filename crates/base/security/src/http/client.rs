@@ -231,7 +231,9 @@ impl ClientInner {
             None => tokio::select! {
                 biased;
                 response = sending => response,
-                () = expired => return Err(HttpErrorKind::TimedOut.timeout_error("response", limit)),
+                () = expired => {
+                    return Err(HttpErrorKind::TimedOut.timeout_error("response", limit));
+                }
             },
         };
         Ok((response.map_err(|error| self.failure(&error))?, began))

@@ -76,16 +76,37 @@ impl ServiceCommand {
                     token,
                 } = &**context;
 
-                let security = security.as_ref().map(|Security { client, logins, tls, trust, rules, user, password }| {
-                    json!({
-                        "client": client, "logins": logins, "tls": tls, "trust": trust, "rules": rules,
-                        "user": user, "password": password.expose(),
-                    })
-                });
+                let security = security.as_ref().map(
+                    |Security {
+                         client,
+                         logins,
+                         tls,
+                         trust,
+                         rules,
+                         user,
+                         password,
+                     }| {
+                        json!({
+                            "client": client,
+                            "logins": logins,
+                            "tls": tls,
+                            "trust": trust,
+                            "rules": rules,
+                            "user": user,
+                            "password": password.expose(),
+                        })
+                    },
+                );
                 let content = json!({
-                    "bootstrapServers": bootstrap_servers, "listen": listen, "security": security, "properties": properties,
-                    "inContainer": in_container, "siblings": siblings, "siblingTopics": sibling_topics,
-                    "token": token.as_ref().map(Secret::expose), "brokerHost": broker_host,
+                    "bootstrapServers": bootstrap_servers,
+                    "listen": listen,
+                    "security": security,
+                    "properties": properties,
+                    "inContainer": in_container,
+                    "siblings": siblings,
+                    "siblingTopics": sibling_topics,
+                    "token": token.as_ref().map(Secret::expose),
+                    "brokerHost": broker_host,
                 });
                 encode_line("start", &content)
             }
@@ -141,7 +162,12 @@ impl Report {
                 token,
             }) => encode_line(
                 "ready",
-                &json!({ "line": text, "url": url, "topics": topics, "token": token.as_ref().map(Secret::expose) }),
+                &json!({
+                    "line": text,
+                    "url": url,
+                    "topics": topics,
+                    "token": token.as_ref().map(Secret::expose),
+                }),
             ),
             Report::Alive(loggers) => encode_line("alive", &json!(loggers)),
             Report::FailedConnectors(names) => encode_line("connectors", &json!(names)),

@@ -441,9 +441,12 @@ impl Server {
                     }
                     return self.api.report(Failure::Evicted(client.address));
                 }
-                () = sleep(STALL_TIMEOUT) => if !client.has_asked.swap(false, Ordering::Relaxed) && !client.slot.is_busy() {
-                    return self.api.report(Failure::TooLong(client.address));
-                },
+                () = sleep(STALL_TIMEOUT) => {
+                    let has_asked = client.has_asked.swap(false, Ordering::Relaxed);
+                    if !has_asked && !client.slot.is_busy() {
+                        return self.api.report(Failure::TooLong(client.address));
+                    }
+                }
             }
         };
 

@@ -8,7 +8,10 @@ use std::fmt::Write;
 /// Returns whether a character is a control (C0, DEL, C1), line separator or bidirectional control.
 pub fn is_terminal_control(character: char) -> bool {
     character.is_control()
-        || matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+        || matches!(
+            character,
+            '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}'
+        )
 }
 
 /// Appends a character's escape. The escapes are JSON's, so escaped JSON keeps its meaning.

@@ -100,7 +100,10 @@ fn has_all_connect_topics(stem: &str, exists: &dyn Fn(&str) -> bool) -> bool {
 /// [`TopicOwner::from_name`], for callers that would otherwise store secrets unencrypted.
 pub fn may_be_connect_configs(topic: &str, exists: &dyn Fn(&str) -> bool) -> bool {
     TopicOwner::from_name(topic, exists) == Some(TopicOwner::ConnectConfigs)
-        || matches!(split_connect_suffix(topic), Some((stem, TopicOwner::ConnectConfigs)) if has_all_connect_topics(stem, exists))
+        || matches!(
+            split_connect_suffix(topic),
+            Some((stem, TopicOwner::ConnectConfigs)) if has_all_connect_topics(stem, exists)
+        )
 }
 
 /// Returns whether groups with this protocol type exist only for a service's leader election.

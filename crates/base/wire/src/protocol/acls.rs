@@ -6,7 +6,10 @@
 use std::fmt;
 
 macro_rules! words {
-    ($(#[$doc:meta])* $type:ident { $($(#[$variant_doc:meta])* $variant:ident = $code:literal $name:literal,)* }) => {
+    (
+        $(#[$doc:meta])*
+        $type:ident { $($(#[$variant_doc:meta])* $variant:ident = $code:literal $name:literal,)* }
+    ) => {
         $(#[$doc])*
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[repr(i8)]
@@ -21,7 +24,11 @@ macro_rules! words {
             pub const ALL: &[$type] = &[$($type::$variant),*];
 
             pub fn from_code(code: i8) -> $type {
-                $type::ALL.iter().copied().find(|variant| variant.code() == code).unwrap_or($type::Unknown)
+                $type::ALL
+                    .iter()
+                    .copied()
+                    .find(|variant| variant.code() == code)
+                    .unwrap_or($type::Unknown)
             }
 
             pub fn code(self) -> i8 {

@@ -206,7 +206,15 @@ impl Reader {
         }
     }
 
-    fixed!(i8 get_i8 i8, i16 get_i16 i16, u16 get_u16 u16, i32 get_i32 i32, u32 get_u32 u32, i64 get_i64 i64, f64 get_f64 f64);
+    fixed!(
+        i8 get_i8 i8,
+        i16 get_i16 i16,
+        u16 get_u16 u16,
+        i32 get_i32 i32,
+        u32 get_u32 u32,
+        i64 get_i64 i64,
+        f64 get_f64 f64
+    );
 
     pub fn bool(&mut self) -> Result<bool, DecodeError> {
         Ok(self.i8()? != 0)
@@ -512,7 +520,15 @@ impl Writer {
         self.referenced.push((self.copied.len(), chunk));
     }
 
-    put!(i8 put_i8 i8, i16 put_i16 i16, u16 put_u16 u16, i32 put_i32 i32, u32 put_u32 u32, i64 put_i64 i64, f64 put_f64 f64);
+    put!(
+        i8 put_i8 i8,
+        i16 put_i16 i16,
+        u16 put_u16 u16,
+        i32 put_i32 i32,
+        u32 put_u32 u32,
+        i64 put_i64 i64,
+        f64 put_f64 f64
+    );
 
     pub fn bool(&mut self, value: bool) {
         self.i8(i8::from(value));

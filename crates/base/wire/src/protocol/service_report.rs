@@ -51,7 +51,14 @@ pub fn to_json(services: &[ServiceReport]) -> String {
             .find(|(state, _)| *state == service.state)
             .map(|(_, name)| *name);
         let (ended_ms, cause) = service.last_end.clone().unzip();
-        json!({ "name": service.name, "state": state, "ends": service.ends, "endedMs": ended_ms, "cause": cause, "failed": service.failed })
+        json!({
+            "name": service.name,
+            "state": state,
+            "ends": service.ends,
+            "endedMs": ended_ms,
+            "cause": cause,
+            "failed": service.failed,
+        })
     };
     services.iter().map(entry).collect::<Value>().to_string()
 }

@@ -2,7 +2,8 @@
 //! Nothing here writes them, and this build's broker neither accepts nor serves them.
 //!
 //! ```text
-//!   offset i64, length i32 | crc u32, magic i8, attributes i8, [timestamp i64 from magic 1 on], key (i32, bytes), value (i32, bytes)
+//!   offset i64, length i32 | crc u32, magic i8, attributes i8, [timestamp i64 from magic 1 on],
+//!                            key (i32, bytes), value (i32, bytes)
 //! ```
 //! The value of a compressed message contains the actual messages. With magic 1 their offsets are
 //! relative, and the wrapper has the offset of the last one.
