@@ -284,9 +284,16 @@ impl Dispatcher {
         json!({
             "login": login,
             "isLoggedIn": is_in,
-            "user": visitor.and_then(|visitor| visitor.sampler.clients.login.as_ref()).map(|login| &login.user),
+            "user": visitor
+                .and_then(|visitor| visitor.sampler.clients.login.as_ref())
+                .map(|login| &login.user),
             "cluster": if is_in || has_choice { settings.name() } else { "" },
-            "clusters": self.clusters.iter().filter(|_| has_choice).map(|cluster| cluster.settings.name()).collect::<Value>(),
+            "clusters": self
+                .clusters
+                .iter()
+                .filter(|_| has_choice)
+                .map(|cluster| cluster.settings.name())
+                .collect::<Value>(),
             "bootstrap": told(settings.bootstrap_servers()),
             "cliFlags": visitor.map(|visitor| visitor.sampler.clients.cli_flags()),
             "version": told(env!("CARGO_PKG_VERSION")),

@@ -51,7 +51,12 @@ pub(crate) fn paginate<'a, T>(
         .map(|search| search.trim().to_lowercase())
         .filter(|search| !search.is_empty())
     {
-        rows.retain(|row| matches!(key(row, "name"), Some(SortKey::Text(name)) if name.to_lowercase().contains(&search)));
+        rows.retain(|row| {
+            matches!(
+                key(row, "name"),
+                Some(SortKey::Text(name)) if name.to_lowercase().contains(&search)
+            )
+        });
     }
 
     let is_descending = call.flag("descending")?;

@@ -136,7 +136,13 @@ impl<'a> ChangePlan<'a> {
             ..
         } = self;
         json!({
-            "sentences": sentences, "warnings": warnings, "command": command, "confirm": confirm, "table": table, "pinned": pinned, "isDone": false,
+            "sentences": sentences,
+            "warnings": warnings,
+            "command": command,
+            "confirm": confirm,
+            "table": table,
+            "pinned": pinned,
+            "isDone": false,
         })
     }
 }

@@ -151,16 +151,44 @@ pub static ROUTES: &[Route] = &[
     route!(Change "topic/delete", topics::delete, "topic"),
     route!(Read "configs", configs::list, "resource name"),
     route!(Change "configs/alter", configs::alter, "resource name changes"),
-    route!(Stream "records/scan", records::scan, "topic partition from offset time filter FORMATS limit cursor"),
+    route!(
+        Stream "records/scan",
+        records::scan,
+        "topic partition from offset time filter FORMATS limit cursor"
+    ),
     route!(Stream "records/table", records::latest_by_key, "topic filter FORMATS offset limit"),
     route!(Read "record", records::details, "topic partition offset FORMATS"),
-    route!(Download "records/export", records::export, "topic partition from offset time filter FORMATS limit cursor as"),
-    route!(Change "records/produce", produce::single_record, "topic partition key value headers").with_large_body(),
-    route!(Change "records/resend", produce::resend, "topic partition offset to key value headers keepsBytes").with_large_body(),
-    route!(Change "records/import", produce::import, "topic lines keepsPartitions keepsBytes").with_large_body(),
+    route!(
+        Download "records/export",
+        records::export,
+        "topic partition from offset time filter FORMATS limit cursor as"
+    ),
+    route!(
+        Change "records/produce",
+        produce::single_record,
+        "topic partition key value headers"
+    )
+    .with_large_body(),
+    route!(
+        Change "records/resend",
+        produce::resend,
+        "topic partition offset to key value headers keepsBytes"
+    )
+    .with_large_body(),
+    route!(
+        Change "records/import",
+        produce::import,
+        "topic lines keepsPartitions keepsBytes"
+    )
+    .with_large_body(),
     route!(Read "groups", groups::list, "PAGING type internal"),
     route!(Read "group", groups::details, "group"),
-    route!(Change "group/reset", groups::reset, "group topic partitions to value").with_large_body(),
+    route!(
+        Change "group/reset",
+        groups::reset,
+        "group topic partitions to value"
+    )
+    .with_large_body(),
     route!(Change "group/delete-offsets", groups::delete_offsets, "group topic"),
     route!(Change "group/delete", groups::delete, "group"),
     route!(Read "brokers", brokers::list, ""),

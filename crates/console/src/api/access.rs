@@ -434,13 +434,16 @@ async fn credentials(call: &ApiCall) -> Result<BTreeMap<String, Vec<(&'static st
 pub(crate) async fn users(call: &ApiCall) -> Result<Value> {
     let credential =
         |(mechanism, iterations)| json!({"mechanism": mechanism, "iterations": iterations});
-    let rows = credentials(call)
-        .await?
-        .into_iter()
-        .map(|(name, all)| json!({"name": name, "credentials": all.into_iter().map(credential).collect::<Value>()}));
-    Ok(
-        json!({"rows": rows.collect::<Value>(), "hasSingleStore": call.admin().await?.has_single_user_store().await?}),
-    )
+    let rows = credentials(call).await?.into_iter().map(|(name, all)| {
+        json!({
+            "name": name,
+            "credentials": all.into_iter().map(credential).collect::<Value>(),
+        })
+    });
+    Ok(json!({
+        "rows": rows.collect::<Value>(),
+        "hasSingleStore": call.admin().await?.has_single_user_store().await?,
+    }))
 }
 
 /// Returns the user, the mechanism, the existing credential's iterations and the CLI command.
@@ -604,9 +607,12 @@ pub(crate) async fn quotas(call: &ApiCall) -> Result<Value> {
             strict: false,
         })
         .await?;
-    Ok(
-        json!({"rows": quotas.iter().map(|(entity, values)| json!({"entity": entity, "values": values})).collect::<Value>()}),
-    )
+    Ok(json!({
+        "rows": quotas
+            .iter()
+            .map(|(entity, values)| json!({"entity": entity, "values": values}))
+            .collect::<Value>(),
+    }))
 }
 
 pub(crate) async fn alter_quotas(call: &ApiCall) -> Result<ChangePlan<'_>> {

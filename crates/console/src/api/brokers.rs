@@ -36,7 +36,13 @@ fn quorum_json(info: &QuorumInfo) -> Value {
             .zip(replica.last_fetch_timestamp)
             .map(|(now_ms, fetched)| now_ms.saturating_sub(fetched).max(0));
         let lag = end.saturating_sub(replica.log_end_offset.max(0)).max(0);
-        json!({"id": replica.replica_id, "role": role, "end": long_as_string(replica.log_end_offset), "lag": long_as_string(lag), "lastFetchMs": silence})
+        json!({
+            "id": replica.replica_id,
+            "role": role,
+            "end": long_as_string(replica.log_end_offset),
+            "lag": long_as_string(lag),
+            "lastFetchMs": silence,
+        })
     };
 
     let nodes: Value = info
@@ -49,7 +55,12 @@ fn quorum_json(info: &QuorumInfo) -> Value {
                 .map(|replica| node(replica, "observer")),
         )
         .collect();
-    json!({"leader": info.leader_id, "epoch": info.leader_epoch, "highWatermark": long_as_string(info.high_watermark), "nodes": nodes})
+    json!({
+        "leader": info.leader_id,
+        "epoch": info.leader_epoch,
+        "highWatermark": long_as_string(info.high_watermark),
+        "nodes": nodes,
+    })
 }
 
 /// Completes the commands that the balancer's status and each of its problems suggest.
@@ -144,12 +155,29 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
             .iter()
             .flat_map(RegisteredBrokers::all)
             .find(|broker| broker.id == id);
-        let disks = view.snapshot.disks.get(&id).into_iter().flatten().map(|disk| {
-            json!({"path": disk.path, "bytes": disk.bytes, "totalBytes": disk.total_bytes, "usableBytes": disk.usable_bytes, "isOffline": disk.is_offline})
-        });
+        let disks = view
+            .snapshot
+            .disks
+            .get(&id)
+            .into_iter()
+            .flatten()
+            .map(|disk| {
+                json!({
+                    "path": disk.path,
+                    "bytes": disk.bytes,
+                    "totalBytes": disk.total_bytes,
+                    "usableBytes": disk.usable_bytes,
+                    "isOffline": disk.is_offline,
+                })
+            });
         json!({
-            "id": id, "address": broker.map(|broker| format!("{}:{}", broker.host, broker.port)), "rack": broker.and_then(|broker| broker.rack.as_ref()),
-            "isUp": registered.as_ref().map(|_| broker.is_some_and(|broker| !broker.is_fenced)), "leaders": leaders, "replicas": replicas, "notPreferred": not_preferred,
+            "id": id,
+            "address": broker.map(|broker| format!("{}:{}", broker.host, broker.port)),
+            "rack": broker.and_then(|broker| broker.rack.as_ref()),
+            "isUp": registered.as_ref().map(|_| broker.is_some_and(|broker| !broker.is_fenced)),
+            "leaders": leaders,
+            "replicas": replicas,
+            "notPreferred": not_preferred,
             "disks": disks.collect::<Value>(),
         })
     };
@@ -161,15 +189,32 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
     answer["features"] = Value::from_iter(features.iter().flat_map(|all| {
         all.supported.iter().map(|(name, supported)| {
             let level = all.finalized.get(name).map(|finalized| finalized.max);
-            let releases =
-                [level, Some(supported.min), Some(supported.max)].map(|level| MetadataVersion(level?).name().filter(|_| name == METADATA_VERSION));
-            json!({"name": name, "level": level, "min": supported.min, "max": supported.max, "releases": releases})
+            let releases = [level, Some(supported.min), Some(supported.max)].map(|level| {
+                MetadataVersion(level?)
+                    .name()
+                    .filter(|_| name == METADATA_VERSION)
+            });
+            json!({
+                "name": name,
+                "level": level,
+                "min": supported.min,
+                "max": supported.max,
+                "releases": releases,
+            })
         })
     }));
 
-    answer["moves"] = Value::from_iter(moves.iter().flatten().take(MAX_ROWS).map(|(at, reassignment)| {
-        json!({"topic": at.topic, "partition": at.partition, "replicas": reassignment.replicas, "adding": reassignment.adding_replicas, "removing": reassignment.removing_replicas})
-    }));
+    answer["moves"] = Value::from_iter(moves.iter().flatten().take(MAX_ROWS).map(
+        |(at, reassignment)| {
+            json!({
+                "topic": at.topic,
+                "partition": at.partition,
+                "replicas": reassignment.replicas,
+                "adding": reassignment.adding_replicas,
+                "removing": reassignment.removing_replicas,
+            })
+        },
+    ));
     answer["gaps"]
         .as_array_mut()
         .into_iter()
@@ -374,11 +419,14 @@ pub(crate) async fn reassign(call: &ApiCall) -> Result<ChangePlan<'_>> {
         }),
     );
 
-    let entry = |(partition, now, replicas): &(
-        TopicPartition,
-        TopicPartitionInfo,
-        Option<Vec<i32>>,
-    )| json!({"topic": partition.topic, "partition": partition.partition, "replicas": replicas.as_ref().unwrap_or(&now.replicas)});
+    let entry =
+        |(partition, now, replicas): &(TopicPartition, TopicPartitionInfo, Option<Vec<i32>>)| {
+            json!({
+                "topic": partition.topic,
+                "partition": partition.partition,
+                "replicas": replicas.as_ref().unwrap_or(&now.replicas),
+            })
+        };
     let file =
         json!({"version": 1, "partitions": moves.iter().map(entry).collect::<Value>()}).to_string();
     let tool = call.tool("kafka-reassign-partitions");

@@ -80,8 +80,15 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
             .find(|synonym| synonym.source != own)
             .map(|synonym| synonym.value.as_ref());
         json!({
-            "name": entry.name, "value": shown(entry.value.as_ref()), "default": shown(default.unwrap_or(entry.value.as_ref().filter(|_| entry.source != own))),
-            "source": entry.source.name(), "isOwn": entry.source == own, "isSecret": entry.is_sensitive, "isReadOnly": entry.is_read_only,
+            "name": entry.name,
+            "value": shown(entry.value.as_ref()),
+            "default": shown(
+                default.unwrap_or(entry.value.as_ref().filter(|_| entry.source != own)),
+            ),
+            "source": entry.source.name(),
+            "isOwn": entry.source == own,
+            "isSecret": entry.is_sensitive,
+            "isReadOnly": entry.is_read_only,
             "doc": entry.documentation,
         })
     };

@@ -146,9 +146,10 @@ fn sink_lag(info: &Value, snapshot: Option<&Snapshot>) -> Option<i64> {
 /// Returns the last non-fatal error of a connector or task. Only ottla's workers report it.
 fn last_error(part: &Value) -> Option<Value> {
     let error = &part["last_error"];
-    Some(
-        json!({"message": mask_url_passwords(error["message"].as_str()?), "timeMs": error["timestamp"].as_i64()?}),
-    )
+    Some(json!({
+        "message": mask_url_passwords(error["message"].as_str()?),
+        "timeMs": error["timestamp"].as_i64()?,
+    }))
 }
 
 /// Returns whether a connector may be stuck without having failed: retrying, or `UNASSIGNED`.
@@ -178,8 +179,12 @@ fn task_progress(numbers: &Value) -> Value {
         .filter(|_| staleness.is_none())
         .map(|(age, delay)| age.saturating_sub(delay));
     json!({
-        "lag": long_as_string(numbers["lag"].as_i64()), "behindMs": staleness.or(last_delay), "behindAgeMs": measured, "recordAgeMs": age,
-        "commitTimeMs": numbers["last_commit_timestamp"].as_i64(), "heldPartitions": numbers["held_partitions"].as_u64().unwrap_or(0),
+        "lag": long_as_string(numbers["lag"].as_i64()),
+        "behindMs": staleness.or(last_delay),
+        "behindAgeMs": measured,
+        "recordAgeMs": age,
+        "commitTimeMs": numbers["last_commit_timestamp"].as_i64(),
+        "heldPartitions": numbers["held_partitions"].as_u64().unwrap_or(0),
     })
 }
 
@@ -195,16 +200,32 @@ async fn connector_row(
         let worker = str_or_empty(&task["worker_id"]);
         let progress =
             task_progress(&progress[str_or_empty(&info["name"])][task["id"].to_string()]);
-        json!({"id": task["id"], "state": task["state"], "worker": worker, "trace": trace(task), "lastError": last_error(task), "progress": progress})
+        json!({
+            "id": task["id"],
+            "state": task["state"],
+            "worker": worker,
+            "trace": trace(task),
+            "lastError": last_error(task),
+            "progress": progress,
+        })
     };
     let group = sink_group(info, snapshot);
     let delay = async { mirror_delay(call, snapshot?, &info["config"]).await }.await;
     json!({
-        "name": info["name"], "type": str_or_empty(&info["type"]), "class": str_or_empty(&info["config"][CLASS]), "state": state_of(status),
-        "trace": trace(&status["connector"]), "tasks": array_or_empty(&status["tasks"]).iter().map(task).collect::<Value>(),
-        "lag": long_as_string(sink_lag(info, snapshot)), "lagSeconds": group.and_then(|group| group.seconds.last()), "delayMs": delay,
-        "deadLetterTopic": dead_letter_topic(info).ok(), "lastError": last_error(&status["connector"]),
-        "ledgerEntries": ledger_entries(status).len(), "isJar": status["connector"]["runtime"] == "java", "isDegraded": is_degraded(status),
+        "name": info["name"],
+        "type": str_or_empty(&info["type"]),
+        "class": str_or_empty(&info["config"][CLASS]),
+        "state": state_of(status),
+        "trace": trace(&status["connector"]),
+        "tasks": array_or_empty(&status["tasks"]).iter().map(task).collect::<Value>(),
+        "lag": long_as_string(sink_lag(info, snapshot)),
+        "lagSeconds": group.and_then(|group| group.seconds.last()),
+        "delayMs": delay,
+        "deadLetterTopic": dead_letter_topic(info).ok(),
+        "lastError": last_error(&status["connector"]),
+        "ledgerEntries": ledger_entries(status).len(),
+        "isJar": status["connector"]["runtime"] == "java",
+        "isDegraded": is_degraded(status),
     })
 }
 
@@ -218,17 +239,32 @@ fn ledger_entry(call: &ApiCall, rest: &RestClient, connector: &str, entry: &Valu
     let command = cli_command(call, rest, &words);
     let fix = mask_url_passwords(str_or_empty(&entry["cure"]))
         .replace(&format!("ottla connect {words}"), &format!("'{command}'"));
-    let sighting = |sighting: &Value| json!({"offset": sighting["offset"].as_str(), "timeMs": sighting["timestamp"].as_i64().unwrap_or_default()});
+    let sighting = |sighting: &Value| {
+        json!({
+            "offset": sighting["offset"].as_str(),
+            "timeMs": sighting["timestamp"].as_i64().unwrap_or_default(),
+        })
+    };
     json!({
-        "table": str_or_empty(&entry["table"]), "column": entry["column"].as_str(), "count": long_as_string(entry["count"].as_i64()),
-        "problem": mask_url_passwords(str_or_empty(&entry["problem"])), "commands": Vec::from_iter(fix.contains(&command).then_some(&command)),
-        "cure": fix, "first": sighting(&entry["first"]), "last": sighting(&entry["last"]),
+        "table": str_or_empty(&entry["table"]),
+        "column": entry["column"].as_str(),
+        "count": long_as_string(entry["count"].as_i64()),
+        "problem": mask_url_passwords(str_or_empty(&entry["problem"])),
+        "commands": Vec::from_iter(fix.contains(&command).then_some(&command)),
+        "cure": fix,
+        "first": sighting(&entry["first"]),
+        "last": sighting(&entry["last"]),
     })
 }
 
 fn table_snapshot(snapshot: &Value) -> Value {
     let error = snapshot["error"].as_str().map(mask_url_passwords);
-    json!({"table": str_or_empty(&snapshot["table"]), "state": str_or_empty(&snapshot["state"]), "rows": long_as_string(snapshot["rows"].as_i64()), "error": error})
+    json!({
+        "table": str_or_empty(&snapshot["table"]),
+        "state": str_or_empty(&snapshot["state"]),
+        "rows": long_as_string(snapshot["rows"].as_i64()),
+        "error": error,
+    })
 }
 
 pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
@@ -370,13 +406,35 @@ pub(crate) async fn details(call: &ApiCall) -> Result<Value> {
         let shown = secrets.shown(name, str_or_empty(value));
         json!({"name": name, "isSecret": shown.is_none(), "value": shown})
     });
-    let offset = |entry: &Value| json!({"partition": mask_url_passwords(&entry["partition"].to_string()), "offset": entry["offset"].to_string()});
+    let offset = |entry: &Value| {
+        json!({
+            "partition": mask_url_passwords(&entry["partition"].to_string()),
+            "offset": entry["offset"].to_string(),
+        })
+    };
     Ok(json!({
-        "connector": connector_row(call, &info, &status, &progress.unwrap_or_default(), snapshot.as_deref()).await, "config": config.collect::<Value>(),
-        "topics": array_or_empty(&topics[name]["topics"]), "group": (info["type"] == "sink" && info["config"].is_object()).then(|| sink_group_id(&info)),
-        "ledger": ledger_entries(&status).iter().map(|entry| ledger_entry(call, rest, name, entry)).collect::<Value>(),
+        "connector": connector_row(
+            call,
+            &info,
+            &status,
+            &progress.unwrap_or_default(),
+            snapshot.as_deref(),
+        )
+        .await,
+        "config": config.collect::<Value>(),
+        "topics": array_or_empty(&topics[name]["topics"]),
+        "group": (info["type"] == "sink" && info["config"].is_object())
+            .then(|| sink_group_id(&info)),
+        "ledger": ledger_entries(&status)
+            .iter()
+            .map(|entry| ledger_entry(call, rest, name, entry))
+            .collect::<Value>(),
         "snapshots": snapshots_of(&status).iter().map(table_snapshot).collect::<Value>(),
-        "offsets": array_or_empty(&offsets["offsets"]).iter().take(MAX_ROWS).map(offset).collect::<Value>(),
+        "offsets": array_or_empty(&offsets["offsets"])
+            .iter()
+            .take(MAX_ROWS)
+            .map(offset)
+            .collect::<Value>(),
     }))
 }
 
@@ -387,7 +445,13 @@ pub(crate) async fn plugins(call: &ApiCall) -> Result<Value> {
         .await?
         .get("/connector-plugins")
         .await?;
-    let row = |plugin: &Value| json!({"class": str_or_empty(&plugin["class"]), "type": str_or_empty(&plugin["type"]), "version": str_or_empty(&plugin["version"])});
+    let row = |plugin: &Value| {
+        json!({
+            "class": str_or_empty(&plugin["class"]),
+            "type": str_or_empty(&plugin["type"]),
+            "version": str_or_empty(&plugin["version"]),
+        })
+    };
     Ok(json!({"rows": array_or_empty(&plugins).iter().map(row).collect::<Value>()}))
 }
 
@@ -505,7 +569,13 @@ pub(crate) async fn validate(call: &ApiCall) -> Result<Value> {
     let keys = definitions.map(|definition| {
         let is_secret = definition["type"] == "PASSWORD";
         let default = definition["default_value"].as_str().filter(|_| !is_secret);
-        json!({"name": definition["name"], "isRequired": definition["required"] == true, "isSecret": is_secret, "default": default, "doc": str_or_empty(&definition["documentation"])})
+        json!({
+            "name": definition["name"],
+            "isRequired": definition["required"] == true,
+            "isSecret": is_secret,
+            "default": default,
+            "doc": str_or_empty(&definition["documentation"]),
+        })
     });
     let errors = edit
         .errors()
@@ -766,13 +836,25 @@ pub(crate) async fn dead_letters(call: &ApiCall) -> Result<Value> {
     let rows = causes.iter().map(|cause| {
         let message = mask_url_passwords(&cause.message);
         json!({
-            "cause": message, "stage": cause.stage, "message": message, "count": cause.count, "firstTime": long_as_string(cause.times.0), "lastTime": long_as_string(cause.times.1),
-            "example": {"topic": queue.topic, "partition": cause.partition, "offset": long_as_string(cause.offset)},
+            "cause": message,
+            "stage": cause.stage,
+            "message": message,
+            "count": cause.count,
+            "firstTime": long_as_string(cause.times.0),
+            "lastTime": long_as_string(cause.times.1),
+            "example": {
+                "topic": queue.topic,
+                "partition": cause.partition,
+                "offset": long_as_string(cause.offset),
+            },
         })
     });
-    Ok(
-        json!({"topic": queue.topic, "waiting": causes.iter().map(|cause| cause.count).sum::<u64>(), "causes": rows.collect::<Value>(), "notes": []}),
-    )
+    Ok(json!({
+        "topic": queue.topic,
+        "waiting": causes.iter().map(|cause| cause.count).sum::<u64>(),
+        "causes": rows.collect::<Value>(),
+        "notes": [],
+    }))
 }
 
 pub(crate) async fn replay(call: &ApiCall) -> Result<ChangePlan<'_>> {

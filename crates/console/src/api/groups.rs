@@ -102,13 +102,26 @@ pub(crate) async fn details(call: &ApiCall) -> Result<Value> {
     let offset = |(partition, status): &(TopicPartition, PartitionStatus)| {
         let position = &status.position;
         json!({
-            "topic": partition.topic, "partition": partition.partition, "committed": long_as_string(position.committed), "end": long_as_string(position.log.end),
-            "lag": long_as_string(position.committed.and(position.unread())), "firstUnread": long_as_string(position.first_unread()), "member": current.member_of(status).map(|member| &member.id),
-            "lagSeconds": position.committed.and(position.lag_ms(current.sampled_ms)).map(|ms| ms as f64 / 1000.0), "deleted": long_as_string(position.deleted()),
+            "topic": partition.topic,
+            "partition": partition.partition,
+            "committed": long_as_string(position.committed),
+            "end": long_as_string(position.log.end),
+            "lag": long_as_string(position.committed.and(position.unread())),
+            "firstUnread": long_as_string(position.first_unread()),
+            "member": current.member_of(status).map(|member| &member.id),
+            "lagSeconds": position
+                .committed
+                .and(position.lag_ms(current.sampled_ms))
+                .map(|ms| ms as f64 / 1000.0),
+            "deleted": long_as_string(position.deleted()),
         })
     };
 
-    let history = json!({"times": view.snapshot.times, "lags": group.lags.to_json(), "seconds": group.seconds.to_json()});
+    let history = json!({
+        "times": view.snapshot.times,
+        "lags": group.lags.to_json(),
+        "seconds": group.seconds.to_json(),
+    });
     let mut answer = json!({"group": group.row(), "history": history, "notes": current.notes()});
     answer["denied"] = if view.stale.is_none() {
         permissions::denied_on_group(call, name).await
@@ -117,10 +130,28 @@ pub(crate) async fn details(call: &ApiCall) -> Result<Value> {
     };
     answer["offsets"] = current.partitions.iter().map(offset).collect();
     answer["members"] = Value::from_iter(current.members().iter().map(|member| {
-        let assignment = by_topic(member.assignment.iter().map(|partition| (&partition.topic, partition.partition)));
-        let assignment: Value =
-            assignment.into_iter().map(|(topic, partitions)| json!({"topic": topic, "partitions": partitions})).collect();
-        json!({"id": member.id, "clientId": member.client_id, "host": member.host, "instanceId": member.instance_id, "assignment": assignment})
+        let assignment = by_topic(
+            member
+                .assignment
+                .iter()
+                .map(|partition| (&partition.topic, partition.partition)),
+        );
+        let assignment: Value = assignment
+            .into_iter()
+            .map(|(topic, partitions)| {
+                json!({
+                    "topic": topic,
+                    "partitions": partitions,
+                })
+            })
+            .collect();
+        json!({
+            "id": member.id,
+            "clientId": member.client_id,
+            "host": member.host,
+            "instanceId": member.instance_id,
+            "assignment": assignment,
+        })
     }));
     Ok(view.add_freshness(answer))
 }

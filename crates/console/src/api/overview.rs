@@ -75,7 +75,13 @@ fn from_health_check(check: &Value) -> Value {
             str_or_empty(&check["name"])
         };
         let links = links(subject, array_or_empty(&finding["items"]));
-        let mut shown = json!({"severity": finding["severity"], "message": message, "advice": advice, "commands": finding["commands"], "links": links});
+        let mut shown = json!({
+            "severity": finding["severity"],
+            "message": message,
+            "advice": advice,
+            "commands": finding["commands"],
+            "links": links,
+        });
 
         // The message of the cause already tells of it.
         if finding["isEffect"] == true {
@@ -190,7 +196,13 @@ fn check_result(
             format!("{}, none {state}", pluralize(total, page))
         }
     });
-    json!({"name": format!("{page}s"), "status": status, "summary": summary, "findings": Vec::from_iter(finding), "notChecked": not_checked})
+    json!({
+        "name": format!("{page}s"),
+        "status": status,
+        "summary": summary,
+        "findings": Vec::from_iter(finding),
+        "notChecked": not_checked,
+    })
 }
 
 fn own_groups(snapshot: &Snapshot) -> usize {
@@ -442,9 +454,13 @@ pub(crate) async fn overview(call: &ApiCall) -> Result<Value> {
     let snapshot = &*view.snapshot;
 
     let unchecked = |reason: &str| {
-        vec![
-            json!({"name": "cluster", "status": "unknown", "summary": null, "findings": [], "notChecked": [reason]}),
-        ]
+        vec![json!({
+            "name": "cluster",
+            "status": "unknown",
+            "summary": null,
+            "findings": [],
+            "notChecked": [reason],
+        })]
     };
     let mut checks: Vec<Value> = match health.as_deref() {
         Some(Ok(report)) => array_or_empty(&report["checks"])
@@ -492,9 +508,21 @@ pub(crate) async fn overview(call: &ApiCall) -> Result<Value> {
     groups.shared_sort_by_cached_key(|group| std::cmp::Reverse(group.lag()));
 
     let mut answer = view.add_freshness(json!({
-        "status": status, "clusterId": snapshot.cluster_id, "checks": checks, "brokers": snapshot.brokers.len(), "topics": count,
-        "partitions": partitions, "groups": own_groups(snapshot), "bytes": snapshot.disks.values().flatten().map(|disk| disk.bytes).reduce(i64::saturating_add),
-        "rate": snapshot.rates.last(), "history": {"times": snapshot.times, "rates": snapshot.rates.to_json()},
+        "status": status,
+        "clusterId": snapshot.cluster_id,
+        "checks": checks,
+        "brokers": snapshot.brokers.len(),
+        "topics": count,
+        "partitions": partitions,
+        "groups": own_groups(snapshot),
+        "bytes": snapshot
+            .disks
+            .values()
+            .flatten()
+            .map(|disk| disk.bytes)
+            .reduce(i64::saturating_add),
+        "rate": snapshot.rates.last(),
+        "history": {"times": snapshot.times, "rates": snapshot.rates.to_json()},
     }));
     answer["internalPartitions"] = (snapshot
         .topics
@@ -575,7 +603,11 @@ pub(crate) async fn find(call: &ApiCall) -> Result<Value> {
 
     let mut hits: Vec<_> = names.into_iter().filter_map(rank).collect();
     hits.shared_sort_by_key(|(rank, ..)| *rank);
-    Ok(
-        json!({"hits": hits.into_iter().take(MAX_SEARCH_RESULTS).map(|(_, page, name)| link(page, name)).collect::<Value>()}),
-    )
+    Ok(json!({
+        "hits": hits
+            .into_iter()
+            .take(MAX_SEARCH_RESULTS)
+            .map(|(_, page, name)| link(page, name))
+            .collect::<Value>(),
+    }))
 }

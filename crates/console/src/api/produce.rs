@@ -218,7 +218,12 @@ fn cli_command(call: &ApiCall, topic: &str, records: &[ParsedRecord]) -> String 
             line["headers"] = record
                 .headers
                 .iter()
-                .map(|header| json!({"key": bytes(Some(&header.key)), "value": bytes(header.value.as_deref())}))
+                .map(|header| {
+                    json!({
+                        "key": bytes(Some(&header.key)),
+                        "value": bytes(header.value.as_deref()),
+                    })
+                })
                 .collect();
         }
         if let Some(partition) = record.partition {

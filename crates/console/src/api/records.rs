@@ -116,7 +116,12 @@ pub(crate) async fn scan(call: &ApiCall, events: &EventStream) -> Result<()> {
                 if is_last { judge.remarks() } else { Vec::new() },
             ]
             .concat();
-            let mut event = json!({"scanned": long_as_string(scan.scanned), "left": long_as_string(scan.left()), "skipped": "0", "cursor": scan.cursor()});
+            let mut event = json!({
+                "scanned": long_as_string(scan.scanned),
+                "left": long_as_string(scan.left()),
+                "skipped": "0",
+                "cursor": scan.cursor(),
+            });
             event["records"] = to_json(rows.drain(..));
             event["covered"] = scan.covered();
             event["notes"] = notes.into();
@@ -243,8 +248,19 @@ async fn tail_topic(
             if (is_over && !rows.is_empty())
                 || ((is_over || !is_backward) && told.is_none_or(|told| told.elapsed() > pause))
             {
-                let range = |(partition, offsets): (&i32, &std::ops::Range<i64>)| json!({"partition": partition, "from": long_as_string(offsets.start), "to": long_as_string(offsets.end)});
-                let mut event = json!({"scanned": long_as_string(scanned + scan.scanned), "skipped": long_as_string(skipped), "cursor": null, "isLast": false});
+                let range = |(partition, offsets): (&i32, &std::ops::Range<i64>)| {
+                    json!({
+                        "partition": partition,
+                        "from": long_as_string(offsets.start),
+                        "to": long_as_string(offsets.end),
+                    })
+                };
+                let mut event = json!({
+                    "scanned": long_as_string(scanned + scan.scanned),
+                    "skipped": long_as_string(skipped),
+                    "cursor": null,
+                    "isLast": false,
+                });
                 event["left"] = long_as_string(if is_over { 0 } else { scan.left() });
                 event["notes"] = scan.notes.clone().into();
                 room = allowance.after(rows.len());
@@ -286,7 +302,16 @@ pub(crate) async fn latest_by_key(call: &ApiCall, events: &EventStream) -> Resul
     let mut latest = BTreeMap::<(Box<[u8]>, i32), i64>::new();
     let mut bytes = 0;
     let mut keyless = false;
-    let event = |scan: &Scan<'_>, keys: usize| json!({"records": [], "keys": keys, "scanned": long_as_string(scan.scanned), "left": long_as_string(scan.left()), "notes": scan.notes, "isLast": false});
+    let event = |scan: &Scan<'_>, keys: usize| {
+        json!({
+            "records": [],
+            "keys": keys,
+            "scanned": long_as_string(scan.scanned),
+            "left": long_as_string(scan.left()),
+            "notes": scan.notes,
+            "isLast": false,
+        })
+    };
     let began = Instant::now();
     let mut told = Instant::now();
 

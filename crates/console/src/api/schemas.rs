@@ -76,7 +76,10 @@ pub(crate) async fn details(call: &ApiCall) -> Result<Value> {
         .and_then(|resolved| resolved.parse())
         .map(|schema| schema.pretty().to_string());
     let schema = json!({
-        "version": found.version, "id": found.id, "type": found.schema.schema_type.name(), "text": pretty.unwrap_or_else(|_| found.schema.text.to_string()),
+        "version": found.version,
+        "id": found.id,
+        "type": found.schema.schema_type.name(),
+        "text": pretty.unwrap_or_else(|_| found.schema.text.to_string()),
         "references": found.schema.references.iter().map(Reference::to_json).collect::<Value>(),
     });
     let has_own_level = registry
@@ -91,9 +94,13 @@ pub(crate) async fn details(call: &ApiCall) -> Result<Value> {
         .referenced_by(subject, version)
         .await
         .unwrap_or_default();
-    Ok(
-        json!({"versions": versions, "schema": schema, "level": level, "hasOwnLevel": has_own_level, "referencedBy": referrers}),
-    )
+    Ok(json!({
+        "versions": versions,
+        "schema": schema,
+        "level": level,
+        "hasOwnLevel": has_own_level,
+        "referencedBy": referrers,
+    }))
 }
 
 pub(crate) async fn diff(call: &ApiCall) -> Result<Value> {
@@ -109,9 +116,12 @@ pub(crate) async fn diff(call: &ApiCall) -> Result<Value> {
         '+' => "added",
         _ => "same",
     };
-    Ok(
-        json!({"lines": lines.into_iter().map(|(mark, text)| json!({"change": change(mark), "text": text})).collect::<Value>()}),
-    )
+    Ok(json!({
+        "lines": lines
+            .into_iter()
+            .map(|(mark, text)| json!({"change": change(mark), "text": text}))
+            .collect::<Value>(),
+    }))
 }
 
 fn cli_command(call: &ApiCall, words: &str) -> Result<String> {

@@ -75,12 +75,24 @@ pub(crate) async fn details(call: &ApiCall) -> Result<Value> {
             .because(format!("topic '{name}' is new"))
             .advise("try again in a moment")
     })?;
-    let partitions = topic.metadata.partitions.iter().zip(&topic.partitions).map(|(info, log)| {
-        json!({
-            "partition": info.partition, "leader": info.leader, "replicas": info.replicas, "isr": info.isr, "start": long_as_string(log.start), "end": long_as_string(log.end),
-            "bytes": log.bytes, "remoteBytes": log.remote_bytes, "pending": long_as_string(log.pending),
-        })
-    });
+    let partitions = topic
+        .metadata
+        .partitions
+        .iter()
+        .zip(&topic.partitions)
+        .map(|(info, log)| {
+            json!({
+                "partition": info.partition,
+                "leader": info.leader,
+                "replicas": info.replicas,
+                "isr": info.isr,
+                "start": long_as_string(log.start),
+                "end": long_as_string(log.end),
+                "bytes": log.bytes,
+                "remoteBytes": log.remote_bytes,
+                "pending": long_as_string(log.pending),
+            })
+        });
 
     let largest = topic
         .partitions
@@ -90,7 +102,11 @@ pub(crate) async fn details(call: &ApiCall) -> Result<Value> {
     let skew = largest
         .zip(topic.records().filter(|all| *all > 0))
         .map(|(largest, all)| largest as f64 * topic.partitions.len() as f64 / all as f64);
-    let mut answer = json!({"topic": topic.row(), "skew": skew, "history": {"times": snapshot.times, "rates": topic.rates.to_json()}});
+    let mut answer = json!({
+        "topic": topic.row(),
+        "skew": skew,
+        "history": {"times": snapshot.times, "rates": topic.rates.to_json()},
+    });
     answer["partitions"] = partitions.collect();
     answer["denied"] = if view.stale.is_none() {
         permissions::denied_on_topic(call, name).await
@@ -134,12 +150,19 @@ pub(crate) async fn producers(call: &ApiCall) -> Result<Value> {
     }
 
     producers.shared_sort_by_key(|(_, state)| std::cmp::Reverse(state.last_timestamp));
-    let rows = producers.iter().take(MAX_PRODUCERS).map(|(partition, producer)| {
-        json!({
-            "partition": partition, "producerId": long_as_string(producer.producer_id), "epoch": producer.producer_epoch, "lastSequence": producer.last_sequence,
-            "lastTime": long_as_string(producer.last_timestamp), "transactionStart": long_as_string(producer.current_transaction_start_offset),
-        })
-    });
+    let rows = producers
+        .iter()
+        .take(MAX_PRODUCERS)
+        .map(|(partition, producer)| {
+            json!({
+                "partition": partition,
+                "producerId": long_as_string(producer.producer_id),
+                "epoch": producer.producer_epoch,
+                "lastSequence": producer.last_sequence,
+                "lastTime": long_as_string(producer.last_timestamp),
+                "transactionStart": long_as_string(producer.current_transaction_start_offset),
+            })
+        });
     Ok(json!({"rows": rows.collect::<Value>()}))
 }
 

@@ -142,7 +142,12 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
     let held = |(partition, state): &(TopicPartition, ProducerState)| {
         let start = state.current_transaction_start_offset;
         let end = ends.get(partition).and_then(|end| end.as_ref().ok());
-        json!({"topic": partition.topic, "partition": partition.partition, "start": long_as_string(start), "heldBack": long_as_string(end.zip(start).map(|(end, start)| end.offset - start))})
+        json!({
+            "topic": partition.topic,
+            "partition": partition.partition,
+            "start": long_as_string(start),
+            "heldBack": long_as_string(end.zip(start).map(|(end, start)| end.offset - start)),
+        })
     };
     let mut by_producer: BTreeMap<i64, Vec<(TopicPartition, ProducerState)>> = BTreeMap::new();
     open.into_iter().for_each(|open| {
@@ -166,8 +171,13 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
             .map(|start| now_ms.saturating_sub(start));
         let partitions = own.map(|entry| held(&entry)).collect::<Value>();
         rows.push(json!({
-            "id": id, "producerId": long_as_string(transaction.producer_id), "state": transaction.state.name(), "ageMs": age, "timeoutMs": transaction.transaction_timeout_ms,
-            "isHanging": false, "partitions": partitions,
+            "id": id,
+            "producerId": long_as_string(transaction.producer_id),
+            "state": transaction.state.name(),
+            "ageMs": age,
+            "timeoutMs": transaction.transaction_timeout_ms,
+            "isHanging": false,
+            "partitions": partitions,
         }));
     }
 
@@ -184,8 +194,13 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
     {
         let age = now_ms.saturating_sub(state.last_timestamp);
         rows.push(json!({
-            "id": null, "producerId": long_as_string(state.producer_id), "state": "Unknown", "ageMs": age, "timeoutMs": null,
-            "isHanging": age > HANGING_TXN_AGE_MS, "partitions": [held(open)],
+            "id": null,
+            "producerId": long_as_string(state.producer_id),
+            "state": "Unknown",
+            "ageMs": age,
+            "timeoutMs": null,
+            "isHanging": age > HANGING_TXN_AGE_MS,
+            "partitions": [held(open)],
         }));
     }
 

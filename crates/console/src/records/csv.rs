@@ -47,7 +47,12 @@ pub(crate) fn line(record: &PrintableRecord<'_>, formats: Formats) -> String {
             },
         });
 
-    let header = |header: &ottla_client::RecordHeader| json!({"key": text(&header.key, Format::AUTO), "value": header.value.as_ref().map(|value| text(value, formats.headers))});
+    let header = |header: &ottla_client::RecordHeader| {
+        json!({
+            "key": text(&header.key, Format::AUTO),
+            "value": header.value.as_ref().map(|value| text(value, formats.headers)),
+        })
+    };
     let headers = (!record.headers.is_empty()).then(|| {
         quote_csv_text(
             &record

@@ -46,9 +46,8 @@ fn to_jq_condition(field: &Value) -> Result<String> {
             } else {
                 format!("[{list}]")
             };
-            format!(
-                r#" | if type == "object" and has({name}) then .[{name}] else .{list}{indexes} end | ."#
-            )
+            let has_key = format!(r#"type == "object" and has({name})"#);
+            format!(" | if {has_key} then .[{name}] else .{list}{indexes} end | .")
         }
         (.., name) => format!("[{name}]"),
     };
@@ -71,9 +70,10 @@ fn to_jq_condition(field: &Value) -> Result<String> {
         (is @ ("==" | "!="), _) => {
             format!(r#"if type == "string" then . {is} {string} else . {is} {literal} end"#)
         }
-        (is, Ok(Value::Number(_))) => format!(
-            r#"if type == "string" then tonumber? else . end | type == "number" and . {is} {literal}"#
-        ),
+        (is, Ok(Value::Number(_))) => {
+            let to_number = r#"if type == "string" then tonumber? else . end"#;
+            format!(r#"{to_number} | type == "number" and . {is} {literal}"#)
+        }
         // Exclude missing fields, because jq orders null before every string.
         (is, _) => format!(". != null and . {is} {literal}"),
     };

@@ -104,7 +104,13 @@ fn render_part(pieces: &TextSpans, stored: &[u8], shown: DataFormat, format: For
         DataFormat::Json(None) => (format.name(), None),
         DataFormat::Json(Some(id)) => ("json", Some(id.to_string())),
     };
-    json!({"kind": kind, "text": pieces.text(), "bytes": stored.len(), "isCut": pieces.is_cut, "schema": schema})
+    json!({
+        "kind": kind,
+        "text": pieces.text(),
+        "bytes": stored.len(),
+        "isCut": pieces.is_cut,
+        "schema": schema,
+    })
 }
 
 /// Renders the headers. `room` maps the bytes used so far to the next value's size limit.
@@ -127,7 +133,11 @@ fn headers(
             used += room(used) - pieces.room;
             render_part(&pieces, value, DataFormat::Bytes, format)
         });
-        json!({"name": TextSpans::from_bytes(key, Format::TEXT, Layout::OneLine, MAX_LIST_BYTES).text(), "value": value})
+        json!({
+            "name": TextSpans::from_bytes(key, Format::TEXT, Layout::OneLine, MAX_LIST_BYTES)
+                .text(),
+            "value": value,
+        })
     };
 
     record
@@ -146,7 +156,12 @@ pub(crate) fn row(
     formats: Formats,
 ) -> Value {
     let seen = lens.view(record);
-    let mut row = json!({"partition": record.partition, "offset": long_as_string(record.offset), "time": long_as_string(record.timestamp), "undecoded": lens.problem()});
+    let mut row = json!({
+        "partition": record.partition,
+        "offset": long_as_string(record.offset),
+        "time": long_as_string(record.timestamp),
+        "undecoded": lens.problem(),
+    });
     for (at, part) in [
         seen.key.zip(record.key.as_ref()),
         seen.value.zip(record.value.as_ref()),

@@ -162,11 +162,26 @@ impl Topic {
 
     pub(crate) fn row(&self) -> Value {
         json!({
-            "name": self.name(), "isInternal": self.is_internal(), "partitions": self.partitions.len(), "replicas": self.replicas(),
-            "offline": self.offline(), "underReplicated": self.under_replicated(), "records": long_as_string(self.records()), "bytes": self.bytes(),
-            "rate": self.rates.last(), "trend": self.rates.trend(), "readers": self.readers, "retentionMs": long_as_string(self.retention_ms),
-            "cleanupPolicy": self.cleanup_policy, "purpose": self.keeper.map(|owner| to_sentence(owner.purpose())),
-            "isTiered": self.is_tiered, "remoteBytes": self.remote_bytes(), "pending": long_as_string(sum(self.partitions.iter().map(|partition| partition.pending))),
+            "name": self.name(),
+            "isInternal": self.is_internal(),
+            "partitions": self.partitions.len(),
+            "replicas": self.replicas(),
+            "offline": self.offline(),
+            "underReplicated": self.under_replicated(),
+            "records": long_as_string(self.records()),
+            "bytes": self.bytes(),
+            "rate": self.rates.last(),
+            "trend": self.rates.trend(),
+            "readers": self.readers,
+            "retentionMs": long_as_string(self.retention_ms),
+            "cleanupPolicy": self.cleanup_policy,
+            "purpose": self.keeper.map(|owner| to_sentence(owner.purpose())),
+            "isTiered": self.is_tiered,
+            "remoteBytes": self.remote_bytes(),
+            "pending": long_as_string(sum(self
+                .partitions
+                .iter()
+                .map(|partition| partition.pending))),
         })
     }
 }
@@ -220,11 +235,23 @@ impl Group {
             _ => self.label(),
         };
         json!({
-            "name": self.name, "type": self.kind_name(), "protocol": self.protocol, "state": self.state.name(),
-            "members": self.members.as_ref().map(Vec::len), "topics": self.topics().take(10).collect::<Value>(), "lag": long_as_string(self.lag()),
-            "lagSeconds": self.seconds.last(), "catchUpSeconds": self.catch_up_seconds(), "rate": rates.consumed_per_second,
-            "isStalled": status == Status::Stalled, "trend": self.lags.trend(), "isInternal": self.is_internal(),
-            "status": status.name(), "label": label, "idle": self.idle_text(), "keepsUp": rates.seconds_to_catch_up == Some(0.0),
+            "name": self.name,
+            "type": self.kind_name(),
+            "protocol": self.protocol,
+            "state": self.state.name(),
+            "members": self.members.as_ref().map(Vec::len),
+            "topics": self.topics().take(10).collect::<Value>(),
+            "lag": long_as_string(self.lag()),
+            "lagSeconds": self.seconds.last(),
+            "catchUpSeconds": self.catch_up_seconds(),
+            "rate": rates.consumed_per_second,
+            "isStalled": status == Status::Stalled,
+            "trend": self.lags.trend(),
+            "isInternal": self.is_internal(),
+            "status": status.name(),
+            "label": label,
+            "idle": self.idle_text(),
+            "keepsUp": rates.seconds_to_catch_up == Some(0.0),
         })
     }
 }

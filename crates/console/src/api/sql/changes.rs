@@ -54,9 +54,13 @@ pub(crate) async fn execute(call: &ApiCall) -> Result<ChangePlan<'_>> {
             Effect::DropWithTopic(name) => {
                 // A source declared earlier in this script is missing or outdated in the server's
                 // catalog.
-                if statements[..at].iter().any(|earlier| matches!(&earlier.does, Effect::Declare { source, .. } if source == name)) {
-                    let problem =
-                        Cause::Invalid.because(format!("the script creates {name}, so no preview can tell which topic it deletes"));
+                let is_declared_earlier = statements[..at].iter().any(|earlier| {
+                    matches!(&earlier.does, Effect::Declare { source, .. } if source == name)
+                });
+                if is_declared_earlier {
+                    let problem = Cause::Invalid.because(format!(
+                        "the script creates {name}, so no preview can tell which topic it deletes"
+                    ));
                     return Err(problem.advise("run the statement with DELETE TOPIC alone"));
                 }
 

@@ -32,9 +32,11 @@ pub(crate) async fn script_kind(call: &ApiCall) -> Result<Value> {
     let steps = split_script(call.text("sql")?)?;
     let query = as_query(call, &steps).map(|(query, _)| query);
     let can_export = query.is_some_and(|query| is_ad_hoc(&query.text));
-    Ok(
-        json!({"isChange": query.is_none(), "isEndless": query.is_some_and(ScriptStatement::is_endless), "canExport": can_export}),
-    )
+    Ok(json!({
+        "isChange": query.is_none(),
+        "isEndless": query.is_some_and(ScriptStatement::is_endless),
+        "canExport": can_export,
+    }))
 }
 
 pub(crate) async fn query(call: &ApiCall, events: &EventStream) -> Result<()> {

@@ -179,7 +179,12 @@ impl ResultBuffer {
             QueryBackend::Topics => "topics",
             QueryBackend::DeclaredTopics => "standIn",
         };
-        let mut event = json!({"origin": origin, "skipped": self.skipped.to_string(), "isCut": self.is_cut, "isLast": is_last});
+        let mut event = json!({
+            "origin": origin,
+            "skipped": self.skipped.to_string(),
+            "isCut": self.is_cut,
+            "isLast": is_last,
+        });
         event["columns"] = self.columns.take();
         event["progress"] = self.progress.clone().filter(|_| !is_last).into();
         for (name, items) in [

@@ -40,17 +40,32 @@ pub(crate) async fn catalog(call: &ApiCall) -> Result<Value> {
         describe(rest, "SHOW TABLES;"),
         describe(rest, "SHOW QUERIES;")
     )?;
-    let source = |entry: &Value, kind: &str| json!({"name": entry["name"], "type": kind, "topic": entry["topic"], "format": str_or_empty(&entry["valueFormat"])});
+    let source = |entry: &Value, kind: &str| {
+        json!({
+            "name": entry["name"],
+            "type": kind,
+            "topic": entry["topic"],
+            "format": str_or_empty(&entry["valueFormat"]),
+        })
+    };
     let streams = array_or_empty(&streams["streams"]).iter();
     let tables = array_or_empty(&tables["tables"]).iter();
     let sources: Value = streams
         .map(|entry| source(entry, "STREAM"))
         .chain(tables.map(|entry| source(entry, "TABLE")))
         .collect();
-    let query = |query: &Value| json!({"id": query["id"], "state": str_or_empty(&query["state"]), "text": mask_url_passwords(str_or_empty(&query["queryString"])), "sinks": array_or_empty(&query["sinks"])});
-    Ok(
-        json!({"sources": sources, "queries": array_or_empty(&queries["queries"]).iter().map(query).collect::<Value>()}),
-    )
+    let query = |query: &Value| {
+        json!({
+            "id": query["id"],
+            "state": str_or_empty(&query["state"]),
+            "text": mask_url_passwords(str_or_empty(&query["queryString"])),
+            "sinks": array_or_empty(&query["sinks"]),
+        })
+    };
+    Ok(json!({
+        "sources": sources,
+        "queries": array_or_empty(&queries["queries"]).iter().map(query).collect::<Value>(),
+    }))
 }
 
 /// Fetches the server's catalog, which determines where a query runs.

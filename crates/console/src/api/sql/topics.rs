@@ -139,7 +139,10 @@ impl<'a> Reader<'a> {
             loop {
                 tokio::select! {
                     biased;
-                    () = &mut deadline, if has_end => break Err(Cause::Limit.because("the query was stopped after 2 minutes").advise(LIMIT_HINT)),
+                    () = &mut deadline, if has_end => {
+                        let problem = Cause::Limit.because("the query was stopped after 2 minutes");
+                        break Err(problem.advise(LIMIT_HINT));
+                    }
                     outcome = &mut work => break outcome,
                     // Skip the event if the browser is slow, because waiting would delay the limit
                     // checks.
@@ -178,7 +181,9 @@ impl<'a> Reader<'a> {
                 biased;
                 permit = &mut permit => {
                     answer.progress = None;
-                    return permit.map_err(|_| Cause::Failed.because("the console is no longer accepting queries"));
+                    return permit.map_err(|_| {
+                        Cause::Failed.because("the console is no longer accepting queries")
+                    });
                 }
                 _ = ticks.tick() => {
                     answer.progress = Some("waiting for other queries to end".to_owned());
