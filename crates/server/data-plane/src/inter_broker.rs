@@ -100,8 +100,11 @@ impl InterBrokerClient {
         let address = self
             .address(&image, broker)
             .ok_or(ErrorCode::NetworkException)?;
+        let purpose = Purpose::Coordination(R::KEY);
+        let timeout = self.request_timeout;
+
         let answer = tokio::select! {
-            answer = self.connections.call(Purpose::Coordination(R::KEY), address, request, self.request_timeout) => answer,
+            answer = self.connections.call(purpose, address, request, timeout) => answer,
             () = self.fenced(broker) => return Err(ErrorCode::NetworkException),
         };
         let response = answer.map_err(|error| self.report_failure(broker, address, &error))?;

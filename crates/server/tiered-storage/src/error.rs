@@ -16,7 +16,10 @@ pub enum RemoteError {
     /// The encryption key is missing or wrong.
     #[error("{0}")]
     Key(String),
-    #[error("{} is damaged at position {position}, so it is not uploaded: {reason}", path.display())]
+    #[error(
+        "{} is damaged at position {position}, so it is not uploaded: {reason}",
+        path.display()
+    )]
     LocalDamage {
         path: PathBuf,
         position: u64,

@@ -37,7 +37,14 @@ impl OwnerMarker {
     pub fn to_bytes(&self) -> Bytes {
         let store_id = self.store_id.to_string();
         let token = self.token.to_string();
-        json!({"clusterId": self.cluster_id, "storeId": store_id, "token": token, "crc": self.crc()}).to_string().into()
+        json!({
+            "clusterId": self.cluster_id,
+            "storeId": store_id,
+            "token": token,
+            "crc": self.crc(),
+        })
+        .to_string()
+        .into()
     }
 
     pub fn parse(bytes: &[u8]) -> Option<OwnerMarker> {

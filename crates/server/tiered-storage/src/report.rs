@@ -114,13 +114,23 @@ impl TierReport {
     pub fn add_to(&self, fields: &mut TaggedFields) {
         let partition = |(name, report): &(TopicPartition, PartitionReport)| {
             json!({
-                "topic": name.topic, "partition": name.partition, "stalledMs": report.stalled_ms, "problem": report.problem,
-                "remoteBytes": report.sizes.map(|sizes| sizes.remote_bytes), "pendingBytes": report.sizes.map(|sizes| sizes.pending_bytes),
+                "topic": name.topic,
+                "partition": name.partition,
+                "stalledMs": report.stalled_ms,
+                "problem": report.problem,
+                "remoteBytes": report.sizes.map(|sizes| sizes.remote_bytes),
+                "pendingBytes": report.sizes.map(|sizes| sizes.pending_bytes),
                 "unreadable": report.unreadable,
             })
         };
 
-        let backup = self.backup.as_ref().map(|backup| json!({"behindMs": backup.behind_ms, "intervalMs": backup.interval_ms, "problem": backup.problem}));
+        let backup = self.backup.as_ref().map(|backup| {
+            json!({
+                "behindMs": backup.behind_ms,
+                "intervalMs": backup.interval_ms,
+                "problem": backup.problem,
+            })
+        });
         let mut report =
             json!({"refused": self.refused, "problem": self.problem, "backup": backup});
         report["partitions"] = self.partitions.iter().map(partition).collect();

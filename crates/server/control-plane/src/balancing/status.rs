@@ -337,8 +337,19 @@ impl SharedBalancerStatus {
             "plannedBytes": sight.planned_bytes,
             "planned": sight.planned.iter().map(planned).collect::<Value>(),
             "ended": shown.ended.iter().map(ended).collect::<Value>(),
-            "unmended": sight.unresolved.iter().map(|problem| problem_to_json(problem, problem.cause.controller_advice().as_deref())).collect::<Value>(),
-            "notes": sight.notes.iter().cloned().chain(misspelling_warnings(image)).collect::<Value>(),
+            "unmended": sight
+                .unresolved
+                .iter()
+                .map(|problem| {
+                    problem_to_json(problem, problem.cause.controller_advice().as_deref())
+                })
+                .collect::<Value>(),
+            "notes": sight
+                .notes
+                .iter()
+                .cloned()
+                .chain(misspelling_warnings(image))
+                .collect::<Value>(),
         })
     }
 

@@ -233,45 +233,49 @@ impl ActiveController {
             reply,
         } = submitted;
 
-        let refusal = if deadline_ms
-            .is_some_and(|deadline_ms| self.clock.monotonic_ms() >= deadline_ms)
-        {
-            ErrorCode::RequestTimedOut
-        } else {
-            let earlier_decisions = self.decisions.len();
-            let executed = match quota {
-                Some(mut quota) => self.execute(&operation, &mut *quota, MAX_BATCH_BYTES, log),
-                None => self.execute(&operation, &mut unlimited, MAX_BATCH_BYTES, log),
+        let refusal =
+            if deadline_ms.is_some_and(|deadline_ms| self.clock.monotonic_ms() >= deadline_ms) {
+                ErrorCode::RequestTimedOut
+            } else {
+                let earlier_decisions = self.decisions.len();
+                let executed = match quota {
+                    Some(mut quota) => self.execute(&operation, &mut *quota, MAX_BATCH_BYTES, log),
+                    None => self.execute(&operation, &mut unlimited, MAX_BATCH_BYTES, log),
+                };
+
+                if let Some((_, decision)) = self.decisions.get_mut(earlier_decisions)
+                    && let Some(requester) = &requester
+                {
+                    decision.set_requester(requester);
+                }
+
+                match executed {
+                    // Even a read-only response must wait, because it may reflect uncommitted
+                    // records.
+                    Ok(response) => {
+                        self.responses.push_back((
+                            log.end_offset(),
+                            WaitingResponse {
+                                response,
+                                awaits_publication,
+                                reply,
+                            },
+                        ));
+                        return Ok(());
+                    }
+                    Err(QuorumError::Log(RaftLogError::Full(_))) => ErrorCode::KafkaStorageError,
+                    Err(QuorumError::BatchTooLarge { .. }) => ErrorCode::PolicyViolation,
+                    Err(QuorumError::Unwritable(error)) => {
+                        tracing::error!(
+                            %error,
+                            operation = operation.name(),
+                            "the operation returned a record that cannot be encoded"
+                        );
+                        ErrorCode::UnknownServerError
+                    }
+                    Err(error) => return Err(error),
+                }
             };
-
-            if let Some((_, decision)) = self.decisions.get_mut(earlier_decisions)
-                && let Some(requester) = &requester
-            {
-                decision.set_requester(requester);
-            }
-
-            match executed {
-                // Even a read-only response must wait, because it may reflect uncommitted records.
-                Ok(response) => {
-                    self.responses.push_back((
-                        log.end_offset(),
-                        WaitingResponse {
-                            response,
-                            awaits_publication,
-                            reply,
-                        },
-                    ));
-                    return Ok(());
-                }
-                Err(QuorumError::Log(RaftLogError::Full(_))) => ErrorCode::KafkaStorageError,
-                Err(QuorumError::BatchTooLarge { .. }) => ErrorCode::PolicyViolation,
-                Err(QuorumError::Unwritable(error)) => {
-                    tracing::error!(%error, operation = operation.name(), "the operation returned a record that cannot be encoded");
-                    ErrorCode::UnknownServerError
-                }
-                Err(error) => return Err(error),
-            }
-        };
 
         tracing::debug!(
             operation = operation.name(),

@@ -30,7 +30,10 @@ pub(super) fn delete_old_snapshots(
         oldest.last_timestamp_ms = match snapshots.last_contained_log_timestamp_ms(oldest.id) {
             Ok(timestamp_ms) => timestamp_ms,
             Err(error) => {
-                tracing::warn!(%error, "cannot read an old metadata snapshot, so its age is unknown");
+                tracing::warn!(
+                    %error,
+                    "cannot read an old metadata snapshot, so its age is unknown"
+                );
                 i64::MAX
             }
         };

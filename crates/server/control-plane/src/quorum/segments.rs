@@ -46,7 +46,10 @@ impl LogAfterSnapshot {
         // Sync first, because the latest snapshot's rename may not be durable after a crash.
         fs::sync_dir(dir)?;
         for path in self.surplus.iter().rev() {
-            tracing::info!(path = %path.display(), "deleting a segment that does not continue the newest metadata snapshot");
+            tracing::info!(
+                path = %path.display(),
+                "deleting a segment that does not continue the newest metadata snapshot"
+            );
             fs::remove_file(path)?;
         }
         fs::sync_dir(dir)

@@ -359,7 +359,10 @@ impl QuorumThread {
                 }
             }
             Err(error) => {
-                tracing::error!(%error, "the controller stops: its state cannot be trusted any more");
+                tracing::error!(
+                    %error,
+                    "the controller stops: its state cannot be trusted any more"
+                );
                 self.deactivate_controller(ErrorCode::UnknownServerError);
                 report_fatal_error(&self.failure, &error);
             }

@@ -36,14 +36,22 @@ macro_rules! description {
     ($response:ident $(, $topics:ident, $text:expr)?) => {
         impl GroupDescription for $response::DescribedGroup {
             fn denied(group_id: String) -> Self {
-                Self { group_id, error_code: ErrorCode::GroupAuthorizationFailed.code(), ..Default::default() }
+                Self {
+                    group_id,
+                    error_code: ErrorCode::GroupAuthorizationFailed.code(),
+                    ..Default::default()
+                }
             }
 
             fn shown(mut self, access: Access<'_>, with_operations: bool) -> Self {
                 $(
                     let visible = access.check_topics(Describe, $topics(&self));
                     if let Err(error) = visible {
-                        return Self { error_code: error.code(), error_message: Some($text.to_owned()), ..Self::denied(self.group_id) };
+                        return Self {
+                            error_code: error.code(),
+                            error_message: Some($text.to_owned()),
+                            ..Self::denied(self.group_id)
+                        };
                     }
                 )?
                 if with_operations && self.error_code == ErrorCode::None.code() {

@@ -698,9 +698,17 @@ impl GroupCoordinator {
             let runtime = Arc::clone(&self.runtime);
             let deleted = Arc::clone(&deleted);
             self.tasks.spawn(boxed(async move {
-                let forgotten = runtime.write(partition, move |shard, _| Ok(((), shard.on_topics_deleted(&deleted)))).await;
+                let forgotten = runtime
+                    .write(partition, move |shard, _| {
+                        Ok(((), shard.on_topics_deleted(&deleted)))
+                    })
+                    .await;
                 if let Err(error) = forgotten {
-                    tracing::warn!(partition, %error, "could not delete the offsets of deleted topics");
+                    tracing::warn!(
+                        partition,
+                        %error,
+                        "could not delete the offsets of deleted topics"
+                    );
                 }
             }));
         }

@@ -63,10 +63,16 @@ impl CoordinatorLog {
             origin: AppendOrigin::Coordinator,
             transaction,
         };
-        let appended = partition.append_as_coordinator(&batch, append, since_epoch).map_err(|error| {
-            tracing::debug!(topic = self.topic, %error, "failed to append to the coordinator's log");
-            error.error_code()
-        })?;
+        let appended = partition
+            .append_as_coordinator(&batch, append, since_epoch)
+            .map_err(|error| {
+                tracing::debug!(
+                    topic = self.topic,
+                    %error,
+                    "failed to append to the coordinator's log"
+                );
+                error.error_code()
+            })?;
         Ok(appended.first_offset)
     }
 }
@@ -194,17 +200,30 @@ impl CoordinatorLog {
         }
 
         while offset < end_offset {
-            let bytes = log.read_verified_up_to(offset, self.load_buffer_bytes, up_to).map_err(|error| {
-                tracing::error!(topic = self.topic, partition, offset, %error, "failed to read the coordinator's internal topic");
-                ErrorCode::KafkaStorageError
-            })?;
+            let bytes = log
+                .read_verified_up_to(offset, self.load_buffer_bytes, up_to)
+                .map_err(|error| {
+                    tracing::error!(
+                        topic = self.topic,
+                        partition,
+                        offset,
+                        %error,
+                        "failed to read the coordinator's internal topic"
+                    );
+                    ErrorCode::KafkaStorageError
+                })?;
             if bytes.is_empty() {
                 // Compaction may have removed the last records before `end_offset`.
                 break;
             }
             offset = visit_batches(&bytes, offset..limit(), visit).inspect_err(|error| {
                 let dir = log.dir();
-                tracing::error!(dir = %dir.display(), offset, %error, "a coordinator's log is damaged at or after this offset");
+                tracing::error!(
+                    dir = %dir.display(),
+                    offset,
+                    %error,
+                    "a coordinator's log is damaged at or after this offset"
+                );
             })?;
         }
 

@@ -174,7 +174,11 @@ impl MarkerWriter {
         let appended = partition
             .append_as_leader(&batch, append, -1)
             .map_err(|error| {
-                tracing::info!(partition = %topic_partition, %error, "a transaction marker was refused");
+                tracing::info!(
+                    partition = %topic_partition,
+                    %error,
+                    "a transaction marker was refused"
+                );
                 error.error_code()
             })?;
         Ok((partition, appended))

@@ -239,7 +239,11 @@ impl ShareCoordinator {
                     Ok(((), shard.keep_log_epochs(effects)))
                 });
                 if let Err(error) = forgotten.await {
-                    tracing::warn!(partition, %error, "could not delete the share group states of deleted topics");
+                    tracing::warn!(
+                        partition,
+                        %error,
+                        "could not delete the share group states of deleted topics"
+                    );
                 }
             }));
         }
@@ -276,7 +280,12 @@ impl ShareCoordinator {
                     self.pruned.lock().insert(partition, offset);
                 }
                 Err(error) => {
-                    tracing::warn!(partition, offset, %error, "the share group state could not be pruned")
+                    tracing::warn!(
+                        partition,
+                        offset,
+                        %error,
+                        "the share group state could not be pruned"
+                    )
                 }
             }
         }

@@ -80,7 +80,11 @@ impl StreamsTopics {
         let principal = Arc::clone(&ctx.principal);
         tokio::spawn(boxed(async move {
             let names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
-            tracing::info!(%principal, topics = names.join(", "), "creating internal topics of a streams group");
+            tracing::info!(
+                %principal,
+                topics = names.join(", "),
+                "creating internal topics of a streams group"
+            );
 
             let response = controller
                 .create_topics(CreateTopicsRequest { topics, ..request }, quota)

@@ -562,7 +562,12 @@ async fn report_marker_results(
             // The shard requested the markers during its load, which has not finished.
             Err(ErrorCode::CoordinatorLoadInProgress) => tokio::time::sleep(LOADING_BACKOFF).await,
             Err(error) => {
-                tracing::debug!(transactional_id = report.transactional_id, %error, "transaction marker results were not delivered to the coordinator, or were ignored");
+                tracing::debug!(
+                    transactional_id = report.transactional_id,
+                    %error,
+                    "transaction marker results were not delivered to the coordinator, or were \
+                     ignored"
+                );
                 return;
             }
             Ok(()) => return,

@@ -342,7 +342,10 @@ impl PendingFetch<'_> {
                 .map(|range| range.last_offset - range.first_offset + 1)
                 .sum::<i64>();
             again |= result.acquired.is_empty()
-                && matches!(&loaded.lock().state, State::Active(active) if active.next_fetch_offset() != candidate.fetch_offset);
+                && matches!(
+                    &loaded.lock().state,
+                    State::Active(active) if active.next_fetch_offset() != candidate.fetch_offset
+                );
             fetched.push(result);
         }
 

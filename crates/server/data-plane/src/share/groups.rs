@@ -300,7 +300,11 @@ pub fn initialize_in_background(broker: &Arc<Broker>, wanted: WantedStates) {
             .share_state_initialized(group_id.clone(), partitions, errors.is_empty())
             .await
         {
-            tracing::warn!(group = group_id, %error, "could not store the initialization of share partitions");
+            tracing::warn!(
+                group = group_id,
+                %error,
+                "could not store the initialization of share partitions"
+            );
         }
     }));
 }

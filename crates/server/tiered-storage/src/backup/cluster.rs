@@ -61,7 +61,10 @@ pub struct DeletedTopic {
     /// The highest leader epoch among the topic's partitions.
     pub leader_epoch: i32,
 }
-stored!(DeletedTopic: name, id, deleted_ms, kept_until_ms, configs, partitions, replication_factor, leader_epoch);
+stored!(
+    DeletedTopic: name, id, deleted_ms, kept_until_ms, configs, partitions, replication_factor,
+    leader_epoch
+);
 
 /// Returns whether a credential is a generated password that nobody has changed.
 fn is_imported(image: &MetadataImage, mechanism: i8, salt: &[u8]) -> bool {
@@ -360,7 +363,10 @@ pub struct ReplicaOffsets {
     pub high_watermark: i64,
     pub is_compacted: bool,
 }
-stored!(ReplicaOffsets: topic_id, partition, leader_epoch, log_start_offset, high_watermark, is_compacted);
+stored!(
+    ReplicaOffsets: topic_id, partition, leader_epoch, log_start_offset, high_watermark,
+    is_compacted
+);
 
 /// The one object that a broker writes in each backup interval in which something has changed.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -151,7 +151,10 @@ macro_rules! stored {
             impl Field for $name {
                 fn write(&self, writer: &mut Writer) -> Result<(), EncodeError> {
                     $(Field::write(&self.$field, writer)?;)*
-                    let later: &[TaggedField] = &[$($(TaggedField { tag: $tag, data: $crate::backup::format::encode(&self.$later)? }),*)?];
+                    let later: &[TaggedField] = &[$($(TaggedField {
+                        tag: $tag,
+                        data: $crate::backup::format::encode(&self.$later)?,
+                    }),*)?];
                     writer.tagged_fields(later, &TaggedFields::default());
                     Ok(())
                 }
@@ -160,7 +163,10 @@ macro_rules! stored {
                     $(let $field = Field::read(reader)?;)*
                     let mut fields = TaggedFields::default();
                     reader.tagged_fields(&mut fields, |_, _| Ok(false))?;
-                    Ok($name { $($field,)* $($($later: $crate::backup::format::decode_tagged_field(&fields, $tag)?,)*)? })
+                    Ok($name {
+                        $($field,)*
+                        $($($later: $crate::backup::format::decode_tagged_field(&fields, $tag)?,)*)?
+                    })
                 }
             }
         };

@@ -58,7 +58,10 @@ pub(super) struct BackupIndex {
     /// The latest batches, stored inline until they fill a separate object.
     tail: Bytes,
 }
-stored!(BackupIndex: time_ms, is_encrypted, log_start_offset, end_offset, last_epoch, max_timestamp, size_bytes, producers, pieces, tail);
+stored!(
+    BackupIndex: time_ms, is_encrypted, log_start_offset, end_offset, last_epoch, max_timestamp,
+    size_bytes, producers, pieces, tail
+);
 
 /// The changes to a partition's backup since its last index.
 #[derive(Clone, Debug, Default, PartialEq)]

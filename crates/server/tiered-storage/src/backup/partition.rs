@@ -61,8 +61,9 @@ pub struct RestoredPartition {
     pub warnings: Vec<String>,
 }
 stored!(
-    RestoredPartition: topic, topic_id, partition, leader_epoch, log_start_offset, end_offset, lost_offsets, complete_until_ms, producers,
-    tiered, index, is_only_local, warnings; 0 => is_loss_exact, 1 => has_source_offsets, 2 => corrections, 3 => has_missing_objects
+    RestoredPartition: topic, topic_id, partition, leader_epoch, log_start_offset, end_offset,
+    lost_offsets, complete_until_ms, producers, tiered, index, is_only_local, warnings;
+    0 => is_loss_exact, 1 => has_source_offsets, 2 => corrections, 3 => has_missing_objects
 );
 
 /// A partition to restore, as described by the metadata.

@@ -82,7 +82,8 @@ pub struct RestorePlan {
     pub retention: Option<RequiredRetention>,
 }
 stored!(
-    RestorePlan: cluster_id, old_cluster_id, old_owner, brokers, keeps_expired, metadata, partitions, groups, torn, warnings, positions;
+    RestorePlan: cluster_id, old_cluster_id, old_owner, brokers, keeps_expired, metadata,
+    partitions, groups, torn, warnings, positions;
     0 => has_stopped, 1 => unknown_topics, 2 => added_topics, 3 => connectors, 4 => retention
 );
 

@@ -210,7 +210,11 @@ impl QuorumThread {
                 Ok(answer)
             }
             Err(error) => {
-                tracing::error!(%error, ?asked, "the metadata log cannot be read for another replica");
+                tracing::error!(
+                    %error,
+                    ?asked,
+                    "the metadata log cannot be read for another replica"
+                );
                 let epoch = self.engine.epoch();
                 let leader_id = self.engine.leader_id();
                 let content = FetchedContent::Records(Default::default());

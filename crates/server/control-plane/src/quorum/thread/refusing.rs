@@ -104,8 +104,12 @@ impl QuorumThread {
             .values
             .iter()
             .filter_map(|value| MetadataRecord::from_value(value.clone()).ok());
-        let has_own_topic =
-            records.any(|(record, _)| matches!(record, MetadataRecord::Topic(topic) if topics.topic_by_id(topic.topic_id).is_some()));
+        let has_own_topic = records.any(|(record, _)| {
+            matches!(
+                record,
+                MetadataRecord::Topic(topic) if topics.topic_by_id(topic.topic_id).is_some()
+            )
+        });
         Ok(!topics.is_empty() && !has_own_topic)
     }
 }
