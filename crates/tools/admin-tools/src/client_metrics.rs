@@ -45,38 +45,47 @@ pub const SELECTORS: [&str; 6] = [
 ];
 
 fn command() -> Command {
-    let command = args::command("kafka-client-metrics", "Manage client metrics subscriptions")
-        .args(connection_args())
-        .next_help_heading("Actions")
-        .args([
-            flag("list", "List subscriptions"),
-            flag("describe", "Describe one or all subscriptions"),
-            flag("alter", "Create or update a subscription"),
-            flag("delete", "Delete a subscription"),
-        ])
-        .next_help_heading("Subscription")
-        .args([
-            value("name", "NAME", "Subscription name"),
-            flag("generate-name", "With --alter: generate a unique name"),
-            value("interval", "MS", "Push interval, such as 30s").long_help(
-                "Push interval, in milliseconds or with a unit such as 30s [default: 5 minutes]. \
-                 An empty value restores the default",
-            ),
-            value("metrics", "PREFIX,...", "Metric name prefixes")
-                .long_help("Metric name prefixes, such as 'org.apache.kafka.producer.', or '*' for \
-                            all metrics"),
-            value("match", "SELECTOR=REGEX,...", "Apply only to matching clients").long_help(format!(
-                "Apply only to clients that match all selectors. Valid selectors: {}",
-                args::join_names(SELECTORS, "and")
-            )),
-            flag("dry-run", "Validate the change without applying it"),
-        ])
-        .after_help(
-            "Examples:\n  \
-             kafka-client-metrics --bootstrap-server localhost:9092 --alter --name producers \\\n      \
-             --metrics org.apache.kafka.producer. --interval 30s\n  \
-             kafka-client-metrics --bootstrap-server localhost:9092 --describe",
-        );
+    let command = args::command(
+        "kafka-client-metrics",
+        "Manage client metrics subscriptions",
+    )
+    .args(connection_args())
+    .next_help_heading("Actions")
+    .args([
+        flag("list", "List subscriptions"),
+        flag("describe", "Describe one or all subscriptions"),
+        flag("alter", "Create or update a subscription"),
+        flag("delete", "Delete a subscription"),
+    ])
+    .next_help_heading("Subscription")
+    .args([
+        value("name", "NAME", "Subscription name"),
+        flag("generate-name", "With --alter: generate a unique name"),
+        value("interval", "MS", "Push interval, such as 30s").long_help(
+            "Push interval, in milliseconds or with a unit such as 30s [default: 5 minutes]. An \
+             empty value restores the default",
+        ),
+        value("metrics", "PREFIX,...", "Metric name prefixes").long_help(
+            "Metric name prefixes, such as 'org.apache.kafka.producer.', or '*' for all metrics",
+        ),
+        value(
+            "match",
+            "SELECTOR=REGEX,...",
+            "Apply only to matching clients",
+        )
+        .long_help(format!(
+            "Apply only to clients that match all selectors. Valid selectors: {}",
+            args::join_names(SELECTORS, "and")
+        )),
+        flag("dry-run", "Validate the change without applying it"),
+    ])
+    .after_help(
+        "Examples:\n  \
+         kafka-client-metrics --bootstrap-server localhost:9092 --alter --name \
+         producers \\\n      \
+         --metrics org.apache.kafka.producer. --interval 30s\n  \
+         kafka-client-metrics --bootstrap-server localhost:9092 --describe",
+    );
 
     args::with_general_args(command)
 }
@@ -370,7 +379,10 @@ async fn show(session: &mut Session, names: &[String], admin: &Admin) -> anyhow:
                 };
                 let interval_ms = value("interval.ms").and_then(|text| text.parse::<i64>().ok());
                 documents.push(json!({
-                    "name": resource.name, "intervalMs": interval_ms, "metrics": listed("metrics"), "match": listed("match"),
+                    "name": resource.name,
+                    "intervalMs": interval_ms,
+                    "metrics": listed("metrics"),
+                    "match": listed("match"),
                 }));
             }
         }

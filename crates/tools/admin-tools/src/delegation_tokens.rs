@@ -417,9 +417,16 @@ fn show(session: &mut Session, tokens: &[DelegationToken]) -> anyhow::Result<()>
         Format::Plain => session.out.write_all(format_plain(tokens).as_bytes())?,
         Format::Json => {
             let object = |token: &DelegationToken| {
-                json!({"tokenId": token.token_id, "hmac": hmac(token), "owner": token.owner.to_string(), "requester": token.requester.to_string(),
-                       "renewers": renewers(token), "issueTimestamp": token.issue_timestamp, "expiryTimestamp": token.expiry_timestamp,
-                       "maxTimestamp": token.max_timestamp})
+                json!({
+                    "tokenId": token.token_id,
+                    "hmac": hmac(token),
+                    "owner": token.owner.to_string(),
+                    "requester": token.requester.to_string(),
+                    "renewers": renewers(token),
+                    "issueTimestamp": token.issue_timestamp,
+                    "expiryTimestamp": token.expiry_timestamp,
+                    "maxTimestamp": token.max_timestamp,
+                })
             };
             print_json(session, &tokens.iter().map(object).collect::<Vec<_>>())?;
         }

@@ -73,11 +73,26 @@ fn command() -> Command {
     let command = args::command("kafka-features", "View and change cluster feature levels")
         .arg(COMMANDS.arg())
         .args([
-            value("feature", "FEATURE=LEVEL", "Feature and level to set. For disable, pass only the name; may be repeated"),
-            value("release-version", "RELEASE", "Use the levels of a release, such as 4.3. For upgrade, downgrade and version-mapping"),
-            value("metadata", "RELEASE", "Set only metadata.version. Same as --feature \
-                                          metadata.version=LEVEL"),
-            flag("unsafe", "Allow a downgrade that may lose metadata. For downgrade and disable"),
+            value(
+                "feature",
+                "FEATURE=LEVEL",
+                "Feature and level to set. For disable, pass only the name; may be repeated",
+            ),
+            value(
+                "release-version",
+                "RELEASE",
+                "Use the levels of a release, such as 4.3. For upgrade, downgrade and \
+                 version-mapping",
+            ),
+            value(
+                "metadata",
+                "RELEASE",
+                "Set only metadata.version. Same as --feature metadata.version=LEVEL",
+            ),
+            flag(
+                "unsafe",
+                "Allow a downgrade that may lose metadata. For downgrade and disable",
+            ),
             flag("dry-run", "Validate the change without applying it"),
             value("node-id", "ID", "Node to query (describe)"),
         ])
@@ -93,7 +108,8 @@ fn command() -> Command {
              feature-dependencies  Show the dependencies of a feature level (offline)\n\n\
              Examples:\n  \
              kafka-features --bootstrap-server localhost:9092 describe\n  \
-             kafka-features --bootstrap-server localhost:9092 upgrade --release-version 4.3 --dry-run",
+             kafka-features --bootstrap-server localhost:9092 upgrade --release-version 4.3 \
+             --dry-run",
         );
 
     args::with_general_args(command)
@@ -248,8 +264,8 @@ async fn describe(session: &mut Session, admin: &Admin, node: Option<i32>) -> an
                 let level = |level| level_text(known, feature.feature, level);
                 writeln!(
                     session.out,
-                    "Feature: {:<40}  SupportedMinVersion: {:<15}  SupportedMaxVersion: \
-                     {:<15}  FinalizedVersionLevel: {:<15}  Epoch: {epoch}",
+                    "Feature: {:<40}  SupportedMinVersion: {:<15}  SupportedMaxVersion: {:<15}  \
+                     FinalizedVersionLevel: {:<15}  Epoch: {epoch}",
                     feature.feature,
                     level(feature.supported_min_version),
                     level(feature.supported_max_version),
@@ -484,7 +500,12 @@ impl Change {
                 .map_or(0, |update| update.max_version_level);
             match result {
                 Ok(()) if session.format() == Format::Json => {
-                    done.push(json!({"feature": feature, "change": format!("{}d", self.command), "level": level, "dryRun": self.dry_run}));
+                    done.push(json!({
+                        "feature": feature,
+                        "change": format!("{}d", self.command),
+                        "level": level,
+                        "dryRun": self.dry_run,
+                    }));
                 }
                 Ok(()) => {
                     let verb = if self.dry_run { "can be" } else { "was" };

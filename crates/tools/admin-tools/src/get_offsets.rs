@@ -383,7 +383,12 @@ fn print(
             let row = |(partition, listed): &(TopicPartition, ListedOffset)| {
                 let offset = known(listed.offset);
                 let timestamp = known(listed.timestamp);
-                json!({"topic": partition.topic, "partition": partition.partition, "offset": offset, "timestamp": timestamp})
+                json!({
+                    "topic": partition.topic,
+                    "partition": partition.partition,
+                    "offset": offset,
+                    "timestamp": timestamp,
+                })
             };
             print_json(session, &offsets.iter().map(row).collect::<Vec<Value>>())?;
         }

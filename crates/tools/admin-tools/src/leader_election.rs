@@ -358,7 +358,13 @@ async fn elect(
 
     let election = name(election_type);
     if session.format() == Format::Json {
-        let result = |partition: &TopicPartition, result: &str| json!({"topic": partition.topic, "partition": partition.partition, "result": result});
+        let result = |partition: &TopicPartition, result: &str| {
+            json!({
+                "topic": partition.topic,
+                "partition": partition.partition,
+                "result": result,
+            })
+        };
         let done = succeeded
             .iter()
             .map(|partition| result(partition, "elected"));
@@ -567,8 +573,14 @@ async fn preview(
     match session.format() {
         Format::Json => {
             let shown = candidates.iter().map(|candidate| {
-                json!({"topic": candidate.partition.topic, "partition": candidate.partition.partition, "leader": candidate.leader, "replicas": candidate.replicas,
-                       "needed": candidate.outlook.is_some(), "dryRun": true})
+                json!({
+                    "topic": candidate.partition.topic,
+                    "partition": candidate.partition.partition,
+                    "leader": candidate.leader,
+                    "replicas": candidate.replicas,
+                    "needed": candidate.outlook.is_some(),
+                    "dryRun": true,
+                })
             });
             print_json(session, &shown.collect::<Vec<_>>())?;
         }

@@ -223,7 +223,12 @@ fn to_json(brokers: &LogDirsByBroker, topics: &BTreeSet<&str>, is_extended: bool
         let partitions: Vec<Value> = shown
             .map(|(partition, replica)| {
                 let name = partition.to_string();
-                json!({"partition": name, "size": replica.size, "offsetLag": replica.offset_lag, "isFuture": replica.is_future})
+                json!({
+                    "partition": name,
+                    "size": replica.size,
+                    "offsetLag": replica.offset_lag,
+                    "isFuture": replica.is_future,
+                })
             })
             .collect();
         let error = directory

@@ -123,9 +123,14 @@ impl Screen {
                 _ = self.looks.tick(), if self.awaits_foreground => {
                     // After `bg` or `kill` the shell owns the terminal, and `fg` does not signal a
                     // running job.
-                    self.awaits_foreground = termios::tcgetpgrp(io::stdout()).is_ok_and(|group| group != process::getpgrp());
+                    self.awaits_foreground = termios::tcgetpgrp(io::stdout())
+                        .is_ok_and(|group| group != process::getpgrp());
                     if !self.awaits_foreground {
-                        return if enter_full_screen().is_ok() { Event::Redraw } else { Event::Ended(EXIT_SIGHUP) };
+                        return if enter_full_screen().is_ok() {
+                            Event::Redraw
+                        } else {
+                            Event::Ended(EXIT_SIGHUP)
+                        };
                     }
                 }
                 _ = self.resizes.recv() => return Event::Redraw,

@@ -117,8 +117,10 @@ pub async fn add_remote_bytes(admin: &Admin, sizes: &mut BTreeMap<TopicPartition
     let mut partly_remote = Vec::new();
 
     for (partition, start) in starts {
-        if matches!((start, local_starts.get(&partition)), (Ok(start), Some(Ok(local))) if start.offset < local.offset)
-        {
+        if matches!(
+            (start, local_starts.get(&partition)),
+            (Ok(start), Some(Ok(local))) if start.offset < local.offset
+        ) {
             sizes.remove(&partition);
             partly_remote.push(partition);
         }

@@ -102,7 +102,13 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
 }
 
 fn to_json(directory: &Directory, validity: Validity, revoked: &[&str]) -> Value {
-    let user = |name: &str| json!({"name": name, "directory": directory.user_folder(name), "superUser": name == ADMIN});
+    let user = |name: &str| {
+        json!({
+            "name": name,
+            "directory": directory.user_folder(name),
+            "superUser": name == ADMIN,
+        })
+    };
     json!({
         "created": directory.is_new,
         "validUntilMs": validity.to_ms,

@@ -116,12 +116,35 @@ pub(super) fn command() -> Command {
         .next_help_heading("Create options")
         .args([
             value("bootstrap-server", "HOST:PORT,...", "Brokers to connect to"),
-            file("command-config", "Client properties file, read on every use"),
-            value("command-property", "NAME=VALUE", "Set a client property (also -X; repeatable)"),
-            value("password-command", "COMMAND", "Command that prints the SASL password"),
-            value("token-command", "COMMAND", "Command that prints an OAUTHBEARER token"),
-            value("connect-url", "URL", "Kafka Connect URL. HTTPS uses the brokers' CA and password"),
-            value("sql-url", "URL", "SQL server URL. HTTPS uses the brokers' CA and password"),
+            file(
+                "command-config",
+                "Client properties file, read on every use",
+            ),
+            value(
+                "command-property",
+                "NAME=VALUE",
+                "Set a client property (also -X; repeatable)",
+            ),
+            value(
+                "password-command",
+                "COMMAND",
+                "Command that prints the SASL password",
+            ),
+            value(
+                "token-command",
+                "COMMAND",
+                "Command that prints an OAUTHBEARER token",
+            ),
+            value(
+                "connect-url",
+                "URL",
+                "Kafka Connect URL. HTTPS uses the brokers' CA and password",
+            ),
+            value(
+                "sql-url",
+                "URL",
+                "SQL server URL. HTTPS uses the brokers' CA and password",
+            ),
             flag("use", "Make it the current profile"),
             flag("read-only", "Reject all changes to the cluster"),
             flag("ask-first", "Confirm before changes; scripts need --yes"),
@@ -132,7 +155,8 @@ pub(super) fn command() -> Command {
         .after_help(
             "Examples:\n  \
              ottla profile create prod --bootstrap-server kafka1:9092,kafka2:9092 --read-only\n  \
-             ottla profile create test --bootstrap-server localhost:9092 --schema-registry http://localhost:8081\n  \
+             ottla profile create test --bootstrap-server localhost:9092 --schema-registry \
+             http://localhost:8081\n  \
              ottla profile create cloud --bootstrap-server kafka:9093 \\\n    \
              --token-command 'oidc-token kafka'\n  \
              ottla profile create staging -b kafka:9092 --connect-to kafka:9092=localhost:19092\n  \

@@ -88,7 +88,10 @@ pub fn as_text(bytes: &[u8]) -> Option<&str> {
 
 /// Checks for a zero magic byte and a nonzero schema id. Only a hint: large numbers match too.
 pub fn may_have_schema_id(bytes: &[u8]) -> bool {
-    matches!(bytes, [0, id @ ..] if id.first_chunk::<4>().is_some_and(|id| i32::from_be_bytes(*id) > 0))
+    matches!(
+        bytes,
+        [0, id @ ..] if id.first_chunk::<4>().is_some_and(|id| i32::from_be_bytes(*id) > 0)
+    )
 }
 
 pub fn append_hex(bytes: &[u8], out: &mut Vec<u8>) {

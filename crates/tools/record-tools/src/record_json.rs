@@ -90,7 +90,10 @@ pub(crate) enum RecordJsonError {
     },
     #[error("line {line}: unknown field '{field}'; {}", unknown_field_hint(.field))]
     Unknown { line: u64, field: String },
-    #[error("line {line}: {field} is missing{}", if .field == "value" { "; to delete a key, write \"value\":null" } else { "" })]
+    #[error(
+        "line {line}: {field} is missing{}",
+        if .field == "value" { "; to delete a key, write \"value\":null" } else { "" }
+    )]
     Missing { line: u64, field: String },
     #[error("line {line}: {field}: {reason}")]
     Invalid {

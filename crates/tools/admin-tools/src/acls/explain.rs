@@ -304,10 +304,16 @@ impl<'a> Explanation<'a> {
             .map(|(acl, reason)| json!({"acl": acl_json(acl), "reason": reason}))
             .collect();
         json!({
-            "principal": principal.to_string(), "host": host, "operation": operation.name(),
-            "resourceType": pattern.resource_type.name(), "name": pattern.name,
-            "allowed": self.decision.is_allowed(), "decidedBy": decided_by, "resourceHasAcls": self.resource_has_acls,
-            "nearMisses": near_misses, "commands": self.commands,
+            "principal": principal.to_string(),
+            "host": host,
+            "operation": operation.name(),
+            "resourceType": pattern.resource_type.name(),
+            "name": pattern.name,
+            "allowed": self.decision.is_allowed(),
+            "decidedBy": decided_by,
+            "resourceHasAcls": self.resource_has_acls,
+            "nearMisses": near_misses,
+            "commands": self.commands,
         })
     }
 }

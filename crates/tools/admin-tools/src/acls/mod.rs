@@ -226,7 +226,8 @@ fn entry_text(entry: &AccessControlEntry) -> String {
         permission_type,
     } = entry;
     format!(
-        "(principal={principal}, host={host}, operation={operation}, permissionType={permission_type})"
+        "(principal={principal}, host={host}, operation={operation}, \
+         permissionType={permission_type})"
     )
 }
 

@@ -12,66 +12,136 @@ use ottla_cli::session::Session;
 use ottla_wire::protocol::acls::{AclOperation, PatternType};
 
 pub(super) fn command() -> Command {
-    let command = args::command("kafka-acls", "List, add and remove access control lists (ACLs)")
-        .args(connection_args())
-        .arg(bootstrap_controller())
-        .next_help_heading("Actions")
-        .args([
-            flag("list", "List ACLs, optionally filtered by resource"),
-            flag("add", "Add ACLs"),
-            flag("remove", "Remove ACLs. Without a principal, removes all ACLs of the resource"),
-            flag("explain", "Explain whether --principal has access. Also prints the command that \
-                             would grant it"),
-        ])
-        .next_help_heading("Resources")
-        .args([
-            value("topic", "TOPIC", "Topic name, or '*' for all. May be repeated"),
-            value("group", "GROUP", "Group ID, or '*' for all. May be repeated"),
-            flag("cluster", "Select the cluster resource"),
-            value("transactional-id", "ID", "Transactional ID, or '*' for all. May be repeated"),
-            value("delegation-token", "TOKEN", "Delegation token ID, or '*' for all. May be repeated"),
-            value("user-principal", "PRINCIPAL", "User whose tokens others may create or describe. May be repeated"),
-            value("resource-pattern-type", "TYPE", "How resource names match [default: literal]").long_help(
-                "How resource names match: literal or prefixed. Listing and removing also accept \
-                 any (either type with exactly this name) and match (all ACLs that affect the \
-                 resource) [default: literal]",
-            ),
-        ])
-        .next_help_heading("Permissions")
-        .args([
-            value("allow-principal", "PRINCIPAL", "Principal to allow, such as User:alice. Use 'User:*' for everyone; may be repeated"),
-            value("deny-principal", "PRINCIPAL", "Principal to deny. Takes precedence over allow rules; may be repeated"),
-            value("allow-host", "HOST", "IP address or network for --allow-principal. May be \
-                                         repeated [default: *]"),
-            value("deny-host", "HOST", "IP address or network for --deny-principal. May be \
-                                        repeated [default: *]"),
-            value("operation", "OPERATION", "Operation, such as Read [default: All]")
-                .long_help(format!("Operation to allow or deny. May be repeated [default: All]. \
-                                    One of {}", operation_names().join(", "))),
-            optional_value("principal", "PRINCIPAL", "Principal to filter by (--list) or to check (--explain). May be repeated"),
-            value("host", "ADDRESS", "With --explain: client IP address. By default, only ACLs for \
-                                      all hosts are considered"),
-            flag(
-                "producer",
-                "Use the permissions that a producer needs. These are Write, Describe and Create \
-                 on topics, and Write and Describe on transactional IDs",
-            ),
-            flag("consumer", "Use the permissions that a consumer needs. These are Read and \
-                              Describe on topics, and Read on groups"),
-            flag("idempotent", "With --producer: include IdempotentWrite on the cluster, which is \
-                                required before Kafka 2.8"),
-            flag("force", "Same as --yes"),
-            flag("dry-run", "Preview the changes without applying them"),
-        ])
-        .after_help(
-            "Examples:\n  \
-             kafka-acls --bootstrap-server localhost:9092 --list --topic orders\n  \
-             kafka-acls --bootstrap-server localhost:9092 --add --allow-principal User:alice --producer --topic orders\n  \
-             kafka-acls --bootstrap-server localhost:9092 --add --allow-principal User:bob --operation Read \\\n      \
-             --topic shop- --resource-pattern-type prefixed\n  \
-             kafka-acls --bootstrap-server localhost:9092 --explain --principal User:bob --operation Read --topic orders\n  \
-             kafka-acls --bootstrap-server localhost:9092 --remove --allow-principal User:bob --topic orders --dry-run",
-        );
+    let command = args::command(
+        "kafka-acls",
+        "List, add and remove access control lists (ACLs)",
+    )
+    .args(connection_args())
+    .arg(bootstrap_controller())
+    .next_help_heading("Actions")
+    .args([
+        flag("list", "List ACLs, optionally filtered by resource"),
+        flag("add", "Add ACLs"),
+        flag(
+            "remove",
+            "Remove ACLs. Without a principal, removes all ACLs of the resource",
+        ),
+        flag(
+            "explain",
+            "Explain whether --principal has access. Also prints the command that would grant it",
+        ),
+    ])
+    .next_help_heading("Resources")
+    .args([
+        value(
+            "topic",
+            "TOPIC",
+            "Topic name, or '*' for all. May be repeated",
+        ),
+        value(
+            "group",
+            "GROUP",
+            "Group ID, or '*' for all. May be repeated",
+        ),
+        flag("cluster", "Select the cluster resource"),
+        value(
+            "transactional-id",
+            "ID",
+            "Transactional ID, or '*' for all. May be repeated",
+        ),
+        value(
+            "delegation-token",
+            "TOKEN",
+            "Delegation token ID, or '*' for all. May be repeated",
+        ),
+        value(
+            "user-principal",
+            "PRINCIPAL",
+            "User whose tokens others may create or describe. May be repeated",
+        ),
+        value(
+            "resource-pattern-type",
+            "TYPE",
+            "How resource names match [default: literal]",
+        )
+        .long_help(
+            "How resource names match: literal or prefixed. Listing and removing also accept any \
+             (either type with exactly this name) and match (all ACLs that affect the resource) \
+             [default: literal]",
+        ),
+    ])
+    .next_help_heading("Permissions")
+    .args([
+        value(
+            "allow-principal",
+            "PRINCIPAL",
+            "Principal to allow, such as User:alice. Use 'User:*' for everyone; may be repeated",
+        ),
+        value(
+            "deny-principal",
+            "PRINCIPAL",
+            "Principal to deny. Takes precedence over allow rules; may be repeated",
+        ),
+        value(
+            "allow-host",
+            "HOST",
+            "IP address or network for --allow-principal. May be repeated [default: *]",
+        ),
+        value(
+            "deny-host",
+            "HOST",
+            "IP address or network for --deny-principal. May be repeated [default: *]",
+        ),
+        value(
+            "operation",
+            "OPERATION",
+            "Operation, such as Read [default: All]",
+        )
+        .long_help(format!(
+            "Operation to allow or deny. May be repeated [default: All]. One of {}",
+            operation_names().join(", ")
+        )),
+        optional_value(
+            "principal",
+            "PRINCIPAL",
+            "Principal to filter by (--list) or to check (--explain). May be repeated",
+        ),
+        value(
+            "host",
+            "ADDRESS",
+            "With --explain: client IP address. By default, only ACLs for all hosts are considered",
+        ),
+        flag(
+            "producer",
+            "Use the permissions that a producer needs. These are Write, Describe and Create on \
+             topics, and Write and Describe on transactional IDs",
+        ),
+        flag(
+            "consumer",
+            "Use the permissions that a consumer needs. These are Read and Describe on topics, and \
+             Read on groups",
+        ),
+        flag(
+            "idempotent",
+            "With --producer: include IdempotentWrite on the cluster, which is required before \
+             Kafka 2.8",
+        ),
+        flag("force", "Same as --yes"),
+        flag("dry-run", "Preview the changes without applying them"),
+    ])
+    .after_help(
+        "Examples:\n  \
+         kafka-acls --bootstrap-server localhost:9092 --list --topic orders\n  \
+         kafka-acls --bootstrap-server localhost:9092 --add --allow-principal User:alice \
+         --producer --topic orders\n  \
+         kafka-acls --bootstrap-server localhost:9092 --add --allow-principal User:bob \
+         --operation Read \\\n      \
+         --topic shop- --resource-pattern-type prefixed\n  \
+         kafka-acls --bootstrap-server localhost:9092 --explain --principal User:bob \
+         --operation Read --topic orders\n  \
+         kafka-acls --bootstrap-server localhost:9092 --remove --allow-principal User:bob \
+         --topic orders --dry-run",
+    );
 
     args::with_general_args(command)
 }

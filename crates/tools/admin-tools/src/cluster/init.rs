@@ -154,7 +154,13 @@ pub(super) fn run(session: &mut Session, options: &Options) -> anyhow::Result<Ex
         let nodes: Vec<_> = plan
             .nodes()
             .map(|(id, host)| {
-                json!({"nodeId": id, "host": host, "voter": id <= VOTERS, "added": id > known_hosts, "directory": node_folder(dir, host)})
+                json!({
+                    "nodeId": id,
+                    "host": host,
+                    "voter": id <= VOTERS,
+                    "added": id > known_hosts,
+                    "directory": node_folder(dir, host),
+                })
             })
             .collect();
         let services: Vec<&String> = plan.services.iter().map(|(name, _)| name).collect();

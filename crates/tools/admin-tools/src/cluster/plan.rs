@@ -64,7 +64,10 @@ pub(super) async fn plan(
     guard::check_brokers_listed(&registered, &placements, &[])?;
 
     if request.goal == ResizeKind::Decommission
-        && let Err(unknown) = request.ids.iter().try_for_each(|id| check_exists(*id, &registered, &placements))
+        && let Err(unknown) = request
+            .ids
+            .iter()
+            .try_for_each(|id| check_exists(*id, &registered, &placements))
         // An earlier run may have unregistered this broker but left another broker's throttle.
         && Throttles::read(session, admin, topics.clone(), &[], None).await?.is_empty()
     {

@@ -137,7 +137,12 @@ fn print_plan(
 ) -> anyhow::Result<()> {
     print_json(
         session,
-        &json!({"nodeIds": request.ids, "dryRun": request.is_dry_run, "steps": steps, "plan": plan.summary.json()}),
+        &json!({
+            "nodeIds": request.ids,
+            "dryRun": request.is_dry_run,
+            "steps": steps,
+            "plan": plan.summary.json(),
+        }),
     )
 }
 

@@ -160,9 +160,20 @@ async fn wait_for_scrub(
 fn print(session: &mut Session, outcomes: &[(i32, DamageReport)]) -> anyhow::Result<()> {
     if session.format() == Format::Json {
         let broker = |(id, report): &(i32, DamageReport)| {
-            let damaged =
-                report.damaged.iter().map(|damage| json!({"partition": damage.partition, "description": damage.description, "advice": damage.advice}));
-            json!({"broker": id, "bytes": report.scrubbed_bytes, "found": report.found, "repaired": report.repaired, "damaged": damaged.collect::<Value>()})
+            let damaged = report.damaged.iter().map(|damage| {
+                json!({
+                    "partition": damage.partition,
+                    "description": damage.description,
+                    "advice": damage.advice,
+                })
+            });
+            json!({
+                "broker": id,
+                "bytes": report.scrubbed_bytes,
+                "found": report.found,
+                "repaired": report.repaired,
+                "damaged": damaged.collect::<Value>(),
+            })
         };
         return print_json(session, &outcomes.iter().map(broker).collect::<Value>());
     }

@@ -155,7 +155,12 @@ pub(super) async fn alter(
         };
 
         let entity = type_.document(name);
-        let document = json!({"entity": entity, "change": "altered", "dryRun": request.dry_run, "configs": changes_json(type_, &changes)});
+        let document = json!({
+            "entity": entity,
+            "change": "altered",
+            "dryRun": request.dry_run,
+            "configs": changes_json(type_, &changes),
+        });
         outcome.done(session, Some(&text), document)?;
     }
 

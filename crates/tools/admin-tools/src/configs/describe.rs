@@ -392,7 +392,13 @@ fn configs_json(type_: EntityType, name: &str, entries: &[ConfigEntry]) -> Value
             let synonyms: Vec<Value> = entry
                 .synonyms
                 .iter()
-                .map(|synonym| json!({"name": synonym.name, "value": synonym.value, "source": synonym.source.name()}))
+                .map(|synonym| {
+                    json!({
+                        "name": synonym.name,
+                        "value": synonym.value,
+                        "source": synonym.source.name(),
+                    })
+                })
                 .collect();
 
             let details = json!({

@@ -398,7 +398,12 @@ pub(super) async fn alter(
                     success_message(type_, &name)
                 };
                 let entity = entity(&request.types, names);
-                let document = json!({"entity": entity, "change": "altered", "dryRun": request.dry_run, "configs": configs});
+                let document = json!({
+                    "entity": entity,
+                    "change": "altered",
+                    "dryRun": request.dry_run,
+                    "configs": configs,
+                });
                 outcome.done(session, Some(&text), document)?;
             }
             Err(error) => outcome.failed(session, name, error)?,

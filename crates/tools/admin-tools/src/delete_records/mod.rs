@@ -249,7 +249,12 @@ async fn delete(
                 let error = result
                     .and_then(|result| result.as_ref().err())
                     .map(ToString::to_string);
-                json!({"topic": row.partition.topic, "partition": row.partition.partition, "lowWatermark": low_watermark, "error": error})
+                json!({
+                    "topic": row.partition.topic,
+                    "partition": row.partition.partition,
+                    "lowWatermark": low_watermark,
+                    "error": error,
+                })
             };
             print_json(session, &rows.iter().map(row).collect::<Vec<Value>>())?;
         }
@@ -360,7 +365,13 @@ fn print_plan(session: &mut Session, rows: &[PlannedDeletion]) -> anyhow::Result
         Format::Json => {
             let row = |row: &PlannedDeletion| {
                 let TopicPartition { topic, partition } = &row.partition;
-                json!({"topic": topic, "partition": partition, "lowWatermark": row.before.max(row.start), "records": row.records(), "dryRun": true})
+                json!({
+                    "topic": topic,
+                    "partition": partition,
+                    "lowWatermark": row.before.max(row.start),
+                    "records": row.records(),
+                    "dryRun": true,
+                })
             };
             print_json(session, &rows.iter().map(row).collect::<Vec<Value>>())?;
         }

@@ -233,7 +233,8 @@ impl GroupStatus {
         } else {
             let (ms, partition) = self.uncommitted_partition()?;
             format!(
-                "Its members have never committed in {partition}, although a record arrived {} ago.",
+                "Its members have never committed in {partition}, although a record arrived {} \
+                 ago.",
                 duration_text(ms)
             )
         };
@@ -379,7 +380,10 @@ impl GroupStatus {
         let position = &partition.position;
         let blocked_by = position.is_blocked().then(|| {
             json!({
-                "transactionalId": partition.transaction.as_ref().map(|transaction| &transaction.transactional_id),
+                "transactionalId": partition
+                    .transaction
+                    .as_ref()
+                    .map(|transaction| &transaction.transactional_id),
                 "producerId": position.blocking_producer_id(),
                 "openSeconds": ms_to_seconds(partition.transaction_age_ms(self.sampled_ms)),
             })

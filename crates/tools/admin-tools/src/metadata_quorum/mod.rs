@@ -52,30 +52,48 @@ const COMMANDS: Commands = Commands {
 };
 
 fn command() -> Command {
-    let command = args::command("kafka-metadata-quorum", "Inspect the controller quorum, and add or remove controllers")
-        .arg(COMMANDS.arg())
-        .args([
-            flag("status", "Show a summary of the quorum (describe)"),
-            flag("replication", "Show the lag of each replica (describe)"),
-            flag("human-readable", "With --replication: show relative times instead of timestamps"),
-            value("controller-id", "ID", "ID of the controller to remove (-i)").alias("i"),
-            value("controller-directory-id", "ID", "Directory ID of that controller (-d). 'describe' shows it").alias("d"),
-            flag("unregister", "Also unregister the controller (remove-controller). A running \
-                                controller registers again"),
-            flag("dry-run", "Preview the changes without applying them"),
-            flag("force", "Change the voters even if that leaves no running majority"),
-        ])
-        .args(connection_args())
-        .arg(bootstrap_controller())
-        .after_help(
-            "Commands:\n  \
-             describe           Show the quorum\n  \
-             add-controller     Add a voter; pass its server.properties as --command-config\n  \
-             remove-controller  Remove a voter\n\n\
-             Examples:\n  \
-             kafka-metadata-quorum --bootstrap-server localhost:9092 describe --status\n  \
-             kafka-metadata-quorum --bootstrap-controller localhost:9093 --command-config controller.properties add-controller",
-        );
+    let command = args::command(
+        "kafka-metadata-quorum",
+        "Inspect the controller quorum, and add or remove controllers",
+    )
+    .arg(COMMANDS.arg())
+    .args([
+        flag("status", "Show a summary of the quorum (describe)"),
+        flag("replication", "Show the lag of each replica (describe)"),
+        flag(
+            "human-readable",
+            "With --replication: show relative times instead of timestamps",
+        ),
+        value("controller-id", "ID", "ID of the controller to remove (-i)").alias("i"),
+        value(
+            "controller-directory-id",
+            "ID",
+            "Directory ID of that controller (-d). 'describe' shows it",
+        )
+        .alias("d"),
+        flag(
+            "unregister",
+            "Also unregister the controller (remove-controller). A running controller registers \
+             again",
+        ),
+        flag("dry-run", "Preview the changes without applying them"),
+        flag(
+            "force",
+            "Change the voters even if that leaves no running majority",
+        ),
+    ])
+    .args(connection_args())
+    .arg(bootstrap_controller())
+    .after_help(
+        "Commands:\n  \
+         describe           Show the quorum\n  \
+         add-controller     Add a voter; pass its server.properties as --command-config\n  \
+         remove-controller  Remove a voter\n\n\
+         Examples:\n  \
+         kafka-metadata-quorum --bootstrap-server localhost:9092 describe --status\n  \
+         kafka-metadata-quorum --bootstrap-controller localhost:9093 --command-config \
+         controller.properties add-controller",
+    );
 
     args::with_general_args(command)
 }

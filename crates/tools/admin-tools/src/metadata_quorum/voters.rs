@@ -335,7 +335,14 @@ fn print_added(
         let directory_id = directory_id.to_string();
         print_json(
             session,
-            &json!({"id": id, "nodeId": id, "directoryId": directory_id, "endpoints": addresses, "change": "added", "dryRun": dry_run}),
+            &json!({
+                "id": id,
+                "nodeId": id,
+                "directoryId": directory_id,
+                "endpoints": addresses,
+                "change": "added",
+                "dryRun": dry_run,
+            }),
         )?;
         return Ok(Exit::SUCCESS);
     }
@@ -511,7 +518,13 @@ fn print_removed(
     is_unregistered: bool,
 ) -> anyhow::Result<Exit> {
     if session.format() == Format::Json {
-        let mut change = json!({"id": id, "nodeId": id, "directoryId": directory_id.to_string(), "change": "removed", "dryRun": dry_run});
+        let mut change = json!({
+            "id": id,
+            "nodeId": id,
+            "directoryId": directory_id.to_string(),
+            "change": "removed",
+            "dryRun": dry_run,
+        });
         if is_unregistered {
             change["unregistered"] = true.into();
         }

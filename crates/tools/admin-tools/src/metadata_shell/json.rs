@@ -35,8 +35,16 @@ pub(super) fn run_command(tree: &Tree, words: &[String]) -> anyhow::Result<Vec<V
             let path = format!("/{}", path.join("/"));
             match command.as_str() {
                 "find" => add_subtree(tree, &path, &node, &mut nodes),
-                "ls" => nodes.push(json!({"path": path, "isDirectory": node.is_directory(), "names": tree.names(&node)})),
-                "cat" if node.is_directory() => return Err(Failure::new(format!("{path} is a directory")).advise("use ls or tree").into()),
+                "ls" => nodes.push(json!({
+                    "path": path,
+                    "isDirectory": node.is_directory(),
+                    "names": tree.names(&node),
+                })),
+                "cat" if node.is_directory() => {
+                    return Err(Failure::new(format!("{path} is a directory"))
+                        .advise("use ls or tree")
+                        .into());
+                }
                 _ => nodes.push(json!({"path": path, "content": content(tree, &node)})),
             }
         }

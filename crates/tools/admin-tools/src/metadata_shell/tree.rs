@@ -465,7 +465,8 @@ fn format_credential(credential: &ScramCredential) -> String {
 /// Formats a token with the same unbalanced parentheses as Kafka.
 fn format_token(token: &DelegationToken) -> String {
     format!(
-        "DelegationTokenDatatokenId={}(owner={}(tokenRequester={}(renewers={}, issueTimestamp={}, maxTimestamp={}), expiryTimestamp={}",
+        "DelegationTokenDatatokenId={}(owner={}(tokenRequester={}(renewers={}, issueTimestamp={}, \
+         maxTimestamp={}), expiryTimestamp={}",
         token.token_id,
         token.owner,
         token.requester,

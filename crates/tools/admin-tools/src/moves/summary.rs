@@ -307,11 +307,29 @@ impl Summary {
 
     /// `estimatedSeconds` is null without a throttle.
     pub(crate) fn json(&self) -> Value {
-        let share = |load: &BrokerLoad| json!({"bytes": load.bytes, "replicas": load.replicas, "leaders": load.leaders});
-        let broker = |(id, change): (&i32, &Change)| json!({"nodeId": id, "before": share(&change.before), "after": share(&change.after)});
+        let share = |load: &BrokerLoad| {
+            json!({
+                "bytes": load.bytes,
+                "replicas": load.replicas,
+                "leaders": load.leaders,
+            })
+        };
+        let broker = |(id, change): (&i32, &Change)| {
+            json!({
+                "nodeId": id,
+                "before": share(&change.before),
+                "after": share(&change.after),
+            })
+        };
         let one = |planned: &Move| {
             let TopicPartition { topic, partition } = &planned.partition;
-            json!({"topic": topic, "partition": partition, "replicas": planned.from, "newReplicas": planned.to, "bytes": planned.bytes()})
+            json!({
+                "topic": topic,
+                "partition": partition,
+                "replicas": planned.from,
+                "newReplicas": planned.to,
+                "bytes": planned.bytes(),
+            })
         };
         json!({
             "bytes": self.bytes(),

@@ -267,7 +267,12 @@ pub(super) async fn run(
         .collect();
 
     if session.format() == Format::Json {
-        let to_json = |(partition, error): &(&TopicPartition, &ClientError)| json!({"partition": partition.to_string(), "error": message(error)});
+        let to_json = |(partition, error): &(&TopicPartition, &ClientError)| {
+            json!({
+                "partition": partition.to_string(),
+                "error": message(error),
+            })
+        };
         let failed: Vec<Value> = failed.iter().map(to_json).collect();
         let result = json!({"rollback": rollback, "started": started, "failed": failed});
         print_json(session, &result)?;

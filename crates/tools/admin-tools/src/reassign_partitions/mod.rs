@@ -241,7 +241,13 @@ async fn list(session: &mut Session, admin: &Admin) -> anyhow::Result<Exit> {
             let row = |(partition, reassignment): (&TopicPartition, &PartitionReassignment)| {
                 let topic = &partition.topic;
                 let number = partition.partition;
-                json!({"topic": topic, "partition": number, "replicas": reassignment.replicas, "adding": reassignment.adding_replicas, "removing": reassignment.removing_replicas})
+                json!({
+                    "topic": topic,
+                    "partition": number,
+                    "replicas": reassignment.replicas,
+                    "adding": reassignment.adding_replicas,
+                    "removing": reassignment.removing_replicas,
+                })
             };
             print_json(session, &moving.iter().map(row).collect::<Vec<Value>>())?;
         }

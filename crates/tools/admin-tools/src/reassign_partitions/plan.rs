@@ -186,7 +186,12 @@ pub(super) fn plan_json(assignment: &Assignment, log_dirs: &LogDirs) -> Value {
                 .map_or(ANY_LOG_DIR, String::as_str)
         };
         let log_dirs: Vec<&str> = replicas.iter().map(log_dir).collect();
-        json!({"topic": partition.topic, "partition": partition.partition, "replicas": replicas, "log_dirs": log_dirs})
+        json!({
+            "topic": partition.topic,
+            "partition": partition.partition,
+            "replicas": replicas,
+            "log_dirs": log_dirs,
+        })
     };
     json!({"version": 1, "partitions": assignment.iter().map(entry).collect::<Vec<Value>>()})
 }

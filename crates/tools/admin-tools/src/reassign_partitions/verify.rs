@@ -307,7 +307,13 @@ pub(super) async fn run(
             let row = |(partition, state): (&TopicPartition, &PartitionMoveState)| {
                 let topic = &partition.topic;
                 let number = partition.partition;
-                json!({"topic": topic, "partition": number, "replicas": state.current, "target": state.target, "state": state.word().0})
+                json!({
+                    "topic": topic,
+                    "partition": number,
+                    "replicas": state.current,
+                    "target": state.target,
+                    "state": state.word().0,
+                })
             };
 
             let moves = |(replica, state): (&TopicPartitionReplica, &LogDirState)| {
@@ -316,7 +322,14 @@ pub(super) async fn run(
                     broker_id,
                 } = replica;
                 let text = state.text(replica);
-                json!({"topic": partition.topic, "partition": partition.partition, "broker": broker_id, "nodeId": broker_id, "done": state.is_done(), "state": text})
+                json!({
+                    "topic": partition.topic,
+                    "partition": partition.partition,
+                    "broker": broker_id,
+                    "nodeId": broker_id,
+                    "done": state.is_done(),
+                    "state": text,
+                })
             };
 
             let partitions: Vec<Value> = partitions.iter().map(row).collect();

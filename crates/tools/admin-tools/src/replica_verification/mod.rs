@@ -460,7 +460,12 @@ async fn verify(
                     print_event(
                         session,
                         &text,
-                        json!({"event": "difference", "topic": topic, "partition": partition.partition, "message": text}),
+                        json!({
+                            "event": "difference",
+                            "topic": topic,
+                            "partition": partition.partition,
+                            "message": text,
+                        }),
                     )?;
                     match finding {
                         Mismatch::Offset(_) => return Ok(Exit::FAILURE),
@@ -487,7 +492,14 @@ async fn verify(
             let name = partition.map(ToString::to_string).unwrap_or_default();
             let topic = partition.map(|key| &key.topic);
             let number = partition.map(|key| key.partition);
-            let event = json!({"event": "lag", "maxLag": behind, "topic": topic, "partition": number, "offset": offset, "partitions": count});
+            let event = json!({
+                "event": "lag",
+                "maxLag": behind,
+                "topic": topic,
+                "partition": number,
+                "offset": offset,
+                "partitions": count,
+            });
 
             print_event(
                 session,
@@ -578,7 +590,12 @@ async fn fetch_from(
                     None | Some(Err(BatchError::Truncated { .. }))
                 )
         };
-        fetch.offsets.retain(|partition, offset| matches!(results.get(partition), Some(Ok(read)) if is_left_out(read, *offset)));
+        fetch.offsets.retain(|partition, offset| {
+            matches!(
+                results.get(partition),
+                Some(Ok(read)) if is_left_out(read, *offset)
+            )
+        });
         if fetch.offsets.is_empty() || fetch.offsets.len() == asked {
             return results;
         }

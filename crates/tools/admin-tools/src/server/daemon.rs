@@ -64,7 +64,11 @@ impl Daemon {
             if session.format() == Format::Json {
                 print_json(
                     session,
-                    &json!({"process": left.process, "log": left.log.display().to_string(), "ready": left.is_ready}),
+                    &json!({
+                        "process": left.process,
+                        "log": left.log.display().to_string(),
+                        "ready": left.is_ready,
+                    }),
                 )?;
             }
 

@@ -82,7 +82,12 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     running.retain(|(_, mark)| is_meant(mark));
 
     if session.format() == Format::Json {
-        let node = |(process, mark): &(Pid, ServerMarker)| json!({"nodeId": mark.node_id.parse::<i32>().ok(), "process": process.as_raw_nonzero()});
+        let node = |(process, mark): &(Pid, ServerMarker)| {
+            json!({
+                "nodeId": mark.node_id.parse::<i32>().ok(),
+                "process": process.as_raw_nonzero(),
+            })
+        };
         print_json(session, &running.iter().map(node).collect::<Vec<Value>>())?;
         if running.is_empty() {
             return Err(Failure::new("No kafka server to stop").into());

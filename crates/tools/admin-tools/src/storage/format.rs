@@ -173,7 +173,13 @@ pub(super) fn run(
     if is_json {
         let formatted: Vec<_> = directories
             .iter()
-            .map(|directory| json!({"directory": directory.path, "directoryId": directory.id.to_string(), "metadata": directory.is_metadata}))
+            .map(|directory| {
+                json!({
+                    "directory": directory.path,
+                    "directoryId": directory.id.to_string(),
+                    "metadata": directory.is_metadata,
+                })
+            })
             .collect();
         print_json(
             session,

@@ -150,7 +150,12 @@ pub(super) fn run(session: &mut Session, config: &NodeConfig) -> anyhow::Result<
         let node_id = first.as_ref().and_then(|meta| meta.node_id);
         print_json(
             session,
-            &json!({"directories": found, "metadata": metadata, "problems": problems, "nodeId": node_id}),
+            &json!({
+                "directories": found,
+                "metadata": metadata,
+                "problems": problems,
+                "nodeId": node_id,
+            }),
         )?;
         return Ok(exit);
     }

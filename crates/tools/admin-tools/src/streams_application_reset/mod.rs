@@ -241,7 +241,16 @@ async fn reset(
         Format::Table => print_table(session, request, &plan)?,
         Format::Json => {
             let offsets = |offsets: &NewOffsets| -> Vec<serde_json::Value> {
-                offsets.iter().map(|(key, offset)| json!({"topic": key.topic, "partition": key.partition, "newOffset": offset})).collect()
+                offsets
+                    .iter()
+                    .map(|(key, offset)| {
+                        json!({
+                            "topic": key.topic,
+                            "partition": key.partition,
+                            "newOffset": offset,
+                        })
+                    })
+                    .collect()
             };
             print_json(
                 session,

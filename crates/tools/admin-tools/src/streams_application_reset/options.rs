@@ -12,34 +12,58 @@ use crate::group_tools::arguments::check_exclusive;
 use crate::group_tools::reset_flags;
 
 pub(super) fn command() -> Command {
-    let command = args::command("kafka-streams-application-reset", "Reset a Kafka Streams application to reprocess its input")
-        .args(connection_args())
-        .arg(file("config-file", "Deprecated alias for --command-config").help_heading("Connection").hide(true))
-        .next_help_heading("Application")
-        .args([
-            value("application-id", "ID", "Application ID (application.id)"),
-            value("input-topics", "TOPIC,...", "Input topics whose offsets to reset"),
-            value("intermediate-topics", "TOPIC,...", "Intermediate topics, which are skipped to the end").hide(true),
-            value("internal-topics", "TOPIC,...", "Internal topics to delete [default: all]"),
-            flag("force", "Remove leftover members from the group. Stop the application first"),
-            flag("dry-run", "Preview the changes without applying them"),
-        ])
-        .next_help_heading("Reset position")
-        .args([
-            reset_flags::to_earliest().help("Reset to the earliest offset (the default)"),
-            reset_flags::to_latest(),
-            reset_flags::to_offset(),
-            reset_flags::shift_by(),
-            reset_flags::to_datetime(),
-            reset_flags::by_duration(),
-            reset_flags::from_file().help("Reset to the offsets in a CSV file of \
-                                           TOPIC,PARTITION,OFFSET"),
-        ])
-        .after_help(
-            "Examples:\n  \
-             kafka-streams-application-reset --bootstrap-server localhost:9092 --application-id word-count \\\n      \
-             --input-topics lines --dry-run",
-        );
+    let command = args::command(
+        "kafka-streams-application-reset",
+        "Reset a Kafka Streams application to reprocess its input",
+    )
+    .args(connection_args())
+    .arg(
+        file("config-file", "Deprecated alias for --command-config")
+            .help_heading("Connection")
+            .hide(true),
+    )
+    .next_help_heading("Application")
+    .args([
+        value("application-id", "ID", "Application ID (application.id)"),
+        value(
+            "input-topics",
+            "TOPIC,...",
+            "Input topics whose offsets to reset",
+        ),
+        value(
+            "intermediate-topics",
+            "TOPIC,...",
+            "Intermediate topics, which are skipped to the end",
+        )
+        .hide(true),
+        value(
+            "internal-topics",
+            "TOPIC,...",
+            "Internal topics to delete [default: all]",
+        ),
+        flag(
+            "force",
+            "Remove leftover members from the group. Stop the application first",
+        ),
+        flag("dry-run", "Preview the changes without applying them"),
+    ])
+    .next_help_heading("Reset position")
+    .args([
+        reset_flags::to_earliest().help("Reset to the earliest offset (the default)"),
+        reset_flags::to_latest(),
+        reset_flags::to_offset(),
+        reset_flags::shift_by(),
+        reset_flags::to_datetime(),
+        reset_flags::by_duration(),
+        reset_flags::from_file()
+            .help("Reset to the offsets in a CSV file of TOPIC,PARTITION,OFFSET"),
+    ])
+    .after_help(
+        "Examples:\n  \
+         kafka-streams-application-reset --bootstrap-server localhost:9092 --application-id \
+         word-count \\\n      \
+         --input-topics lines --dry-run",
+    );
 
     args::with_general_args(command)
 }

@@ -716,26 +716,39 @@ async fn abort(
     };
 
     admin.abort_transaction(&spec).await.map_err(|error| {
-        let AbortTransactionSpec { topic_partition, producer_id, producer_epoch, coordinator_epoch } = &spec;
+        let AbortTransactionSpec {
+            topic_partition,
+            producer_id,
+            producer_epoch,
+            coordinator_epoch,
+        } = &spec;
         let spec = format!(
-            "AbortTransactionSpec(topicPartition={topic_partition}, producerId={producer_id}, producerEpoch={producer_epoch}, \
-             coordinatorEpoch={coordinator_epoch})"
+            "AbortTransactionSpec(topicPartition={topic_partition}, producerId={producer_id}, \
+             producerEpoch={producer_epoch}, coordinatorEpoch={coordinator_epoch})"
         );
 
         let reason = match &error {
             ClientError::Api(error) => match error.code {
-                ErrorCode::ClusterAuthorizationFailed => "due to cluster authorization error".to_owned(),
+                ErrorCode::ClusterAuthorizationFailed => {
+                    "due to cluster authorization error".to_owned()
+                }
                 ErrorCode::InvalidProducerEpoch => "due an invalid producer epoch".to_owned(),
                 ErrorCode::TransactionCoordinatorFenced => {
-                    format!("since the provided coordinator epoch {coordinator_epoch} has been \
-                             fenced by the active coordinator")
+                    format!(
+                        "since the provided coordinator epoch {coordinator_epoch} has been fenced \
+                         by the active coordinator"
+                    )
                 }
                 _ => format!("due to unexpected error: {}", error.message()),
             },
             other => other.to_string(),
         };
         let words = format!("WriteTxnMarkers request with {spec} failed {reason}");
-        let what = if session.compat() { format!("Failed to abort transaction {spec}") } else { format!("cannot abort {what}") };
+        let what = if session.compat() {
+            format!("Failed to abort transaction {spec}")
+        } else {
+            format!("cannot abort {what}")
+        };
         to_user_error(session, what, error, words)
     })?;
 

@@ -251,7 +251,11 @@ async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exi
     }
 
     tokio::select! {
-        closed = consumer.close(request.close_within) => if let Err(error) = closed { session.warn(error) },
+        closed = consumer.close(request.close_within) => {
+            if let Err(error) = closed {
+                session.warn(error);
+            }
+        }
         // A second Ctrl-C ends the tool immediately.
         _ = signals.next() => {}
     }
@@ -275,7 +279,12 @@ async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exi
 }
 
 fn partitions_json(partitions: &[TopicPartition]) -> Value {
-    json!({"partitions": partitions.iter().map(|partition| partition_json(partition, [])).collect::<Vec<_>>()})
+    json!({
+        "partitions": partitions
+            .iter()
+            .map(|partition| partition_json(partition, []))
+            .collect::<Vec<_>>(),
+    })
 }
 
 /// Returns a partition as a JSON object, with the extra fields in `more`.

@@ -202,7 +202,9 @@ async fn copy(session: &mut Session, request: &Request) -> anyhow::Result<Exit> 
     let printed = copier.print(session, "ShutdownComplete");
     tokio::select! {
         // The transactions have committed all offsets, so an error here loses nothing.
-        _ = async { tokio::join!(copier.producer.close(CLOSE_TIMEOUT), copier.consumer.close(CLOSE_TIMEOUT)) } => {}
+        _ = async {
+            tokio::join!(copier.producer.close(CLOSE_TIMEOUT), copier.consumer.close(CLOSE_TIMEOUT))
+        } => {}
         _ = signals.next() => {}
     }
     let exit = outcome?;

@@ -170,8 +170,11 @@ async fn produce(
 ) -> anyhow::Result<Exit> {
     let mut signals = Signals::listen().context("cannot listen for signals")?;
     let started = Instant::now();
+    let timeout = Some(connect::call_timeout(config));
     let producer = tokio::select! {
-        producer = connect::connect_or_defer::<Producer>(session, config, Some(connect::call_timeout(config))) => super::tolerate_connect_error(session, producer)?,
+        producer = connect::connect_or_defer::<Producer>(session, config, timeout) => {
+            super::tolerate_connect_error(session, producer)?
+        }
         exit = signals.next() => return Ok(exit),
     };
     let events = Events::start(session);
@@ -205,7 +208,12 @@ async fn produce(
     drop(sending);
     events.emitter().emit("shutdown_complete", json!({}));
     let seconds = started.elapsed().as_secs_f64();
-    let summary = json!({"sent": sent, "acked": acked, "target_throughput": request.throughput, "avg_throughput": acked as f64 / seconds});
+    let summary = json!({
+        "sent": sent,
+        "acked": acked,
+        "target_throughput": request.throughput,
+        "avg_throughput": acked as f64 / seconds,
+    });
     events.emitter().emit("tool_data", summary);
     drop(producer);
     events.finish(session)?;
@@ -270,7 +278,11 @@ impl SendLoop<'_> {
                 acked.fetch_add(1, Ordering::Relaxed);
                 let (_, key, value) = told;
                 let place = json!({
-                    "key": key, "value": value, "offset": offset.unwrap_or(-1), "topic": topic_partition.topic, "partition": topic_partition.partition,
+                    "key": key,
+                    "value": value,
+                    "offset": offset.unwrap_or(-1),
+                    "topic": topic_partition.topic,
+                    "partition": topic_partition.partition,
                 });
                 emitter.emit("producer_send_success", place);
             }
@@ -335,7 +347,16 @@ fn emit_send_error(
     };
 
     let exception = format!("class org.apache.kafka.common.errors.{exception}");
-    emitter.emit("producer_send_error", json!({"topic": topic, "key": key, "value": value, "exception": exception, "message": message}));
+    emitter.emit(
+        "producer_send_error",
+        json!({
+            "topic": topic,
+            "key": key,
+            "value": value,
+            "exception": exception,
+            "message": message,
+        }),
+    );
 }
 
 #[cfg(test)]

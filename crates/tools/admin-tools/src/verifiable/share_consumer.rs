@@ -197,7 +197,9 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exit> {
     let mut signals = Signals::listen().context("cannot listen for signals")?;
     let consumer = tokio::select! {
-        consumer = connect::connect_or_defer::<ShareConsumer>(session, &request.consumer, None) => consumer.map_err(unwrap_client_error)?,
+        consumer = connect::connect_or_defer::<ShareConsumer>(session, &request.consumer, None) => {
+            consumer.map_err(unwrap_client_error)?
+        }
         exit = signals.next() => return Ok(exit),
     };
     let events = Events::start(session);
@@ -208,29 +210,42 @@ async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exi
     let listening = emitter.clone();
     let counting = Arc::clone(&acknowledged);
     let pattern = request.pattern.clone();
-    consumer.set_acknowledgement_commit_callback(Some(Box::new(move |partition, stretches, outcome| {
-        let offsets: Vec<i64> = stretches.iter().flat_map(|(first, last)| *first..=*last).collect();
-        let count = offsets.len() as u64;
-        let place = json!({"topic": partition.topic, "partition": partition.partition, "count": count, "offsets": offsets});
-        let mut event = json!({"count": count, "partitions": [place], "success": outcome.is_ok()});
-        if let Err(error) = outcome {
-            event["error"] = json!(error.to_string());
-        }
+    consumer.set_acknowledgement_commit_callback(Some(Box::new(
+        move |partition, stretches, outcome| {
+            let offsets: Vec<i64> = stretches
+                .iter()
+                .flat_map(|(first, last)| *first..=*last)
+                .collect();
+            let count = offsets.len() as u64;
+            let place = json!({
+                "topic": partition.topic,
+                "partition": partition.partition,
+                "count": count,
+                "offsets": offsets,
+            });
+            let mut event =
+                json!({"count": count, "partitions": [place], "success": outcome.is_ok()});
+            if let Err(error) = outcome {
+                event["error"] = json!(error.to_string());
+            }
 
-        if let Some(counts) = pattern.as_ref().map(|pattern| pattern.record_response(partition.partition, &offsets))
-            && outcome.is_ok()
-        {
-            event["ackTypeCounts"] = json!(counts);
-        }
+            if let Some(counts) = pattern
+                .as_ref()
+                .map(|pattern| pattern.record_response(partition.partition, &offsets))
+                && outcome.is_ok()
+            {
+                event["ackTypeCounts"] = json!(counts);
+            }
 
-        listening.emit("offsets_acknowledged", event);
+            listening.emit("offsets_acknowledged", event);
 
-        // Emit the event before counting it, because the tool exits at the limit.
-        if outcome.is_ok() {
-            counting.count.fetch_add(count, Ordering::Relaxed);
-        }
-        counting.changed.notify_one();
-    })));
+            // Emit the event before counting it, because the tool exits at the limit.
+            if outcome.is_ok() {
+                counting.count.fetch_add(count, Ordering::Relaxed);
+            }
+            counting.changed.notify_one();
+        },
+    )));
 
     let outcome = read(request, &consumer, &events, &acknowledged, &mut signals).await;
 
@@ -293,10 +308,11 @@ async fn read(
 
     consumer.subscribe([request.topic.as_str()]);
     loop {
+        let is_done = request.limit_reached(acknowledged) || events.is_broken();
         let records = tokio::select! {
             biased;
             exit = signals.next() => return Ok(Some(exit)),
-            () = std::future::ready(()), if request.limit_reached(acknowledged) || events.is_broken() => return Ok(None),
+            () = std::future::ready(()), if is_done => return Ok(None),
             records = consumer.poll(POLL_TIMEOUT) => records?,
             // Recheck the record limit when an acknowledgement completes during the poll.
             () = acknowledged.changed.notified() => continue,

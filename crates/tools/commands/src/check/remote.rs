@@ -292,9 +292,14 @@ fn partition_json(checked: &PartitionCheck<'_>) -> Value {
         .map(|segment| segment.stored_bytes)
         .sum();
     json!({
-        "topic": first.topic, "topicId": first.topic_id.to_string(), "partition": first.partition, "bytes": bytes,
-        "startOffset": history.map(History::start_offset), "endOffset": history.map(History::end_offset),
-        "findings": checked.findings, "notes": checked.notes,
+        "topic": first.topic,
+        "topicId": first.topic_id.to_string(),
+        "partition": first.partition,
+        "bytes": bytes,
+        "startOffset": history.map(History::start_offset),
+        "endOffset": history.map(History::end_offset),
+        "findings": checked.findings,
+        "notes": checked.notes,
     })
 }
 

@@ -107,7 +107,13 @@ fn finding_json(finding: &Finding) -> Value {
         Repair::SetAside => ("stray".into(), Value::Null),
         Repair::None => (Value::Null, Value::Null),
     };
-    json!({"file": finding.path, "position": finding.position, "problem": finding.problem, "repair": repair, "lost": lost})
+    json!({
+        "file": finding.path,
+        "position": finding.position,
+        "problem": finding.problem,
+        "repair": repair,
+        "lost": lost,
+    })
 }
 
 /// Converts a replica difference to a finding. Recovery cannot fix it, as it sees only one node.

@@ -44,11 +44,22 @@ pub(super) fn run(
     if session.format() == Format::Json {
         let findings: Vec<Value> = findings
             .iter()
-            .map(|finding| json!({"severity": severity(finding), "area": finding.area, "message": finding.message}))
+            .map(|finding| {
+                json!({
+                    "severity": severity(finding),
+                    "area": finding.area,
+                    "message": finding.message,
+                })
+            })
             .collect();
         print_json(
             session,
-            &json!({"nodeId": node_id, "running": is_running, "canChange": problems == 0, "findings": findings}),
+            &json!({
+                "nodeId": node_id,
+                "running": is_running,
+                "canChange": problems == 0,
+                "findings": findings,
+            }),
         )?;
     } else {
         for finding in &findings {

@@ -194,7 +194,13 @@ impl Plan {
     }
 
     pub(super) fn json(&self, copied: Option<CopyProgress>) -> Value {
-        let gap = |(partition, offsets): &(i32, Range<i64>)| json!({"partition": partition, "start": offsets.start, "end": offsets.end});
+        let gap = |(partition, offsets): &(i32, Range<i64>)| {
+            json!({
+                "partition": partition,
+                "start": offsets.start,
+                "end": offsets.end,
+            })
+        };
         let mut document = json!({
             "dryRun": copied.is_none(),
             "source": self.source.1,

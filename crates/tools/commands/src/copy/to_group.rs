@@ -102,12 +102,23 @@ pub(super) async fn copy(
     }
 
     if session.format() == Format::Json {
-        let rows =
-            rows.iter().map(|(key, old, new)| json!({"topic": key.topic, "partition": key.partition, "oldOffset": old, "newOffset": new}));
+        let rows = rows.iter().map(|(key, old, new)| {
+            json!({
+                "topic": key.topic,
+                "partition": key.partition,
+                "oldOffset": old,
+                "newOffset": new,
+            })
+        });
         let offsets: Vec<_> = rows.collect();
         print_json(
             session,
-            &json!({"dryRun": is_dry, "source": {"group": source}, "target": {"group": target}, "offsets": offsets}),
+            &json!({
+                "dryRun": is_dry,
+                "source": {"group": source},
+                "target": {"group": target},
+                "offsets": offsets,
+            }),
         )?;
     } else if is_dry {
         writeln!(session.out, "This was a dry run, and nothing was changed.")?;

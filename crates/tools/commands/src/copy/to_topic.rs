@@ -291,7 +291,12 @@ impl Target {
         };
 
         let is_new = matches!(self.state, State::Missing(_));
-        let for_programs = json!({"topic": name, "clusterId": side.cluster_id(), "created": is_new, "partitions": origin.description.partitions.len()});
+        let for_programs = json!({
+            "topic": name,
+            "clusterId": side.cluster_id(),
+            "created": is_new,
+            "partitions": origin.description.partitions.len(),
+        });
         plan.target = (
             format!("topic '{name}' at {}, {state}", side.label),
             for_programs,

@@ -25,7 +25,12 @@ const MIN_SKEW_BYTES: u64 = 100 << 20;
 
 /// Returns `None` for one broker with one directory, which has nothing to balance.
 pub(super) fn evaluate(facts: &Snapshot) -> Option<Check> {
-    let has_directories = |broker: &Broker| matches!(broker, Broker::Running { disks: Ok(disks), .. } if disks.len() > 1);
+    let has_directories = |broker: &Broker| match broker {
+        Broker::Running {
+            disks: Ok(disks), ..
+        } => disks.len() > 1,
+        _ => false,
+    };
     if facts.brokers.len() < 2 && !facts.brokers.values().any(has_directories) {
         return None;
     }

@@ -78,7 +78,11 @@ pub(super) fn evaluate(facts: &Snapshot) -> (Check, Option<Check>) {
     let is_degraded = facts
         .partitions()
         .any(|(_, partition)| facts.in_sync(partition).count() < partition.replica_nodes.len());
-    let has_all_voters = matches!(&facts.quorum, Quorum::Led(leader) if !leader.log.current_voters.iter().any(|voter| leader.is_silent(voter)));
+    let has_all_voters = matches!(
+        &facts.quorum,
+        Quorum::Led(leader)
+            if !leader.log.current_voters.iter().any(|voter| leader.is_silent(voter))
+    );
     if is_unknown || is_degraded || !has_all_voters || !internal.findings.is_empty() {
         check.applies = false;
         check.summary = "not confirmed; see the other checks".to_owned();

@@ -325,7 +325,13 @@ impl Check {
         let findings: Vec<Value> = self.findings.iter().map(Finding::to_json).collect();
         let reasons: Vec<&str> = self.gaps.iter().map(|gap| gap.reason.as_str()).collect();
         let summary = (self.status() <= Status::Ok).then_some(&self.summary);
-        json!({"name": self.name, "status": self.status().name(), "summary": summary, "findings": findings, "notChecked": reasons})
+        json!({
+            "name": self.name,
+            "status": self.status().name(),
+            "summary": summary,
+            "findings": findings,
+            "notChecked": reasons,
+        })
     }
 }
 

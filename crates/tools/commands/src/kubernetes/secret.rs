@@ -19,7 +19,11 @@ impl Secret {
         let object = if stored.is_object() {
             stored
         } else {
-            json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name, "labels": labels}})
+            json!({
+                "apiVersion": "v1",
+                "kind": "Secret",
+                "metadata": {"name": name, "labels": labels},
+            })
         };
         Secret {
             name: name.to_owned(),

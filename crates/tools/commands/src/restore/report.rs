@@ -253,7 +253,14 @@ impl<'a> Report<'a> {
             })
         });
 
-        let unknown = |topic: &UnknownTopic| json!({"topic": topic.name, "topicId": topic.id.to_string(), "partitions": topic.partitions, "source": topic.source()});
+        let unknown = |topic: &UnknownTopic| {
+            json!({
+                "topic": topic.name,
+                "topicId": topic.id.to_string(),
+                "partitions": topic.partitions,
+                "source": topic.source(),
+            })
+        };
         json!({
             "dryRun": self.is_dry,
             "oldClusterId": self.old_cluster_id,
@@ -261,7 +268,11 @@ impl<'a> Report<'a> {
             "backupTimestampMs": self.time_ms,
             "stoppedCleanly": self.has_stopped,
             "partitions": partitions.collect::<Value>(),
-            "groups": self.groups.iter().map(|(group, moved)| json!({"group": group, "moved": moved})).collect::<Value>(),
+            "groups": self
+                .groups
+                .iter()
+                .map(|(group, moved)| json!({"group": group, "moved": moved}))
+                .collect::<Value>(),
             "tornTransactions": torn.collect::<Value>(),
             "notInBucket": {"topics": self.local_topics(), "secrets": self.secrets},
             "unknownTopics": self.unknown_topics.iter().map(unknown).collect::<Value>(),
@@ -307,7 +318,13 @@ fn format_unknown_topic(topic: &UnknownTopic) -> String {
 fn connector_json(connector: &AffectedConnector) -> Value {
     let parsed =
         |text: &String| serde_json::from_str::<Value>(text).unwrap_or_else(|_| json!(text));
-    let offset = |entry: &SourceOffset| json!({"partition": parsed(&entry.partition), "lastOffset": parsed(&entry.last), "restoredOffset": entry.restored.as_ref().map(parsed)});
+    let offset = |entry: &SourceOffset| {
+        json!({
+            "partition": parsed(&entry.partition),
+            "lastOffset": parsed(&entry.last),
+            "restoredOffset": entry.restored.as_ref().map(parsed),
+        })
+    };
     json!({
         "connector": connector.name,
         "offsetsTopic": connector.offsets_topic,

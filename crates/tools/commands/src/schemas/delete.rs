@@ -93,11 +93,22 @@ pub(super) async fn run(
     if session.format() == Format::Json {
         let versions: Value = doomed
             .iter()
-            .map(|version| json!({"version": version.number, "id": version.id, "keptBy": version.kept_by}))
+            .map(|version| {
+                json!({
+                    "version": version.number,
+                    "id": version.id,
+                    "keptBy": version.kept_by,
+                })
+            })
             .collect();
         print_json(
             session,
-            &json!({"subject": subject, "versions": versions, "permanent": permanent, "dryRun": is_dry}),
+            &json!({
+                "subject": subject,
+                "versions": versions,
+                "permanent": permanent,
+                "dryRun": is_dry,
+            }),
         )?;
         return Ok(Exit::SUCCESS);
     }

@@ -70,7 +70,13 @@ pub(super) async fn run(
     }
 
     if session.format() == Format::Json {
-        let result = json!({"subject": subject, "old": old.name, "new": new.name, "diff": diff, "incompatibilities": breaks::to_json(&found)});
+        let result = json!({
+            "subject": subject,
+            "old": old.name,
+            "new": new.name,
+            "diff": diff,
+            "incompatibilities": breaks::to_json(&found),
+        });
         print_json(session, &result)?;
         return Ok(Exit::SUCCESS);
     }

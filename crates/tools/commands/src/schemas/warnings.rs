@@ -146,7 +146,13 @@ impl Warnings {
             json!({
                 "field": hazard.field,
                 "kind": hazard.kind,
-                "direction": comparison.map(|(direction, ..)| if *direction == Direction::Backward { "BACKWARD" } else { "FORWARD" }),
+                "direction": comparison.map(|(direction, ..)| {
+                    if *direction == Direction::Backward {
+                        "BACKWARD"
+                    } else {
+                        "FORWARD"
+                    }
+                }),
                 "reader": comparison.map(|(_, reader, _)| reader),
                 "writer": comparison.map(|(.., writer)| writer),
                 "reason": hazard.reason,

@@ -91,8 +91,14 @@ async fn consume(
 ) -> anyhow::Result<Exit> {
     let stop = StopSignal::listen()?;
     let connected = tokio::select! {
-        consumer = connect::connect_within::<ShareConsumer>(session, &request.config, request.timeout) => consumer,
-        ending = stop.wait() => return report_outcome(session, request.systest_events, 0, EndReason::Stopped(ending)),
+        consumer = connect::connect_within::<ShareConsumer>(
+            session,
+            &request.config,
+            request.timeout,
+        ) => consumer,
+        ending = stop.wait() => {
+            return report_outcome(session, request.systest_events, 0, EndReason::Stopped(ending));
+        }
     };
 
     let consumer = match connected.map_err(unwrap_client_error) {
@@ -137,8 +143,13 @@ async fn consume(
             session.out = out;
             match result {
                 Ok(()) => {}
-                Err(error) if error.kind() == io::ErrorKind::BrokenPipe => end = EndReason::Stopped(StopReason::HangUp),
-                Err(error) => end = EndReason::Failed(anyhow::Error::from(error).context("cannot write to standard output")),
+                Err(error) if error.kind() == io::ErrorKind::BrokenPipe => {
+                    end = EndReason::Stopped(StopReason::HangUp);
+                }
+                Err(error) => {
+                    let error = anyhow::Error::from(error);
+                    end = EndReason::Failed(error.context("cannot write to standard output"));
+                }
             }
         }
         () = stop.wait_for_second_signal() => end = EndReason::Stopped(StopReason::SecondSignal),
@@ -185,7 +196,9 @@ impl ReadLoop<'_> {
 
         if let Some(decoding) = &self.decoding {
             tokio::select! {
-                checked = decoding.check_registry(&self.request.topic) => checked.map_err(EndReason::Failed)?,
+                checked = decoding.check_registry(&self.request.topic) => {
+                    checked.map_err(EndReason::Failed)?;
+                }
                 ending = stop.wait() => return Err(EndReason::Stopped(ending)),
             }
         }
@@ -214,8 +227,13 @@ impl ReadLoop<'_> {
                 return Err(EndReason::Idle);
             }
 
+            let poll_timeout = if is_told {
+                left
+            } else {
+                left.min(NOTICE_DELAY)
+            };
             let records = tokio::select! {
-                records = self.consumer.poll(if is_told { left } else { left.min(NOTICE_DELAY) }) => records,
+                records = self.consumer.poll(poll_timeout) => records,
                 ending = stop.wait() => return Err(EndReason::Stopped(ending)),
             };
             let records = records.map_err(|error| EndReason::Failed(unwrap_client_error(error)))?;
@@ -330,7 +348,9 @@ impl ReadLoop<'_> {
                 Some(decoding) => {
                     failed = tokio::select! {
                         biased;
-                        decoded = decoding.fetch_and_decode(&to_print) => decoded.err().map(EndReason::Failed),
+                        decoded = decoding.fetch_and_decode(&to_print) => {
+                            decoded.err().map(EndReason::Failed)
+                        }
                         ending = stop.wait() => Some(EndReason::Stopped(ending)),
                     };
                     if failed.is_some() {
@@ -369,7 +389,9 @@ impl ReadLoop<'_> {
             written = writing => if !written {
                 return Err(EndReason::Stopped(StopReason::HangUp));
             },
-            () = stop.wait_for_second_signal() => return Err(EndReason::Stopped(StopReason::SecondSignal)),
+            () = stop.wait_for_second_signal() => {
+                return Err(EndReason::Stopped(StopReason::SecondSignal));
+            }
         }
         progress.add(self.count - already_printed, bytes);
 

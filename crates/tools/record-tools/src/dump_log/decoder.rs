@@ -181,9 +181,11 @@ impl Decoder {
                 });
 
                 let decoded = match read {
-                    Ok((record, version)) => DecodedValue::Json(
-                        json!({"type": record.type_name(), "version": version, "data": record.to_json(version)}),
-                    ),
+                    Ok((record, version)) => DecodedValue::Json(json!({
+                        "type": record.type_name(),
+                        "version": version,
+                        "data": record.to_json(version),
+                    })),
                     Err(reason) => {
                         DecodedValue::Text(format!("Error at {offset}, skipping. {reason}"))
                     }

@@ -153,13 +153,25 @@ impl Dump<'_> {
             return self.line(
                 "batch",
                 json!({
-                    "baseOffset": header.base_offset, "lastOffset": header.last_offset(), "count": header.record_count,
-                    "baseSequence": header.base_sequence, "lastSequence": header.last_sequence(), "producerId": header.producer_id,
-                    "producerEpoch": header.producer_epoch, "partitionLeaderEpoch": header.partition_leader_epoch,
-                    "isTransactional": header.is_transactional(), "isControl": header.is_control(),
-                    "deleteHorizonMs": header.delete_horizon_ms(), "position": batch.position,
-                    "timestampType": header.timestamp_type().name(), "maxTimestamp": header.max_timestamp, "size": batch.size_bytes,
-                    "magic": batch.magic, "compression": compression, "crc": header.crc, "isValid": is_valid,
+                    "baseOffset": header.base_offset,
+                    "lastOffset": header.last_offset(),
+                    "count": header.record_count,
+                    "baseSequence": header.base_sequence,
+                    "lastSequence": header.last_sequence(),
+                    "producerId": header.producer_id,
+                    "producerEpoch": header.producer_epoch,
+                    "partitionLeaderEpoch": header.partition_leader_epoch,
+                    "isTransactional": header.is_transactional(),
+                    "isControl": header.is_control(),
+                    "deleteHorizonMs": header.delete_horizon_ms(),
+                    "position": batch.position,
+                    "timestampType": header.timestamp_type().name(),
+                    "maxTimestamp": header.max_timestamp,
+                    "size": batch.size_bytes,
+                    "magic": batch.magic,
+                    "compression": compression,
+                    "crc": header.crc,
+                    "isValid": is_valid,
                 }),
             );
         }
@@ -245,9 +257,15 @@ impl Dump<'_> {
             self.line(
                 "message",
                 json!({
-                    "offset": message.offset, "position": position, "timestampType": message.timestamp_type(),
-                    "timestamp": message.timestamp, "size": message.size_bytes, "magic": message.magic, "compression": compression,
-                    "crc": message.crc, "isValid": message.is_valid,
+                    "offset": message.offset,
+                    "position": position,
+                    "timestampType": message.timestamp_type(),
+                    "timestamp": message.timestamp,
+                    "size": message.size_bytes,
+                    "magic": message.magic,
+                    "compression": compression,
+                    "crc": message.crc,
+                    "isValid": message.is_valid,
                 }),
             )?;
         } else {
@@ -291,8 +309,12 @@ impl Dump<'_> {
 
             if self.json() {
                 let mut shown = json!({
-                    "offset": record.offset, "timestamp": record.timestamp, "keySize": size(record.key.as_ref()),
-                    "valueSize": size(record.value.as_ref()), "crc": inner.crc, "isValid": inner.is_valid,
+                    "offset": record.offset,
+                    "timestamp": record.timestamp,
+                    "keySize": size(record.key.as_ref()),
+                    "valueSize": size(record.value.as_ref()),
+                    "crc": inner.crc,
+                    "isValid": inner.is_valid,
                 });
                 self.add_contents_json(&record, &mut shown)?;
                 self.line("record", shown)?;
@@ -387,10 +409,18 @@ impl Dump<'_> {
         let mut shown = json!({});
         if !self.request.skip_metadata {
             let text = |bytes: &Bytes| Value::from(String::from_utf8_lossy(bytes));
-            let one = |header: &RecordHeader| json!({"key": text(&header.key), "value": header.value.as_ref().map(text)});
+            let one = |header: &RecordHeader| {
+                json!({
+                    "key": text(&header.key),
+                    "value": header.value.as_ref().map(text),
+                })
+            };
             shown = json!({
-                "offset": record.offset, "timestamp": record.timestamp, "keySize": size(record.key.as_ref()),
-                "valueSize": size(record.value.as_ref()), "sequence": sequence(header, record),
+                "offset": record.offset,
+                "timestamp": record.timestamp,
+                "keySize": size(record.key.as_ref()),
+                "valueSize": size(record.value.as_ref()),
+                "sequence": sequence(header, record),
                 "headers": record.headers.iter().map(one).collect::<Vec<_>>(),
             });
             if header.is_control() {

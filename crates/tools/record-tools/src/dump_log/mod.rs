@@ -281,8 +281,11 @@ impl Dump<'_> {
                 self.line(
                     "abortedTransaction",
                     json!({
-                        "version": txn.version, "producerId": txn.producer_id, "firstOffset": txn.first_offset,
-                        "lastOffset": txn.last_offset, "lastStableOffset": txn.last_stable_offset,
+                        "version": txn.version,
+                        "producerId": txn.producer_id,
+                        "firstOffset": txn.first_offset,
+                        "lastOffset": txn.last_offset,
+                        "lastStableOffset": txn.last_stable_offset,
                     }),
                 )?;
             } else {
@@ -315,19 +318,27 @@ impl Dump<'_> {
         for producer in producers {
             let first_offset = producer.current_txn_first_offset;
             if self.json() {
-                let batch = producer.last_batch.map(|(first_sequence, last_sequence, last_offset, offset_delta)| {
-                    json!({
-                        "firstSequence": first_sequence, "lastSequence": last_sequence, "lastOffset": last_offset,
-                        "offsetDelta": offset_delta, "timestamp": producer.last_timestamp,
-                    })
-                });
+                let batch = producer.last_batch.map(
+                    |(first_sequence, last_sequence, last_offset, offset_delta)| {
+                        json!({
+                            "firstSequence": first_sequence,
+                            "lastSequence": last_sequence,
+                            "lastOffset": last_offset,
+                            "offsetDelta": offset_delta,
+                            "timestamp": producer.last_timestamp,
+                        })
+                    },
+                );
 
                 self.line(
                     "producer",
                     json!({
-                        "producerId": producer.producer_id, "producerEpoch": producer.producer_epoch,
-                        "coordinatorEpoch": producer.coordinator_epoch, "currentTxnFirstOffset": first_offset,
-                        "lastTimestamp": producer.last_timestamp, "lastBatch": batch,
+                        "producerId": producer.producer_id,
+                        "producerEpoch": producer.producer_epoch,
+                        "coordinatorEpoch": producer.coordinator_epoch,
+                        "currentTxnFirstOffset": first_offset,
+                        "lastTimestamp": producer.last_timestamp,
+                        "lastBatch": batch,
                     }),
                 )?;
                 continue;

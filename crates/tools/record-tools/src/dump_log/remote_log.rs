@@ -87,7 +87,8 @@ fn format_deletion(record: &RemotePartitionDeleteMetadataRecord) -> Result<Strin
         other => return Err(format!("unknown state {other} of a deletion")),
     };
     Ok(format!(
-        "RemotePartitionDeleteMetadata{{topicPartition={}:{}-{}, state={state}, eventTimestampMs={}, brokerId={}}}",
+        "RemotePartitionDeleteMetadata{{topicPartition={}:{}-{}, state={state}, \
+         eventTimestampMs={}, brokerId={}}}",
         partition.id,
         partition.name,
         partition.partition,

@@ -261,7 +261,11 @@ fn print(
     latencies: &Latencies,
 ) -> anyhow::Result<()> {
     if session.format() == Format::Json {
-        let result = json!({ "type": "total", "records": request.records, "latencyMs": latencies.to_json() });
+        let result = json!({
+            "type": "total",
+            "records": request.records,
+            "latencyMs": latencies.to_json(),
+        });
         return print_json(session, &result);
     }
     let whole = session.format() == Format::Plain;

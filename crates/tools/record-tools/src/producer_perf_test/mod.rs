@@ -164,7 +164,9 @@ async fn run_benchmark(
                 exit = signals.next() => break Ok(Some(exit)),
                 _ = ticks.tick() => {
                     progress.show(&deliveries);
-                    progress.print_above(|| print_window_if_due(session, &deliveries, request.reporting_interval))?;
+                    progress.print_above(|| {
+                        print_window_if_due(session, &deliveries, request.reporting_interval)
+                    })?;
                 }
             }
         }
@@ -185,7 +187,10 @@ async fn run_benchmark(
             finished = finishing => match finished {
                 // The signal may have come between two transactions.
                 Ok(()) | Err(ClientError::Transaction(TransactionError::InvalidState(_))) => {}
-                Err(error) => session.warn_error(&anyhow::Error::from(error).context("a transaction was not committed")),
+                Err(error) => {
+                    let error = anyhow::Error::from(error);
+                    session.warn_error(&error.context("a transaction was not committed"));
+                }
             },
             () = tokio::time::sleep(INTERRUPT_TIMEOUT) => {}
             // A second Ctrl-C ends the tool immediately.

@@ -158,7 +158,12 @@ fn check_stack(term: &Term<&str>) -> Result<(), String> {
         // Each call would capture the previous call's filter, and jaq drops that chain recursively.
         Term::Def(definitions, _) => {
             for Def { name, args, body } in definitions {
-                let is_own_call = |term: &&Term<&str>| matches!(term, Term::Call(called, given) if called == name && given.len() == args.len());
+                let is_own_call = |term: &&Term<&str>| {
+                    matches!(
+                        term,
+                        Term::Call(called, given) if called == name && given.len() == args.len()
+                    )
+                };
                 if args.iter().any(|argument| !argument.starts_with('$'))
                     && all_terms(body).iter().any(is_own_call)
                 {

@@ -38,7 +38,14 @@ struct Meter {
 }
 
 thread_local! {
-    static METER: Meter = const { Meter { steps: Cell::new(0), bytes: Cell::new(0), longest_string: Cell::new(0), stack: Cell::new(0) } };
+    static METER: Meter = const {
+        Meter {
+            steps: Cell::new(0),
+            bytes: Cell::new(0),
+            longest_string: Cell::new(0),
+            stack: Cell::new(0),
+        }
+    };
 }
 
 pub(super) fn run_with_limits<T>(

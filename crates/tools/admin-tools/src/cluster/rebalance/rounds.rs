@@ -473,7 +473,11 @@ impl BalancerLoop {
                          again with a --throttle well above that, or check 'ottla health'",
                         HumanBytes(*needs)
                     );
-                    let fields = json!({"topic": &*name.topic, "partition": name.partition, "bytesPerSecond": needs});
+                    let fields = json!({
+                        "topic": &*name.topic,
+                        "partition": name.partition,
+                        "bytesPerSecond": needs,
+                    });
                     self.warn(session, "stalled", fields, &text)?;
                 }
             }
@@ -493,7 +497,14 @@ impl BalancerLoop {
             return Ok(());
         };
 
-        let one = |planned: &&Move| json!({"topic": &*planned.name.topic, "partition": planned.name.partition, "cause": cause.kind(), "message": why});
+        let one = |planned: &&Move| {
+            json!({
+                "topic": &*planned.name.topic,
+                "partition": planned.name.partition,
+                "cause": cause.kind(),
+                "message": why,
+            })
+        };
         let all: Vec<Value> = moves.iter().map(one).collect();
         if !self.is_logging {
             self.given_up.extend(all.iter().cloned());

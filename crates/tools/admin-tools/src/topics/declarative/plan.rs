@@ -218,7 +218,8 @@ impl<'a> TopicChange<'a> {
             && to < from
         {
             let advice = format!(
-                "set 'partitions: {from}', or move the records to a new topic; see 'ottla copy --help'"
+                "set 'partitions: {from}', or move the records to a new topic; \
+                 see 'ottla copy --help'"
             );
             failures.push(
                 Failure::new(format!("cannot reduce partitions from {from} to {to}"))
