@@ -102,11 +102,10 @@ fn why_unrestorable(
 
 pub(crate) fn partition_report(broker: &Broker, status: &PartitionStatus) -> PartitionReport {
     let name = &status.topic_partition;
-    let Ok(log) = broker
-        .replicas
-        .partition(&name.topic, name.partition)
-        .and_then(|partition| partition.log())
-    else {
+    let Ok(partition) = broker.replicas.partition(&name.topic, name.partition) else {
+        return PartitionReport::default();
+    };
+    let Ok(log) = partition.log() else {
         return PartitionReport::default();
     };
 
@@ -127,9 +126,10 @@ pub(crate) fn partition_report(broker: &Broker, status: &PartitionStatus) -> Par
             .filter(|_| status.is_leader)
             .and_then(|drain| drain.problem)
             .or_else(|| status.problem.clone()),
-        unreadable: broker
-            .remote_reads
-            .as_ref()
-            .and_then(|reads| reads.account.recent_failure(name, log.log_start_offset())),
+        unreadable: broker.remote_reads.as_ref().and_then(|reads| {
+            reads
+                .account
+                .recent_failure(&partition, log.log_start_offset())
+        }),
     }
 }

@@ -33,6 +33,8 @@ pub struct TopicFetchCounts {
 
 #[derive(Default)]
 struct LastFailure {
+    /// After an election, the consumers read from the new leader, which reports its own failures.
+    leader_epoch: i32,
     /// The offset that could not be read, or `None` for a timestamp lookup.
     offset: Option<i64>,
     /// `None` once the failed offset has been read successfully.
@@ -132,11 +134,10 @@ impl RemoteReadStats {
             (ReadFailure::Store(cause), None) => format!("a search by time has failed: {cause}"),
         };
 
-        let (name, mut state, now_ms) = (
-            partition.topic_partition(),
-            self.state.lock(),
-            self.clock.monotonic_ms(),
-        );
+        let name = partition.topic_partition();
+        let leader_epoch = partition.leader_epoch();
+        let now_ms = self.clock.monotonic_ms();
+        let mut state = self.state.lock();
         let fetches = state.topics.entry(name.topic.clone()).or_default();
         fetches.requests += 1;
         fetches.errors += 1;
@@ -147,6 +148,7 @@ impl RemoteReadStats {
             .is_none_or(|logged_ms| now_ms >= logged_ms + LOG_INTERVAL_MS)
             && self.warning_limiter.admit(now_ms).is_some();
         *last_failure = LastFailure {
+            leader_epoch,
             offset,
             reason: Some(reason.clone()),
             at_ms: now_ms,
@@ -170,15 +172,16 @@ impl RemoteReadStats {
     }
 
     /// Returns why a recent read failed, unless its records have since been read or deleted.
-    pub fn recent_failure(&self, name: &TopicPartition, log_start_offset: i64) -> Option<String> {
+    pub fn recent_failure(&self, partition: &Partition, log_start_offset: i64) -> Option<String> {
+        let leader_epoch = partition.leader_epoch();
         let state = self.state.lock();
-        let last_failure = state.last_failures.get(name).filter(|last_failure| {
-            self.clock.monotonic_ms() < last_failure.at_ms + FAILURE_EXPIRY_MS
-        })?;
-        last_failure.reason.clone().filter(|_| {
-            last_failure
-                .offset
-                .is_none_or(|offset| offset >= log_start_offset)
-        })
+        let failure = state.last_failures.get(partition.topic_partition())?;
+
+        let is_current = failure.leader_epoch == leader_epoch
+            && self.clock.monotonic_ms() < failure.at_ms + FAILURE_EXPIRY_MS;
+        let is_deleted = failure
+            .offset
+            .is_some_and(|offset| offset < log_start_offset);
+        failure.reason.clone().filter(|_| is_current && !is_deleted)
     }
 }
