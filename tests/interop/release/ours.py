@@ -40,9 +40,9 @@ def protocol() -> Facts:
 
 
 def node_configs() -> Facts:
-    row = r'(?:define|no_default|required)\("([\w.]+)", (\w+), (?:"([^"]*)")?(.*)'
+    row = r'(?:define|no_default|required)\("([\w.]+)", (\w+)(?:, "([^"]*)")?(.*)'
     for owner in ("broker", "topic", "group", "client_metrics"):
-        for found in re.finditer(row, source(f"server/log/src/metadata/config/{owner}.rs")):
+        for found in re.finditer(row, source(f"server/config/src/{owner}.rs")):
             yield f"config {owner} {found[1]}", typed(found[2], found[3])
             if re.search(r"\.(cluster_wide|per_broker)\(", found[4]):
                 yield f"dynamic {found[1]}", "exists"

@@ -469,7 +469,7 @@ fn ineffective_metrics_security_settings_are_rejected() {
             "TLS needs a certificate: set metrics.ssl.keystore.location",
         ),
         ("metrics.listener=htps://127.0.0.1:0", "expected HOST:PORT"),
-        ("metrics.per.partition.enable=no", "neither true nor false"),
+        ("metrics.per.partition.enable=no", "expected true or false"),
     ] {
         let words = [
             "--ephemeral",

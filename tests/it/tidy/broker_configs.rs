@@ -1,17 +1,16 @@
-//! Generates the tables of docs/reference/broker-configs.md, and fails if the page is out of date.
-//!
-//! Descriptions, and all cells of settings without a `Definition`, are hand-edited and preserved.
+//! Generates the tables of docs/reference/broker-configs.md from the table of broker settings, and
+//! fails if the page is out of date.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use ottla::broker::config::BrokerConfig;
-use ottla::metadata::config::{self, DefaultValue, Definition, Effect, UpdateMode, documentation};
-use regex::Regex;
+use ottla::metadata::config::{DefaultValue, Effect, UpdateMode};
+use ottla_log::internal::settings::{self, Setting};
 
-use super::{files_below, root};
+use super::root;
 
-const MARK: &str = "<!-- A test writes the rest of this page, and keeps edited descriptions: \
-                    UPDATE_DOCS=1 cargo test --test it tidy::broker_configs -->\n";
+const MARK: &str = "<!-- A test writes the rest of this page from \
+                    crates/server/config/src/broker.rs: UPDATE_DOCS=1 cargo test \
+                    --test it tidy::broker_configs -->\n";
 
 /// Section headings and their setting prefixes. The longest match wins, else the first section.
 const SECTIONS: [(&str, &str); 15] = [
@@ -51,21 +50,13 @@ const SECTIONS: [(&str, &str); 15] = [
     ),
 ];
 
-fn definition(name: &str) -> Option<&'static Definition> {
-    config::broker()
-        .get(name)
-        .or_else(|| config::dynamic_broker().get(name))
-}
-
-fn section(name: &str) -> (usize, &'static str) {
-    match definition(name).map_or(Effect::Applied, |definition| definition.effect) {
+fn section(setting: &Setting) -> (usize, &'static str) {
+    let name = setting.definition.name;
+    match setting.definition.effect {
         Effect::Refused { .. } => (SECTIONS.len(), "Java plug-ins that prevent startup"),
         Effect::Ignored(_) => (SECTIONS.len() + 1, "No effect, with a warning"),
-        // The quorum does apply this setting, although it is classified as harmless.
-        Effect::Harmless(_) if name != "metadata.max.idle.interval.ms" => {
-            (SECTIONS.len() + 2, "No effect, without a warning")
-        }
-        _ => {
+        Effect::Harmless(_) => (SECTIONS.len() + 2, "No effect, without a warning"),
+        Effect::Applied => {
             let longest = |index: &usize| {
                 SECTIONS[*index]
                     .1
@@ -83,61 +74,33 @@ fn section(name: &str) -> (usize, &'static str) {
     }
 }
 
-/// Returns whether the broker knows a setting, by testing if it rejects an unresolved variable.
-fn is_recognized(name: &str) -> bool {
-    // The invalid node id stops the parser before its slow search for similar names.
-    let properties = [(name, "${UNSET}"), ("node.id", "invalid")]
-        .map(|(name, value)| (name.to_owned(), value.to_owned()));
-    BrokerConfig::from_properties(&properties.into())
-        .is_err_and(|error| !error.to_string().contains("node.id"))
-}
-
-/// Returns the dotted string literals outside tests, to find settings that are in no table.
-fn names_in_source() -> BTreeSet<String> {
-    let literal = Regex::new(r#""([a-z]+(?:\.[a-z0-9]+)+)""#).expect("valid");
-    let mut names = BTreeSet::new();
-    for file in files_below(&root().join("crates"), "rs") {
-        if !file
-            .strip_prefix(root())
-            .expect("below the root")
-            .to_string_lossy()
-            .contains("tests")
-        {
-            let text = std::fs::read_to_string(file).expect("a readable file");
-            let code = text.split("\nmod tests {").next().unwrap_or_default();
-            names.extend(literal.captures_iter(code).map(|found| found[1].to_owned()));
-        }
-    }
-    names
-}
-
-/// Returns the table cells that follow a setting's name. `current` is the page's existing text.
-fn cells(name: &str, current: Option<&str>) -> String {
-    let Some(definition) = definition(name) else {
-        return current.unwrap_or("? | ? | ? | ?").to_owned();
+fn row(setting: &Setting) -> String {
+    let definition = &setting.definition;
+    let name = definition.name;
+    let config_type = match name.ends_with('*') {
+        true => "varies".to_owned(),
+        false => definition.config_type.name().to_lowercase(),
     };
+
     let default = match definition.default {
         DefaultValue::Required => "required".to_owned(),
         DefaultValue::Null | DefaultValue::Text("") => "none".to_owned(),
         DefaultValue::Text(class) if class.starts_with("org.") => {
             format!("`….{}`", class.rsplit('.').next().unwrap_or_default())
         }
-        DefaultValue::Text(text) => format!("`{}`", text.replace(',', ", ")),
+        DefaultValue::Text(text) => format!("`{}`", text.replace(',', ", ").replace('|', "\\|")),
     };
 
     let mode = match definition.update_mode {
+        _ if name == "listener.name.*" => "varies",
         UpdateMode::ReadOnly => "read-only",
         UpdateMode::PerBroker => "per-broker",
         UpdateMode::ClusterWide => "cluster-wide",
     };
-    let description = current
-        .and_then(|cells| cells.rsplit(" | ").next())
-        .or(documentation::of(name))
-        .unwrap_or("?");
-    format!(
-        "{} | {default} | {mode} | {description}",
-        format!("{:?}", definition.config_type).to_lowercase()
-    )
+
+    let dagger = if setting.is_own { "† " } else { "" };
+    let description = setting.description();
+    format!("| `{name}` | {config_type} | {default} | {mode} | {dagger}{description} |\n")
 }
 
 #[test]
@@ -145,35 +108,13 @@ fn the_reference_lists_every_broker_setting() {
     let path = root().join("docs/reference/broker-configs.md");
     let page = std::fs::read_to_string(&path).expect("the page");
     let (introduction, tables) = page.split_once(MARK).expect("the mark");
-    let rows = tables.lines().filter_map(|line| {
-        line.strip_prefix("| `")?
-            .strip_suffix(" |")?
-            .split_once("` | ")
-    });
-    let rows: BTreeMap<&str, &str> = rows.collect();
-    let in_source = names_in_source();
-    let mut names: BTreeSet<&str> = in_source
-        .iter()
-        .map(String::as_str)
-        .chain(rows.keys().copied())
-        .collect();
-    names.retain(|name| {
-        name.ends_with('*')
-            || definition(name).is_some()
-            || (!name.starts_with("listener.name.") && is_recognized(name))
-    });
 
-    names.extend(
-        config::broker()
-            .iter()
-            .chain(config::dynamic_broker().iter())
-            .map(|definition| definition.name),
-    );
+    let mut sorted: Vec<&Setting> = settings::all().collect();
+    sorted.sort_by_key(|setting| setting.definition.name);
 
     let mut sections = BTreeMap::<_, String>::new();
-    for name in names {
-        *sections.entry(section(name)).or_default() +=
-            &format!("| `{name}` | {} |\n", cells(name, rows.get(name).copied()));
+    for setting in sorted {
+        *sections.entry(section(setting)).or_default() += &row(setting);
     }
 
     let header = "| Setting | Type | Default | Update mode | Description |\n|---|---|---|---|---|";
@@ -191,15 +132,4 @@ fn the_reference_lists_every_broker_setting() {
             path.display()
         );
     }
-
-    let incomplete: Vec<&str> = generated
-        .lines()
-        .filter(|row| row.contains("| ? |"))
-        .collect();
-    assert!(
-        incomplete.is_empty(),
-        "fill in these rows of {}:\n{}",
-        path.display(),
-        incomplete.join("\n")
-    );
 }

@@ -431,3 +431,20 @@ async fn a_config_that_is_read_only_at_startup_is_accepted_with_a_warning() {
         );
     }
 }
+
+#[tokio::test]
+async fn ottlas_own_settings_are_described_unless_they_are_secret() {
+    let broker = Broker::start_with(&[
+        "--ephemeral",
+        "--override=remote.backup.enable=false",
+        "--override=confluent.basic.auth.user.info=user:hunter2",
+    ]);
+    let said = session(&broker, &["kafka-configs --describe --broker 1 --all"]).await;
+
+    assert!(
+        said.contains("  remote.backup.enable=false sensitive=false")
+            && said.contains("  confluent.basic.auth.user.info=null sensitive=true")
+            && !said.contains("hunter2"),
+        "{said}"
+    );
+}

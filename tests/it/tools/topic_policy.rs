@@ -123,7 +123,7 @@ async fn no_request_deletes_or_empties_a_protected_topic() {
 #[tokio::test]
 async fn a_nonsensical_rule_fails_startup() {
     for (rule, words) in [
-        ("max.partitions=0", "above 0"),
+        ("max.partitions=0", "of at least 1"),
         (
             "protected.pattern=orders,payments",
             "one regular expression",

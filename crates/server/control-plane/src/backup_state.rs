@@ -53,7 +53,7 @@ impl BackupState {
     /// Returns `None` if backups are disabled.
     pub fn new(config: &BrokerConfig) -> Option<BackupState> {
         Some(BackupState {
-            config: BackupConfig::from_properties(config.originals()).ok()??,
+            config: BackupConfig::of(config).ok()??,
             due: Mutex::default(),
             positions_requested: watch::Sender::new(0),
             positions_answered: watch::Sender::new((0, true)),

@@ -6,6 +6,7 @@ pub(super) const REMOTE_STORAGE_ENABLE: &str = "remote.storage.enable";
 pub(super) const UNCLEAN_ELECTION: &str = "unclean.leader.election.enable";
 pub(super) const LOG_REMOTE_STORAGE_ENABLE: &str = "log.remote.storage.enable";
 
+/// The balancer's settings. Their order is that of a bitmask in the balancer's requests.
 pub const BALANCER_CONFIGS: [&str; 9] = [
     "balancer.mode",
     "balancer.paused",

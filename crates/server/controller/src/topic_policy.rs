@@ -8,7 +8,8 @@
 
 use std::collections::BTreeMap;
 
-use ottla_log::metadata::config::ConfigError;
+use ottla_log::internal::settings;
+use ottla_log::metadata::config::{ConfigError, ConfigValue};
 use ottla_log::metadata::image::MetadataImage;
 use ottla_tiered_storage::records::is_tiering_topic;
 use ottla_wire::common::pattern::Pattern;
@@ -25,14 +26,6 @@ const MAX_PARTITIONS: &str = "topic.policy.max.partitions";
 const NAME_PATTERN_CONFIG: &str = "topic.policy.name.pattern";
 const EXEMPT_TOPICS_CONFIG: &str = "topic.policy.exempt.pattern";
 const PROTECTED_TOPICS_CONFIG: &str = "topic.policy.protected.pattern";
-pub const CONFIG_NAMES: [&str; 6] = [
-    MIN_REPLICAS,
-    MIN_ISR,
-    MAX_PARTITIONS,
-    NAME_PATTERN_CONFIG,
-    EXEMPT_TOPICS_CONFIG,
-    PROTECTED_TOPICS_CONFIG,
-];
 
 /// A policy setting's value, and its properties line for error messages.
 #[derive(Clone, Debug)]
@@ -45,18 +38,16 @@ impl<T> Rule<T> {
     fn read(
         properties: &BTreeMap<String, String>,
         name: &str,
-        parse: fn(&str) -> Result<T, String>,
+        convert: fn(&ConfigValue) -> Result<T, String>,
     ) -> Result<Option<Self>, ConfigError> {
-        let Some(text) = properties
-            .get(name)
-            .map(|text| text.trim())
-            .filter(|text| !text.is_empty())
-        else {
+        let value = settings::read(name, properties)?;
+        if value.is_null() {
             return Ok(None);
-        };
-        let line = format!("{name}={text}");
+        }
+
+        let line = format!("{name}={value}");
         let value =
-            parse(text).map_err(|reason| ConfigError::Config(format!("{line}: {reason}")))?;
+            convert(&value).map_err(|reason| ConfigError::Config(format!("{line}: {reason}")))?;
         Ok(Some(Rule { value, line }))
     }
 
@@ -85,9 +76,9 @@ pub struct TopicPolicy {
 impl TopicPolicy {
     pub fn of(properties: &BTreeMap<String, String>) -> Result<TopicPolicy, ConfigError> {
         Ok(TopicPolicy {
-            min_replicas: Rule::read(properties, MIN_REPLICAS, parse_count)?,
-            min_isr: Rule::read(properties, MIN_ISR, parse_count)?,
-            max_partitions: Rule::read(properties, MAX_PARTITIONS, parse_count)?,
+            min_replicas: Rule::read(properties, MIN_REPLICAS, to_count)?,
+            min_isr: Rule::read(properties, MIN_ISR, to_count)?,
+            max_partitions: Rule::read(properties, MAX_PARTITIONS, to_count)?,
             name: Rule::read(properties, NAME_PATTERN_CONFIG, parse_pattern)?,
             exempt: Rule::read(properties, EXEMPT_TOPICS_CONFIG, parse_pattern)?,
             protected: Rule::read(properties, PROTECTED_TOPICS_CONFIG, parse_pattern)?,
@@ -310,15 +301,13 @@ fn is_true(text: Option<&String>) -> bool {
     text.is_some_and(|text| text.trim().eq_ignore_ascii_case("true"))
 }
 
-fn parse_count(text: &str) -> Result<usize, String> {
-    text.parse()
-        .ok()
-        .filter(|&count| count > 0)
-        .ok_or_else(|| "expected a whole number above 0".to_owned())
+fn to_count(value: &ConfigValue) -> Result<usize, String> {
+    Ok(value.as_u64().unwrap_or_default() as usize)
 }
 
 /// Parses a regex. Rejects lists, quotes, trailing comments and globs, which would not match.
-fn parse_pattern(text: &str) -> Result<Pattern, String> {
+fn parse_pattern(value: &ConfigValue) -> Result<Pattern, String> {
+    let text = value.as_str().unwrap_or_default();
     let mut depth = 0;
     for character in text.chars() {
         match character {

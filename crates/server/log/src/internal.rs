@@ -4,8 +4,6 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::OnceLock;
 
-pub use crate::metadata::config::lookup::broker_definition;
-use crate::metadata::config::{ConfigError, rules};
 use crate::metadata::delta::MetadataDelta;
 use crate::metadata::format::{self, FormatError, FormatOptions};
 use crate::metadata::image::MetadataImage;
@@ -22,6 +20,7 @@ use crate::storage::log_dirs;
 pub use crate::storage::log_dirs::rebuild::LogRebuild;
 pub use crate::storage::log_dirs::scrub::Scrub;
 pub use crate::workers::{Task, Workers, run_unless_stalled, with_stall_protection};
+pub use ottla_config::{settings, unapplied};
 use ottla_wire::common::uuid::Uuid;
 
 /// Reads that do not wait for the disk on the calling thread.
@@ -53,14 +52,6 @@ pub mod privacy {
 pub mod quarantine {
     pub use crate::storage::log_dirs::quarantined::QuarantineEntry;
     pub use crate::storage::quarantine::{Marker, ReplacedReplica, report};
-}
-
-/// Warnings for dynamic broker configs that a cluster accepts but cannot apply.
-pub mod unapplied {
-    pub use crate::metadata::config::unapplied::{
-        DROPPED_CONFIGS_WARNING, PROVIDERS, is_provider_reference, secret_reference_warning,
-        target_broker_id, warnings,
-    };
 }
 
 /// The interface between tiered storage and a log.
@@ -103,15 +94,6 @@ pub mod validation {
     ) -> BatchInspection {
         inflaters.inspect_and_read(batch, Some(read))
     }
-}
-
-/// Validates `log.remote.copy.lag.{unit}` against the retention. `value` looks up a config.
-pub fn check_remote_copy_lag(
-    unit: &str,
-    retention: i64,
-    value: &dyn Fn(&str) -> i64,
-) -> Result<(), ConfigError> {
-    rules::validate_remote_copy_lag("log.", unit, retention, value)
 }
 
 /// Returns whether startup would format the directories, or the error that it would fail with.

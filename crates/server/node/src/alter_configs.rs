@@ -12,7 +12,7 @@ use ottla_control_plane::config::{DynamicConfig, references};
 use ottla_control_plane::loggers;
 use ottla_data_plane::access::{Access, Resource};
 use ottla_data_plane::context::Node;
-use ottla_log::metadata::config::{self, ConfigError, ConfigType, DefaultValue};
+use ottla_log::metadata::config::{self, ConfigError, ConfigType};
 use ottla_log::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
 use ottla_server_common::request_context::{ListenerKind, RequestContext};
 use ottla_wire::protocol::acls::AclOperation::{AlterConfigs, ClusterAction};
@@ -378,10 +378,7 @@ fn apply(configs: &mut Properties, change: &Change<'_>) -> Result<(), ResourceRe
                 )));
             }
 
-            let default = match definition.default {
-                DefaultValue::Text(text) => text,
-                DefaultValue::Required | DefaultValue::Null => "",
-            };
+            let default = definition.default_text().unwrap_or_default();
             let old = configs.get(change.name).map_or(default, String::as_str);
             let mut values: Vec<&str> = old.split(',').filter(|value| !value.is_empty()).collect();
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::num::NonZero;
 use std::time::Duration;
 
+use ottla_log::internal::settings::named;
 use ottla_security::sasl::SaslServer;
 use ottla_security::settings::{SettingError, Settings};
 use ottla_security::tls::ServerTls;
@@ -13,8 +14,6 @@ use tokio::sync::Semaphore;
 use crate::config::{
     BrokerConfig, Endpoint, FIRST_MESSAGE_TIMEOUT, SecurityProtocol, connections_max_idle,
 };
-
-const DEFAULT_FIRST_MESSAGE_TIMEOUT_MS: NonZero<u32> = NonZero::new(10_000).expect("it is not 0");
 
 const DEFAULT_PRINCIPAL_BUILDER: &str =
     "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder";
@@ -82,10 +81,11 @@ impl ListenerSecurity {
         };
 
         let number = |key: &str| settings.number(key, config.long(key));
-        let first_message_ms =
-            settings.number(FIRST_MESSAGE_TIMEOUT, DEFAULT_FIRST_MESSAGE_TIMEOUT_MS)?;
+        let first_message_ms = named(FIRST_MESSAGE_TIMEOUT)
+            .read_as(&settings.name(FIRST_MESSAGE_TIMEOUT), config.originals())
+            .map_err(|error| SettingError(error.to_string()))?;
         Ok(ListenerSecurity {
-            time_limit: Duration::from_millis(first_message_ms.get().into())
+            time_limit: Duration::from_millis(first_message_ms.as_u64().unwrap_or_default())
                 .min(connections_max_idle(config)),
             step_limit: connections_max_idle(config),
             failure_delay: Duration::from_millis(

@@ -4,11 +4,11 @@
 //! as aliases for `StandardAuthorizer`, which has the same rules. Kafka accepts and ignores a
 //! dynamic `super.users`, whereas ottla rejects it.
 
-use std::collections::BTreeMap;
-
 use ottla_security::acl::{ALLOW_EVERYONE_IF_NO_ACL_FOUND, Authorizer, SUPER_USERS};
 use ottla_security::principal::Principal;
 use ottla_security::settings::{SettingError, Settings};
+
+use super::Properties;
 
 const CLASS_NAME: &str = "authorizer.class.name";
 const STANDARD_AUTHORIZER_CLASS: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
@@ -17,12 +17,9 @@ const LEGACY_CLASSES: [&str; 2] = [
     "kafka.security.auth.SimpleAclAuthorizer",
 ];
 
-/// The authorizer's own properties, which Kafka does not list among a broker's configs.
-pub(crate) const AUTHORIZER_CONFIGS: [&str; 2] = [SUPER_USERS, ALLOW_EVERYONE_IF_NO_ACL_FOUND];
-
 /// Builds the configured authorizer, if any, with no ACLs loaded.
-pub(crate) fn build_authorizer(
-    properties: &BTreeMap<String, String>,
+pub(super) fn build_authorizer(
+    properties: &Properties,
 ) -> Result<Option<Authorizer>, SettingError> {
     let settings = Settings::from_iter(properties);
     match settings.text(CLASS_NAME) {
@@ -38,10 +35,10 @@ pub(crate) fn build_authorizer(
 }
 
 /// Returns warnings about properties that probably do not do what the operator expects.
-pub(crate) fn warnings(properties: &BTreeMap<String, String>) -> Vec<String> {
+pub(super) fn warnings(properties: &Properties) -> Vec<String> {
     let settings = Settings::from_iter(properties);
     let Ok(Some(authorizer)) = build_authorizer(properties) else {
-        let set = AUTHORIZER_CONFIGS
+        let set = [SUPER_USERS, ALLOW_EVERYONE_IF_NO_ACL_FOUND]
             .into_iter()
             .filter(|name| settings.text(name).is_some());
         return set
@@ -72,12 +69,9 @@ pub(crate) fn warnings(properties: &BTreeMap<String, String>) -> Vec<String> {
         ));
     }
 
-    if settings.text(SUPER_USERS).is_some_and(|users| {
-        users
-            .split(',')
-            .skip(1)
-            .any(|rest| rest.trim_start().starts_with("User:"))
-    }) {
+    let users = settings.text(SUPER_USERS).unwrap_or_default();
+    let mut after_commas = users.split(',').skip(1);
+    if after_commas.any(|rest| rest.trim_start().starts_with("User:")) {
         warnings.push(format!(
             "{SUPER_USERS}: a comma is part of a name; separate users with semicolons"
         ));

@@ -1,21 +1,16 @@
 //! Balancer configs (ottla-only). Cluster-wide values override the active controller's properties.
 
-use std::collections::BTreeMap;
-use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use ottla_balance::{ActionDelays, DiskLimit, Mode, Rules, excluded_topics};
 use ottla_controller::balancer::{StoredSettings, stored_settings};
-pub(super) use ottla_controller::config_names::BALANCER_CONFIGS as NAMES;
+use ottla_controller::config_names::BALANCER_CONFIGS as NAMES;
+use ottla_log::internal::settings;
 use ottla_log::metadata::config::ConfigError;
 use ottla_log::metadata::image::{ConfigResource, MetadataImage};
 use ottla_wire::common::pattern::Pattern;
-use ottla_wire::common::suggest;
 
-type Properties = BTreeMap<String, String>;
-
-/// The valid range of durations. Less than a second is probably a unit mistake.
-const DURATION_RANGE_MS: RangeInclusive<u64> = 1000..=i64::MAX as u64;
+use super::Properties;
 
 #[derive(Clone)]
 pub struct BalancerConfig {
@@ -27,99 +22,42 @@ pub struct BalancerConfig {
 }
 
 impl Default for BalancerConfig {
-    /// Passive defaults: an upgrade must not move data, and a stray may have a record's last copy.
     fn default() -> BalancerConfig {
-        let rules = Rules {
-            mode: Mode::Advise,
-            ..Rules::default()
-        };
-        BalancerConfig {
-            rules,
-            timers: ActionDelays::default(),
-            bytes_per_second: 50 << 20,
-            excluded: None,
-            delete_strays: false,
-        }
+        BalancerConfig::from_properties(&Properties::new()).expect("the defaults are valid")
     }
 }
 
 impl BalancerConfig {
-    pub(crate) fn from_properties(properties: &Properties) -> Result<BalancerConfig, ConfigError> {
-        let [
-            mode,
-            paused,
-            failure_ms,
-            skew_ms,
-            disk_percent,
-            throttle,
-            max_moves,
-            exclude,
-            delete_strays,
-        ] = NAMES;
+    fn from_properties(properties: &Properties) -> Result<BalancerConfig, ConfigError> {
+        let value = |name| settings::read(name, properties);
+        let number = |name| settings::read_number(name, properties);
 
-        let text = |name: &str| properties.get(name).map(|text| text.trim());
-        let invalid = |name: &str, reason: &str| {
-            ConfigError::Config(format!(
-                "{name}={}: {reason}",
-                text(name).unwrap_or_default()
-            ))
+        let mode_name = value("balancer.mode")?.to_string();
+        let mode = Mode::ALL
+            .into_iter()
+            .find(|mode| mode.name().eq_ignore_ascii_case(&mode_name));
+
+        let excluded = match value("balancer.exclude.topics")?.as_str() {
+            None | Some("") => None,
+            Some(list) => Some(Pattern::whole(&excluded_topics(list).join("|")).map_err(
+                |error| ConfigError::Config(format!("balancer.exclude.topics={list}: {error}")),
+            )?),
         };
 
-        let number = |name: &str, range: RangeInclusive<u64>, default: u64| {
-            let (least, most) = range.clone().into_inner();
-            let bounds = if most > u64::from(u32::MAX) {
-                format!("of at least {least}")
-            } else {
-                format!("from {least} to {most}")
-            };
-            let number = text(name).map_or(Some(default), |text| {
-                text.parse().ok().filter(|number| range.contains(number))
-            });
-            number.ok_or_else(|| invalid(name, &format!("expected a whole number {bounds}")))
-        };
-
-        let time = |name: &str, default: Duration| {
-            number(name, DURATION_RANGE_MS, default.as_millis() as u64).map(Duration::from_millis)
-        };
-        let BalancerConfig {
-            rules,
-            timers,
-            bytes_per_second,
-            ..
-        } = BalancerConfig::default();
-        let chosen = text(mode).map_or(Some(rules.mode), |text| {
-            Mode::ALL
-                .into_iter()
-                .find(|it| it.name().eq_ignore_ascii_case(text))
-        });
-        let is_on = |name: &str| {
-            text(name)
-                .map_or(Ok(false), |text| text.to_ascii_lowercase().parse())
-                .map_err(|_| invalid(name, "expected true or false"))
-        };
-
-        let excluded = text(exclude)
-            .filter(|text| !text.is_empty())
-            .map(|text| Pattern::whole(&excluded_topics(text).join("|")));
         Ok(BalancerConfig {
             rules: Rules {
-                mode: chosen
-                    .ok_or_else(|| invalid(mode, "expected off, advise, heal or balance"))?,
-                is_paused: is_on(paused)?,
-                disk_limit: DiskLimit(
-                    number(disk_percent, 10..=90, rules.disk_limit.0.into())? as u8
-                ),
-                max_moves: number(max_moves, 1..=100, rules.max_moves as u64)? as usize,
+                mode: mode.unwrap_or(Mode::Advise),
+                is_paused: value("balancer.paused")?.as_bool() == Some(true),
+                disk_limit: DiskLimit(number("balancer.disk.max.percent")? as u8),
+                max_moves: number("balancer.max.moves")? as usize,
             },
             timers: ActionDelays {
-                heal_after: time(failure_ms, timers.heal_after)?,
-                even_after: time(skew_ms, timers.even_after)?,
+                heal_after: Duration::from_millis(number("balancer.broker.failure.ms")?),
+                even_after: Duration::from_millis(number("balancer.skew.ms")?),
             },
-            bytes_per_second: number(throttle, 1024..=i64::MAX as u64, bytes_per_second)?,
-            excluded: excluded
-                .transpose()
-                .map_err(|error| invalid(exclude, &error.to_string()))?,
-            delete_strays: is_on(delete_strays)?,
+            bytes_per_second: number("balancer.throttle.bytes.per.second")?,
+            excluded,
+            delete_strays: value("balancer.delete.strays")?.as_bool() == Some(true),
         })
     }
 
@@ -130,10 +68,8 @@ impl BalancerConfig {
         stored: &StoredSettings,
     ) -> Result<BalancerConfig, ConfigError> {
         let set = NAMES.iter().zip(stored).filter_map(|(name, value)| {
-            Some((
-                (*name).to_owned(),
-                value.as_ref().or(file.get(*name))?.clone(),
-            ))
+            let text = value.as_ref().or(file.get(*name))?;
+            Some((name.to_string(), text.clone()))
         });
         BalancerConfig::from_properties(&set.collect())
     }
@@ -162,9 +98,12 @@ pub fn stored_settings_bitmask(stored: &StoredSettings) -> i32 {
 /// properties apply, and may disable the balancer without notifying brokers.
 pub fn may_delete_strays(image: &MetadataImage, ordered_with: i32) -> bool {
     let stored = stored_settings(image);
-    let [mode, .., delete_strays] = NAMES;
-    let file = [(mode, Mode::Heal.name()), (delete_strays, "true")]
-        .map(|(name, value)| (name.to_owned(), value.to_owned()));
+    let file = [
+        ("balancer.mode", "heal"),
+        ("balancer.delete.strays", "true"),
+    ]
+    .map(|(name, value)| (name.to_owned(), value.to_owned()));
+
     ordered_with & !stored_settings_bitmask(&stored) == 0
         && BalancerConfig::with_overrides(&file.into(), &stored)
             .is_ok_and(|config| config.deletes_strays())
@@ -179,9 +118,9 @@ pub(crate) fn misspelling_warnings(image: &MetadataImage) -> impl Iterator<Item 
         .into_iter()
         .flat_map(|configs| configs.keys());
     names
-        .filter(|name| name.starts_with("balancer.") && !NAMES.contains(&name.as_str()))
+        .filter(|name| name.starts_with("balancer.") && !settings::is_known(name))
         .map(|name| {
-            let hint = suggest::closest(name, NAMES)
+            let hint = settings::similar(name)
                 .map(|near| format!(", and probably means {near}"))
                 .unwrap_or_default();
             format!("the setting {name} is unknown{hint}")

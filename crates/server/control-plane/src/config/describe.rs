@@ -2,16 +2,13 @@
 //!
 //! Source: `ConfigHelper`. As in Kafka's responses, the entries have the order of Java's hash maps.
 
-use std::collections::BTreeMap;
-
 use ottla_controller::config_source::{
     CLIENT_METRICS, DEFAULT, DYNAMIC_BROKER, DYNAMIC_BROKER_LOGGER, DYNAMIC_DEFAULT_BROKER,
     DYNAMIC_TOPIC, GROUP, STATIC_BROKER,
 };
 use ottla_controller::validation_backup;
-use ottla_log::metadata::config::{
-    self, ConfigType, ConfigValue, DefaultValue, Definition, UpdateMode, synonyms,
-};
+use ottla_log::internal::settings::{self, Setting};
+use ottla_log::metadata::config::{self, ConfigType, ConfigValue, Definition, synonyms};
 use ottla_log::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
 use ottla_wire::common::topic_name;
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -20,11 +17,9 @@ use ottla_wire::protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
 };
 
-use super::DynamicConfig;
 use super::dynamic::Snapshot;
+use super::{DynamicConfig, FETCHERS, Properties};
 use crate::loggers;
-
-type Properties = BTreeMap<String, String>;
 
 /// An error code and an optional message that overrides the code's default.
 type DescribeError = (ErrorCode, Option<String>);
@@ -57,13 +52,12 @@ pub fn describe(
     }
 
     for entry in &mut configs {
-        let documentation =
-            config::documentation::of(&entry.name).filter(|_| include_documentation);
-        entry.documentation = documentation.map(str::to_owned);
-    }
-
-    if !include_synonyms {
-        configs.iter_mut().for_each(|entry| entry.synonyms.clear());
+        if include_documentation {
+            entry.documentation = config::documentation::of(&entry.name).map(str::to_owned);
+        }
+        if !include_synonyms {
+            entry.synonyms.clear();
+        }
     }
 
     DescribeConfigsResult {
@@ -177,13 +171,14 @@ impl Describer<'_> {
             "group.streams.assignors" => Some("sticky".to_owned()),
             synonym => self.snapshot.current.value(synonym).to_text(),
         };
-        let synonyms = |definition: &Definition| match (definition.synonym, definition.default) {
-            (Some(synonym), _) => self.broker_synonyms(synonym, definition.is_sensitive()),
-            (None, DefaultValue::Text(text)) => {
-                vec![synonym(definition.name, Some(text.to_owned()), DEFAULT)]
-            }
-            (None, _) => Vec::new(),
-        };
+        let synonyms =
+            |definition: &Definition| match (definition.synonym, definition.default_text()) {
+                (Some(synonym), _) => self.broker_synonyms(synonym, definition.is_sensitive()),
+                (None, Some(text)) => {
+                    vec![synonym(definition.name, Some(text.to_owned()), DEFAULT)]
+                }
+                (None, None) => Vec::new(),
+            };
         self.describe_with_overrides(config::group(), set, GROUP, inherited, synonyms)
     }
 
@@ -203,12 +198,7 @@ impl Describer<'_> {
             let value = own
                 .clone()
                 .or_else(|| inherited(definition))
-                .or_else(|| {
-                    definition
-                        .default_value()
-                        .ok()
-                        .and_then(|value| value.to_text())
-                })
+                .or_else(|| definition.default_value().ok()?.to_text())
                 .filter(|_| !definition.is_sensitive());
 
             let mut synonyms = below(definition);
@@ -250,6 +240,7 @@ impl Describer<'_> {
         entries
     }
 
+    /// Returns Kafka's configs, and the others that are set.
     fn broker(&self) -> Vec<DescribeConfigsResourceResult> {
         let current = &self.snapshot.current;
         let is_described = |name: &str| {
@@ -264,30 +255,36 @@ impl Describer<'_> {
             .map(|(name, text)| (name.as_str(), Some(text.clone())));
         let described = config::broker()
             .described()
-            .map(|definition| (definition.name, current.value(definition.name).to_text()));
+            .map(|definition| match definition.name {
+                FETCHERS => (FETCHERS, Some(current.fetcher_count().to_string())),
+                name => (name, current.value(name).to_text()),
+            });
+
         set.chain(described)
             .map(|(name, value)| self.broker_entry(name, value))
             .collect()
     }
 
     fn broker_entry(&self, name: &str, value: Option<String>) -> DescribeConfigsResourceResult {
-        let definition = broker_definition(name);
-        // The value of an unknown config may be a secret.
-        let is_sensitive = definition.is_none_or(Definition::is_sensitive)
-            && !super::is_non_secret_extension(name);
+        // As in Kafka, a plug-in's setting has no type and may be a secret, like an unknown one.
+        // The same goes for most settings with the prefix of a SASL mechanism.
+        let names = synonyms::of_broker_config(name);
+        let setting = settings::find(name)
+            .filter(|setting| !setting.is_hidden && names.contains(&setting.definition.name));
+        let is_sensitive = !setting.is_some_and(Setting::may_be_shown);
+
+        // Tools copy every config that is not read-only, so a name must work as it is written.
+        let is_writable = config::dynamic_broker().get(name).is_some()
+            || settings::own().any(|own| own.definition.name == name && own.is_dynamic());
+
         let synonyms = self.broker_synonyms(name, is_sensitive);
-        let exact = config::broker()
-            .get(name)
-            .or_else(|| config::dynamic_broker().get(name));
         DescribeConfigsResourceResult {
             name: name.to_owned(),
             value: value.filter(|_| !is_sensitive),
-            read_only: exact.map_or(!super::balancer::NAMES.contains(&name), |definition| {
-                definition.update_mode == UpdateMode::ReadOnly
-            }),
+            read_only: !is_writable,
             config_source: source_of(&synonyms),
             is_sensitive,
-            config_type: definition.map_or(0, |definition| definition.config_type.code()),
+            config_type: setting.map_or(0, |setting| setting.definition.config_type.code()),
             synonyms,
             ..Default::default()
         }
@@ -312,9 +309,12 @@ impl Describer<'_> {
             );
         }
 
-        let default = |name: &str| match config::broker().get(name)?.default {
-            DefaultValue::Text(text) => Some(text.to_owned()),
-            DefaultValue::Required | DefaultValue::Null => None,
+        let default = |name: &str| match name {
+            FETCHERS => Some(self.snapshot.current.default_fetcher_count().to_string()),
+            _ => config::broker()
+                .get(name)?
+                .default_text()
+                .map(str::to_owned),
         };
         found.extend(
             names
@@ -329,16 +329,6 @@ impl Describer<'_> {
             .unwrap_or(found.len());
         found.split_off(first)
     }
-}
-
-/// Returns a broker config's definition, ignoring any listener prefix.
-fn broker_definition(name: &str) -> Option<&'static Definition> {
-    let exact = |name: &str| {
-        config::broker()
-            .get(name)
-            .or_else(|| config::dynamic_broker().get(name))
-    };
-    exact(name).or_else(|| synonyms::of_broker_config(name).into_iter().find_map(exact))
 }
 
 fn source_of(synonyms: &[DescribeConfigsSynonym]) -> i8 {
@@ -411,9 +401,10 @@ mod tests {
             .into_iter()
             .map(|(name, value)| (name.to_owned(), value.to_owned()))
             .collect();
-        let config = DynamicConfig::new(Arc::new(
-            BrokerConfig::from_properties(&properties).expect("valid"),
-        ));
+        let mut config = BrokerConfig::from_properties(&properties).expect("valid");
+        // With more cores, the default number of fetchers would differ from Kafka's.
+        config.cores = 1;
+        let config = DynamicConfig::new(Arc::new(config));
         let topic = |name: &str, id| TopicRecord {
             name: name.to_owned(),
             topic_id: Uuid::from_u128(id),
@@ -539,6 +530,65 @@ mod tests {
             &format_description(ConfigResourceType::Group, "g"),
             GOLDEN_GROUP,
         );
+    }
+
+    /// Describes one config of a node that has 16 cores and this property.
+    fn describe_config(property: (&str, &str), name: &str) -> DescribeConfigsResourceResult {
+        let properties = [(property.0.to_owned(), property.1.to_owned())].into();
+        let mut config = BrokerConfig::from_properties(&properties).expect("valid");
+        config.cores = 16;
+
+        let resource = DescribeConfigsResource {
+            resource_type: ConfigResourceType::Broker.code(),
+            resource_name: "1".to_owned(),
+            configuration_keys: Some(vec![name.to_owned()]),
+            ..Default::default()
+        };
+        let config = DynamicConfig::new(Arc::new(config));
+        let mut result = describe(&config, &MetadataImage::default(), &resource, true, true);
+        result.configs.pop().expect(name)
+    }
+
+    #[test]
+    fn ottlas_settings_are_readable_and_read_only() {
+        for (name, value, config_type) in [
+            ("remote.backup.enable", "false", ConfigType::Boolean),
+            ("log.scrub.interval.ms", "5", ConfigType::Long),
+            ("ssl.ca.location", "/ca.pem", ConfigType::String),
+        ] {
+            let entry = describe_config((name, value), name);
+            assert_eq!(entry.value.as_deref(), Some(value));
+            assert_eq!(entry.config_type, config_type.code(), "{name}");
+            assert!(entry.read_only && entry.documentation.is_some(), "{name}");
+        }
+    }
+
+    #[test]
+    fn secrets_and_the_settings_of_plug_ins_are_hidden() {
+        for name in [
+            "metrics.password",
+            "metrics.ssl.keystore.password",
+            "format.scram.credentials",
+            "confluent.schema.registry.url",
+            "ssl.ca.pem",
+            "rsm.config.storage.url",
+            "super.users",
+            "my.plugin.key",
+        ] {
+            let entry = describe_config((name, "hunter2"), name);
+            assert!(entry.is_sensitive, "{name}");
+            assert!(!format!("{entry:?}").contains("hunter2"), "{name}");
+        }
+    }
+
+    #[test]
+    fn the_effective_number_of_fetchers_is_described() {
+        let unset = describe_config(("node.id", "1"), FETCHERS);
+        assert_eq!(unset.value.as_deref(), Some("4"));
+        assert_eq!(unset.synonyms, [synonym(FETCHERS, unset.value, DEFAULT)]);
+
+        let set = describe_config((FETCHERS, "2"), FETCHERS);
+        assert_eq!(set.value.as_deref(), Some("2"));
     }
 
     fn describe_error(type_: i8, name: &str) -> (i16, Option<String>) {

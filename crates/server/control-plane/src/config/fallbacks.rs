@@ -24,12 +24,12 @@ pub(super) fn broker_config_fallback(name: &str) -> Option<&'static str> {
         "remote.log.deleted.topic.retention.ms" | "remote.log.delete.delay.ms" => {
             Some("31536000000")
         }
-        _ => topic_config_fallback(
-            config::topic()
+        _ => {
+            let of_topic = config::topic()
                 .iter()
-                .find(|definition| definition.synonym == Some(name))?
-                .name,
-        ),
+                .find(|definition| definition.synonym == Some(name))?;
+            topic_config_fallback(of_topic.name)
+        }
     }
 }
 
@@ -43,8 +43,8 @@ pub(super) fn parse_or_fallback(definition: &Definition, text: &str) -> Option<C
 }
 
 /// Returns the suffix of the warning about an ignored config.
-pub(super) fn warning_suffix(stand_in: Option<&str>) -> String {
-    stand_in
+pub(super) fn warning_suffix(fallback: Option<&str>) -> String {
+    fallback
         .map(|value| format!("; to protect records, '{value}' applies until it is corrected"))
         .unwrap_or_default()
 }

@@ -2,7 +2,8 @@
 //!
 //! Sources: `GroupCoordinatorConfig`, `ShareGroupConfig`.
 
-use ottla_log::metadata::config::{ConfigError, ConfigValue, ConfigValues};
+use ottla_log::internal::settings::TypedValues;
+use ottla_log::metadata::config::{ConfigError, ConfigValues};
 
 /// Rejects a default that is below its minimum or above its maximum.
 pub(super) fn validate(values: &ConfigValues) -> Result<(), ConfigError> {
@@ -17,7 +18,7 @@ pub(super) fn validate(values: &ConfigValues) -> Result<(), ConfigError> {
 
         let heartbeat = format!("group.{kind}.heartbeat.interval.ms");
         let session = format!("group.{kind}.session.timeout.ms");
-        if get_long(values, &heartbeat) >= get_long(values, &session) {
+        if values.long(&heartbeat) >= values.long(&session) {
             return Err(ConfigError::Config(format!(
                 "{heartbeat} must be less than {session}"
             )));
@@ -32,12 +33,7 @@ pub(super) fn validate(values: &ConfigValues) -> Result<(), ConfigError> {
         check_within_bounds(values, "share", setting)?;
     }
 
-    let assignors = values
-        .get("group.share.assignors")
-        .and_then(ConfigValue::as_list)
-        .unwrap_or_default()
-        .len();
-
+    let assignors = values.list("group.share.assignors").len();
     if assignors != 1 {
         return Err(ConfigError::Config(format!(
             "group.share.assignors must contain exactly one assignor, but found {assignors}"
@@ -66,10 +62,7 @@ pub(super) fn validate(values: &ConfigValues) -> Result<(), ConfigError> {
         "group.share.max.size",
     )?;
 
-    let protocols = values
-        .get("group.coordinator.rebalance.protocols")
-        .and_then(ConfigValue::as_list)
-        .unwrap_or_default();
+    let protocols = values.list("group.coordinator.rebalance.protocols");
     if !protocols.iter().any(|protocol| protocol == "classic") {
         return Err(ConfigError::Config(
             "Disabling the 'classic' protocol is not supported.".to_owned(),
@@ -93,7 +86,7 @@ fn check_within_bounds(
 }
 
 fn check_not_below(values: &ConfigValues, name: &str, min: &str) -> Result<(), ConfigError> {
-    if get_long(values, name) >= get_long(values, min) {
+    if values.long(name) >= values.long(min) {
         return Ok(());
     }
     Err(ConfigError::Config(format!(
@@ -102,17 +95,10 @@ fn check_not_below(values: &ConfigValues, name: &str, min: &str) -> Result<(), C
 }
 
 fn check_not_above(values: &ConfigValues, name: &str, max: &str) -> Result<(), ConfigError> {
-    if get_long(values, name) <= get_long(values, max) {
+    if values.long(name) <= values.long(max) {
         return Ok(());
     }
     Err(ConfigError::Config(format!(
         "{name} must be less than or equal to {max}"
     )))
-}
-
-fn get_long(values: &ConfigValues, name: &str) -> i64 {
-    values
-        .get(name)
-        .and_then(ConfigValue::as_i64)
-        .unwrap_or_default()
 }

@@ -7,34 +7,25 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::IpAddr;
 use std::time::Duration;
 
-use ottla_log::metadata::config::{ConfigError, ConfigValue, ConfigValues};
+use ottla_log::internal::settings::TypedValues;
+use ottla_log::metadata::config::{ConfigError, ConfigValues};
 use ottla_wire::internal::Collect;
 
 use super::endpoint::split;
-use super::{BrokerConfig, Endpoint, SecurityProtocol};
+use super::{BrokerConfig, Endpoint, Properties, SecurityProtocol};
 
 /// The security protocol of each listener, by the listener's name in upper case.
 pub(super) type Protocols = BTreeMap<String, SecurityProtocol>;
 
-fn get_list<'a>(values: &'a ConfigValues, name: &str) -> &'a [String] {
-    values
-        .get(name)
-        .and_then(ConfigValue::as_list)
-        .unwrap_or_default()
-}
-
 /// Parses `listener.security.protocol.map`. If it is not set, the controllers' listeners are
 /// plaintext, unless the properties configure a security protocol.
 pub(super) fn security_protocols(
-    originals: &BTreeMap<String, String>,
+    originals: &Properties,
     values: &ConfigValues,
 ) -> Result<Protocols, ConfigError> {
     const NAME: &str = "listener.security.protocol.map";
 
-    let text = values
-        .get(NAME)
-        .and_then(ConfigValue::as_str)
-        .unwrap_or_default();
+    let text = values.value(NAME).as_str().unwrap_or_default();
     let mut protocols = Protocols::new();
 
     for pair in text
@@ -63,7 +54,7 @@ pub(super) fn security_protocols(
     }
 
     let is_secured = |name: &str| matches!(name, "SSL" | "SASL_SSL" | "SASL_PLAINTEXT");
-    let controllers = get_list(values, "controller.listener.names");
+    let controllers = values.list("controller.listener.names");
     let listener_is_secured = |listener: &String| {
         listener
             .split_once(':')
@@ -71,9 +62,7 @@ pub(super) fn security_protocols(
     };
 
     if !controllers.iter().any(|name| is_secured(name))
-        && !get_list(values, "listeners")
-            .iter()
-            .any(listener_is_secured)
+        && !values.list("listeners").iter().any(listener_is_secured)
     {
         protocols.extend(
             controllers
@@ -188,11 +177,11 @@ fn check_ports(endpoints: &[Endpoint], all: &str) -> Result<(), String> {
 }
 
 pub(super) fn inter_broker_listener_name(
-    originals: &BTreeMap<String, String>,
+    originals: &Properties,
     values: &ConfigValues,
     protocols: &Protocols,
 ) -> Result<String, ConfigError> {
-    let text = |name: &str| values.get(name).and_then(ConfigValue::as_str);
+    let text = |name: &str| values.value(name).as_str();
     let Some(name) = text("inter.broker.listener.name") else {
         return Ok(text("security.inter.broker.protocol")
             .unwrap_or("PLAINTEXT")
@@ -231,153 +220,131 @@ pub fn connections_max_idle(config: &BrokerConfig) -> Duration {
 /// Differs: without `process.roles`, the node is a standalone quorum, and needs neither a
 /// controller listener nor `controller.quorum.*`.
 pub(super) fn validate(config: &BrokerConfig) -> Result<(), ConfigError> {
-    let require = |holds: bool, text: &str| {
-        if holds {
-            Ok(())
-        } else {
-            Err(ConfigError::Requirement(text.to_owned()))
-        }
-    };
-
-    let bootstrap = config
-        .value("controller.quorum.bootstrap.servers")
-        .as_list()
-        .unwrap_or_default();
-
-    let voter_ids: BTreeSet<i32> = config.quorum_voters().map(|(id, _)| id).collect_set();
-    let voter_set = || {
-        format!(
-            "Set({})",
-            voter_ids
-                .iter()
-                .map(i32::to_string)
-                .collect::<Vec<_>>()
-                .join(", ")
-        )
-    };
-
-    let node_id = config.node_id;
     if config.roles_are_given {
-        if voter_ids.is_empty() && bootstrap.is_empty() {
-            return Err(ConfigError::Config(
-                "If using process.roles, either controller.quorum.bootstrap.servers must contain \
-                 the set of bootstrap controllers or controller.quorum.voters must contain a \
-                 parseable set of controllers."
-                    .to_owned(),
-            ));
-        }
-
-        let has_controller_listener = config.controller_listeners().next().is_some();
-        match (config.is_broker(), config.is_controller()) {
-            (true, false) => {
-                require(
-                    !voter_ids.contains(&node_id),
-                    &format!(
-                        "If process.roles contains just the 'broker' role, the node id {node_id} \
-                         must not be included in the set of voters controller.quorum.voters={}",
-                        voter_set()
-                    ),
-                )?;
-
-                require(
-                    !has_controller_listener,
-                    "controller.listener.names must not contain a value appearing in the \
-                     'listeners' configuration when running KRaft with just the broker role",
-                )?;
-                require(
-                    config.value("controller.quorum.auto.join.enable")
-                        != &ConfigValue::Boolean(true),
-                    "controller.quorum.auto.join.enable is only supported when process.roles \
-                     contains the 'controller' role.",
-                )?;
-            }
-            _ => {
-                require(
-                    config.is_broker() || config.broker_listeners().next().is_none(),
-                    "The listeners config must only contain KRaft controller listeners from \
-                     controller.listener.names when process.roles=controller",
-                )?;
-
-                require(
-                    voter_ids.is_empty() || voter_ids.contains(&node_id),
-                    &format!(
-                        "If process.roles contains the 'controller' role, the node id {node_id} \
-                         must be included in the set of voters controller.quorum.voters={}",
-                        voter_set()
-                    ),
-                )?;
-
-                require(
-                    has_controller_listener,
-                    "controller.listener.names must contain at least one value appearing in the \
-                     'listeners' configuration when running the KRaft controller role",
-                )?;
-
-                let every_name = |name: &String| {
-                    config
-                        .listeners
-                        .iter()
-                        .any(|endpoint| endpoint.listener == *name)
-                };
-                require(
-                    config.controller_listener_names.iter().all(every_name),
-                    "controller.listener.names must only contain values appearing in the \
-                     'listeners' configuration when running the KRaft controller role",
-                )?;
-            }
-        }
+        validate_quorum(config)?;
     }
-
     if config.is_broker() {
-        let names = |endpoints: &mut dyn Iterator<Item = &Endpoint>| {
-            endpoints
-                .map(|endpoint| endpoint.listener.as_str())
-                .collect::<Vec<_>>()
-                .join(",")
-        };
-        let advertised = names(&mut config.advertised_listeners.iter());
-        require(
-            !config.advertised_listeners.is_empty(),
-            "There must be at least one broker advertised listener. Perhaps all listeners appear \
-             in controller.listener.names?",
-        )?;
-
-        require(
-            config
-                .advertised_listeners
-                .iter()
-                .any(|endpoint| endpoint.listener == config.inter_broker_listener_name),
-            &format!(
-                "inter.broker.listener.name must be a listener name defined in \
-                 advertised.listeners. The valid options based on currently configured listeners \
-                 are {advertised}"
-            ),
-        )?;
-
-        let is_listener = |advertised: &Endpoint| {
-            config
-                .listeners
-                .iter()
-                .any(|endpoint| endpoint.listener == advertised.listener)
-        };
-
-        require(
-            config.advertised_listeners.iter().all(is_listener),
-            &format!(
-                "advertised.listeners listener names must be equal to or a subset of the ones \
-                 defined in listeners. Found {advertised}. The valid options based on the current \
-                 configuration are {}",
-                names(&mut config.listeners.iter())
-            ),
-        )?;
+        validate_advertised_listeners(config)?;
     }
 
+    let is_routable = |endpoint: &Endpoint| endpoint.host.as_deref() != Some("0.0.0.0");
     require(
-        !config
-            .advertised_listeners
-            .iter()
-            .any(|endpoint| endpoint.host.as_deref() == Some("0.0.0.0")),
+        config.advertised_listeners.iter().all(is_routable),
         "advertised.listeners cannot use the nonroutable meta-address 0.0.0.0. Use a routable IP \
          address.",
     )
+}
+
+/// Checks that the node is a voter and has controller listeners exactly if it is a controller.
+fn validate_quorum(config: &BrokerConfig) -> Result<(), ConfigError> {
+    let voter_ids: BTreeSet<i32> = config.quorum_voters().map(|(id, _)| id).collect_set();
+    if voter_ids.is_empty()
+        && config
+            .values
+            .list("controller.quorum.bootstrap.servers")
+            .is_empty()
+    {
+        return Err(ConfigError::Config(
+            "If using process.roles, either controller.quorum.bootstrap.servers must contain the \
+             set of bootstrap controllers or controller.quorum.voters must contain a parseable set \
+             of controllers."
+                .to_owned(),
+        ));
+    }
+
+    let node_id = config.node_id;
+    let voters = Vec::from_iter(voter_ids.iter().map(i32::to_string)).join(", ");
+    let has_controller_listener = config.controller_listeners().next().is_some();
+
+    if !config.is_controller() {
+        require(
+            !voter_ids.contains(&node_id),
+            &format!(
+                "If process.roles contains just the 'broker' role, the node id {node_id} must not \
+                 be included in the set of voters controller.quorum.voters=Set({voters})"
+            ),
+        )?;
+        require(
+            !has_controller_listener,
+            "controller.listener.names must not contain a value appearing in the 'listeners' \
+             configuration when running KRaft with just the broker role",
+        )?;
+        return require(
+            !config.values.boolean("controller.quorum.auto.join.enable"),
+            "controller.quorum.auto.join.enable is only supported when process.roles contains the \
+             'controller' role.",
+        );
+    }
+
+    require(
+        config.is_broker() || config.broker_listeners().next().is_none(),
+        "The listeners config must only contain KRaft controller listeners from \
+         controller.listener.names when process.roles=controller",
+    )?;
+    require(
+        voter_ids.is_empty() || voter_ids.contains(&node_id),
+        &format!(
+            "If process.roles contains the 'controller' role, the node id {node_id} must be \
+             included in the set of voters controller.quorum.voters=Set({voters})"
+        ),
+    )?;
+    require(
+        has_controller_listener,
+        "controller.listener.names must contain at least one value appearing in the 'listeners' \
+         configuration when running the KRaft controller role",
+    )?;
+
+    let listeners = names(&config.listeners);
+    require(
+        config
+            .controller_listener_names
+            .iter()
+            .all(|name| listeners.contains(name)),
+        "controller.listener.names must only contain values appearing in the 'listeners' \
+         configuration when running the KRaft controller role",
+    )
+}
+
+fn validate_advertised_listeners(config: &BrokerConfig) -> Result<(), ConfigError> {
+    let advertised = names(&config.advertised_listeners);
+    let listeners = names(&config.listeners);
+
+    require(
+        !advertised.is_empty(),
+        "There must be at least one broker advertised listener. Perhaps all listeners appear in \
+         controller.listener.names?",
+    )?;
+    require(
+        advertised.contains(&config.inter_broker_listener_name),
+        &format!(
+            "inter.broker.listener.name must be a listener name defined in advertised.listeners. \
+             The valid options based on currently configured listeners are {}",
+            advertised.join(",")
+        ),
+    )?;
+    require(
+        advertised.iter().all(|name| listeners.contains(name)),
+        &format!(
+            "advertised.listeners listener names must be equal to or a subset of the ones defined \
+             in listeners. Found {}. The valid options based on the current configuration are {}",
+            advertised.join(","),
+            listeners.join(",")
+        ),
+    )
+}
+
+pub(super) fn names(endpoints: &[Endpoint]) -> Vec<String> {
+    endpoints
+        .iter()
+        .map(|endpoint| endpoint.listener.clone())
+        .collect()
+}
+
+/// Fails as Scala's `require` does in Kafka.
+pub(super) fn require(holds: bool, message: &str) -> Result<(), ConfigError> {
+    if holds {
+        Ok(())
+    } else {
+        Err(ConfigError::Requirement(message.to_owned()))
+    }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ottla_log::internal::settings::TypedValues;
 use ottla_log::internal::tier::TierConfig;
 use ottla_log::metadata::config::{self, ConfigValue, ConfigValues};
 use ottla_log::metadata::image::{ConfigResource, MetadataImage};
@@ -23,15 +24,14 @@ impl BrokerConfig {
     pub fn log_config(&self, overrides: &BTreeMap<String, String>) -> Arc<LogConfig> {
         let parsed = overrides.iter().filter_map(|(name, text)| {
             let definition = config::topic().get(name)?;
-            Some((
-                definition.name,
-                fallbacks::parse_or_fallback(definition, text)?,
-            ))
+            let value = fallbacks::parse_or_fallback(definition, text)?;
+            Some((definition.name, value))
         });
         let parsed: Vec<_> = parsed.collect();
         if parsed.is_empty() {
             return Arc::clone(&self.log_defaults);
         }
+
         let mut values = self.topic_values.clone();
         values.extend(parsed);
         Arc::new(from_values(&values))
@@ -53,12 +53,9 @@ impl BrokerConfig {
                 .unwrap_or(ConfigValue::Null)
         };
         let long = |name: &str| value(name).as_i64().unwrap_or(-1);
-        let local = |name: &str, whole: &str| {
-            if long(name) == -2 {
-                long(whole)
-            } else {
-                long(name)
-            }
+        let local = |name: &str, whole: &str| match long(name) {
+            -2 => long(whole),
+            limit => limit,
         };
 
         TierConfig {
@@ -68,17 +65,16 @@ impl BrokerConfig {
             copy_lag_ms: long("remote.copy.lag.ms"),
             copy_lag_bytes: long("remote.copy.lag.bytes"),
             upload_interval_ms: long("remote.upload.interval.ms"),
-            skips_uploaded: self.value(SKIP_UPLOADED).as_bool() == Some(true),
+            skips_uploaded: self.values.boolean(SKIP_UPLOADED),
         }
     }
 }
 
 pub(super) fn from_values(values: &ConfigValues) -> LogConfig {
-    let value = |name: &str| values.get(name).unwrap_or(&ConfigValue::Null);
-    let int = |name: &str| value(name).as_i32().unwrap_or_default();
-    let long = |name: &str| value(name).as_i64().unwrap_or_default();
-    let boolean = |name: &str| value(name).as_bool().unwrap_or_default();
-    let policies = value("cleanup.policy").as_list().unwrap_or_default();
+    let value = |name| values.value(name);
+    let int = |name| values.int(name);
+    let long = |name| values.long(name);
+    let policies = values.list("cleanup.policy");
     let has_policy = |policy: &str| policies.iter().any(|set| set == policy);
 
     LogConfig {
@@ -106,7 +102,7 @@ pub(super) fn from_values(values: &ConfigValues) -> LogConfig {
             compact: has_policy("compact"),
             delete: has_policy("delete"),
         },
-        unclean_leader_election_enable: boolean("unclean.leader.election.enable"),
+        unclean_leader_election_enable: values.boolean("unclean.leader.election.enable"),
         min_insync_replicas: int("min.insync.replicas"),
         compression_type: match value("compression.type").as_str() {
             Some("uncompressed") => CompressionType::Uncompressed,
@@ -122,7 +118,7 @@ pub(super) fn from_values(values: &ConfigValues) -> LogConfig {
             },
             _ => CompressionType::Producer,
         },
-        preallocate: boolean("preallocate"),
+        preallocate: values.boolean("preallocate"),
         message_timestamp_type: match value("message.timestamp.type").as_str() {
             Some("LogAppendTime") => TimestampType::LogAppendTime,
             _ => TimestampType::CreateTime,

@@ -2,16 +2,14 @@
 //!
 //! Invariant: if a security setting of the endpoint cannot take effect, the node does not start.
 
-use ottla_log::metadata::config::variables;
+use ottla_log::internal::settings::{is_known, read, read_number};
 use ottla_security::secret::Secret;
 use ottla_security::settings::Settings;
 
 use super::{BrokerConfig, METRICS_LISTENER};
 
 const USERNAME: &str = "metrics.username";
-pub(super) const PASSWORD: &str = "metrics.password";
-const PER_PARTITION_ENABLE: &str = "metrics.per.partition.enable";
-const MAX_GROUP_SERIES: &str = "metrics.max.group.series";
+const PASSWORD: &str = "metrics.password";
 
 /// The metrics endpoint's settings, other than its address.
 #[doc(hidden)]
@@ -32,6 +30,7 @@ impl MetricsConfig {
         let scheme = settings
             .text(METRICS_LISTENER)
             .map(|address| split_scheme(address).0);
+
         for name in config
             .originals()
             .keys()
@@ -50,32 +49,34 @@ impl MetricsConfig {
             }
         }
 
-        let login = match (settings.raw(USERNAME), settings.raw(PASSWORD)) {
-            (None, None) => None,
-            (Some(username), _) if username.contains(':') => {
-                return Err(format!("{USERNAME} cannot contain a colon"));
-            }
-            (Some(username), Some(password)) if !username.is_empty() && !password.is_empty() => {
-                Some(Secret::new(format!("{username}:{password}")))
-            }
-            _ => {
-                return Err(format!(
-                    "{USERNAME} and {PASSWORD} must both have a value; set both, or remove both"
-                ));
-            }
-        };
+        let login = login(&settings)?;
+        let per_partition = read("metrics.per.partition.enable", &config.originals)
+            .map_err(|error| error.to_string())?;
+        let max_group_series = read_number("metrics.max.group.series", &config.originals)
+            .map_err(|error| error.to_string())?;
 
         Ok(MetricsConfig {
             // Reuse the SASL mechanism prefix lookup for the `metrics.` prefix.
             tls: (scheme == Some("https")).then(|| settings.of_mechanism("metrics")),
             login,
-            per_partition: settings
-                .boolean(PER_PARTITION_ENABLE, true)
-                .map_err(|error| error.to_string())?,
-            max_group_series: settings
-                .number(MAX_GROUP_SERIES, 100_000)
-                .map_err(|error| error.to_string())?,
+            per_partition: per_partition.as_bool() == Some(true),
+            max_group_series: max_group_series as usize,
         })
+    }
+}
+
+fn login(settings: &Settings) -> Result<Option<Secret>, String> {
+    match (settings.raw(USERNAME), settings.raw(PASSWORD)) {
+        (None, None) => Ok(None),
+        (Some(username), _) if username.contains(':') => {
+            Err(format!("{USERNAME} cannot contain a colon"))
+        }
+        (Some(username), Some(password)) if !username.is_empty() && !password.is_empty() => {
+            Ok(Some(Secret::new(format!("{username}:{password}"))))
+        }
+        _ => Err(format!(
+            "{USERNAME} and {PASSWORD} must both have a value; set both, or remove both"
+        )),
     }
 }
 
@@ -87,15 +88,4 @@ pub fn split_scheme(address: &str) -> (&'static str, &str) {
         Some((scheme, rest)) if scheme.eq_ignore_ascii_case("http") => ("http", rest),
         _ => ("http", address),
     }
-}
-
-/// Returns `ssl.key.password` for `metrics.ssl.key.password`.
-pub(super) fn tls_setting(name: &str) -> Option<&str> {
-    name.strip_prefix("metrics.")
-        .filter(|rest| rest.starts_with("ssl."))
-}
-
-pub(super) fn is_known(name: &str) -> bool {
-    [USERNAME, PASSWORD, PER_PARTITION_ENABLE, MAX_GROUP_SERIES].contains(&name)
-        || tls_setting(name).is_some_and(variables::is_known)
 }

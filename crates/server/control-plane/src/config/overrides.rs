@@ -1,7 +1,7 @@
 //! Finds the settings of a node's properties file that a config stored in the cluster overrides.
 
 use ottla_log::metadata::config::synonyms;
-use ottla_log::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
+use ottla_log::metadata::image::{ConfigResource, MetadataImage};
 use ottla_wire::internal::notices::{CONFIG_OVERRIDDEN, MIN_ISR_IGNORED, Notice};
 
 use super::BrokerConfig;
@@ -9,10 +9,7 @@ use super::BrokerConfig;
 /// Only `min.insync.replicas` is stored without being asked for, at the cluster's first start, so
 /// only its notice has values. Reading those of others needs DescribeConfigs.
 pub fn overridden_settings(image: &MetadataImage, node: &BrokerConfig) -> Vec<Notice> {
-    let own = ConfigResource {
-        type_: ConfigResourceType::Broker,
-        name: node.node_id.to_string(),
-    };
+    let own = ConfigResource::broker(node.node_id);
     let normalized = |text: &str| text.replace(' ', "").to_lowercase();
     let mut notices = Vec::new();
 
@@ -35,34 +32,44 @@ pub fn overridden_settings(image: &MetadataImage, node: &BrokerConfig) -> Vec<No
                 continue;
             }
 
-            let [in_force, wanted] =
-                [stored, written].map(|it| it.trim().parse::<u32>().unwrap_or(0));
-            let (kind, message, change) = if name != "min.insync.replicas" {
-                (
-                    CONFIG_OVERRIDDEN,
-                    format!("the cluster's stored {name} overrides {key} in the properties file"),
-                    format!("--delete-config {name}"),
-                )
-            } else {
-                (
-                    if in_force < wanted {
-                        MIN_ISR_IGNORED
-                    } else {
-                        CONFIG_OVERRIDDEN
-                    },
-                    format!(
-                        "{name}={wanted} in the properties file has no effect, because the \
-                         cluster has stored the value {in_force}"
-                    ),
-                    format!("--add-config {name}={wanted}"),
-                )
-            };
-            let advice = format!(
-                "if the stored value is intended, update the file; otherwise run 'ottla configs \
-                 --alter {scope} {change}' while all brokers run"
-            );
-            notices.push([kind.to_owned(), message, advice]);
+            notices.push(notice(name, stored, key, written, &scope));
         }
     }
+
     notices
+}
+
+/// Returns the notice that the config `name` with the value `stored` overrides the file's `key`
+/// with the value `written`. `scope` has the flags that select the stored config.
+fn notice(name: &str, stored: &str, key: &str, written: &str, scope: &str) -> Notice {
+    let advice = |change: String| {
+        format!(
+            "if the stored value is intended, update the file; otherwise run 'ottla configs \
+             --alter {scope} {change}' while all brokers run"
+        )
+    };
+
+    if name != "min.insync.replicas" {
+        return [
+            CONFIG_OVERRIDDEN.to_owned(),
+            format!("the cluster's stored {name} overrides {key} in the properties file"),
+            advice(format!("--delete-config {name}")),
+        ];
+    }
+
+    let in_force: u32 = stored.trim().parse().unwrap_or(0);
+    let wanted: u32 = written.trim().parse().unwrap_or(0);
+    let kind = if in_force < wanted {
+        MIN_ISR_IGNORED
+    } else {
+        CONFIG_OVERRIDDEN
+    };
+    [
+        kind.to_owned(),
+        format!(
+            "{name}={wanted} in the properties file has no effect, because the cluster has stored \
+             the value {in_force}"
+        ),
+        advice(format!("--add-config {name}={wanted}")),
+    ]
 }

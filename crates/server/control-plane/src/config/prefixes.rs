@@ -4,11 +4,14 @@
 //! otherwise logs a warning. Nodes often share a file, so settings for a listener that appears only
 //! in `listener.security.protocol.map` are never rejected.
 
+use std::collections::BTreeSet;
+
+use ottla_log::internal::settings::is_known;
 use ottla_log::metadata::config::{self, ConfigError, variables};
 use ottla_wire::common::suggest;
-use ottla_wire::internal::SharedSort;
+use ottla_wire::internal::Collect;
 
-use super::{BrokerConfig, Endpoint, FIRST_MESSAGE_TIMEOUT, SecurityProtocol, is_known};
+use super::{BrokerConfig, Endpoint, FIRST_MESSAGE_TIMEOUT, SecurityProtocol};
 
 /// Without these rules the whole realm is accepted, and `kafka/ANYTHING` is the user `kafka`.
 const KERBEROS_RULES: &str = "sasl.kerberos.principal.to.local.rules";
@@ -69,15 +72,17 @@ pub(super) fn check(config: &BrokerConfig) -> Result<Vec<String>, ConfigError> {
         .get("listener.security.protocol.map")
         .is_some_and(|map| map.trim() == GENERATED_PROTOCOL_MAP);
 
-    for (name, value) in config
-        .originals()
-        .iter()
-        .filter(|(name, _)| !is_generated || *name != GENERATED_OPTIONAL_CONFIG)
-    {
+    for (name, value) in &config.originals {
+        if is_generated && name == GENERATED_OPTIONAL_CONFIG {
+            continue;
+        }
+
+        let unused =
+            detect_misspelt_name(config, name).or_else(|| detect_wrong_prefix(config, name));
         let Some(UnusedSetting {
             problem,
             may_be_meant,
-        }) = detect_misspelt_name(config, name).or_else(|| detect_wrong_prefix(config, name))
+        }) = unused
         else {
             continue;
         };
@@ -111,12 +116,10 @@ fn is_stale_generated_setting(config: &BrokerConfig, name: &str) -> bool {
     };
     let is_login =
         name.starts_with("listener.name.sasl_ssl.") && name.ends_with(".sasl.jaas.config");
-    config
-        .originals()
-        .get("super.users")
-        .is_some_and(|users| users.contains(GENERATED_USER))
-        && (is_login
-            || (name == GENERATED_OPTIONAL_CONFIG && config.listeners.iter().all(is_guarded)))
+    let is_replaced = name == GENERATED_OPTIONAL_CONFIG && config.listeners.iter().all(is_guarded);
+
+    let super_users = config.originals.get("super.users");
+    super_users.is_some_and(|users| users.contains(GENERATED_USER)) && (is_login || is_replaced)
 }
 
 /// A setting that applies to no listener.
@@ -128,14 +131,16 @@ struct UnusedSetting {
 
 /// Recognizes a misspelling of an access restriction that is not set.
 fn detect_misspelt_name(config: &BrokerConfig, name: &str) -> Option<UnusedSetting> {
-    let base = variables::strip_prefixes(name);
     if is_known(name) {
         return None;
     }
+
+    let base = variables::strip_prefixes(name);
     let near = config::suggestion(base, config::broker())
         .filter(|near| FAIL_OPEN_CONFIGS.contains(near) && is_restriction_required(config, near))?;
     let meant = format!("{}{near}", &name[..name.len() - base.len()]);
-    let is_set = config.originals().contains_key(&meant);
+    let is_set = config.originals.contains_key(&meant);
+
     (!is_set).then(|| UnusedSetting {
         problem: format!("it is unknown, and probably means {meant}"),
         may_be_meant: true,
@@ -169,43 +174,21 @@ fn detect_wrong_prefix(config: &BrokerConfig, name: &str) -> Option<UnusedSettin
         });
     };
 
-    let own = config
-        .listeners
-        .iter()
-        .map(|endpoint| &endpoint.listener)
-        .chain(&config.controller_listener_names);
-    let mut own: Vec<String> = own.map(|name| name.to_lowercase()).collect();
-    own.shared_sort();
-    own.dedup();
-
-    if !own.iter().any(|name| name == listener) {
+    let own: BTreeSet<String> = config
+        .listener_names()
+        .map(|name| name.to_lowercase())
+        .collect_set();
+    if !own.contains(listener) {
         let hint = suggest::closest(listener, own.iter().map(String::as_str))
-            .map(|near| format!(" (did you mean {near}?)"));
-        let problem = format!(
-            "'{listener}' is not one of this node's listeners, {}{}",
-            own.join(", "),
-            hint.unwrap_or_default()
-        );
+            .map(|near| format!(" (did you mean {near}?)"))
+            .unwrap_or_default();
+        let own = Vec::from_iter(own).join(", ");
+        let is_for_other_node =
+            is_known(name) && is_listener_of_other_node(config, listener, rest, &readers);
 
-        // The map usually contains the protocol names even if no listener has such a name. The user
-        // then probably meant a custom-named listener that lacks the setting.
-        let has_its_own = |endpoint: &Endpoint| {
-            config.originals().contains_key(&format!(
-                "listener.name.{}.{rest}",
-                endpoint.listener.to_lowercase()
-            ))
-        };
-        let is_of_other_node = match SecurityProtocol::from_name(&listener.to_uppercase()) {
-            Some(_) => readers.iter().all(|endpoint| {
-                SecurityProtocol::from_name(&endpoint.listener).is_some() || has_its_own(endpoint)
-            }),
-            None => config.protocols.contains_key(&listener.to_uppercase()),
-        };
-        let is_of_other_node =
-            is_of_other_node && listener == listener.to_lowercase() && is_known(name);
         return Some(UnusedSetting {
-            problem,
-            may_be_meant: !readers.is_empty() && !is_of_other_node,
+            problem: format!("'{listener}' is not one of this node's listeners, {own}{hint}"),
+            may_be_meant: !readers.is_empty() && !is_for_other_node,
         });
     }
 
@@ -237,6 +220,33 @@ fn detect_wrong_prefix(config: &BrokerConfig, name: &str) -> Option<UnusedSettin
     (!protocol_uses_config(protocol, base)).then(|| UnusedSetting {
         problem: format!("that listener's protocol is {protocol}"),
         may_be_meant: false,
+    })
+}
+
+/// Returns whether the name of a listener that this node lacks is probably no mistake. `readers`
+/// are the node's listeners that could use `setting`.
+fn is_listener_of_other_node(
+    config: &BrokerConfig,
+    listener: &str,
+    setting: &str,
+    readers: &[&Endpoint],
+) -> bool {
+    if listener != listener.to_lowercase() {
+        return false;
+    }
+    if SecurityProtocol::from_name(&listener.to_uppercase()).is_none() {
+        return config.protocols.contains_key(&listener.to_uppercase());
+    }
+
+    // The map usually contains the protocol names even if no listener has such a name. The user
+    // then probably meant a custom-named listener that lacks the setting.
+    readers.iter().all(|endpoint| {
+        let own = format!(
+            "listener.name.{}.{setting}",
+            endpoint.listener.to_lowercase()
+        );
+        SecurityProtocol::from_name(&endpoint.listener).is_some()
+            || config.originals.contains_key(&own)
     })
 }
 

@@ -9,14 +9,14 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use ottla_log::internal::settings::{is_secret, kafka_definition};
 use ottla_log::internal::unapplied::PROVIDERS;
 use ottla_log::metadata::config::{ConfigError, ConfigType};
 use ottla_wire::common::config_providers;
 use ottla_wire::internal::Collect;
 
-use super::{BrokerConfig, definition, is_secret};
+use super::{BrokerConfig, Properties, with_prefix};
 
-type Properties = BTreeMap<String, String>;
 /// The settings of each provider, such as `class`, by its name.
 type Providers = BTreeMap<String, Properties>;
 
@@ -48,11 +48,13 @@ pub(super) fn resolve(
     if !has_reference(name, text, &providers) {
         return Ok(text.to_owned());
     }
+
     let value = look_up(name, text, &providers)?
         .ok_or_else(|| reference_error(name, "has a reference that its provider cannot resolve"))?;
     if is_secret(name) || name.ends_with(".pem") || may_be_shown(name, &value) {
         return Ok(value);
     }
+
     Err(reference_error(
         name,
         "needs a valid value: only a secret, a number, one of a few fixed words or a file's path \
@@ -70,6 +72,7 @@ pub(super) fn check_request(
     let own = providers_of(&node.originals);
     let named = providers_of(configs);
     if named != providers_of(stored) {
+        // Resolving nothing validates the providers themselves.
         look_up("", "", &named)?;
     }
 
@@ -80,9 +83,11 @@ pub(super) fn check_request(
             .map(|(name, provider)| (name, apply_allowlists(provider, &own))),
     );
 
-    for (name, text) in configs.iter().filter(|(name, text)| {
-        stored.get(*name) != Some(*text) && has_reference(name, text, &confined)
-    }) {
+    for (name, text) in configs {
+        if stored.get(name) == Some(text) || !has_reference(name, text, &confined) {
+            continue;
+        }
+
         check_numeric_reference(name, text, node)?;
         if look_up(name, text, &confined)?.is_none() {
             return Err(reference_error(
@@ -103,11 +108,13 @@ pub fn check_numeric_reference(
     node: &BrokerConfig,
 ) -> Result<(), ConfigError> {
     use ConfigType::{Double, Int, Long, Short};
-    if !has_reference(name, text, &Providers::new())
-        || !definition(name).is_some_and(|it| matches!(it.config_type, Double | Int | Long | Short))
-    {
+
+    let is_number = kafka_definition(name)
+        .is_some_and(|definition| matches!(definition.config_type, Double | Int | Long | Short));
+    if !is_number || !has_reference(name, text, &Providers::new()) {
         return Ok(());
     }
+
     let mut limited = providers_of(&node.originals);
     limited.retain(|_, provider| provider_allowlist(provider).is_some());
     match look_up(name, text, &limited)? {
@@ -124,7 +131,8 @@ pub fn check_numeric_reference(
 pub(super) fn certificate_references(layers: &[&Properties], node: &BrokerConfig) -> Properties {
     let mut all = node.references.clone();
     let mut providers = providers_of(&node.references);
-    for (at, layer) in layers.iter().enumerate() {
+
+    for (index, layer) in layers.iter().enumerate() {
         let named = providers_of(layer);
         for (key, text) in layer
             .iter()
@@ -135,7 +143,7 @@ pub(super) fn certificate_references(layers: &[&Properties], node: &BrokerConfig
                 // Use an alias, because different layers may give different providers the same
                 // name.
                 let start = format!("${{{name}:");
-                let alias = format!("dynamic{at}-{name}");
+                let alias = format!("dynamic{index}-{name}");
                 if text.contains(&start) {
                     text = text.replace(&start, &format!("${{{alias}:"));
                     providers.insert(alias, provider.clone());
@@ -183,7 +191,7 @@ fn may_be_shown(name: &str, value: &str) -> bool {
             .iter()
             .any(|known| known.eq_ignore_ascii_case(value.trim()))
     } else {
-        definition(name).is_some_and(|definition| {
+        kafka_definition(name).is_some_and(|definition| {
             definition.parse("anything").is_err() && definition.parse(value).is_ok()
         })
     }
@@ -193,12 +201,7 @@ fn may_be_shown(name: &str, value: &str) -> bool {
 fn providers_of(configs: &Properties) -> Providers {
     let settings = |name: &str| -> Properties {
         let prefix = format!("{PROVIDERS}.{name}.");
-        configs
-            .iter()
-            .filter_map(|(key, value)| {
-                Some((key.strip_prefix(prefix.as_str())?.to_owned(), value.clone()))
-            })
-            .collect_map()
+        with_prefix(configs, &prefix)
     };
     let names = configs
         .get(PROVIDERS)

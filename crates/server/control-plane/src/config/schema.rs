@@ -8,8 +8,9 @@ use std::sync::Arc;
 use ottla_controller::config_source::{
     DEFAULT, DYNAMIC_BROKER, DYNAMIC_DEFAULT_BROKER, DYNAMIC_TOPIC, STATIC_BROKER,
 };
+use ottla_log::internal::settings;
 use ottla_log::metadata::config::{
-    self, ConfigDef, ConfigError, ConfigType, DefaultValue, Definition, rules, synonyms,
+    self, ConfigDef, ConfigError, ConfigType, Definition, rules, synonyms,
 };
 use ottla_log::metadata::image::{ConfigResource, ConfigResourceType};
 use ottla_log::metadata::schema::{ConfigSchema, EffectiveConfig, InvalidConfig};
@@ -17,10 +18,7 @@ use ottla_wire::common::topic_name;
 use ottla_wire::internal::{Collect, SharedSort};
 use ottla_wire::protocol::error_code::ErrorCode;
 
-use super::DynamicConfig;
-use super::dynamic::is_static;
-
-type Properties = BTreeMap<String, String>;
+use super::{DynamicConfig, Properties};
 
 /// The definitions of all configs, with the values of one node.
 pub struct NodeConfigSchema {
@@ -57,17 +55,16 @@ impl NodeConfigSchema {
         for (layer, source) in layers {
             // Differs: Kafka's controller also counts a stored `log.retention.hours`, which brokers
             // ignore.
-            let mut applied = synonyms.iter().filter(|(name, _)| {
-                layer.contains_key(*name) && (source == STATIC_BROKER || !is_static(name))
-            });
-            if let Some((value, unit_ms)) =
-                applied.find_map(|(name, unit_ms)| Some((layer.get(*name)?, *unit_ms)))
-            {
-                return (Some(to_millis_string(value, unit_ms)), source);
+            for &(name, unit_ms) in &synonyms {
+                if let Some(value) = layer.get(name)
+                    && (source == STATIC_BROKER || !settings::needs_restart(name))
+                {
+                    return (Some(to_millis_string(value, unit_ms)), source);
+                }
             }
         }
 
-        (default_text(definition), DEFAULT)
+        (definition.default_text().map(str::to_owned), DEFAULT)
     }
 }
 
@@ -76,13 +73,6 @@ fn to_millis_string(text: &str, unit_ms: i64) -> String {
     match text.trim().parse::<i64>() {
         Ok(count) if unit_ms != 1 => count.saturating_mul(unit_ms).to_string(),
         _ => text.to_owned(),
-    }
-}
-
-fn default_text(definition: &Definition) -> Option<String> {
-    match definition.default {
-        DefaultValue::Text(text) => Some(text.to_owned()),
-        DefaultValue::Required | DefaultValue::Null => None,
     }
 }
 
@@ -104,7 +94,10 @@ impl ConfigSchema for NodeConfigSchema {
     }
 
     fn default_value(&self, type_: ConfigResourceType, name: &str) -> Option<String> {
-        default_text(definitions(type_)?.get(name)?)
+        definitions(type_)?
+            .get(name)?
+            .default_text()
+            .map(str::to_owned)
     }
 
     fn validate(
@@ -114,48 +107,23 @@ impl ConfigSchema for NodeConfigSchema {
         existing: &Properties,
     ) -> Result<(), InvalidConfig> {
         validate_name(resource)?;
-        let set = || {
-            let nulls: Vec<&str> = configs
-                .iter()
-                .filter(|(_, value)| value.is_none())
-                .map(|(name, _)| name.as_str())
-                .collect();
 
-            if nulls.is_empty() {
-                return Ok(configs
-                    .iter()
-                    .filter_map(|(name, value)| Some((name.clone(), value.clone()?)))
-                    .collect_map());
-            }
-
-            let kind = match resource.type_ {
-                ConfigResourceType::Topic => "topic",
-                ConfigResourceType::ClientMetrics => "client metrics",
-                _ => "group",
-            };
-            Err(ConfigError::InvalidConfiguration(format!(
-                "Null value not supported for {kind} configs: {}",
-                nulls.join(",")
-            )))
-        };
-
+        let current = self.config.current();
         let checked = match resource.type_ {
-            ConfigResourceType::Topic => set().and_then(|configs| {
-                let current = self.config.current();
-                rules::validate_topic(
-                    existing,
-                    &configs,
-                    &current.topic_defaults(),
-                    current.is_remote_storage_enabled(),
-                )
-                .map(drop)
-            }),
+            ConfigResourceType::Topic => rules::validate_topic(
+                existing,
+                &reject_nulls(configs, "topic")?,
+                &current.topic_defaults(),
+                current.is_remote_storage_enabled(),
+            )
+            .map(drop),
             ConfigResourceType::ClientMetrics => {
-                set().and_then(|configs| rules::validate_client_metrics(&resource.name, &configs))
+                let configs = reject_nulls(configs, "client metrics")?;
+                rules::validate_client_metrics(&resource.name, &configs)
             }
-            ConfigResourceType::Group => set().and_then(|configs| {
-                rules::validate_group(&configs, self.config.current().values())
-            }),
+            ConfigResourceType::Group => {
+                rules::validate_group(&reject_nulls(configs, "group")?, current.values())
+            }
             ConfigResourceType::Broker | ConfigResourceType::BrokerLogger => Ok(()),
         };
 
@@ -208,6 +176,28 @@ impl ConfigSchema for NodeConfigSchema {
     fn static_min_insync_replicas(&self) -> i32 {
         self.config.static_config().min_insync_replicas
     }
+}
+
+fn reject_nulls(
+    configs: &BTreeMap<String, Option<String>>,
+    kind: &str,
+) -> Result<Properties, ConfigError> {
+    let nulls: Vec<&str> = configs
+        .iter()
+        .filter(|(_, value)| value.is_none())
+        .map(|(name, _)| name.as_str())
+        .collect();
+    if !nulls.is_empty() {
+        return Err(ConfigError::InvalidConfiguration(format!(
+            "Null value not supported for {kind} configs: {}",
+            nulls.join(",")
+        )));
+    }
+
+    Ok(configs
+        .iter()
+        .filter_map(|(name, value)| Some((name.clone(), value.clone()?)))
+        .collect_map())
 }
 
 fn validate_name(resource: &ConfigResource) -> Result<(), InvalidConfig> {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_controller::validation_backup;
-use ottla_log::internal::unapplied;
+use ottla_log::internal::{settings, unapplied};
 use ottla_log::metadata::config;
 use ottla_log::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
 use ottla_wire::internal::Collect;
@@ -11,7 +11,7 @@ use ottla_wire::internal::notices::MIN_ISR_IGNORED;
 use ottla_wire::internal::sync::Mutex;
 
 use super::overrides::overridden_settings;
-use super::{BrokerConfig, fallbacks};
+use super::{BrokerConfig, fallbacks, warnings};
 
 /// The config warnings that were already logged.
 #[derive(Debug, Default)]
@@ -42,7 +42,7 @@ impl LoggedWarnings {
             if resource.type_ == ConfigResourceType::Broker
                 && !validation_backup::is_backup(resource)
             {
-                let warnings = configs()
+                let of_values = configs()
                     .flat_map(|(name, text)| unapplied::warnings(&resource.name, name, text));
                 let of_secrets = configs().filter_map(|(name, text)| {
                     unapplied::secret_reference_warning(name, text, node.originals())
@@ -51,7 +51,7 @@ impl LoggedWarnings {
                     .into_iter()
                     .filter(|[kind, ..]| kind == MIN_ISR_IGNORED && resource.name.is_empty())
                     .map(|[_, message, advice]| format!("{message}; {advice}"));
-                let all = warnings.chain(of_secrets).chain(of_file);
+                let all = of_values.chain(of_secrets).chain(of_file);
                 self.warn_new(&resource.name, all.collect_set());
             }
         }
@@ -59,15 +59,15 @@ impl LoggedWarnings {
 
     fn warn_new(&self, resource: &str, warnings: BTreeSet<String>) {
         let mut all = self.unapplied.lock();
-        let told = all.entry(resource.to_owned()).or_default();
-        for warning in warnings.difference(told) {
+        let logged = all.entry(resource.to_owned()).or_default();
+        for warning in warnings.difference(logged) {
             tracing::warn!(
                 kind = ConfigResourceType::Broker.name(),
                 resource,
                 "{warning}"
             );
         }
-        *told = warnings;
+        *logged = warnings;
     }
 
     fn warn_if_ignored(&self, resource: &ConfigResource, name: &str, text: &str) {
@@ -76,12 +76,12 @@ impl LoggedWarnings {
             ConfigResourceType::Group => config::group().get(name),
             ConfigResourceType::ClientMetrics => config::client_metrics().get(name),
             ConfigResourceType::Broker if validation_backup::is_backup(resource) => return,
-            ConfigResourceType::Broker => super::definition(name),
+            ConfigResourceType::Broker => settings::kafka_definition(name),
             ConfigResourceType::BrokerLogger => return,
         };
 
         // The warning does not contain the value of an unknown config, which may be a secret.
-        let said = match definition {
+        let warning = match definition {
             Some(definition)
                 if resource.type_ == ConfigResourceType::Topic
                     && definition.parse(text).is_err() =>
@@ -94,15 +94,15 @@ impl LoggedWarnings {
             Some(definition) => definition
                 .no_effect(text)
                 .map(|reason| format!("{name}={text} has no effect: {reason}")),
-            None if super::is_known(name) => None,
-            None => Some(super::unknown_config_warning(name)),
+            None if settings::is_known(name) => None,
+            None => Some(warnings::unknown_name(name)),
         };
 
-        let Some(said) = said else { return };
+        let Some(warning) = warning else { return };
         if self.ignored.lock().insert(name.to_owned()) {
             let kind = resource.type_.name();
             let resource = &resource.name;
-            tracing::warn!(kind, resource, "{said}");
+            tracing::warn!(kind, resource, "{warning}");
         }
     }
 }

@@ -4,9 +4,10 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, ToSocketAddrs};
 
+use ottla_log::internal::settings;
 use ottla_log::metadata::config::{self, ConfigError, ConfigType};
 
-use super::{BrokerConfig, definition};
+use super::{BrokerConfig, Properties};
 
 const PER_IP_OVERRIDES: &str = "max.connections.per.ip.overrides";
 
@@ -18,56 +19,47 @@ const MAP_VALUED_CONFIGS: [(&str, char); 3] = [
 ];
 
 /// Validates static or dynamic configs, without DNS lookups.
-pub(super) fn check(configs: &BTreeMap<String, String>) -> Result<(), ConfigError> {
-    for (name, text) in configs
-        .iter()
-        .filter(|(name, text)| config::broker().get(name).is_none() && !text.trim().is_empty())
-    {
-        let Some(definition) = definition(name) else {
-            continue;
-        };
-        if matches!(
-            definition.config_type,
-            ConfigType::Boolean
-                | ConfigType::Short
-                | ConfigType::Int
-                | ConfigType::Long
-                | ConfigType::Double
-        ) {
-            definition
-                .parse(text)
-                .map_err(|error| match definition.name == name {
-                    true => error,
-                    false => {
-                        ConfigError::Config(error.to_string().replacen(definition.name, name, 1))
-                    }
-                })?;
+pub(super) fn check(configs: &Properties) -> Result<(), ConfigError> {
+    use ConfigType::{Boolean, Double, Int, Long, Short};
+
+    for (name, text) in configs {
+        let is_unchecked = config::broker().get(name).is_none() && !text.trim().is_empty();
+        if let Some(definition) = settings::kafka_definition(name).filter(|_| is_unchecked)
+            && matches!(
+                definition.config_type,
+                Boolean | Short | Int | Long | Double
+            )
+            && let Err(error) = definition.parse(text)
+        {
+            // Name the config as it was written, with its prefix.
+            return Err(ConfigError::Config(error.to_string().replacen(
+                definition.name,
+                name,
+                1,
+            )));
         }
     }
 
-    configs.get(PER_IP_OVERRIDES).map_or(Ok(()), |text| {
-        split_pairs(text).try_for_each(|pair| parse_host_and_limit(pair).map(drop))
-    })
+    for pair in split_pairs(configs.get(PER_IP_OVERRIDES).map(String::as_str)) {
+        parse_host_and_limit(pair)?;
+    }
+    Ok(())
 }
 
 pub(super) fn check_properties(config: &BrokerConfig) -> Result<(), ConfigError> {
-    check(config.originals())?;
+    check(&config.originals)?;
+
     for (name, separator) in MAP_VALUED_CONFIGS {
         let mut seen = BTreeMap::new();
-        for pair in config
-            .originals()
-            .get(name)
-            .into_iter()
-            .flat_map(|text| split_pairs(text))
-        {
+        for pair in split_pairs(config.originals.get(name).map(String::as_str)) {
             let Some((key, value)) = pair.rsplit_once(separator) else {
                 continue;
             };
-            let [key, value] = [key, value].map(|text| text.trim().to_uppercase());
-            if seen
-                .insert(key.clone(), value.clone())
-                .is_some_and(|earlier| earlier != value)
-            {
+
+            let key = key.trim().to_uppercase();
+            let value = value.trim().to_uppercase();
+            let earlier = seen.insert(key.clone(), value.clone());
+            if earlier.is_some_and(|earlier| earlier != value) {
                 return Err(ConfigError::Config(format!(
                     "{name} has two different entries for {key}; keep one"
                 )));
@@ -96,13 +88,15 @@ pub fn connection_overrides(config: &BrokerConfig) -> Vec<Result<(IpAddr, usize)
         };
         Ok((address.ok_or_else(unknown)?.to_canonical(), limit))
     };
-    split_pairs(config.value(PER_IP_OVERRIDES).as_str().unwrap_or_default())
+
+    split_pairs(config.value(PER_IP_OVERRIDES).as_str())
         .map(entry)
         .collect()
 }
 
-fn split_pairs(text: &str) -> impl Iterator<Item = &str> {
-    text.split(',')
+fn split_pairs(text: Option<&str>) -> impl Iterator<Item = &str> {
+    text.unwrap_or_default()
+        .split(',')
         .map(str::trim)
         .filter(|pair| !pair.is_empty())
 }

@@ -1,17 +1,18 @@
 //! Static tiered storage configs, for the remote store and the remote log metadata topic. Sources:
 //! `RemoteLogManagerConfig`, `TopicBasedRemoteLogMetadataManagerConfig`.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ottla_client::conn::Credentials;
+use ottla_log::internal::settings;
 use ottla_tiered_storage::RemoteStorage;
 use ottla_wire::internal::Collect;
 
-use super::{BrokerConfig, SecurityProtocol};
+use super::{BrokerConfig, Properties, SecurityProtocol, with_prefix};
 
 const TOPIC_BASED_RLMM_CLASS: &str =
     "org.apache.kafka.server.log.remote.metadata.storage.TopicBasedRemoteLogMetadataManager";
+const DEFAULT_MANAGER_PREFIX: &str = "rlmm.config.remote.log.metadata.";
 /// The prefixes of Kafka's three clients, merged into one here. Later prefixes win.
 const CLIENT_CONFIG_PREFIXES: [&str; 4] = ["common.client.", "admin.", "consumer.", "producer."];
 
@@ -35,128 +36,110 @@ impl TieringConfig {
             return Ok(None);
         }
 
-        let text = |name: &str| config.value(name).as_str().unwrap_or_default().trim();
-        let keeper = text("remote.log.metadata.manager.class.name");
-        if keeper != TOPIC_BASED_RLMM_CLASS {
+        let manager = text(config, "remote.log.metadata.manager.class.name");
+        if manager != TOPIC_BASED_RLMM_CLASS {
             return Err(format!(
-                "remote.log.metadata.manager.class.name={keeper}: ottla has only Kafka's default, \
-                 which uses a topic"
+                "remote.log.metadata.manager.class.name={manager}: ottla has only Kafka's \
+                 default, which uses a topic"
             ));
         }
 
-        let class = text("remote.log.storage.manager.class.name");
-        let prefix = text("remote.log.storage.manager.impl.prefix");
-        let of_store = configs_with_prefix(config.originals(), prefix);
-        if class.is_empty() && of_store.is_empty() {
+        let storage = remote_storage(config)?;
+
+        let prefix = text(config, "remote.log.metadata.manager.impl.prefix");
+        let prefix = format!("{prefix}remote.log.metadata.");
+        let of_manager = with_prefix(&config.originals, &prefix);
+        let client = metadata_client_config(config, &of_manager)
+            .map_err(|reason| format!("{prefix}common.client.*: {reason}"))?;
+
+        let mut warnings = storage.warnings().to_vec();
+        for name in of_manager.keys().filter(|name| !is_manager_config(name)) {
+            warnings.push(format!("unknown configuration '{prefix}{name}' is ignored"));
+        }
+
+        let number = |name: &str| {
+            settings::named(&format!("{DEFAULT_MANAGER_PREFIX}{name}"))
+                .read_as(&format!("{prefix}{name}"), &config.originals)
+                .map(|value| value.as_i64())
+                .map_err(|error| error.to_string())
+        };
+
+        // Differs: Kafka's defaults are 3 and 2, with which a smaller cluster never tiers.
+        let default_replicas = config.offsets_topic_replication_factor.min(3);
+        let replicas = number("topic.replication.factor")?.unwrap_or(default_replicas.into());
+        let consume_wait_ms = number("consume.wait.ms")?.unwrap_or_default();
+
+        Ok(Some(TieringConfig {
+            storage,
+            partitions: number("topic.num.partitions")?.unwrap_or_default() as i32,
+            replication_factor: replicas as i16,
+            min_isr: number("topic.min.isr")?.unwrap_or((replicas - 1).clamp(1, 2)),
+            retention_ms: number("topic.retention.ms")?.unwrap_or_default(),
+            consume_wait: Duration::from_millis(consume_wait_ms.unsigned_abs()),
+            client,
+            warnings,
+        }))
+    }
+}
+
+fn text<'a>(config: &'a BrokerConfig, name: &str) -> &'a str {
+    config.value(name).as_str().unwrap_or_default().trim()
+}
+
+fn remote_storage(config: &BrokerConfig) -> Result<RemoteStorage, String> {
+    let prefix = text(config, "remote.log.storage.manager.impl.prefix");
+    let of_store = with_prefix(&config.originals, prefix);
+    let class = match text(config, "remote.log.storage.manager.class.name") {
+        "" if of_store.is_empty() => {
             return Err(format!(
                 "remote.log.storage.system.enable=true needs a store; set \
                  {prefix}storage.url=s3://BUCKET/PREFIX"
             ));
         }
+        "" => ottla_tiered_storage::AIVEN_CLASS,
+        class => class,
+    };
 
-        let class = if class.is_empty() {
-            ottla_tiered_storage::AIVEN_CLASS
-        } else {
-            class
-        };
-        let storage =
-            RemoteStorage::from_config(class, &of_store).map_err(|error| error.to_string())?;
-        storage.expire_indexes_after(
-            u64::try_from(config.long("remote.log.index.file.cache.ttl.ms"))
-                .ok()
-                .map(Duration::from_millis),
-        );
+    let storage =
+        RemoteStorage::from_config(class, &of_store).map_err(|error| error.to_string())?;
+    let ttl_ms = config.value("remote.log.index.file.cache.ttl.ms").as_u64();
+    storage.expire_indexes_after(ttl_ms.map(Duration::from_millis));
+    Ok(storage)
+}
 
-        let prefix = format!(
-            "{}remote.log.metadata.",
-            text("remote.log.metadata.manager.impl.prefix")
-        );
-        let mut settings = configs_with_prefix(config.originals(), &prefix);
-        let client = metadata_client_config(config, &settings)
-            .map_err(|reason| format!("{prefix}common.client.*: {reason}"))?;
+/// Returns whether the metadata manager knows a setting, which is given without its prefix.
+fn is_manager_config(name: &str) -> bool {
+    let row = format!("{DEFAULT_MANAGER_PREFIX}{name}");
 
-        let mut number = |name: &str, default: i64, least: i64, most: i64| {
-            let Some(text) = settings.remove(name) else {
-                return Ok(default);
-            };
-            let number = text
-                .trim()
-                .parse::<i64>()
-                .ok()
-                .filter(|number| (least..=most).contains(number));
-            number.ok_or_else(|| {
-                format!("{prefix}{name}={text}: expected a whole number from {least} to {most}")
-            })
-        };
-
-        // Differs: Kafka's defaults are 3 and 2, with which a smaller cluster never tiers.
-        let replicas = number(
-            "topic.replication.factor",
-            config.offsets_topic_replication_factor.min(3).into(),
-            1,
-            i16::MAX.into(),
-        )?;
-
-        let mut tiering = TieringConfig {
-            partitions: number("topic.num.partitions", 50, 1, i32::MAX.into())? as i32,
-            replication_factor: replicas as i16,
-            min_isr: number(
-                "topic.min.isr",
-                (replicas - 1).clamp(1, 2),
-                1,
-                i16::MAX.into(),
-            )?,
-            retention_ms: number("topic.retention.ms", -1, -1, i64::MAX)?,
-            consume_wait: Duration::from_millis(
-                number("consume.wait.ms", 120_000, 0, i64::MAX)?.unsigned_abs(),
-            ),
-            warnings: storage.warnings().to_vec(),
-            client,
-            storage,
-        };
-
-        // Kafka stops if the topic is not ready in time. ottla keeps serving and retrying.
-        settings.retain(|name, _| {
-            !name.starts_with("initialization.retry.")
-                && !CLIENT_CONFIG_PREFIXES
-                    .iter()
-                    .any(|client| name.starts_with(client))
-        });
-        tiering.warnings.extend(
-            settings
-                .keys()
-                .map(|name| format!("unknown configuration '{prefix}{name}' is ignored")),
-        );
-        Ok(Some(tiering))
-    }
+    // Kafka stops if the topic is not ready in time. ottla keeps serving and retrying.
+    settings::named(&row).definition.name == row
+        || name.starts_with("initialization.retry.")
+        || CLIENT_CONFIG_PREFIXES
+            .iter()
+            .any(|client| name.starts_with(client))
 }
 
 fn metadata_client_config(
     config: &BrokerConfig,
-    settings: &BTreeMap<String, String>,
+    settings: &Properties,
 ) -> Result<Option<(String, Credentials)>, String> {
-    let properties: BTreeMap<String, String> = CLIENT_CONFIG_PREFIXES
+    let properties: Properties = CLIENT_CONFIG_PREFIXES
         .iter()
-        .flat_map(|prefix| configs_with_prefix(settings, prefix))
+        .flat_map(|prefix| with_prefix(settings, prefix))
         .collect_map();
-    let servers = properties.get("bootstrap.servers");
-    let port_of = |server: &str| {
-        server
-            .rsplit(':')
-            .next()
-            .and_then(|port| port.trim().parse::<u16>().ok())
-    };
-    let mut endpoints = config
+
+    let servers = properties
+        .get("bootstrap.servers")
+        .map_or("", String::as_str);
+    let ports: Vec<u16> = servers
+        .split(',')
+        .filter_map(|server| server.rsplit(':').next()?.trim().parse().ok())
+        .collect();
+    let by_port = config
         .advertised_listeners
         .iter()
-        .chain(config.broker_listeners());
-    let by_port = endpoints.find(|it| {
-        servers.is_some_and(|servers| {
-            servers
-                .split(',')
-                .any(|server| port_of(server) == Some(it.port))
-        })
-    });
+        .chain(config.broker_listeners())
+        .find(|endpoint| ports.contains(&endpoint.port));
 
     let named = config
         .value("remote.log.metadata.manager.listener.name")
@@ -190,7 +173,7 @@ fn metadata_client_config(
 }
 
 /// Returns whether `name` has the user-defined prefix of the remote storage or metadata manager.
-pub(super) fn has_custom_prefix(properties: &BTreeMap<String, String>, name: &str) -> bool {
+pub(super) fn has_custom_prefix(properties: &Properties, name: &str) -> bool {
     let configs = [
         "remote.log.storage.manager.impl.prefix",
         "remote.log.metadata.manager.impl.prefix",
@@ -199,29 +182,4 @@ pub(super) fn has_custom_prefix(properties: &BTreeMap<String, String>, name: &st
         .iter()
         .filter_map(|config| properties.get(*config))
         .any(|prefix| name.starts_with(prefix.trim()))
-}
-
-pub(super) fn is_secret(name: &str) -> bool {
-    let ends = [
-        ".secret.access.key",
-        ".account.key",
-        ".token",
-        ".connection.string",
-        ".json",
-        ".password",
-        ".jaas.config",
-        ".keystore.key",
-    ];
-    (name.starts_with("rsm.config.") || name.starts_with("rlmm.config."))
-        && ends.iter().any(|end| name.ends_with(end))
-}
-
-fn configs_with_prefix(
-    settings: &BTreeMap<String, String>,
-    prefix: &str,
-) -> BTreeMap<String, String> {
-    settings
-        .iter()
-        .filter_map(|(name, value)| Some((name.strip_prefix(prefix)?.to_owned(), value.clone())))
-        .collect_map()
 }

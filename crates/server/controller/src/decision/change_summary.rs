@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Arguments;
 
+use ottla_log::internal::settings;
 use ottla_log::metadata::config;
 use ottla_log::metadata::image::{
     AccessControlEntry, ConfigResourceType, MetadataImage, NO_LEADER, PartitionRegistration,
@@ -19,7 +20,6 @@ use ottla_wire::protocol::messages::{
     FeatureLevelRecord, PartitionChangeRecord, RegisterBrokerRecord,
 };
 
-use crate::config_names::BALANCER_CONFIGS;
 use crate::validation_backup;
 
 /// The maximum number of partitions listed for each kind of change.
@@ -411,9 +411,9 @@ impl ChangeSummary {
                 } else {
                     "broker "
                 };
-                let definition = config::broker()
-                    .get(name)
-                    .or_else(|| config::dynamic_broker().get(name));
+                let definition = settings::get(name)
+                    .filter(|setting| !setting.is_hidden)
+                    .map(|setting| &setting.definition);
                 (kind, definition)
             }
         };
@@ -425,8 +425,7 @@ impl ChangeSummary {
             );
         };
 
-        let may_be_shown = definition.is_some_and(|definition| !definition.is_sensitive())
-            || BALANCER_CONFIGS.contains(&name);
+        let may_be_shown = definition.is_some_and(|definition| !definition.is_sensitive());
         let value = if may_be_shown {
             value.as_str()
         } else {

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_control_plane::backup_state::{BackupState, BackupUnit};
-use ottla_control_plane::config::may_be_secret;
 use ottla_controller::schema_validation::SCHEMAS_TOPIC;
 use ottla_controller::validation_backup;
 use ottla_data_plane::context::Broker;
+use ottla_log::internal::settings::may_be_secret;
 use ottla_log::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
 use ottla_log::storage::log::Log;
 use ottla_replication::partition::Partition;
@@ -126,7 +126,7 @@ impl BackupLoop {
         let user_log_permits = Semaphore::new(MAX_CONCURRENT_LOGS);
         let coordinator_log_permits = Semaphore::new(MAX_CONCURRENT_LOGS);
         let store = Store::new(tiering.storage().clone())
-            .with_version_retention(backups.config.version_retention_ms);
+            .with_version_retention(Some(backups.config.version_retention_ms));
         Some(Arc::new(BackupLoop {
             broker: Arc::clone(broker),
             backups,

@@ -24,7 +24,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_control_plane::config::{BrokerConfig, ScrubConfig};
+use ottla_control_plane::config::BrokerConfig;
 use ottla_data_plane::context::Broker;
 use ottla_data_plane::coordinators::orphaned_transactions;
 use ottla_data_plane::share::dead_letters;
@@ -130,12 +130,7 @@ impl Scheduler<'_> {
         let config = self.config;
         let initial_delay = millis(config.log_initial_task_delay_ms);
         for dir in 0..self.broker.replicas.log_dirs().directories().len() {
-            self.spawn(scrubs::run(
-                broker(),
-                dir,
-                ScrubConfig::of(config.originals()).unwrap_or_default(),
-                initial_delay,
-            ));
+            self.spawn(scrubs::run(broker(), dir, initial_delay));
         }
 
         self.spawn(replication::change_isrs(broker()));

@@ -71,29 +71,12 @@ pub(super) async fn change_isrs(broker: Arc<Broker>) {
     }
 }
 
-/// Returns `num.replica.fetchers` if it is set, and otherwise one fetcher for every four cores.
-///
-/// Differs: Kafka's default is 1, which DescribeConfigs reports here too. A fetcher uses at most
-/// one core, so that would limit a large broker.
-fn fetcher_count(config: &BrokerConfig, cores: usize) -> u32 {
-    const NAME: &str = "num.replica.fetchers";
-    /// Each fetcher takes a fetch session on its leader, and memory for a response.
-    const MAX_DEFAULT: usize = 4;
-
-    if config.originals().contains_key(NAME) {
-        u32::try_from(config.long(NAME)).unwrap_or(1)
-    } else {
-        (cores / 4).clamp(1, MAX_DEFAULT) as u32
-    }
-}
-
 fn fetcher_config(config: &BrokerConfig) -> FetcherConfig {
-    let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let int = |name: &str| i32::try_from(config.long(name)).unwrap_or(i32::MAX);
     let millis = |name: &str| u64::try_from(config.long(name)).unwrap_or(0);
     FetcherConfig {
         inter_broker_listener_name: config.inter_broker_listener_name.clone(),
-        num_replica_fetchers: fetcher_count(config, cores),
+        num_replica_fetchers: config.fetcher_count() as u32,
         replica_fetch_backoff_ms: millis("replica.fetch.backoff.ms"),
         replica_fetch_max_bytes: int("replica.fetch.max.bytes"),
         replica_fetch_min_bytes: int("replica.fetch.min.bytes"),

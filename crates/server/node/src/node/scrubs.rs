@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use ottla_control_plane::config::ScrubConfig;
 use ottla_data_plane::context::Broker;
 use ottla_log::internal::Scrub;
 use ottla_server_common::tasks::{is_stopping, spawn_blocking};
@@ -21,12 +20,11 @@ const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(60);
 const LONGEST_SLEEP_MS: u64 = 3_600_000;
 
 /// Scrubs the directory with this index until the broker stops.
-pub(super) async fn run(
-    broker: Arc<Broker>,
-    dir: usize,
-    config: ScrubConfig,
-    initial_delay: Duration,
-) {
+pub(super) async fn run(broker: Arc<Broker>, dir: usize, initial_delay: Duration) {
+    let config = broker.dynamic_config.static_config();
+    let interval_ms = config.value("log.scrub.interval.ms").as_u64();
+    let bytes_per_second = config.long("log.scrub.io.max.bytes.per.second") as u64;
+
     let log_dirs = Arc::clone(broker.replicas.log_dirs());
     let repairs = &broker.replicas.host().repairs;
 
@@ -55,13 +53,12 @@ pub(super) async fn run(
         return;
     };
 
-    let step_bytes = (config.bytes_per_second / 10).clamp(MIN_STEP_BYTES, MAX_STEP_BYTES);
+    let step_bytes = (bytes_per_second / 10).clamp(MIN_STEP_BYTES, MAX_STEP_BYTES);
     let mut checkpointed_at = Instant::now();
-    let mut is_scrubbing = scrub.is_running() && config.interval_ms.is_some();
+    let mut is_scrubbing = scrub.is_running() && interval_ms.is_some();
     loop {
-        let until_due_ms = config
-            .interval_ms
-            .map(|interval_ms| interval_ms.saturating_sub(scrub.age_ms()));
+        let until_due_ms =
+            interval_ms.map(|interval_ms| interval_ms.saturating_sub(scrub.age_ms()));
         if is_requested || (!is_scrubbing && until_due_ms == Some(0)) {
             answered_requests = *requests.borrow_and_update();
             scrub.begin();
@@ -89,7 +86,7 @@ pub(super) async fn run(
                 checkpointed_at = began;
             }
             repairs.scrubbed_bytes.fetch_add(bytes, Ordering::Relaxed);
-            let seconds = bytes.max(MIN_COST_BYTES) as f64 / config.bytes_per_second as f64;
+            let seconds = bytes.max(MIN_COST_BYTES) as f64 / bytes_per_second as f64;
             next_step_at = began + Duration::from_secs_f64(seconds);
 
             is_scrubbing = scrub.is_running();
@@ -99,7 +96,7 @@ pub(super) async fn run(
                     broker.node.controller.is_snapshot_damaged(None).await;
                 }
                 repairs.note_scrubbed(dir, answered_requests);
-                log_completion(&path, scrub.age_ms(), &config);
+                log_completion(&path, scrub.age_ms(), interval_ms);
             }
         }
 
@@ -116,11 +113,8 @@ pub(super) async fn run(
     }
 }
 
-fn log_completion(path: &str, took_ms: u64, config: &ScrubConfig) {
-    if config
-        .interval_ms
-        .is_some_and(|interval_ms| took_ms > interval_ms)
-    {
+fn log_completion(path: &str, took_ms: u64, interval_ms: Option<u64>) {
+    if interval_ms.is_some_and(|interval_ms| took_ms > interval_ms) {
         warn!(
             "scrubbed {path} in {took_ms} ms, which is more than log.scrub.interval.ms; raise \
              log.scrub.io.max.bytes.per.second"

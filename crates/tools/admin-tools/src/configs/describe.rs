@@ -12,7 +12,7 @@ use ottla_client::ClientError;
 use ottla_client::admin::{
     Admin, ConfigEntry, ConfigResource, ConfigResourceType, ConfigSource, ListGroupsFilter,
 };
-use ottla_log::metadata::config::{DefaultValue, documentation, synonyms};
+use ottla_log::metadata::config::{documentation, synonyms};
 use ottla_wire::common::{suggest, topic_name};
 use ottla_wire::internal::{Collect, SharedSort};
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -359,10 +359,6 @@ fn default_value(type_: EntityType, entry: &ConfigEntry) -> Option<String> {
         .synonyms
         .iter()
         .find(|synonym| synonym.source == ConfigSource::DefaultConfig);
-    let of_definition = || match known::definition(type_, &entry.name)?.default {
-        DefaultValue::Text(text) => Some(text.to_owned()),
-        DefaultValue::Required | DefaultValue::Null => None,
-    };
 
     match of_cluster {
         // For example, `log.retention.hours` is the default of `retention.ms` in another unit.
@@ -381,7 +377,9 @@ fn default_value(type_: EntityType, entry: &ConfigEntry) -> Option<String> {
         Some(synonym) if type_ != EntityType::Brokers || synonym.name == entry.name => {
             synonym.value.clone()
         }
-        _ => of_definition(),
+        _ => known::definition(type_, &entry.name)?
+            .default_text()
+            .map(str::to_owned),
     }
 }
 
@@ -408,7 +406,7 @@ fn configs_json(type_: EntityType, name: &str, entries: &[ConfigEntry]) -> Value
                 "sensitive": entry.is_sensitive,
                 "readOnly": entry.is_read_only,
                 "synonyms": synonyms,
-                "documentation": config_description(entry),
+                "documentation": config_description(type_, entry),
             });
             (entry.name.clone(), details)
         })
@@ -417,11 +415,18 @@ fn configs_json(type_: EntityType, name: &str, entries: &[ConfigEntry]) -> Value
     json!({"entity": type_.document(name), "configs": configs})
 }
 
-/// Returns a config's built-in description, falling back to the broker's documentation.
-fn config_description(entry: &ConfigEntry) -> Option<&str> {
-    documentation::of(&entry.name)
-        .or(entry.documentation.as_deref())
-        .filter(|text| !text.is_empty())
+/// Returns a config's built-in description, falling back to the broker's documentation. For broker
+/// configs, the broker's comes first, because ottla's often do not hold for Apache Kafka.
+fn config_description(type_: EntityType, entry: &ConfigEntry) -> Option<&str> {
+    let built_in = documentation::of(&entry.name);
+    let of_broker = entry
+        .documentation
+        .as_deref()
+        .filter(|text| !text.is_empty());
+    match type_ {
+        EntityType::Brokers => of_broker.or(built_in),
+        _ => built_in.or(of_broker),
+    }
 }
 
 fn row(type_: EntityType, entry: &ConfigEntry) -> Row {
@@ -458,7 +463,9 @@ fn row(type_: EntityType, entry: &ConfigEntry) -> Row {
 
     Row {
         cells,
-        meaning: config_description(entry).unwrap_or_default().to_owned(),
+        meaning: config_description(type_, entry)
+            .unwrap_or_default()
+            .to_owned(),
     }
 }
 

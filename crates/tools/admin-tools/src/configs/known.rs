@@ -3,7 +3,8 @@
 //! A newer cluster may know more configs, and a broker accepts configs of plugins under any name,
 //! so the cluster makes the final decision.
 
-use ottla_log::metadata::config::{self, ConfigDef, ConfigType, Definition, synonyms};
+use ottla_log::internal::settings;
+use ottla_log::metadata::config::{self, ConfigDef, ConfigType, Definition};
 
 use super::entity::EntityType;
 
@@ -38,7 +39,7 @@ fn quota_names(type_: EntityType) -> Vec<&'static str> {
         &USER_AND_CLIENT_QUOTAS
     }
     .iter()
-    .map(|quota| quota.0)
+    .map(|(name, _)| *name)
     .collect();
     if type_ == EntityType::Users {
         names.extend(["SCRAM-SHA-256", "SCRAM-SHA-512"]);
@@ -83,19 +84,10 @@ pub(super) fn names(type_: EntityType) -> Vec<&'static str> {
 
 /// Looks up a config definition. Broker config names may have a listener prefix.
 pub(super) fn definition(type_: EntityType, name: &str) -> Option<&'static Definition> {
-    let known = definitions(type_)?;
-    if type_ != EntityType::Brokers {
-        return known.get(name);
+    match type_ {
+        EntityType::Brokers => Some(&settings::find(name)?.definition),
+        _ => definitions(type_)?.get(name),
     }
-    let base = || {
-        synonyms::of_broker_config(name)
-            .last()
-            .and_then(|base| known.get(base))
-    };
-    known
-        .get(name)
-        .or_else(|| config::dynamic_broker().get(name))
-        .or_else(base)
 }
 
 pub(super) fn is_list(type_: EntityType, name: &str) -> bool {
@@ -104,15 +96,14 @@ pub(super) fn is_list(type_: EntityType, name: &str) -> bool {
 
 /// Returns whether the value must be hidden. An unknown broker config may be a plugin's password.
 pub(super) fn is_secret(type_: EntityType, name: &str) -> bool {
-    definition(type_, name).map_or(type_ == EntityType::Brokers, Definition::is_sensitive)
+    type_ == EntityType::Brokers && settings::may_be_secret(name)
 }
 
 pub(super) fn suggest_name(type_: EntityType, name: &str) -> Option<&'static str> {
-    let known = definitions(type_)?;
-    if definition(type_, name).is_some() {
-        None
-    } else {
-        config::suggestion(name, known)
+    match type_ {
+        _ if definition(type_, name).is_some() => None,
+        EntityType::Brokers => settings::similar(name),
+        _ => config::suggestion(name, definitions(type_)?),
     }
 }
 
@@ -153,6 +144,10 @@ mod tests {
         assert_eq!(
             suggest_name(EntityType::Groups, "share.auto.offset.rset"),
             Some("share.auto.offset.reset")
+        );
+        assert_eq!(
+            suggest_name(EntityType::Brokers, "balancer.mod"),
+            Some("balancer.mode")
         );
         assert_eq!(suggest_name(EntityType::Users, "producer_byte_rat"), None);
     }

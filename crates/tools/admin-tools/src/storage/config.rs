@@ -8,7 +8,8 @@ use std::path::Path;
 use anyhow::Context;
 use ottla_cli::exit::Failure;
 use ottla_cli::session::Session;
-use ottla_log::metadata::config::{self, ConfigValue, ConfigValues, formatting};
+use ottla_log::internal::settings::TypedValues;
+use ottla_log::metadata::config::{self, ConfigValues, formatting};
 use ottla_security::secret::Secret;
 use ottla_wire::common::{config_providers, properties};
 use ottla_wire::internal::SharedSort;
@@ -77,31 +78,20 @@ impl NodeConfig {
         let values = config::broker()
             .parse(properties)
             .map_err(|error| Failure::new(error.to_string()))?;
-        let list = |name: &str| {
-            values
-                .get(name)
-                .and_then(ConfigValue::as_list)
-                .map(<[String]>::to_vec)
-                .unwrap_or_default()
-        };
+        let list = |name| values.list(name).to_vec();
 
-        let text = |name: &str| {
-            values
-                .get(name)
-                .and_then(ConfigValue::as_str)
-                .map(str::to_owned)
-        };
         let roles = list("process.roles");
         let is_controller = roles.iter().any(|role| role == "controller");
         let log_dirs = Some(list("log.dirs"))
             .filter(|dirs| !dirs.is_empty())
             .unwrap_or_else(|| list("log.dir"));
-        let metadata_log_dir = text("metadata.log.dir")
+        let metadata_log_dir = values
+            .value("metadata.log.dir")
+            .to_text()
             .or_else(|| log_dirs.first().cloned())
             .unwrap_or_default();
         let mut directories = log_dirs.clone();
         directories.push(metadata_log_dir.clone());
-
         directories.shared_sort();
         directories.dedup();
 
@@ -123,16 +113,14 @@ impl NodeConfig {
             ));
         }
 
-        let node_id = values
-            .get(if properties.contains_key("node.id") {
-                "node.id"
-            } else {
-                "broker.id"
-            })
-            .and_then(ConfigValue::as_i32);
+        let id_config = if properties.contains_key("node.id") {
+            "node.id"
+        } else {
+            "broker.id"
+        };
 
         Ok(NodeConfig {
-            node_id: node_id.unwrap_or(-1),
+            node_id: values.int(id_config),
             is_broker: roles.iter().any(|role| role == "broker"),
             is_controller,
             log_dirs,
@@ -140,10 +128,7 @@ impl NodeConfig {
             metadata_log_dir,
             controller_listener_names,
             has_static_voters,
-            unstable_features: values
-                .get("unstable.feature.versions.enable")
-                .and_then(ConfigValue::as_bool)
-                .unwrap_or_default(),
+            unstable_features: values.boolean("unstable.feature.versions.enable"),
             controller_address,
             initial_controllers: properties.get(formatting::INITIAL_CONTROLLERS).cloned(),
             scram_credentials: properties
@@ -165,21 +150,13 @@ fn controller_address(
     values: &ConfigValues,
     names: &[String],
 ) -> Result<Option<(String, u16)>, Failure> {
-    let list = |name: &str| {
-        values
-            .get(name)
-            .and_then(ConfigValue::as_list)
-            .map(<[String]>::to_vec)
-            .unwrap_or_default()
-    };
-
     let Some(controller) = names.first() else {
         return Ok(None);
     };
     for setting in ["advertised.listeners", "listeners"] {
-        for text in list(setting) {
+        for text in values.list(setting) {
             let malformed = || Failure::new(format!("Unable to parse {text} to a broker endpoint"));
-            let (name, host, port) = parse_listener(&text).ok_or_else(malformed)?;
+            let (name, host, port) = parse_listener(text).ok_or_else(malformed)?;
             if !name.eq_ignore_ascii_case(controller) {
                 continue;
             }

@@ -3,10 +3,9 @@
 use ottla_cli::exit::Failure;
 use ottla_client::ClientError;
 use ottla_client::admin::Admin;
-use ottla_wire::common::suggest;
+use ottla_log::metadata::config;
 use ottla_wire::protocol::error_code::ErrorCode;
 
-use super::options::TOPIC_CONFIGS;
 use super::{Mode, Request};
 
 /// Appends advice to an error. The broker's message stays first, because scripts may match it.
@@ -81,12 +80,11 @@ pub(super) fn unreadable_configs(topic: &str, error: &ClientError) -> Failure {
 
 /// Suggests a similar name for an unknown topic config.
 pub(super) fn similar_config(name: &str) -> Option<String> {
-    if TOPIC_CONFIGS.contains(&name) {
+    if config::topic().get(name).is_some() {
         return None;
     }
 
-    suggest::closest(name, TOPIC_CONFIGS.iter().copied())
-        .map(|near| format!("did you mean '{near}'?"))
+    config::suggestion(name, config::topic()).map(|near| format!("did you mean '{near}'?"))
 }
 
 #[cfg(test)]

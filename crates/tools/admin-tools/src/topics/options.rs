@@ -18,46 +18,6 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use super::{Filters, Mode, Request};
 use crate::units;
 
-pub(crate) const TOPIC_CONFIGS: &[&str] = &[
-    "cleanup.policy",
-    "compression.gzip.level",
-    "compression.lz4.level",
-    "compression.type",
-    "compression.zstd.level",
-    "delete.retention.ms",
-    "errors.deadletterqueue.group.enable",
-    "file.delete.delay.ms",
-    "flush.messages",
-    "flush.ms",
-    "follower.replication.throttled.replicas",
-    "index.interval.bytes",
-    "leader.replication.throttled.replicas",
-    "local.retention.bytes",
-    "local.retention.ms",
-    "max.compaction.lag.ms",
-    "max.decompressed.message.bytes",
-    "max.message.bytes",
-    "message.timestamp.after.max.ms",
-    "message.timestamp.before.max.ms",
-    "message.timestamp.type",
-    "min.cleanable.dirty.ratio",
-    "min.compaction.lag.ms",
-    "min.insync.replicas",
-    "preallocate",
-    "remote.copy.lag.bytes",
-    "remote.copy.lag.ms",
-    "remote.log.copy.disable",
-    "remote.log.delete.on.disable",
-    "remote.storage.enable",
-    "retention.bytes",
-    "retention.ms",
-    "segment.bytes",
-    "segment.index.bytes",
-    "segment.jitter.ms",
-    "segment.ms",
-    "unclean.leader.election.enable",
-];
-
 pub(crate) fn command() -> Command {
     let command = args::command(
         "kafka-topics",
@@ -123,7 +83,7 @@ pub(crate) fn command() -> Command {
         .long_help(format!(
             "Set a topic config; can be repeated. Durations and sizes accept units, such as 7d or \
              1g. Available configs: {}",
-            TOPIC_CONFIGS.join(", ")
+            crate::configs::config_names("topics").join(", ")
         )),
         value("delete-config", "NAME", "Reset a config to its default").long_help(
             "Remove a config override from an existing topic, so that the cluster's default \

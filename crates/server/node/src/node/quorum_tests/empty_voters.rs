@@ -349,7 +349,9 @@ fn the_time_limit_is_a_number_of_milliseconds() {
         .expect_err("refused");
         assert_eq!(
             error.to_string(),
-            format!("{BOOTSTRAP_TIMEOUT}={text}: expected milliseconds, or -1 for no limit")
+            format!(
+                "{BOOTSTRAP_TIMEOUT}={text}: expected a whole number of at least 0, or -1 for no limit"
+            )
         );
     }
 }

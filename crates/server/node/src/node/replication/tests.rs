@@ -721,19 +721,3 @@ async fn a_follower_refuses_a_gap_that_no_compaction_can_have_left() {
     cluster.log(2).update_config(Arc::default());
     assert_eq!((offer(1, second, 1), offer(1, second, 6)), (None, Some(6)));
 }
-
-#[test]
-fn the_number_of_fetchers_follows_the_cores_unless_it_is_set() {
-    let counts = |setting: Option<&str>| {
-        let properties = setting
-            .map(|count| ("num.replica.fetchers".to_owned(), count.to_owned()))
-            .into_iter()
-            .collect();
-        let config = BrokerConfig::from_properties(&properties).expect("valid");
-        [1, 7, 8, 16, 256].map(|cores| fetcher_count(&config, cores))
-    };
-
-    assert_eq!(counts(None), [1, 1, 2, 4, 4]);
-    assert_eq!(counts(Some("1")), [1; 5]);
-    assert_eq!(counts(Some("6")), [6; 5]);
-}

@@ -4,9 +4,9 @@
 //!
 //! Source: Kafka's `KafkaDockerWrapper`.
 
-use ottla_wire::common::properties::EXTRA_SECURITY_PROPERTIES;
-
-use super::{broker, dynamic_broker, synonyms};
+use super::settings;
+#[doc(hidden)]
+pub use super::synonyms::strip_prefixes;
 
 /// `KAFKA_` variables that are not properties. They belong to Apache's scripts or to ottla.
 const NON_PROPERTY_VARIABLES: [&str; 25] = [
@@ -37,15 +37,6 @@ const NON_PROPERTY_VARIABLES: [&str; 25] = [
     "KAFKA_ORACLE",
 ];
 
-/// The SASL mechanisms, as they are written in the name of a property.
-const MECHANISMS: [&str; 5] = [
-    "gssapi",
-    "oauthbearer",
-    "plain",
-    "scram-sha-256",
-    "scram-sha-512",
-];
-
 /// The environment variables that set the cluster id, in order of precedence.
 pub const CLUSTER_ID: [&str; 3] = ["CLUSTER_ID", "KAFKA_CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID"];
 
@@ -72,41 +63,14 @@ pub fn property(variable: &str) -> Option<String> {
 pub fn property_from_file(variable: &str) -> Option<String> {
     let whole = property(variable)?;
     let name = whole.strip_suffix(".file")?;
-    let is_setting = |name: &str| is_known(name) || is_metrics_security_config(name);
+    let is_setting =
+        |name: &str| is_known(name) || (name.starts_with("metrics.") && settings::is_known(name));
     (is_setting(name) && !is_setting(&whole)).then(|| name.to_owned())
 }
 
-/// Returns whether a property configures authentication or TLS for the metrics endpoint.
-fn is_metrics_security_config(property: &str) -> bool {
-    let Some(name) = property.strip_prefix("metrics.") else {
-        return false;
-    };
-    matches!(name, "username" | "password") || (name.starts_with("ssl.") && is_known(name))
-}
-
-/// Returns whether this is a property of a node or of one of its listeners.
+/// Returns whether this is one of Kafka's properties of a node, or a property of a listener.
 pub fn is_known(property: &str) -> bool {
-    let name = strip_prefixes(property);
-    broker()
-        .get(name)
-        .or_else(|| dynamic_broker().get(name))
-        .is_some()
-        || EXTRA_SECURITY_PROPERTIES
-            .iter()
-            .any(|(known, _)| *known == name)
-}
-
-/// Returns `sasl.jaas.config` for `listener.name.client.scram-sha-256.sasl.jaas.config`.
-#[doc(hidden)]
-pub fn strip_prefixes(property: &str) -> &str {
-    let Some(name) = synonyms::without_listener_prefix(property) else {
-        return property;
-    };
-    let is_of_mechanism =
-        |rest: &str| rest.starts_with("sasl.") || rest == "connections.max.reauth.ms";
-    name.split_once('.')
-        .filter(|(mechanism, rest)| MECHANISMS.contains(mechanism) && is_of_mechanism(rest))
-        .map_or(name, |(_, rest)| rest)
+    settings::get(strip_prefixes(property)).is_some_and(|setting| setting.is_per_listener)
 }
 
 #[cfg(test)]

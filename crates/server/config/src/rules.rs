@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use ottla_wire::internal::java::regex::Regex;
 
+use super::value::TypedValues;
 use super::{ConfigError, ConfigValues, client_metrics, group, topic};
 
 /// Unparsed config values by name.
@@ -29,32 +30,18 @@ pub fn validate_topic(
     }
 
     let mut combined = broker_defaults.clone();
-    combined.extend(
-        configs
-            .iter()
-            .map(|(name, value)| (name.clone(), value.clone())),
-    );
+    combined.extend(configs.clone());
 
     let values = topic().parse(&combined)?;
     compaction_lags(&values)?;
 
-    let flag = |name: &str| {
-        values
-            .get(name)
-            .and_then(|value| value.as_bool())
-            .unwrap_or(false)
-    };
-    if flag("remote.storage.enable") {
-        validate_remote_storage(
-            &values,
-            remote_storage_system,
-            flag("remote.log.copy.disable"),
-        )?;
+    if values.boolean("remote.storage.enable") {
+        validate_remote_storage(&values, remote_storage_system)?;
     } else {
         let was_enabled = existing
             .get("remote.storage.enable")
             .is_some_and(|text| text.trim().eq_ignore_ascii_case("true"));
-        if was_enabled && !flag("remote.log.delete.on.disable") {
+        if was_enabled && !values.boolean("remote.log.delete.on.disable") {
             return Err(ConfigError::InvalidConfiguration(
                 "It is invalid to disable remote storage without deleting remote data. If you want \
                  to keep the remote data and turn to read only, please set \
@@ -71,8 +58,8 @@ pub fn validate_topic(
 
 /// Checks that `min.compaction.lag.ms` does not exceed `max.compaction.lag.ms`.
 pub fn compaction_lags(values: &ConfigValues) -> Result<(), ConfigError> {
-    let min = get_long(values, "min.compaction.lag.ms");
-    let max = get_long(values, "max.compaction.lag.ms");
+    let min = values.long("min.compaction.lag.ms");
+    let max = values.long("max.compaction.lag.ms");
     if min > max {
         return Err(ConfigError::InvalidConfiguration(format!(
             "conflict topic config setting min.compaction.lag.ms ({min}) > max.compaction.lag.ms \
@@ -82,37 +69,51 @@ pub fn compaction_lags(values: &ConfigValues) -> Result<(), ConfigError> {
     Ok(())
 }
 
-/// Checks that a segment is due for remote storage before local retention would delete it.
+/// Checks that the local retention does not exceed the whole retention, and that a segment is due
+/// for remote storage before it is deleted locally.
 ///
-/// `prefix` is `log.` for a broker's configs, `unit` is `ms` or `bytes`, and `value` reads a
-/// config.
-pub(crate) fn validate_remote_copy_lag(
+/// `prefix` is `log.` for a broker's configs. `retentions` has the units `ms` and `bytes`, each
+/// with its whole retention.
+#[doc(hidden)]
+pub fn validate_local_retention(
+    values: &ConfigValues,
     prefix: &str,
-    unit: &str,
-    retention: i64,
-    value: &dyn Fn(&str) -> i64,
+    retentions: [(&str, i64); 2],
 ) -> Result<(), ConfigError> {
-    let lag = format!("{prefix}remote.copy.lag.{unit}");
-    let local = format!("{prefix}local.retention.{unit}");
-    let kept = if value(&local) == -2 {
-        retention
-    } else {
-        value(&local)
-    };
-    if kept >= 0 && value(&lag) > kept {
-        return Err(ConfigError::invalid_value(
-            &lag,
-            value(&lag),
-            &format!("Value must not exceed {local} (effective value: {kept})"),
-        ));
+    for (unit, whole) in retentions {
+        let name = format!("{prefix}local.retention.{unit}");
+        let local = values.long(&name);
+        let reason = if whole > -1 && local == -1 {
+            format!("Value must not be -1 as {prefix}retention.{unit} value is set as {whole}.")
+        } else if whole > -1 && local > whole {
+            format!("Value must not be more than {prefix}retention.{unit} property value: {whole}")
+        } else {
+            continue;
+        };
+        return Err(ConfigError::invalid_value(&name, local, &reason));
     }
+
+    for (unit, whole) in retentions {
+        let local_name = format!("{prefix}local.retention.{unit}");
+        let kept = match values.long(&local_name) {
+            -2 => whole,
+            local => local,
+        };
+
+        let name = format!("{prefix}remote.copy.lag.{unit}");
+        let lag = values.long(&name);
+        if kept >= 0 && lag > kept {
+            let reason = format!("Value must not exceed {local_name} (effective value: {kept})");
+            return Err(ConfigError::invalid_value(&name, lag, &reason));
+        }
+    }
+
     Ok(())
 }
 
 fn validate_remote_storage(
     values: &ConfigValues,
     remote_storage_system: bool,
-    copy_disabled: bool,
 ) -> Result<(), ConfigError> {
     if !remote_storage_system {
         return Err(ConfigError::Config(
@@ -122,10 +123,7 @@ fn validate_remote_storage(
         ));
     }
 
-    let policies = values
-        .get("cleanup.policy")
-        .and_then(|value| value.as_list())
-        .unwrap_or_default();
+    let policies = values.list("cleanup.policy");
     if policies.iter().any(|policy| policy != "delete") {
         return Err(ConfigError::Config(
             "Remote log storage only supports topics with cleanup.policy=delete or cleanup.policy \
@@ -134,50 +132,16 @@ fn validate_remote_storage(
         ));
     }
 
-    for (whole, local) in [
-        ("retention.bytes", "local.retention.bytes"),
-        ("retention.ms", "local.retention.ms"),
-    ] {
-        let retention = get_long(values, whole);
-        let local_retention = get_long(values, local);
-        if retention > -1 && local_retention == -1 {
-            return Err(ConfigError::invalid_value(
-                local,
-                local_retention,
-                &format!("Value must not be -1 as {whole} value is set as {retention}."),
-            ));
-        }
+    let retentions = ["bytes", "ms"].map(|unit| (unit, values.long(&format!("retention.{unit}"))));
+    validate_local_retention(values, "", retentions)?;
 
-        if retention > -1 && local_retention > retention {
-            return Err(ConfigError::invalid_value(
-                local,
-                local_retention,
-                &format!("Value must not be more than {whole} property value: {retention}"),
-            ));
-        }
-    }
-
-    for unit in ["bytes", "ms"] {
-        validate_remote_copy_lag(
-            "",
-            unit,
-            get_long(values, &format!("retention.{unit}")),
-            &|name| get_long(values, name),
-        )?;
-    }
-
-    for (whole, local) in [
-        ("retention.bytes", "local.retention.bytes"),
-        ("retention.ms", "local.retention.ms"),
-    ] {
-        if copy_disabled
-            && get_long(values, local) != -2
-            && get_long(values, local) != get_long(values, whole)
-        {
+    for (unit, whole) in retentions {
+        let local = values.long(&format!("local.retention.{unit}"));
+        if values.boolean("remote.log.copy.disable") && local != -2 && local != whole {
             return Err(ConfigError::InvalidConfiguration(format!(
-                "When `remote.log.copy.disable` is set to true, the `{local}` and `{whole}` must \
-                 be set to the identical value because there will be no more logs copied to the \
-                 remote storage."
+                "When `remote.log.copy.disable` is set to true, the `local.retention.{unit}` and \
+                 `retention.{unit}` must be set to the identical value because there will be no \
+                 more logs copied to the remote storage."
             )));
         }
     }
@@ -280,11 +244,7 @@ pub fn validate_group(configs: &Properties, broker: &ConfigValues) -> Result<(),
         })
         .collect();
 
-    combined.extend(
-        configs
-            .iter()
-            .map(|(name, value)| (name.clone(), value.clone())),
-    );
+    combined.extend(configs.clone());
 
     let values = group().parse(&combined)?;
     let refuse = |text: String| Err(ConfigError::InvalidConfiguration(text));
@@ -292,16 +252,16 @@ pub fn validate_group(configs: &Properties, broker: &ConfigValues) -> Result<(),
         if only_if_set && !configs.contains_key(name) {
             continue;
         }
-        if get_long(&values, name) < get_long(broker, min) {
+        if values.long(name) < broker.long(min) {
             return refuse(format!("{name} must be greater than or equal to {min}"));
         }
-        if get_long(&values, name) > get_long(broker, max) {
+        if values.long(name) > broker.long(max) {
             return refuse(format!("{name} must be less than or equal to {max}"));
         }
     }
 
-    if get_long(&values, "streams.num.standby.replicas")
-        > get_long(broker, "group.streams.max.standby.replicas")
+    if values.long("streams.num.standby.replicas")
+        > broker.long("group.streams.max.standby.replicas")
     {
         return refuse(
             "streams.num.standby.replicas must be less than or equal to \
@@ -314,7 +274,7 @@ pub fn validate_group(configs: &Properties, broker: &ConfigValues) -> Result<(),
     for kind in ["consumer", "share", "streams"] {
         let session = format!("{kind}.session.timeout.ms");
         let heartbeat = format!("{kind}.heartbeat.interval.ms");
-        if get_long(&values, &session) <= get_long(&values, &heartbeat) {
+        if values.long(&session) <= values.long(&heartbeat) {
             return refuse(format!("{session} must be greater than {heartbeat}"));
         }
     }
@@ -336,16 +296,16 @@ fn validate_streams_group(
     values: &ConfigValues,
     broker: &ConfigValues,
 ) -> Result<(), String> {
-    let min = get_long(broker, "group.streams.min.task.offset.interval.ms");
-    let max = get_long(broker, "group.streams.max.warmup.replicas");
+    let min = broker.long("group.streams.min.task.offset.interval.ms");
+    let max = broker.long("group.streams.max.warmup.replicas");
 
-    if get_long(values, "streams.task.offset.interval.ms") < min {
+    if values.long("streams.task.offset.interval.ms") < min {
         return Err(format!(
             "streams.task.offset.interval.ms must be greater than or equal to {min}"
         ));
     }
 
-    if get_long(values, "streams.num.warmup.replicas") > max {
+    if values.long("streams.num.warmup.replicas") > max {
         return Err(format!(
             "streams.num.warmup.replicas must be less than or equal to {max}"
         ));
@@ -365,11 +325,7 @@ fn validate_streams_group(
     let tags = "streams.rack.aware.assignment.tags";
 
     // Parsing has removed the duplicates.
-    let distinct = values
-        .get(tags)
-        .and_then(|value| value.as_list())
-        .unwrap_or_default()
-        .len();
+    let distinct = values.list(tags).len();
 
     if configs
         .get(tags)
@@ -412,7 +368,7 @@ pub fn validate_client_metrics(
     }
 
     let values = client_metrics().parse(configs)?;
-    let interval_ms = get_long(&values, "interval.ms");
+    let interval_ms = values.long("interval.ms");
     if configs.contains_key("interval.ms") && !(100..=3_600_000).contains(&interval_ms) {
         return Err(ConfigError::InvalidRequest(format!(
             "Invalid value {interval_ms} for interval.ms, interval must be between 100 and 3600000 \
@@ -420,11 +376,7 @@ pub fn validate_client_metrics(
         )));
     }
 
-    for pattern in values
-        .get("match")
-        .and_then(|value| value.as_list())
-        .unwrap_or_default()
-    {
+    for pattern in values.list("match") {
         let valid = pattern
             .split_once('=')
             .is_some_and(|(parameter, expression)| {
@@ -441,13 +393,6 @@ pub fn validate_client_metrics(
     }
 
     Ok(())
-}
-
-fn get_long(values: &ConfigValues, name: &str) -> i64 {
-    values
-        .get(name)
-        .and_then(|value| value.as_i64())
-        .unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -519,10 +464,7 @@ mod tests {
         )
         .expect("valid");
         assert_eq!(
-            (
-                get_long(&values, "retention.ms"),
-                get_long(&values, "segment.ms")
-            ),
+            (values.long("retention.ms"), values.long("segment.ms")),
             (5, 9)
         );
     }

@@ -6,5 +6,3 @@ pub const CLUSTER_ID: &str = "format.cluster.id";
 pub const INITIAL_CONTROLLERS: &str = "format.initial.controllers";
 /// The default values of `--add-scram`, separated by spaces.
 pub const SCRAM_CREDENTIALS: &str = "format.scram.credentials";
-
-pub const NAMES: [&str; 3] = [CLUSTER_ID, INITIAL_CONTROLLERS, SCRAM_CREDENTIALS];

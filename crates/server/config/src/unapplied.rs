@@ -6,18 +6,12 @@
 
 use std::collections::BTreeMap;
 
-use super::lookup::broker_definition;
+use super::setting::IfDynamic;
+use super::settings;
 
 pub const PROVIDERS: &str = "config.providers";
 const MIN_ISR: &str = "min.insync.replicas";
 const UNCLEAN_ELECTION: &str = "unclean.leader.election.enable";
-/// The configs that a node reads only at startup, but that a cluster accepts as dynamic ones.
-const READ_AT_STARTUP: [&str; 4] = [
-    "connection.first.message.timeout.ms",
-    "controller.death.watch.enable",
-    "log.trust.compressed.batches",
-    "metrics.listener",
-];
 pub const DROPPED_CONFIGS_WARNING: &str =
     "and then drop other dynamic configs too, such as a retention";
 
@@ -46,7 +40,7 @@ pub fn warnings(broker: &str, name: &str, text: &str) -> Vec<String> {
         )];
     }
 
-    if READ_AT_STARTUP.contains(&name) {
+    if settings::get(name).is_some_and(|setting| setting.if_dynamic == IfDynamic::Warn) {
         return vec![format!(
             "{name} has no effect as a dynamic config; set it in the node's properties, and \
              restart the node"
@@ -67,9 +61,9 @@ pub fn secret_reference_warning(
     properties: &BTreeMap<String, String>,
 ) -> Option<String> {
     let is_used = |provider: &str| text.contains(&format!("${{{}:", provider.trim()));
-    (properties.get(PROVIDERS)?.split(',').any(is_used)
-        && kafka_compatibility_warning(name, text).is_none())
-    .then(|| {
+    let has_reference = properties.get(PROVIDERS)?.split(',').any(is_used);
+
+    (has_reference && kafka_compatibility_warning(name, text).is_none()).then(|| {
         format!(
             "Apache Kafka's brokers may fail on the reference in {name}, \
              {DROPPED_CONFIGS_WARNING}; before one of them runs, move it to the nodes' files, with \
@@ -107,7 +101,7 @@ fn kafka_compatibility_warning(name: &str, text: &str) -> Option<String> {
              before one of them runs, move the providers to the nodes' files"
         ));
     }
-    let definition = broker_definition(name)?;
+    let definition = settings::kafka_definition(name)?;
     (is_provider_reference(text) && definition.parse(text).is_err()).then(|| {
         format!(
             "Apache Kafka's brokers may fail on the reference in {name}, \

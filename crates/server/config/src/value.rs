@@ -7,7 +7,7 @@ use ottla_wire::internal::config_def::{Scalar, Value};
 use ottla_wire::internal::java;
 pub use ottla_wire::internal::java::number::double as double_text;
 
-use super::{ConfigError, ConfigType};
+use super::{ConfigError, ConfigType, ConfigValues};
 
 /// A parsed value.
 #[derive(Clone, Debug, PartialEq)]
@@ -99,6 +99,12 @@ impl ConfigValue {
         }
     }
 
+    /// Returns the value of any integer type, unless it is negative.
+    #[doc(hidden)]
+    pub fn as_u64(&self) -> Option<u64> {
+        self.as_i64()?.try_into().ok()
+    }
+
     pub fn as_f64(&self) -> Option<f64> {
         match self {
             ConfigValue::Double(value) => Some(*value),
@@ -124,7 +130,7 @@ impl ConfigValue {
     }
 
     /// Returns the value as input for the number and string validators.
-    pub(super) fn as_scalar(&self) -> Scalar<'_> {
+    pub(crate) fn as_scalar(&self) -> Scalar<'_> {
         match self {
             ConfigValue::Null => Scalar::Null,
             ConfigValue::Short(value) => Scalar::Number(f64::from(*value)),
@@ -138,11 +144,38 @@ impl ConfigValue {
         }
     }
 
-    pub(super) fn remove_duplicates(&mut self) {
+    pub(crate) fn remove_duplicates(&mut self) {
         if let ConfigValue::List(values) = self {
             let mut seen = std::collections::HashSet::new();
             values.retain(|value| seen.insert(value.clone()));
         }
+    }
+}
+
+/// Looks up parsed values by name. A null value is 0, false or empty.
+pub trait TypedValues {
+    fn value(&self, name: &str) -> &ConfigValue;
+
+    fn long(&self, name: &str) -> i64 {
+        self.value(name).as_i64().unwrap_or_default()
+    }
+
+    fn int(&self, name: &str) -> i32 {
+        self.value(name).as_i32().unwrap_or_default()
+    }
+
+    fn boolean(&self, name: &str) -> bool {
+        self.value(name).as_bool().unwrap_or_default()
+    }
+
+    fn list(&self, name: &str) -> &[String] {
+        self.value(name).as_list().unwrap_or_default()
+    }
+}
+
+impl TypedValues for ConfigValues {
+    fn value(&self, name: &str) -> &ConfigValue {
+        self.get(name).unwrap_or(&ConfigValue::Null)
     }
 }
 

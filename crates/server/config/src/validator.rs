@@ -51,7 +51,7 @@ pub enum Validator {
 
 impl Validator {
     /// Returns whether the list is deduplicated before validation, matching Kafka.
-    pub(super) fn wants_distinct_values(self) -> bool {
+    pub(crate) fn wants_distinct_values(self) -> bool {
         self.list_rules().is_some()
     }
 

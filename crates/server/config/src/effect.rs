@@ -1,9 +1,7 @@
 //! Classifies how ottla supports each config: a value is applied, ignored with a warning, or
 //! rejected at startup. Only harmless configs are ignored silently.
 
-use ottla_wire::common::suggest;
-
-use super::{ConfigDef, ConfigError, DefaultValue, Definition};
+use super::{ConfigError, Definition};
 
 /// The effect that setting a config has on an ottla node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,13 +26,15 @@ impl Definition {
         let Effect::Refused { accepted, reason } = self.effect else {
             return Ok(());
         };
-        if self.is_default(text)
-            || split_list_items(text).all(|item| {
-                accepted.contains(&item) || self.default_items().any(|known| known == item)
-            })
-        {
+
+        let default = self.default_text().unwrap_or_default();
+        let is_accepted = |item: &str| {
+            accepted.contains(&item) || split_list_items(default).any(|known| known == item)
+        };
+        if self.is_default(text) || split_list_items(text).all(is_accepted) {
             return Ok(());
         }
+
         Err(ConfigError::Config(format!(
             "{}={}: {reason}; remove the setting to go on without it",
             self.name,
@@ -58,13 +58,6 @@ impl Definition {
             _ => false,
         }
     }
-
-    fn default_items(&self) -> impl Iterator<Item = &'static str> {
-        match self.default {
-            DefaultValue::Text(text) => split_list_items(text),
-            DefaultValue::Required | DefaultValue::Null => split_list_items(""),
-        }
-    }
 }
 
 fn split_list_items(text: &str) -> impl Iterator<Item = &str> {
@@ -73,33 +66,15 @@ fn split_list_items(text: &str) -> impl Iterator<Item = &str> {
         .filter(|item| !item.is_empty())
 }
 
-/// Returns the config of `known` that the user probably meant by `name`: its counterpart for
-/// another kind of resource, or one with a similar name.
-pub fn suggestion(name: &str, known: &ConfigDef) -> Option<&'static str> {
-    let of_topic = known
-        .iter()
-        .find(|definition| definition.synonym == Some(name))
-        .map(|definition| definition.name);
-    let of_broker = super::topic()
-        .get(name)
-        .and_then(|definition| definition.synonym)
-        .filter(|synonym| known.get(synonym).is_some());
-    let names = known
-        .iter()
-        .filter(|definition| !definition.internal)
-        .map(|definition| definition.name);
-    of_topic
-        .or(of_broker)
-        .or_else(|| suggest::closest(name, names))
-}
-
 #[cfg(test)]
 mod tests {
     use std::path::{Path, PathBuf};
 
     use regex::Regex;
 
-    use super::super::{broker, client_metrics, dynamic_broker, group, synonyms, topic};
+    use super::super::{
+        broker, client_metrics, dynamic_broker, group, settings, suggestion, synonyms, topic,
+    };
     use super::*;
 
     fn rejection_message(name: &str, text: &str) -> Option<String> {
@@ -181,7 +156,7 @@ mod tests {
         .iter()
         .flat_map(|def| def.iter())
         {
-            if let DefaultValue::Text(text) = definition.default {
+            if let Some(text) = definition.default_text() {
                 assert_eq!(
                     (definition.check_effect(text), definition.no_effect(text)),
                     (Ok(()), None),
@@ -229,14 +204,15 @@ mod tests {
 
     /// The files that define, explain and parse configs. A config whose name occurs only here has
     /// no effect.
-    const DEFINITION_FILES: [&str; 7] = [
-        "metadata/config/broker.rs",
-        "metadata/config/topic.rs",
-        "metadata/config/group.rs",
-        "metadata/config/client_metrics.rs",
-        "metadata/config/documentation.rs",
-        "metadata/config/synonyms.rs",
+    const DEFINITION_FILES: [&str; 8] = [
+        "config/src/broker.rs",
+        "config/src/topic.rs",
+        "config/src/group.rs",
+        "config/src/client_metrics.rs",
+        "config/src/synonyms.rs",
         "control-plane/src/config/mod.rs",
+        "control-plane/src/config/parse.rs",
+        "control-plane/src/config/validate.rs",
     ];
 
     /// A config without a declared effect counts as applied, so some code must read it: by its
@@ -248,6 +224,7 @@ mod tests {
         let mut files = Vec::new();
         let other_crates = [
             "../base/wire/src/common",
+            "config/src",
             "log/src/metadata",
             "../base/security/src",
             "coordinator/src",
@@ -262,6 +239,18 @@ mod tests {
             "tiering",
         ]) {
             collect_source_files(&root.join(module), &mut files);
+        }
+
+        // ottla's own settings are always read by their whole name.
+        for name in settings::own().map(|setting| setting.definition.name) {
+            let is_read = files.iter().any(|(path, text)| {
+                !path.ends_with("config/src/broker.rs") && text.contains(&format!("\"{name}\""))
+            });
+            // The names of the registry's settings are passed on to its client.
+            assert!(
+                is_read || name.starts_with("confluent."),
+                "nothing reads {name}"
+            );
         }
 
         files.retain(|(path, _)| {

@@ -22,6 +22,15 @@ const PER_MECHANISM_CONFIGS: [&str; 5] = [
     "connections.max.reauth.ms",
 ];
 
+/// The SASL mechanisms, as they are written in the name of a property.
+const MECHANISMS: [&str; 5] = [
+    "gssapi",
+    "oauthbearer",
+    "plain",
+    "scram-sha-256",
+    "scram-sha-512",
+];
+
 /// Returns the synonyms of the broker config `name`, in order of precedence.
 pub fn of_broker_config(name: &str) -> Vec<&str> {
     if name == "log.flush.interval.ms" {
@@ -47,6 +56,19 @@ pub fn without_listener_prefix(name: &str) -> Option<&str> {
     name.strip_prefix("listener.name.")?
         .split_once('.')
         .map(|(_, base)| base)
+}
+
+/// Returns `sasl.jaas.config` for `listener.name.client.scram-sha-256.sasl.jaas.config`.
+#[doc(hidden)]
+pub fn strip_prefixes(property: &str) -> &str {
+    let Some(name) = without_listener_prefix(property) else {
+        return property;
+    };
+    let is_of_mechanism =
+        |rest: &str| rest.starts_with("sasl.") || rest == "connections.max.reauth.ms";
+    name.split_once('.')
+        .filter(|(mechanism, rest)| MECHANISMS.contains(mechanism) && is_of_mechanism(rest))
+        .map_or(name, |(_, rest)| rest)
 }
 
 /// A broker config that supplies the default of a topic config, and the factor that converts its
