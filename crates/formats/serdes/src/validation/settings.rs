@@ -1,5 +1,6 @@
 //! Parses the broker's Schema Registry properties: the client properties prefixed with
-//! `confluent.`, except that `confluent.ssl.*` maps to `schema.registry.ssl.*`.
+//! `confluent.`, except that `confluent.ssl.*` maps to `schema.registry.ssl.*`. The broker
+//! supplies the defaults from its table of settings.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,13 +12,6 @@ const CACHE_TTL: &str = "schema.validation.cache.ttl.ms";
 /// The prefix of Confluent's negative cache settings.
 const NEGATIVE_CACHE_PREFIX: &str = "confluent.missing.";
 
-/// The default timeouts. They are shorter than a client's, because producers wait for lookups.
-const DEFAULTS: [(&str, &str); 4] = [
-    ("http.connect.timeout.ms", "2000"),
-    ("http.read.timeout.ms", "5000"),
-    ("max.retries", "1"),
-    ("retries.wait.ms", "50"),
-];
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) struct Settings {
@@ -30,13 +24,10 @@ pub(super) struct Settings {
 
 impl Settings {
     pub(super) fn read(properties: &BTreeMap<String, String>) -> Result<Settings, String> {
-        let mut client =
-            BTreeMap::from(DEFAULTS.map(|(name, value)| (name.to_owned(), value.to_owned())));
-        client.extend(
-            properties
-                .iter()
-                .filter_map(|(name, value)| Some((to_client_property(name)?, value.clone()))),
-        );
+        let client: BTreeMap<String, String> = properties
+            .iter()
+            .filter_map(|(name, value)| Some((to_client_property(name)?, value.clone())))
+            .collect();
         let mut registry = RegistryConfig::new(&client)
             .map_err(|error| use_broker_property_names(&error.to_string()))?;
         registry.call_limit = Some(CALL_TIMEOUT);
@@ -56,20 +47,18 @@ impl Settings {
             )
         }));
 
-        let positive = |name: &str, default: u32| {
-            let Some(text) = properties.get(name) else {
-                return Ok(default);
-            };
+        let positive = |name: &str| {
+            let text = properties.get(name).map_or("", String::as_str);
             text.trim()
-                .parse()
+                .parse::<u32>()
                 .ok()
                 .filter(|&number| number > 0)
                 .ok_or_else(|| format!("{name}={text}: expected a whole number above 0"))
         };
         Ok(Settings {
             registry,
-            max_cache_size: positive(MAX_CACHE_SIZE, 10_000)? as usize,
-            cache_ttl: Duration::from_millis(positive(CACHE_TTL, 60_000)?.into()),
+            max_cache_size: positive(MAX_CACHE_SIZE)? as usize,
+            cache_ttl: Duration::from_millis(positive(CACHE_TTL)?.into()),
             warnings,
         })
     }
@@ -115,7 +104,7 @@ mod tests {
     fn read(lines: &str) -> Result<Settings, String> {
         Settings::read(
             &ottla_wire::common::properties::parse(&format!(
-                "confluent.schema.registry.url=http://a\n{lines}"
+                "confluent.schema.registry.url=http://a\n{MAX_CACHE_SIZE}=1\n{CACHE_TTL}=1\n{lines}"
             ))
             .unwrap(),
         )

@@ -77,7 +77,14 @@ impl Fixture {
             }
         });
 
-        let properties = [&[("confluent.schema.registry.url", url.as_str())], more].concat();
+        let usual = [
+            ("confluent.schema.registry.url", url.as_str()),
+            ("confluent.schema.registry.max.cache.size", "10000"),
+            ("confluent.schema.registry.max.retries", "1"),
+            ("confluent.schema.registry.retries.wait.ms", "50"),
+            ("schema.validation.cache.ttl.ms", "60000"),
+        ];
+        let properties = [&usual, more].concat();
         let validator = Validator::new(
             &properties
                 .iter()

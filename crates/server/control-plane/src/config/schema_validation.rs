@@ -1,6 +1,6 @@
 //! Selects the ottla-only schema validation configs, which the validator reads at startup.
 
-use ottla_log::internal::settings::is_known;
+use ottla_log::internal::settings::{self, is_known};
 
 use super::Properties;
 
@@ -10,9 +10,27 @@ pub const REGISTRY_URL: &str = "confluent.schema.registry.url";
 pub fn settings(properties: &Properties) -> Properties {
     let mut settings = properties.clone();
     settings.retain(|name, value| {
-        let has_prefix = name.starts_with("confluent.") || name.starts_with("schema.validation.");
         let has_value = !value.trim().is_empty() || name.starts_with("confluent.ssl.");
-        has_prefix && has_value && is_known(name)
+        is_for_validator(name) && has_value && is_known(name)
     });
     settings
+}
+
+/// Adds the defaults of the schema validation settings that are not `given`.
+pub(crate) fn with_defaults(given: &Properties) -> Properties {
+    let mut all = Properties::new();
+    for definition in settings::all().map(|setting| &setting.definition) {
+        if is_for_validator(definition.name)
+            && let Some(default) = definition.default_text()
+        {
+            all.insert(definition.name.to_owned(), default.to_owned());
+        }
+    }
+
+    all.extend(given.clone());
+    all
+}
+
+fn is_for_validator(name: &str) -> bool {
+    name.starts_with("confluent.") || name.starts_with("schema.validation.")
 }

@@ -10,7 +10,7 @@ use ottla_wire::protocol::codec::VersionRange;
 use tracing::warn;
 
 use super::validator::{Validator, ValidatorFactory};
-use crate::config::schema_validation::{REGISTRY_URL, settings};
+use crate::config::schema_validation::{REGISTRY_URL, settings, with_defaults};
 
 type Properties = BTreeMap<String, String>;
 
@@ -67,7 +67,7 @@ fn try_open(open: ValidatorFactory, settings: &Properties) -> Option<Box<dyn Val
         }
         return None;
     }
-    open(settings, warn_rate_limited)
+    open(&with_defaults(settings), warn_rate_limited)
         .map_err(|problem| warn!("this node cannot validate schemas: {problem}"))
         .ok()
 }
