@@ -156,12 +156,12 @@ pub(crate) static BROKER_SETTINGS: &[Setting] = table! {
     plugin("rlmm.config.remote.log.metadata.consume.wait.ms", Long, "120000").at_least(0),
     /// The `min.insync.replicas` of `__remote_log_metadata`; by default 2, or 1 with fewer than
     /// three replicas.
-    plugin("rlmm.config.remote.log.metadata.topic.min.isr", Short, "").at_least(1),
+    plugin("rlmm.config.remote.log.metadata.topic.min.isr", Short, "").between(1, 32767),
     /// The partition count of `__remote_log_metadata`.
-    plugin("rlmm.config.remote.log.metadata.topic.num.partitions", Int, "50").at_least(1),
+    plugin("rlmm.config.remote.log.metadata.topic.num.partitions", Int, "50").between(1, i32::MAX as i64),
     /// The replication factor of `__remote_log_metadata`; by default 3, or
     /// `offsets.topic.replication.factor` if that is lower.
-    plugin("rlmm.config.remote.log.metadata.topic.replication.factor", Short, "").at_least(1),
+    plugin("rlmm.config.remote.log.metadata.topic.replication.factor", Short, "").between(1, 32767),
     /// The retention of `__remote_log_metadata`.
     plugin("rlmm.config.remote.log.metadata.topic.retention.ms", Long, "-1").at_least(-1),
 
@@ -501,7 +501,8 @@ pub(crate) static BROKER_SETTINGS: &[Setting] = table! {
     /// The bytes that a follower fetches per request.
     define("replica.fetch.response.max.bytes", Int, "10485760").at_least(0),
     /// The number of replication connections to each other broker. Unless you set it, the broker
-    /// uses one for every four cores, between 1 and 4. A change applies after a restart.
+    /// uses one for every four cores, between 1 and 4. A change is described at once, but applies
+    /// only after a restart.
     define("num.replica.fetchers", Int, "1").at_least(1).high().cluster_wide(),
     /// How often high watermarks are saved to disk.
     define("replica.high.watermark.checkpoint.interval.ms", Long, "5000").high(),

@@ -297,7 +297,9 @@ impl Setting {
 
         // Releases have accepted unsigned 64-bit numbers in a node's file. Those above Java's long
         // mean "no limit" anyway.
-        let is_too_large = text.parse::<u64>().is_ok() && text.parse::<i64>().is_err();
+        let is_too_large = self.definition.config_type == ConfigType::Long
+            && text.parse::<u64>().is_ok()
+            && text.parse::<i64>().is_err();
         let capped = if is_too_large && !self.is_dynamic() {
             "9223372036854775807"
         } else {

@@ -180,6 +180,11 @@ mod tests {
                 "18446744073709551615",
                 Long(i64::MAX),
             ),
+            (
+                "topic.policy.protected.pattern",
+                "12345678901234567890",
+                ConfigValue::String("12345678901234567890".to_owned()),
+            ),
             ("topic.policy.max.partitions", " ", Null),
             ("metrics.per.partition.enable", "", Boolean(true)),
         ] {

@@ -109,7 +109,8 @@ impl Describer<'_> {
             ConfigResourceType::Broker if name.is_empty() => Ok(self.broker_defaults()),
             ConfigResourceType::Broker => {
                 self.require_own_id(name, " or empty string,")?;
-                Ok(self.broker())
+                let wanted = resource.configuration_keys.as_deref().unwrap_or_default();
+                Ok(self.broker(wanted))
             }
             ConfigResourceType::BrokerLogger if name.is_empty() => {
                 invalid_request("Broker id must not be empty".to_owned())
@@ -240,8 +241,8 @@ impl Describer<'_> {
         entries
     }
 
-    /// Returns Kafka's configs, and the others that are set.
-    fn broker(&self) -> Vec<DescribeConfigsResourceResult> {
+    /// Returns Kafka's configs, the others that are set, and ottla's that are `wanted` by name.
+    fn broker(&self, wanted: &[String]) -> Vec<DescribeConfigsResourceResult> {
         let current = &self.snapshot.current;
         let is_described = |name: &str| {
             config::broker()
@@ -252,7 +253,13 @@ impl Describer<'_> {
             .originals()
             .iter()
             .filter(|(name, _)| !is_described(name))
-            .map(|(name, text)| (name.as_str(), Some(text.clone())));
+            .map(|(name, text)| (name.as_str(), self.value_in_force(name, text)));
+        let unset_but_wanted = settings::all()
+            .filter(|setting| setting.is_own)
+            .map(|setting| &setting.definition)
+            .filter(|own| !current.originals().contains_key(own.name) && !is_described(own.name))
+            .filter(|own| wanted.iter().any(|name| name == own.name))
+            .map(|own| (own.name, own.default_text().map(str::to_owned)));
         let described = config::broker()
             .described()
             .map(|definition| match definition.name {
@@ -260,9 +267,21 @@ impl Describer<'_> {
                 name => (name, current.value(name).to_text()),
             });
 
-        set.chain(described)
+        set.chain(unset_but_wanted)
+            .chain(described)
             .map(|(name, value)| self.broker_entry(name, value))
             .collect()
+    }
+
+    /// Returns `text`, unless it is a stored value that a read-only setting of ottla ignores.
+    fn value_in_force(&self, name: &str, text: &str) -> Option<String> {
+        let is_read_only =
+            settings::own().any(|own| own.definition.name == name && !own.is_dynamic());
+        if is_read_only {
+            self.snapshot.current.value(name).to_text()
+        } else {
+            Some(text.to_owned())
+        }
     }
 
     fn broker_entry(&self, name: &str, value: Option<String>) -> DescribeConfigsResourceResult {
@@ -561,6 +580,43 @@ mod tests {
             assert_eq!(entry.config_type, config_type.code(), "{name}");
             assert!(entry.read_only && entry.documentation.is_some(), "{name}");
         }
+    }
+
+    #[test]
+    fn an_unset_setting_of_ottla_can_be_requested_by_name() {
+        let entry = describe_config(("node.id", "1"), "remote.backup.enable");
+        assert_eq!(entry.value.as_deref(), Some("false"));
+        assert_eq!(entry.config_source, DEFAULT);
+    }
+
+    #[test]
+    fn a_stored_value_without_effect_is_only_a_synonym() {
+        let name = "log.trust.compressed.batches";
+        let properties = [(name.to_owned(), "true".to_owned())].into();
+        let config = BrokerConfig::from_properties(&properties).expect("valid");
+        let config = DynamicConfig::new(Arc::new(config));
+
+        let mut delta = MetadataDelta::new(Arc::default());
+        let record = ConfigRecord {
+            resource_type: ConfigResourceType::Broker.code(),
+            resource_name: "1".to_owned(),
+            name: name.to_owned(),
+            value: Some("false".to_owned()),
+            ..Default::default()
+        };
+        delta.replay(&record.into()).expect("replayed");
+        let image = delta.apply(Provenance::default());
+        config.update(&image);
+
+        let resource = DescribeConfigsResource {
+            resource_type: ConfigResourceType::Broker.code(),
+            resource_name: "1".to_owned(),
+            configuration_keys: Some(vec![name.to_owned()]),
+            ..Default::default()
+        };
+        let entry = &describe(&config, &image, &resource, true, false).configs[0];
+        assert_eq!(entry.value.as_deref(), Some("true"));
+        assert_eq!(entry.synonyms[0].value.as_deref(), Some("false"));
     }
 
     #[test]

@@ -269,8 +269,9 @@ impl Publisher for DynamicConfig {
         if self.update(image) && old.is_broker() {
             let new = self.current();
             for (name, advice) in RESTART_REQUIRED_CONFIGS {
-                if old.long(name) != new.long(name) {
-                    tracing::warn!("{name}={} {advice}", new.long(name));
+                let count = new.thread_count(name);
+                if count != old.thread_count(name) {
+                    tracing::warn!("{name}={count} {advice}");
                 }
             }
         }
@@ -397,12 +398,14 @@ mod tests {
             ("", "balancer.skew.ms", "2000"),
             ("", "balancer.max.moves", "many"),
             ("", "log.trust.compressed.batches", "true"),
+            ("", "controller.death.watch.enable", "false"),
         ]));
 
         let current = node.current();
         assert_eq!(current.long("balancer.skew.ms"), 2000);
         assert_eq!(current.long("balancer.max.moves"), 7);
         assert!(!current.trusts_compressed_batches());
+        assert!(!current.has_death_watch(), "as in the releases");
         // An operator must see the invalid value to delete it.
         assert_eq!(node.snapshot().defaults["balancer.max.moves"], "many");
     }
@@ -417,6 +420,10 @@ mod tests {
             validate(&node, "num.replica.fetchers", count).expect(count);
         }
         validate(&node, "num.replica.fetchers", "9").expect_err("more than twice as many");
+
+        node.update(&image(&[("", "num.replica.fetchers", "8")]));
+        node.validate(&Properties::new(), false)
+            .expect("the default of 4 is half as many");
     }
 
     #[test]

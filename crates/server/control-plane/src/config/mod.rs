@@ -310,12 +310,13 @@ impl BrokerConfig {
         self.values.boolean("log.trust.compressed.batches")
     }
 
-    /// Returns `log.dir.hang.timeout.ms`, or `u64::MAX` if it is not set.
+    /// Returns `log.dir.hang.timeout.ms`, or `u64::MAX` for no limit.
     #[doc(hidden)]
     pub fn hang_timeout_ms(&self) -> u64 {
-        self.value("log.dir.hang.timeout.ms")
-            .as_u64()
-            .unwrap_or(u64::MAX)
+        match self.value("log.dir.hang.timeout.ms") {
+            ConfigValue::Long(i64::MAX) => u64::MAX,
+            timeout_ms => timeout_ms.as_u64().unwrap_or(u64::MAX),
+        }
     }
 
     /// Returns `controller.quorum.bootstrap.timeout.ms` if it is set, with `u64::MAX` for no limit.
@@ -332,6 +333,14 @@ impl BrokerConfig {
             self.long(FETCHERS)
         } else {
             self.default_fetcher_count()
+        }
+    }
+
+    /// Returns the effective value of a setting that is a number of threads or fetchers.
+    fn thread_count(&self, name: &str) -> i64 {
+        match name {
+            FETCHERS => self.fetcher_count(),
+            _ => self.long(name),
         }
     }
 

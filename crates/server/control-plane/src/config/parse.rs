@@ -5,14 +5,14 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use ottla_controller::topic_policy::TopicPolicy;
-use ottla_log::internal::settings::{self, TypedValues};
+use ottla_log::internal::settings::{self, Setting, TypedValues};
 use ottla_log::metadata::config::directory_names::DIRECTORY_CONFIGS;
 use ottla_log::metadata::config::{self, ConfigError, ConfigValues};
 use ottla_wire::common::config_providers;
 
 use super::{
-    BrokerConfig, ProcessRole, Properties, SINGLE_NODE_REPLICA_CONFIGS, authorizer, balancer,
-    listeners, log_config, prefixes, structured, validate, warnings,
+    BrokerConfig, DEATH_WATCH_ENABLE, ProcessRole, Properties, SINGLE_NODE_REPLICA_CONFIGS,
+    authorizer, balancer, listeners, log_config, prefixes, structured, validate, warnings,
 };
 
 impl BrokerConfig {
@@ -80,8 +80,13 @@ impl BrokerConfig {
         let mut values = self.values.clone();
         values.extend(config::broker().parse(&originals)?);
 
+        // The death watch is read-only, but releases have applied a stored value at the next start.
+        let applies = |setting: &&Setting| {
+            setting.is_dynamic() || setting.definition.name == DEATH_WATCH_ENABLE
+        };
+
         // Apache Kafka's brokers store any value of ottla's settings, so skip an invalid one.
-        for setting in settings::own().filter(|setting| setting.is_dynamic()) {
+        for setting in settings::own().filter(applies) {
             if let Ok(value) = setting.read(&originals) {
                 values.insert(setting.definition.name, value);
             }

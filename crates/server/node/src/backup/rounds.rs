@@ -10,7 +10,7 @@ use ottla_control_plane::backup_state::{BackupState, BackupUnit};
 use ottla_controller::schema_validation::SCHEMAS_TOPIC;
 use ottla_controller::validation_backup;
 use ottla_data_plane::context::Broker;
-use ottla_log::internal::settings::may_be_secret;
+use ottla_log::internal::settings;
 use ottla_log::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
 use ottla_log::storage::log::Log;
 use ottla_replication::partition::Partition;
@@ -99,8 +99,13 @@ fn is_secret(config: &ConfigRecord) -> bool {
         type_: ConfigResourceType::Broker,
         name: config.resource_name.clone(),
     };
+
+    // A restored path to a certificate or a key is useless without the key or its password.
+    let is_pem_path = settings::find(&config.name)
+        .is_some_and(|setting| setting.is_own && setting.definition.name.starts_with("ssl."));
+
     config.resource_type == ConfigResourceType::Broker.code()
-        && may_be_secret(&config.name)
+        && (settings::may_be_secret(&config.name) || is_pem_path)
         && !validation_backup::is_backup(&resource())
 }
 

@@ -178,7 +178,7 @@ impl DynamicConfig {
 fn validate_thread_counts(current: &BrokerConfig, new: &BrokerConfig) -> Result<(), String> {
     for name in THREAD_COUNTS {
         let old = current.long(name);
-        let count = new.long(name);
+        let count = new.thread_count(name);
         let failure = format!("Dynamic thread count update validation failed for {name}={count}");
         if count < old / 2 {
             return Err(format!(
@@ -187,12 +187,9 @@ fn validate_thread_counts(current: &BrokerConfig, new: &BrokerConfig) -> Result<
         }
 
         // The default number of fetchers may be above Kafka's. Scripts may start from either.
-        let old = if name == FETCHERS {
-            current.fetcher_count()
-        } else {
-            old
-        };
-        if count > old * 2 {
+        // Deleting the setting returns to the default, however far away that is.
+        let old = current.thread_count(name);
+        if new.long(name) > old * 2 {
             return Err(format!(
                 "{failure}, value should not be greater than double the current value {old}"
             ));

@@ -409,7 +409,9 @@ impl Options {
 
         file.properties.extend(self.overrides.iter().cloned());
         for (key, value) in &self.overrides {
-            if is_secret(key) && !value.contains("${") {
+            let is_certificate =
+                key.ends_with("ssl.ca.pem") || key.ends_with("ssl.certificate.pem");
+            if is_secret(key) && !is_certificate && !value.contains("${") {
                 file.warnings.push(format!(
                     "ps shows the value of --override {key} to all users of this machine; put it \
                      into a file, or use ${{file:…}} or ${{env:…}}"
