@@ -140,6 +140,7 @@ pub struct Balancer {
     balancing: BTreeSet<LoadMetric>,
     /// The current plan's inputs, and when it was made.
     basis: Option<(PlanInputs, Duration)>,
+    /// The state in which a plan last found nothing to move, while the cluster stays similar.
     rest: Option<ConvergedState>,
     clearing: PendingDeletes,
     undeleted: BTreeMap<VolumeKey, u64>,
@@ -334,12 +335,11 @@ impl Balancer {
             .timers
             .filter(|_| !self.is_leaders_only && !has_too_many_down)
         {
-            losses.into_iter().for_each(|loss| {
-                _ = self
-                    .due_at
+            for loss in losses {
+                self.due_at
                     .entry(loss)
-                    .or_insert(now.saturating_add(timers.heal_after))
-            });
+                    .or_insert(now.saturating_add(timers.heal_after));
+            }
         }
 
         self.ended.retain(|_, (_, until)| *until > now);
@@ -350,18 +350,20 @@ impl Balancer {
         self.cooldown_until
             .retain(|_, until| *until > now && !has_newcomer);
 
-        let is_whole = |partition: &Partition| {
+        // The backoff of any other move than a repair ends early once its partition loses a
+        // replica.
+        let has_no_lost_replica = |partition: &Partition| {
             partition
                 .replicas
                 .iter()
                 .all(|id| cluster.loss(partition, *id).is_none())
         };
-        self.backoff_until.retain(|name, (until, has_healed)| {
+        self.backoff_until.retain(|name, (until, was_repair)| {
             *until > now
-                && (*has_healed
+                && (*was_repair
                     || cluster
                         .find(name)
-                        .is_some_and(|at| is_whole(&cluster.partitions[at])))
+                        .is_some_and(|at| has_no_lost_replica(&cluster.partitions[at])))
         });
 
         self.adopt_running_moves(now, cluster);
@@ -430,9 +432,10 @@ impl Balancer {
         })
     }
 
+    /// Returns the constraints that timers, backoffs and current moves put on the next plan.
     fn scope(&self, now: Duration, cluster: &Cluster) -> PlanScope {
         // Stale metadata lists old and new replicas, which would raise the replication factor.
-        let is_old = |name: &PartitionName, to: &[i32]| {
+        let is_stale = |name: &PartitionName, to: &[i32]| {
             cluster
                 .find(name)
                 .map(|at| &cluster.partitions[at])
@@ -441,7 +444,7 @@ impl Balancer {
         let unsettled = self
             .ended
             .iter()
-            .filter(|(name, (to, _))| is_old(name, to))
+            .filter(|(name, (to, _))| is_stale(name, to))
             .map(|(name, _)| name);
 
         PlanScope {
@@ -487,7 +490,8 @@ impl Balancer {
         }
     }
 
-    /// Updates the progress of each running move.
+    /// Updates the progress of each running move. Requests elections and cancellations only if
+    /// `may_act` is set.
     fn update_progress(
         &mut self,
         now: Duration,
@@ -496,7 +500,7 @@ impl Balancer {
         round: &mut RoundOutput,
     ) {
         let mut stalled = Vec::new();
-        let heals = self
+        let is_repairing = self
             .running
             .values()
             .any(|running| running.stage == MoveStage::Copying && !running.one.lost.is_empty());
@@ -530,15 +534,15 @@ impl Balancer {
                 MoveStage::Missing(cause) => {
                     // Reassignments are listed by the controller, so a different target is never
                     // stale data.
-                    let is_back = running.cancelled.is_some()
+                    let is_rolled_back = running.cancelled.is_some()
                         && partition.replicas.len() == running.one.from.len();
                     // A broker may be slow to report a log directory move.
                     let is_certain = cluster.is_current && partition.replicas != running.one.to;
-                    ended = (waited > METADATA_TIMEOUT
-                        || is_back
+                    let has_ended = waited > METADATA_TIMEOUT
+                        || is_rolled_back
                         || is_certain
-                        || partition.target.is_some())
-                    .then(|| running.cancelled.unwrap_or(cause));
+                        || partition.target.is_some();
+                    ended = has_ended.then(|| running.cancelled.unwrap_or(cause));
                 }
                 MoveStage::Copying => {
                     running.was_seen = true;
@@ -550,7 +554,9 @@ impl Balancer {
                     let cause = moving::should_cancel(cluster, at, &running.one, |id| {
                         self.is_awaited(now, cluster, id)
                     })
-                    .or_else(|| self.yields_to_repair(now, cluster, at, &running.one, heals));
+                    .or_else(|| {
+                        self.yields_to_repair(now, cluster, at, &running.one, is_repairing)
+                    });
                     if let Some(cause) =
                         cause.filter(|_| may_act && moving::may_cancel(cluster, partition))
                     {
@@ -562,11 +568,11 @@ impl Balancer {
                     }
 
                     if may_act && matches!(cause, Some(Cause::Full(_))) {
-                        let ways_back = moving::source_dirs(cluster, at, &running.one);
+                        let source_dirs = moving::source_dirs(cluster, at, &running.one);
                         running.cancelled = running
                             .cancelled
-                            .or(cause.filter(|_| !ways_back.is_empty()));
-                        round.take_back.extend(ways_back);
+                            .or(cause.filter(|_| !source_dirs.is_empty()));
+                        round.take_back.extend(source_dirs);
                     }
 
                     running.copied = moving::bytes_copied(cluster, at, &running.one);
@@ -575,21 +581,20 @@ impl Balancer {
                     });
                     running.one.size = running.one.size.max(partition.size);
 
-                    if !cluster.has_known_size(partition)
+                    let is_progress_unknown = !cluster.has_known_size(partition)
                         || running
                             .one
                             .copies
                             .iter()
-                            .any(|copy| cluster.directories(copy.broker).is_empty())
-                    {
+                            .any(|copy| cluster.directories(copy.broker).is_empty());
+                    if is_progress_unknown {
                         running.since = now;
                     } else if lag < running.least_lag {
                         running.least_lag = lag;
                         running.since = now;
                         running.is_stalled = false;
-                    } else if waited >= STALL_TIMEOUT
-                        && !std::mem::replace(&mut running.is_stalled, true)
-                    {
+                    } else if waited >= STALL_TIMEOUT && !running.is_stalled {
+                        running.is_stalled = true;
                         stalled.push(name.clone());
                     }
                 }
@@ -694,6 +699,8 @@ impl Balancer {
             .unwrap_or(0)
     }
 
+    /// Replaces the queued moves with a new plan, unless the current plan is still valid, and
+    /// reports new problems.
     fn replan(
         &mut self,
         now: Duration,
@@ -718,7 +725,7 @@ impl Balancer {
                 .collect(),
         );
 
-        let life = if self.blocked_since.is_some() {
+        let ttl = if self.blocked_since.is_some() {
             BLOCKED_PLAN_TTL
         } else {
             PLAN_TTL
@@ -726,7 +733,7 @@ impl Balancer {
         let is_fresh = self
             .basis
             .as_ref()
-            .is_some_and(|(known, at)| *known == basis && now.saturating_sub(*at) < life);
+            .is_some_and(|(known, at)| *known == basis && now.saturating_sub(*at) < ttl);
 
         // In advisory mode, this check is the only way that a move leaves the plan.
         let is_outdated = |one: &Move| {
@@ -775,30 +782,31 @@ impl Balancer {
         self.skewed_since
             .retain(|measure, _| plan.evened.contains(measure));
 
+        // A skew is balanced only after it has lasted for `even_after`.
         let mut due = self.balancing.clone();
-        let mut early = BTreeSet::new();
+        let mut not_yet_due = BTreeSet::new();
         for measure in plan.evened.difference(&self.balancing) {
             let since = *self.skewed_since.entry(*measure).or_insert(now);
             if now.saturating_sub(since) >= timers.even_after {
                 due.insert(*measure)
             } else {
-                early.insert(*measure)
+                not_yet_due.insert(*measure)
             };
         }
 
-        if !early.is_empty() {
+        if !not_yet_due.is_empty() {
             // Balancing any metric changes leaders, so rebalance the leaders too.
             scope.gates.retain(|measure, _| {
                 due.contains(measure) || (*measure == LoadMetric::Leaders && !due.is_empty())
             });
             plan = planner::plan(layout.cluster, &scope);
-            early.retain(|measure| !plan.evened.contains(measure));
+            not_yet_due.retain(|measure| !plan.evened.contains(measure));
             let waits = |measure| PlanProblem {
                 kind: ProblemKind::Unfixed(Reason::Skew(measure)),
                 cause: Cause::Waiting,
                 partitions: None,
             };
-            problems.extend(early.into_iter().map(waits));
+            problems.extend(not_yet_due.into_iter().map(waits));
         }
 
         self.skewed_since
@@ -809,23 +817,23 @@ impl Balancer {
             all.iter()
                 .any(|other| (other.kind, other.cause) == (problem.kind, problem.cause))
         };
-        let mut told = std::mem::take(&mut self.problems);
+        let mut reported = std::mem::take(&mut self.problems);
         round.events.extend(
             problems
                 .iter()
-                .filter(|problem| !is_among(&told, problem))
+                .filter(|problem| !is_among(&reported, problem))
                 .cloned()
                 .map(Event::Hindered),
         );
 
         // Keep reporting skews that were not re-evaluated in this round.
-        told.retain(|problem| {
+        reported.retain(|problem| {
             is_converged
                 && !problem.kind.is_serious()
                 && problem.cause != Cause::Waiting
                 && !is_among(&problems, problem)
         });
-        self.problems = [problems, told].concat();
+        self.problems = [problems, reported].concat();
 
         if !plan.moves.is_empty() && plan.moves != self.queue {
             let bytes = plan
@@ -846,33 +854,35 @@ impl Balancer {
         let cluster = layout.cluster;
 
         // Repairs compete for slots only with other repairs. Balancing moves wait for all repairs.
-        let mut all = MoveSlots::new(self.rules.max_moves);
-        let mut healing = MoveSlots::new(self.rules.max_moves);
-        let mut try_start = |one: &Move, partition: Option<&Partition>, must: bool| {
+        let mut all_slots = MoveSlots::new(self.rules.max_moves);
+        let mut repair_slots = MoveSlots::new(self.rules.max_moves);
+        let mut try_take_slot = |one: &Move, partition: Option<&Partition>, is_running: bool| {
             let leader = partition.and_then(|partition| partition.leader);
             let size = partition
                 .filter(|partition| cluster.has_known_size(partition))
                 .map(|partition| partition.size);
             let is_free = if one.reason.is_replica_repair() {
-                &healing
+                &repair_slots
             } else {
-                &all
+                &all_slots
             }
             .has_capacity_for(one, leader);
-            let has_slot = must || (is_free && (healing.is_empty() || !one.is_low_priority()));
+            let has_slot =
+                is_running || (is_free && (repair_slots.is_empty() || !one.is_low_priority()));
 
             if has_slot {
-                all.take(one, leader, size);
+                all_slots.take(one, leader, size);
                 if one.reason.is_replica_repair() {
-                    healing.take(one, leader, size);
+                    repair_slots.take(one, leader, size);
                 }
             }
 
             has_slot
         };
 
+        // Running moves occupy their slots even beyond the limit.
         for running in self.running.values() {
-            try_start(
+            try_take_slot(
                 &running.one,
                 cluster
                     .find(&running.one.name)
@@ -881,7 +891,7 @@ impl Balancer {
             );
         }
 
-        let has_waited = self
+        let is_blocked_too_long = self
             .blocked_since
             .is_some_and(|since| now.saturating_sub(since) > BLOCKED_TIMEOUT);
         let mut outgoing = self
@@ -896,21 +906,21 @@ impl Balancer {
             };
 
             // Without the partition's size and the free space, a copy could exceed the disk limit.
-            let source = cluster.partitions[at]
+            let leader_without_size = cluster.partitions[at]
                 .leader
                 .filter(|_| !cluster.has_known_size(&cluster.partitions[at]));
             let awaited = one
                 .copies
                 .iter()
                 .map(|copy| copy.broker)
-                .chain(source)
+                .chain(leader_without_size)
                 .find(|id| self.is_awaited(now, cluster, *id));
             let ready = moving::may_begin(layout, at, &one, &outgoing);
 
             match ready.and_then(|volumes| {
                 awaited.map_or(Ok(volumes), |id| Err(Blocker::Temporary(Cause::Silent(id))))
             }) {
-                Ok(volumes) if try_start(&one, Some(&cluster.partitions[at]), false) => {
+                Ok(volumes) if try_take_slot(&one, Some(&cluster.partitions[at]), false) => {
                     outgoing.clear();
                     volumes
                         .into_iter()
@@ -926,7 +936,7 @@ impl Balancer {
                     round.begin.push(one);
                 }
                 Err(Blocker::Permanent(cause)) => round.events.push(Event::GivenUp(one, cause)),
-                Err(Blocker::Temporary(cause)) if has_waited => {
+                Err(Blocker::Temporary(cause)) if is_blocked_too_long => {
                     self.back_off(now, &one);
                     round.events.push(Event::GivenUp(one, cause));
                 }

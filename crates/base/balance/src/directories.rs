@@ -33,7 +33,7 @@ fn balance_volume_pair(layout: &mut Layout<'_>, node: usize, gate: Threshold) ->
         return false;
     };
 
-    let (begin, least_gain) = if gate == Threshold::Active {
+    let (min_gap, least_gain) = if gate == Threshold::Active {
         (STOP_GAP_PER_MILLE, 1)
     } else {
         (START_GAP_PER_MILLE, START_GAP_PER_MILLE / 2)
@@ -43,21 +43,23 @@ fn balance_volume_pair(layout: &mut Layout<'_>, node: usize, gate: Threshold) ->
         let mut source = layout.spaces[from].clone();
         let mut target = layout.spaces[to].clone();
         let gap = source.fullness() - target.fullness();
-        if gap <= begin {
+        if gap <= min_gap {
             break;
         }
 
-        let is_free = |at: &usize| {
+        let is_movable = |at: &usize| {
             layout.parts[*at].size > TINY_BYTES
                 && layout.parts[*at].exemption.is_none()
                 && layout.dir_move_blocker(*at).is_none()
         };
         let mut chosen: Vec<usize> = (0..layout.parts.len())
             .filter(|at| layout.places(*at).contains(&from))
-            .filter(is_free)
+            .filter(is_movable)
             .collect();
         chosen.shared_sort_by_key(|at| Reverse(layout.parts[*at].size));
 
+        // Simulate the moves, largest first. Keep those that are still needed, do not overshoot,
+        // and fit on the target.
         chosen.retain(|at| {
             let size = layout.parts[*at].size;
             let was_uneven = source.fullness() - target.fullness() > STOP_GAP_PER_MILLE;

@@ -142,6 +142,8 @@ pub(crate) struct Layout<'a> {
     pub(crate) changes: usize,
 }
 
+/// Returns the brokers and the volumes. Volume `i`, for each broker index `i`, is a placeholder of
+/// unknown size that stands for the broker when the real volume is not known.
 fn build_nodes_and_volumes(cluster: &Cluster) -> (Vec<Node>, Vec<VolumeState<'_>>) {
     let racks: BTreeSet<&str> = cluster
         .brokers
@@ -149,7 +151,7 @@ fn build_nodes_and_volumes(cluster: &Cluster) -> (Vec<Node>, Vec<VolumeState<'_>
         .filter_map(|broker| broker.rack.as_deref())
         .collect();
 
-    let unknown = |node| VolumeState {
+    let placeholder = |node| VolumeState {
         node,
         directories: Vec::new(),
         capacity: 0,
@@ -159,10 +161,12 @@ fn build_nodes_and_volumes(cluster: &Cluster) -> (Vec<Node>, Vec<VolumeState<'_>
     };
 
     let mut nodes = Vec::new();
-    let mut spaces = (0..cluster.brokers.len()).map(unknown).collect::<Vec<_>>();
+    let mut spaces = (0..cluster.brokers.len())
+        .map(placeholder)
+        .collect::<Vec<_>>();
     for (node, (&id, broker)) in cluster.brokers.iter().enumerate() {
         let directories = cluster.directories(id);
-        let first = spaces.len();
+        let first_volume = spaces.len();
 
         for (volume, directories) in volume::group_into_volumes(directories) {
             let is_open = directories.iter().any(|directory| !directory.is_cordoned);
@@ -195,10 +199,10 @@ fn build_nodes_and_volumes(cluster: &Cluster) -> (Vec<Node>, Vec<VolumeState<'_>
             (broker.rack.is_none() && !racks.is_empty()).then_some(Cause::NoRack(id))
         };
 
-        let volumes = if spaces.len() == first {
+        let volumes = if spaces.len() == first_volume {
             vec![node]
         } else {
-            (first..spaces.len()).collect()
+            (first_volume..spaces.len()).collect()
         };
         let rack = racks
             .iter()
@@ -245,6 +249,7 @@ impl<'a> Layout<'a> {
         layout.add_partitions();
         layout.add_directories(scope);
         layout.origin = layout.slots.as_slice().into();
+        // A tenth of the mean partition size.
         layout.small = (layout.parts.iter().map(|part| part.size).sum::<i64>()
             / (10 * layout.parts.len().max(1) as i64))
             .max(TINY_BYTES);
@@ -277,7 +282,7 @@ impl<'a> Layout<'a> {
                 .flatten()
                 .filter(|id| !partition.replicas.contains(id))
         });
-        let awaited = receivers
+        let down_receiver = receivers
             .find(|id| !cluster.is_running(**id))
             .map(|id| Cause::Down(*id));
         let silent = layout
@@ -290,7 +295,7 @@ impl<'a> Layout<'a> {
             .then_some(Cause::TooManyDown)
             .or(restarting)
             .or(has_other_moves.then_some(Cause::OthersMove))
-            .or(awaited)
+            .or(down_receiver)
             .or(silent);
 
         for (names, cause) in [(&scope.own, Cause::Moving), (&scope.barred, Cause::Refused)] {
@@ -348,6 +353,7 @@ impl<'a> Layout<'a> {
     /// Finds each replica's volume, and accounts for the space of running moves.
     fn add_directories(&mut self, scope: &PlanScope) {
         let mut future_replicas = Vec::new();
+        // Skip the placeholder volumes, which come first and have no directories.
         for volume in self.nodes.len()..self.spaces.len() {
             let VolumeState {
                 node, directories, ..
@@ -363,7 +369,7 @@ impl<'a> Layout<'a> {
             for stored in directories.iter().flat_map(|directory| &directory.replicas) {
                 let part = self.parts[stored.partition];
                 let size = stored.size.min(MAX_LOAD) as i64;
-                let is_old = || {
+                let is_current_replica = || {
                     self.cluster.partitions[stored.partition]
                         .replicas
                         .contains(&id)
@@ -375,7 +381,7 @@ impl<'a> Layout<'a> {
                     }
                     Some(slot) => {
                         self.slots[slot] = volume;
-                        if part.fixed == Some(Cause::Moving) && !is_old() {
+                        if part.fixed == Some(Cause::Moving) && !is_current_replica() {
                             self.spaces[volume].free -= part.size - size;
                         }
                     }
@@ -398,7 +404,8 @@ impl<'a> Layout<'a> {
             .filter(|(_, partition)| partition.target.is_some())
         {
             for slot in self.parts[at].start..self.parts[at].end {
-                // The broker has not created this replica yet.
+                // A slot that is also a broker index is a placeholder volume. For a new replica,
+                // that means that the broker has not created it yet.
                 let Some(node) = self
                     .nodes
                     .get(self.slots[slot])

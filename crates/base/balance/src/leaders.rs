@@ -203,6 +203,7 @@ impl LeaderCounts {
             return false;
         }
 
+        // `links[from][to]` is a partition whose leadership can move between the two brokers.
         let mut links = vec![BTreeMap::new(); layout.nodes.len()];
         self.for_each_movable(|tally, at, from| {
             links[from].extend(
@@ -216,9 +217,13 @@ impl LeaderCounts {
         let mut is_seen = vec![false; layout.nodes.len()];
         let mut came_by = vec![None; layout.nodes.len()];
         for first in peers {
-            let mut queue = VecDeque::from_iter(
-                (!std::mem::replace(&mut is_seen[first], true)).then_some(first),
-            );
+            if is_seen[first] {
+                continue;
+            }
+            is_seen[first] = true;
+
+            // Search breadth-first for a broker with few enough leaders, then walk the path back.
+            let mut queue = VecDeque::from([first]);
             while let Some(mut node) = queue.pop_front() {
                 if is_uneven(self.totals[first], self.totals[node]) {
                     while let Some((from, at)) = came_by[node] {
@@ -228,10 +233,11 @@ impl LeaderCounts {
                     return true;
                 }
 
-                for (&to, &at) in links[node]
-                    .iter()
-                    .filter(|(to, _)| !std::mem::replace(&mut is_seen[**to], true))
-                {
+                for (&to, &at) in &links[node] {
+                    if is_seen[to] {
+                        continue;
+                    }
+                    is_seen[to] = true;
                     came_by[to] = Some((node, at));
                     queue.push_back(to);
                 }
@@ -261,9 +267,9 @@ pub(crate) fn balance_traffic(layout: &mut Layout<'_>) {
         layout.peers().map(|node| loads[node]),
     );
     let mut tally = LeaderCounts::new(layout);
-    let mut of_topics: BTreeMap<(usize, usize), i64> = BTreeMap::new();
+    let mut leaders_by_topic_and_node: BTreeMap<(usize, usize), i64> = BTreeMap::new();
 
-    // The candidate leadership transfers for each broker pair, with their rates and topics.
+    // The candidate leadership transfers for each broker pair, as (rate, partition, topic).
     let mut offers = BTreeMap::<(usize, usize), Vec<(i64, usize, usize)>>::new();
     for (topic, at) in tally
         .topics
@@ -274,7 +280,7 @@ pub(crate) fn balance_traffic(layout: &mut Layout<'_>) {
         let Some(from) = tally.leaders[at] else {
             continue;
         };
-        *of_topics.entry((topic, from)).or_default() += 1;
+        *leaders_by_topic_and_node.entry((topic, from)).or_default() += 1;
         for to in leader_candidates(layout, at).filter(|_| tally.is_free[at]) {
             offers
                 .entry((from, to))
@@ -290,7 +296,14 @@ pub(crate) fn balance_traffic(layout: &mut Layout<'_>) {
     band.balance_pairs(
         layout.peers().map(|node| (loads[node], node)).collect(),
         |from, to, gap| {
-            let count = |topic, node| of_topics.get(&(topic, node)).copied().unwrap_or(0);
+            let count = |topic, node| {
+                leaders_by_topic_and_node
+                    .get(&(topic, node))
+                    .copied()
+                    .unwrap_or(0)
+            };
+            // Yields (rate, (partition, topic, is_spare)), unless the leader has already moved. A
+            // leadership is spare if `from` leads more of the topic than `to` does.
             let offer = |&(rate, at, topic): &(i64, usize, usize), from, to| {
                 (tally.leaders[at] == Some(from)).then(|| {
                     (
@@ -337,8 +350,8 @@ pub(crate) fn balance_traffic(layout: &mut Layout<'_>) {
                 .into_iter()
                 .chain(other.map(|candidate| (candidate, to, from)))
             {
-                *of_topics.entry((topic, from)).or_default() -= 1;
-                *of_topics.entry((topic, to)).or_default() += 1;
+                *leaders_by_topic_and_node.entry((topic, from)).or_default() -= 1;
+                *leaders_by_topic_and_node.entry((topic, to)).or_default() += 1;
                 tally.transfer_leadership(layout, at, to, LoadMetric::LeaderTraffic);
             }
 

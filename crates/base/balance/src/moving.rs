@@ -93,10 +93,9 @@ pub(crate) fn may_begin(
         return Err(Blocker::Permanent(Cause::Returned(id)));
     }
 
-    match layout
-        .pause
-        .filter(|_| layout.has_too_many_down || one.reason >= Reason::Racks)
-    {
+    // The reasons before `Racks` are lost replicas and full volumes. They ignore most pauses.
+    let obeys_pause = layout.has_too_many_down || one.reason >= Reason::Racks;
+    match layout.pause.filter(|_| obeys_pause) {
         Some(cause @ Cause::Silent(_)) => return Err(Blocker::Temporary(cause)),
         Some(cause) => return Err(Blocker::Permanent(cause)),
         None => {}
@@ -114,9 +113,9 @@ pub(crate) fn may_begin(
         }
 
         // The plan relies on space that other moves may not have freed yet.
-        let takes = |volume: &usize| {
+        let can_take_replica = |volume: &usize| {
             let space = &layout.spaces[*volume];
-            let is_meant = directory.as_ref().is_none_or(|path| {
+            let has_planned_directory = directory.as_ref().is_none_or(|path| {
                 space
                     .directories
                     .iter()
@@ -131,7 +130,7 @@ pub(crate) fn may_begin(
                     .min(space.room(layout.disk_limit.swap_percent())),
                 None => space.room(layout.disk_limit.full()),
             };
-            is_meant
+            has_planned_directory
                 && space.is_open
                 && (space.capacity == 0 || room - space.leaving >= layout.parts[at].size)
         };
@@ -140,12 +139,12 @@ pub(crate) fn may_begin(
             node.volumes
                 .iter()
                 .copied()
-                .find(takes)
+                .find(can_take_replica)
                 .ok_or(Blocker::Temporary(Cause::NoRoom))?,
         );
     }
 
-    let bar = if one.reason.is_replica_repair() {
+    let blocker = if one.reason.is_replica_repair() {
         layout.repair_blocker(at)
     } else if one.copies.is_empty() {
         layout.reorder_blocker(at)
@@ -158,7 +157,7 @@ pub(crate) fn may_begin(
     } else {
         layout.move_blocker(at)
     };
-    bar.map_or(Ok(volumes), |cause| Err(Blocker::Temporary(cause)))
+    blocker.map_or(Ok(volumes), |cause| Err(Blocker::Temporary(cause)))
 }
 
 /// Returns the bytes that the queued moves take off each volume, if all of them wait for space that

@@ -236,19 +236,19 @@ pub(crate) fn place_leaders(layout: &mut Layout<'_>, scope: &PlanScope) {
 
 pub fn plan(cluster: &Cluster, scope: &PlanScope) -> Plan {
     let mut layout = Layout::new(cluster, scope);
-    let of_leaders =
+    let leader_loads =
         LEADER_MEASURES.map(|measure| (measure, leaders::current_loads(&layout, measure)));
     let before: Vec<_> = REPLICA_MEASURES
         .iter()
         .map(|measure| (*measure, loads(&layout, *measure, false)))
-        .chain(of_leaders)
+        .chain(leader_loads)
         .collect();
 
     let is_paused = layout.pause.is_some();
 
-    let mut left = repair::UnfixedProblems::new();
+    let mut unfixed = repair::UnfixedProblems::new();
     if !scope.is_leaders_only {
-        left = place_replicas(&mut layout, scope);
+        unfixed = place_replicas(&mut layout, scope);
         for measure in REPLICA_MEASURES
             .into_iter()
             .filter(|measure| !is_paused && scope.threshold_for(*measure) != Threshold::Off)
@@ -256,14 +256,14 @@ pub fn plan(cluster: &Cluster, scope: &PlanScope) -> Plan {
             match find_skew(&layout, measure, Threshold::High)
                 .map(|_| replica_balance::find_main_blocker(&layout, measure))
             {
-                Some(Some((cause, partitions))) => left.extend(
+                Some(Some((cause, partitions))) => unfixed.extend(
                     partitions
                         .into_iter()
                         .map(|at| (Reason::Skew(measure), cause, Some(at))),
                 ),
                 // A broker with large partitions is expected to have fewer replicas.
                 Some(None) if measure != LoadMetric::Replicas => {
-                    left.push((Reason::Skew(measure), Cause::NoFit, None))
+                    unfixed.push((Reason::Skew(measure), Cause::NoFit, None))
                 }
                 _ => {}
             }
@@ -279,6 +279,7 @@ pub fn plan(cluster: &Cluster, scope: &PlanScope) -> Plan {
     let mut moves: Vec<(usize, Move)> = (0..layout.parts.len())
         .filter_map(|at| Some((at, to_move(&layout, at, elects)?)))
         .collect();
+    // Repairs come first, with the smallest ISR first. The other moves follow by reason.
     moves.shared_sort_by_key(|(at, planned)| {
         if planned.reason.is_replica_repair() {
             (None, cluster.partitions[*at].isr.len())
@@ -326,7 +327,7 @@ pub fn plan(cluster: &Cluster, scope: &PlanScope) -> Plan {
 
     Plan {
         moves: moves.into_iter().map(|(_, planned)| planned).collect(),
-        problems: collect_problems(&layout, left),
+        problems: collect_problems(&layout, unfixed),
         shares,
         evened,
     }
@@ -354,7 +355,7 @@ fn to_move(layout: &Layout<'_>, at: usize, elects: bool) -> Option<Move> {
         .map(|volume| &layout.spaces[*volume])
     {
         let node = &layout.nodes[space.node];
-        let open: Vec<&str> = space
+        let open_paths: Vec<&str> = space
             .directories
             .iter()
             .filter(|directory| !directory.is_cordoned)
@@ -363,8 +364,8 @@ fn to_move(layout: &Layout<'_>, at: usize, elects: bool) -> Option<Move> {
 
         // Pick the directory explicitly: brokers choose by partition count and may pick a full
         // volume.
-        let directory = open
-            .get(at % open.len().max(1))
+        let directory = open_paths
+            .get(at % open_paths.len().max(1))
             .filter(|_| node.volumes.len() > 1)
             .map(|path| (*path).to_owned());
 

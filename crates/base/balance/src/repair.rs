@@ -63,7 +63,7 @@ pub(crate) fn replace_lost_replicas(layout: &mut Layout<'_>, scope: &PlanScope) 
         )
     });
 
-    let mut left = UnfixedProblems::new();
+    let mut unfixed = UnfixedProblems::new();
     for (at, from, reason) in lost {
         let wait = if layout.has_too_many_down {
             Some(Cause::TooManyDown)
@@ -80,11 +80,11 @@ pub(crate) fn replace_lost_replicas(layout: &mut Layout<'_>, scope: &PlanScope) 
                 layout.relocate(at, from, volume, reason);
                 layout.parts[at].out_of_sync -= 1;
             }
-            Err(cause) => left.push((reason, cause, Some(at))),
+            Err(cause) => unfixed.push((reason, cause, Some(at))),
         }
     }
 
-    left
+    unfixed
 }
 
 /// Returns the best volume for replacing a lost replica. A shared rack or a suspect broker is
@@ -111,19 +111,20 @@ fn find_replacement_volume(
 
     let is_urgent = is_below_min_isr(layout, scope, at);
     let rank = |node: usize| {
-        let roomy = layout.volume_for(at, node, layout.disk_limit.full());
-        let volume = roomy.or_else(|| layout.volume_for(at, node, MAX_USAGE_PERCENT))?;
+        let within_limit = layout.volume_for(at, node, layout.disk_limit.full());
+        let volume = within_limit.or_else(|| layout.volume_for(at, node, MAX_USAGE_PERCENT))?;
         let rack_count = layout.rack_count(at, from, layout.nodes[node].rack);
         let has_refused = scope
             .refusing
             .contains(&(partition.name.clone(), layout.nodes[node].id));
-        let is_forbidden = roomy.is_none() && !is_urgent;
+        let is_forbidden = within_limit.is_none() && !is_urgent;
 
+        // The smallest tuple wins, so the criteria are in order of importance.
         Some((
             is_forbidden,
             has_refused,
             layout.nodes[node].obstacle.is_some(),
-            roomy.is_none(),
+            within_limit.is_none(),
             rack_count,
             load(layout, at, node),
             volume,
@@ -176,7 +177,7 @@ fn other_broker_volume(
 
 /// Moves replicas off overfull volumes, preferring other volumes of the same broker.
 pub(crate) fn free_disk_space(layout: &mut Layout<'_>, scope: &PlanScope) -> UnfixedProblems {
-    let mut left = UnfixedProblems::new();
+    let mut unfixed = UnfixedProblems::new();
     for volume in 0..layout.spaces.len() {
         let from = layout.spaces[volume].node;
         let limit = if scope.freeing_space.contains(&layout.nodes[from].id) {
@@ -190,7 +191,7 @@ pub(crate) fn free_disk_space(layout: &mut Layout<'_>, scope: &PlanScope) -> Unf
 
         let reason = Reason::VolumeFull(layout.nodes[from].id);
         if layout.has_too_many_down {
-            left.push((reason, Cause::TooManyDown, None));
+            unfixed.push((reason, Cause::TooManyDown, None));
             continue;
         }
 
@@ -203,7 +204,7 @@ pub(crate) fn free_disk_space(layout: &mut Layout<'_>, scope: &PlanScope) -> Unf
         let mut obstacle = None;
         for is_local in [true, false] {
             // Move the largest replicas that do not overshoot, then the smallest that suffices.
-            for (at, may_exceed) in held
+            for (at, may_overshoot) in held
                 .iter()
                 .rev()
                 .map(|at| (*at, false))
@@ -211,7 +212,7 @@ pub(crate) fn free_disk_space(layout: &mut Layout<'_>, scope: &PlanScope) -> Unf
             {
                 let excess = -layout.spaces[volume].room(layout.disk_limit.target_percent());
                 if excess <= 0
-                    || (layout.parts[at].size > excess && !may_exceed)
+                    || (layout.parts[at].size > excess && !may_overshoot)
                     || !layout.places(at).contains(&volume)
                 {
                     continue;
@@ -252,7 +253,7 @@ pub(crate) fn free_disk_space(layout: &mut Layout<'_>, scope: &PlanScope) -> Unf
         }
 
         if layout.spaces[volume].room(layout.disk_limit.full()) < 0 {
-            left.push(
+            unfixed.push(
                 obstacle.map_or((reason, Cause::OtherFiles, None), |(cause, at)| {
                     (reason, cause, Some(at))
                 }),
@@ -260,7 +261,7 @@ pub(crate) fn free_disk_space(layout: &mut Layout<'_>, scope: &PlanScope) -> Unf
         }
     }
 
-    left
+    unfixed
 }
 
 /// Moves replicas until each partition's counts across usable racks differ by at most one.
@@ -269,14 +270,15 @@ pub(crate) fn spread_over_racks(layout: &mut Layout<'_>) -> UnfixedProblems {
         .peers()
         .filter_map(|node| layout.nodes[node].rack)
         .collect();
-    let mut left = UnfixedProblems::new();
+    let mut unfixed = UnfixedProblems::new();
 
-    for at in 0..if racks.is_empty() {
-        0
-    } else {
-        layout.parts.len()
-    } {
+    if racks.is_empty() {
+        return unfixed;
+    }
+
+    for at in 0..layout.parts.len() {
         loop {
+            // Counts the partition's other replicas in the broker's rack.
             let rack_count = |node: usize| layout.rack_count(at, node, layout.nodes[node].rack);
             let mut crowded: Vec<usize> = layout
                 .replica_brokers(at)
@@ -296,16 +298,17 @@ pub(crate) fn spread_over_racks(layout: &mut Layout<'_>) -> UnfixedProblems {
                 break;
             };
 
-            let most = rack_count(from) - 1;
-            match other_broker_volume(layout, at, from, most) {
+            let max_rack_count = rack_count(from) - 1;
+            match other_broker_volume(layout, at, from, max_rack_count) {
                 Ok(volume) => layout.relocate(at, from, volume, Reason::Racks),
                 Err(_) => {
                     let is_better = |node: usize| {
                         !layout.holds(at, node)
-                            && layout.rack_count(at, from, layout.nodes[node].rack) <= most
+                            && layout.rack_count(at, from, layout.nodes[node].rack)
+                                <= max_rack_count
                     };
                     if layout.peers().any(is_better) {
-                        left.push((
+                        unfixed.push((
                             Reason::Racks,
                             layout.move_blocker(at).unwrap_or(Cause::NoRoom),
                             Some(at),
@@ -317,5 +320,5 @@ pub(crate) fn spread_over_racks(layout: &mut Layout<'_>) -> UnfixedProblems {
         }
     }
 
-    left
+    unfixed
 }

@@ -126,6 +126,7 @@ fn candidates_by_broker(
     shelves
 }
 
+/// Moves replicas between peers to even out `measure`, in passes with ever looser rules.
 pub(crate) fn balance_replicas(layout: &mut Layout<'_>, measure: LoadMetric) {
     let band = layout.band(measure);
     let loads = || layout.peers().map(|node| layout.load_of(node, measure));
@@ -135,20 +136,20 @@ pub(crate) fn balance_replicas(layout: &mut Layout<'_>, measure: LoadMetric) {
 
     let mut shelves =
         candidates_by_broker(layout, measure, |at| affects_metric(layout, at, measure));
-    for (node, shelf) in shelves.iter_mut().enumerate() {
+    for (node, candidates) in shelves.iter_mut().enumerate() {
         // Prefer replicas that are already being moved, since redirecting them is free. Shuffle the
         // rest so that a new broker gets part of every topic. Shuffle differently per broker, or
         // new brokers would share partitions only with each other and could not swap leaders with
         // old ones.
         let stride = 0x9e37_79b9_7f4a_7c15_u64.wrapping_mul(node as u64 + 1);
 
-        shelf.shared_sort_by_cached_key(|candidate| {
-            let is_old = layout
+        candidates.shared_sort_by_cached_key(|candidate| {
+            let was_on_broker = layout
                 .volumes_before(candidate.at)
                 .iter()
                 .any(|volume| layout.spaces[*volume].node == node);
             (
-                is_old,
+                was_on_broker,
                 if measure == LoadMetric::Traffic {
                     -candidate.weight
                 } else {
@@ -161,7 +162,7 @@ pub(crate) fn balance_replicas(layout: &mut Layout<'_>, measure: LoadMetric) {
 
     let bytes = layout.band(LoadMetric::Bytes);
     let traffic = layout.band(LoadMetric::Traffic);
-    let mut evening = BalancePass {
+    let mut pass = BalancePass {
         measure,
         band,
         bytes,
@@ -177,18 +178,17 @@ pub(crate) fn balance_replicas(layout: &mut Layout<'_>, measure: LoadMetric) {
         (MoveRule::Beyond, true),
         (MoveRule::Beyond, false),
     ] {
-        evening.shares.take_if(|_| !spreads_topics);
+        pass.shares.take_if(|_| !spreads_topics);
         if step == MoveRule::Beyond {
-            evening
-                .shelves
+            pass.shelves
                 .iter_mut()
-                .for_each(|shelf| shelf.shared_sort_by_key(|candidate| candidate.weight));
+                .for_each(|candidates| candidates.shared_sort_by_key(|candidate| candidate.weight));
         }
 
         // Each pair of brokers scans the candidates only once, which keeps the cost linear.
         let mut cursors = BTreeMap::new();
         balance_broker_pairs(layout, measure, |layout, from, to| {
-            evening.move_one_replica(
+            pass.move_one_replica(
                 layout,
                 from,
                 to,
@@ -263,7 +263,8 @@ impl BalancePass {
         }
     }
 
-    /// Moves one replica, and returns its weight.
+    /// Moves one replica, and returns its weight. `cursor` is where the scan of the candidates on
+    /// `from` resumes.
     fn move_one_replica(
         &mut self,
         layout: &mut Layout<'_>,
@@ -282,22 +283,23 @@ impl BalancePass {
             .iter()
             .map(|volume| layout.spaces[*volume].room(layout.disk_limit.target_percent()))
             .max()?;
-        let shelf = &self.shelves[from];
+        let candidates = &self.shelves[from];
         let rack = layout.nodes[to].rack;
-        if limit <= 0 || room < 0 || *cursor == shelf.len() {
+        if limit <= 0 || room < 0 || *cursor == candidates.len() {
             return None;
         }
 
-        if !*self.reaches.entry((from, rack)).or_insert_with(|| {
-            shelf
+        let can_move_to_rack = *self.reaches.entry((from, rack)).or_insert_with(|| {
+            candidates
                 .iter()
                 .any(|candidate| layout.keeps_rack_spread(candidate.at, from, rack))
-        }) {
+        });
+        if !can_move_to_rack {
             return None;
         }
 
-        let start = std::mem::replace(cursor, shelf.len());
-        for (position, item) in shelf.iter().enumerate().skip(start) {
+        let start = std::mem::replace(cursor, candidates.len());
+        for (position, item) in candidates.iter().enumerate().skip(start) {
             if item.weight > limit
                 || item.size > room
                 || !self.keeps_earlier_goals(layout, item, from, to)
@@ -328,12 +330,12 @@ impl BalancePass {
 
 /// Swaps busy replicas with quiet ones of similar size, where one move would unbalance bytes.
 fn swap_replicas(layout: &mut Layout<'_>, bytes: BalancedRange) {
-    let mut shelves = candidates_by_broker(layout, LoadMetric::Traffic, |at| {
+    let mut by_broker = candidates_by_broker(layout, LoadMetric::Traffic, |at| {
         layout.parts[at].rate > 0 || layout.parts[at].size > layout.small
     });
-    shelves
+    by_broker
         .iter_mut()
-        .for_each(|shelf| shelf.shared_sort_by_key(|candidate| candidate.weight));
+        .for_each(|candidates| candidates.shared_sort_by_key(|candidate| candidate.weight));
 
     let mut hopeless = BTreeSet::new();
     balance_broker_pairs(layout, LoadMetric::Traffic, |layout, from, to| {
@@ -349,7 +351,7 @@ fn swap_replicas(layout: &mut Layout<'_>, bytes: BalancedRange) {
                 (*candidate, layout.target_volume(candidate.at, from, to)?),
             ))
         };
-        let busy: Vec<_> = shelves[from]
+        let busy: Vec<_> = by_broker[from]
             .iter()
             .rev()
             .take(MAX_SCANNED_REPLICAS)
@@ -357,16 +359,16 @@ fn swap_replicas(layout: &mut Layout<'_>, bytes: BalancedRange) {
             .take(MAX_SWAP_CANDIDATES)
             .collect();
 
-        let quiet: Vec<_> = shelves[to]
+        let quiet: Vec<_> = by_broker[to]
             .iter()
             .take(MAX_SCANNED_REPLICAS)
             .filter_map(|candidate| offer(candidate, to, from))
             .take(MAX_SWAP_CANDIDATES)
             .collect();
-        let fuller = layout.load_of(from, LoadMetric::Bytes);
-        let emptier = layout.load_of(to, LoadMetric::Bytes);
+        let from_bytes = layout.load_of(from, LoadMetric::Bytes);
+        let to_bytes = layout.load_of(to, LoadMetric::Bytes);
         let found = find_best_swap(&busy, &quiet, gap, |(one, _), (other, _)| {
-            bytes.stays_balanced(fuller, emptier, one.size - other.size)
+            bytes.stays_balanced(from_bytes, to_bytes, one.size - other.size)
         });
         let Some((gain, one, other)) = found else {
             hopeless.insert((from, to));
@@ -375,7 +377,7 @@ fn swap_replicas(layout: &mut Layout<'_>, bytes: BalancedRange) {
 
         for ((item, volume), node) in [(one, from), (other, to)] {
             layout.relocate(item.at, node, volume, Reason::Skew(LoadMetric::Traffic));
-            shelves[node].retain(|candidate| candidate.at != item.at);
+            by_broker[node].retain(|candidate| candidate.at != item.at);
         }
 
         Some(gain)

@@ -80,8 +80,8 @@ pub fn spread<K: Clone + Ord>(
     goal: PlacementGoal,
     name: impl Fn(&K) -> PartitionName,
 ) -> Result<Assignment<K>, TooFewBrokers<K>> {
-    let count_of = |replicas: &[i32]| goal.replication_factor.unwrap_or(replicas.len());
-    let model = |key: &K, replicas: Vec<i32>| {
+    let wanted_count = |replicas: &[i32]| goal.replication_factor.unwrap_or(replicas.len());
+    let to_partition = |key: &K, replicas: Vec<i32>| {
         let leader = replicas.first().copied();
         let size = sizes.get(key).copied().unwrap_or(0);
         Partition {
@@ -96,14 +96,14 @@ pub fn spread<K: Clone + Ord>(
 
     let mut all: Vec<Partition> = others
         .iter()
-        .map(|(key, replicas)| model(key, replicas.clone()))
+        .map(|(key, replicas)| to_partition(key, replicas.clone()))
         .collect();
 
     // One replica more than there are brokers is enough to fail.
     all.extend(partitions.iter().map(|(key, old)| {
-        model(
+        to_partition(
             key,
-            resize(old, count_of(old).clamp(1, brokers.len() + 1), brokers),
+            resize(old, wanted_count(old).clamp(1, brokers.len() + 1), brokers),
         )
     }));
 
@@ -137,7 +137,7 @@ pub fn spread<K: Clone + Ord>(
             .replica_brokers(at)
             .map(|node| layout.nodes[node].id)
             .collect();
-        let count = count_of(old);
+        let count = wanted_count(old);
 
         if new.len() != count || !new.iter().all(|id| brokers.contains_key(id)) {
             let obstacle = brokers
