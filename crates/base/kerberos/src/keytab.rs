@@ -115,6 +115,7 @@ impl Keytab {
             });
         }
 
+        // No wanted entry has a supported type, so `require` fails and names the first type.
         if keys.is_empty() {
             Enctype::require(first.enctype, &format!("the key{whose} in {name}"))?;
         }

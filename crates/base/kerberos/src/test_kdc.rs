@@ -279,13 +279,13 @@ impl Realm {
 
     /// Handles a KDC request. Errors are KDC error codes (RFC 4120, 7.5.9).
     fn reply(&self, request: &[u8]) -> Result<Vec<u8>, i64> {
-        let number = if request.first() == Some(&(asn1::APPLICATION + AS_REQ)) {
+        let message_type = if request.first() == Some(&(asn1::APPLICATION + AS_REQ)) {
             AS_REQ
         } else {
             TGS_REQ
         };
         let fields = Value::read(request)
-            .and_then(|request| request.message(number))
+            .and_then(|request| request.message(message_type))
             .ok_or(60)?;
         let padata = fields
             .get(3)
@@ -294,7 +294,7 @@ impl Realm {
         let body = fields.get(4).and_then(Value::fields).ok_or(60)?;
         let mut service = read_name(&body, 2, 3).ok_or(60)?;
 
-        let (part, reply_key, usage) = if number == AS_REQ {
+        let (part, reply_key, usage) = if message_type == AS_REQ {
             let client = read_name(&body, 2, 1).ok_or(60)?;
             let (_, key) = self.accounts.get(&client).ok_or(6)?;
             let proof = padata
@@ -338,6 +338,7 @@ impl Realm {
             service = Principal::ticket_granting(self.refers_to.as_ref().ok_or(7)?, &self.name);
         }
 
+        // The numbers are the ASN.1 field tags. A reply's message type is its request's plus one.
         let nonce = body.get(7).ok_or(60)?.encoded.to_vec();
         let head = [
             (0, part.key.write()),
@@ -356,7 +357,7 @@ impl Realm {
 
         let fields = [
             (0, asn1::int(VERSION)),
-            (1, asn1::int((number + 1).into())),
+            (1, asn1::int((message_type + 1).into())),
             (3, asn1::string(&part.client.realm)),
             (4, write_name(&part.client)),
             (5, self.issue(&service, &part).ticket),
@@ -367,7 +368,7 @@ impl Realm {
                     .write(),
             ),
         ];
-        Ok(asn1::message(number + 1, &fields))
+        Ok(asn1::message(message_type + 1, &fields))
     }
 }
 

@@ -90,13 +90,11 @@ fn find(
     named: Option<&str>,
     wanted: Option<&Principal>,
 ) -> Option<Contents> {
-    let mut caches = members(
-        keys,
-        members(keys, anchor)?
-            .iter()
-            .find(|member| member.name == collection)?
-            .id,
-    )?;
+    let collection_id = members(keys, anchor)?
+        .iter()
+        .find(|member| member.name == collection)?
+        .id;
+    let mut caches = members(keys, collection_id)?;
 
     let primary = caches.swap_remove(
         caches

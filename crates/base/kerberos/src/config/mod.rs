@@ -107,6 +107,7 @@ impl Config {
             .map_or(config.kdc_timeout, |ms| {
                 Duration::from_millis(ms.min(120_000) as u64)
             });
+        // `parse_boolean` gives 0 for false. Both switches are on unless they are set to that.
         config.dns_lookup_kdc = lookup != Some(0);
         config.dns_canonicalize_hostname = canonicalize != Some(0);
         Ok(config)

@@ -82,7 +82,10 @@ impl Profile {
             .try_for_each(|file| self.read(file, depth + 1))
     }
 
+    /// Adds the relations of one file. `origin` names it in errors, and `depth` is the nesting
+    /// level of its include.
     pub(super) fn parse(&mut self, content: &str, origin: &str, depth: usize) -> Result<(), Error> {
+        // The current section, followed by the open groups.
         let mut path: Vec<String> = Vec::new();
 
         // The name of a group whose opening brace may be on the next line.

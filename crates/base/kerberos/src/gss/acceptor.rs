@@ -75,6 +75,7 @@ impl Acceptor {
                 MAX_TOKEN_BYTES >> 10
             )));
         }
+
         let request = token::unframe(token::REQUEST, token)
             .and_then(ApRequest::read)
             .ok_or_else(|| malformed("token"))?;
@@ -84,6 +85,7 @@ impl Acceptor {
                  a service ticket",
             ));
         }
+
         let (service, ticket) = self.decrypt_ticket(&request)?;
         let client = &ticket.client;
         let now = SystemClock::new().now_ms() / 1000;
@@ -99,6 +101,7 @@ impl Acceptor {
         let authenticator =
             Authenticator::read(&plain).ok_or_else(|| malformed("authenticator"))?;
         self.check(&ticket, &authenticator, &service, now)?;
+
         let flags = authenticator
             .checksum
             .as_ref()
@@ -133,6 +136,7 @@ impl Acceptor {
         if flags & MUTUAL == 0 && request.options & MUTUAL_REQUIRED == 0 {
             return Ok((context, None));
         }
+
         let subkey = Key::random(context.key.enctype())?;
         let sequence = random_number()?;
         let reply = ApReply {
@@ -225,6 +229,8 @@ impl Acceptor {
         }))
     }
 
+    /// Checks a decrypted ticket and its authenticator: the client's name, the times, the transited
+    /// realms and the restrictions. `now` is in seconds.
     fn check(
         &self,
         ticket: &EncTicketPart,

@@ -94,13 +94,14 @@ impl ReplayCache {
             ));
         }
 
-        let share = if self.len < self.max_entries {
+        // Once the cache is full, a client can only replace its own oldest entry, or add its first.
+        let client_limit = if self.len < self.max_entries {
             self.max_per_client
         } else {
             1
         };
 
-        if seen.authenticators.len() <= share {
+        if seen.authenticators.len() <= client_limit {
             self.len += 1;
         } else if let Some((oldest, _)) = seen.authenticators.pop_first() {
             seen.floor = oldest;

@@ -83,6 +83,8 @@ fn query(name: &str) -> Option<Vec<u8>> {
     (name.len() < 254).then_some(query)
 }
 
+/// Returns the hosts and ports of an SRV response, by priority and then by descending weight.
+/// Returns `None` if the response is malformed or not definitive.
 pub(crate) fn parse(message: &[u8]) -> Option<Vec<(String, u16)>> {
     let mut rest = Cursor(message);
     let _id = rest.u16()?;
@@ -91,14 +93,15 @@ pub(crate) fn parse(message: &[u8]) -> Option<Vec<(String, u16)>> {
     let answers = rest.u16()?;
     let _other_counts = rest.u32()?;
 
-    // Only NOERROR and NXDOMAIN are definitive responses.
+    // The mask keeps the response bit and the code. Only NOERROR (0) and NXDOMAIN (3) are
+    // definitive.
     if !matches!(flags & 0x800f, 0x8000 | 0x8003) {
         return None;
     }
 
     for _ in 0..questions {
         read_name(&mut rest, message)?;
-        rest.u32()?;
+        let _type_and_class = rest.u32()?;
     }
 
     let mut found = Vec::new();

@@ -76,21 +76,22 @@ impl KdcClient {
             .send(&client.realm, &request.write(AS_REQ, &[]))
             .await?;
         let mut hints = Vec::new();
-        let mut proven = None;
+        let mut preauth_key = None;
 
         if let Some(demand) = KrbError::read(&answer).filter(|error| error.code == PREAUTH_REQUIRED)
         {
             hints = EtypeInfo::find_all(&demand.padata);
-            let shared = hints
+            let common_enctype = hints
                 .iter()
                 .filter_map(|hint| Enctype::find(hint.enctype))
                 .find(|enctype| enctypes.contains(enctype));
-            if let (None, Some(hint)) = (shared, hints.first()) {
+            // With no type in common, name the account's type in the error if it is not AES.
+            if let (None, Some(hint)) = (common_enctype, hints.first()) {
                 Enctype::require(hint.enctype, &format!("the account {client}"))?;
             }
 
             let key = secret
-                .keys(client, shared.unwrap_or(enctypes[0]), &hints)
+                .keys(client, common_enctype.unwrap_or(enctypes[0]), &hints)
                 .await?
                 .swap_remove(0);
             let timestamp = EncryptedData::new(
@@ -109,7 +110,7 @@ impl KdcClient {
             });
 
             request.nonce = random_number()?;
-            proven = Some(key);
+            preauth_key = Some(key);
             answer = self
                 .transport
                 .send(&client.realm, &request.write(AS_REQ, &padata))
@@ -124,7 +125,7 @@ impl KdcClient {
                 "the KDC has no key for {client} of an AES type that krb5.conf and the keytab \
                  allow; give it AES keys"
             );
-            return Err(if hints.is_empty() && proven.is_some() {
+            return Err(if hints.is_empty() && preauth_key.is_some() {
                 Error::with_kind(Kind::WrongSecret, &text)
             } else {
                 secret.wrong_secret_error(client)
@@ -132,7 +133,8 @@ impl KdcClient {
         }
 
         let reply = self.reply(&answer, AS_REQ, client, service)?;
-        let mut plain = proven.and_then(|key| reply.encrypted.open(&key, Usage::AsReply));
+        // Without pre-authentication, or if its key does not fit, use the reply's encryption type.
+        let mut plain = preauth_key.and_then(|key| reply.encrypted.open(&key, Usage::AsReply));
         if plain.is_none() {
             let enctype =
                 Enctype::require(reply.encrypted.enctype, &format!("the account {client}"))?;

@@ -106,6 +106,7 @@ impl Transport {
         result.map(|(_, answer)| answer)
     }
 
+    /// Returns the attempts to make for a realm's KDCs, from krb5.conf or, if it lists none, DNS.
     async fn locate(
         &self,
         realm: &str,
@@ -126,19 +127,22 @@ impl Transport {
                 .collect(),
         );
 
-        let mut cause = (Kind::Other, "dns_lookup_kdc is off".to_owned());
+        // Why no KDC is known, in case `steps` ends up empty.
+        let mut kind = Kind::Other;
+        let mut cause = "dns_lookup_kdc is off".to_owned();
         if let Some(entry) = entries.first() {
-            cause.1 =
+            cause =
                 format!("\"{entry}\" is not HOST or HOST:PORT, and a KDC proxy is not supported");
         } else if self.config.dns_lookup_kdc {
             let name_servers = (self.name_servers)();
-            cause.1 = format!("DNS has no SRV record _kerberos._tcp.{realm}");
+            cause = format!("DNS has no SRV record _kerberos._tcp.{realm}");
 
             for (service, offered) in [("_tcp", &protocols[..]), ("_udp", &[Protocol::Udp])] {
                 let Some(found) =
                     dns::lookup_srv(&name_servers, &format!("_kerberos.{service}.{realm}")).await
                 else {
-                    cause = (Kind::Transient, "no name server answers".to_owned());
+                    kind = Kind::Transient;
+                    cause = "no name server answers".to_owned();
                     break;
                 };
 
@@ -160,17 +164,16 @@ impl Transport {
                 "add {realm} = {{ kdc = HOST }} to [realms] in {origin}, or set KRB5_CONFIG"
             );
             return Err(Error::with_kind(
-                cause.0,
-                &format!(
-                    "no KDC is known for the realm {realm}: {}; {advice}",
-                    cause.1
-                ),
+                kind,
+                &format!("no KDC is known for the realm {realm}: {cause}; {advice}"),
             ));
         }
 
         Ok(steps)
     }
 
+    /// Starts the attempts one after another, without cancelling earlier ones. Returns the first
+    /// answer, with the attempt that got it.
     async fn race(
         &self,
         realm: &str,
@@ -217,6 +220,7 @@ impl Transport {
                         format!("{address} by TCP ({error})")
                     }
                 }),
+                // A task panicked, or none has finished in time: start the next attempt.
                 Ok(Some(Err(_))) | Err(_) => {}
                 Ok(None) => break,
             }
