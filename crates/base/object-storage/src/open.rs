@@ -119,6 +119,7 @@ fn open_by_class(class: &str, settings: &mut Settings) -> Result<Bucket> {
     (provider.open)(settings).map(Bucket::from_store)
 }
 
+/// Opens a directory path, a `file:` URL, or `SCHEME://BUCKET/FOLDER?OPTIONS`.
 fn open_by_url(url: &str, settings: &mut Settings) -> Result<Bucket> {
     // A mistyped URL, such as `s3:/bucket`, must not become a directory.
     let Some((scheme, rest)) = url
@@ -187,6 +188,7 @@ fn open_by_url(url: &str, settings: &mut Settings) -> Result<Bucket> {
         "" => bucket,
         folder => bucket.with_prefix(&format!("{folder}/")),
     };
+    // Fails if no valid key can start with the folder.
     bucket.full_prefix("")?;
     Ok(bucket)
 }

@@ -90,10 +90,11 @@ impl AwsLogin {
     }
 
     pub(super) fn read(settings: &mut Settings) -> Result<AwsLogin> {
-        settings.check_at_most_one(&[KEYS[0], FILE, CLASS, "credentials"])?;
-        if let Some((access_key_id, secret)) = settings.pair(KEYS[0], KEYS[1])? {
+        let [id_setting, secret_setting, token_setting] = KEYS;
+        settings.check_at_most_one(&[id_setting, FILE, CLASS, "credentials"])?;
+        if let Some((access_key_id, secret)) = settings.pair(id_setting, secret_setting)? {
             let secret_access_key = Secret::new(secret);
-            let session_token = settings.text(KEYS[2]).map(Secret::new);
+            let session_token = settings.text(token_setting).map(Secret::new);
             return Ok(AwsLogin::new(Some(AwsCredentials {
                 access_key_id,
                 secret_access_key,

@@ -88,6 +88,7 @@ pub(crate) fn open(settings: &mut Settings) -> Result<Cloud> {
     };
     let transport = Transport::new(format!("{endpoint}/{container}"), connection, dialect);
 
+    // The transport authenticates and retries, so `object_store` does neither.
     let api = MicrosoftAzureBuilder::new()
         .with_account(account)
         .with_container_name(&container)
@@ -136,6 +137,7 @@ fn add_variables(settings: &mut Settings) -> Result<()> {
     Ok(())
 }
 
+/// Copies the fields of the connection string, if there is one, into the separate settings.
 fn add_connection_string(settings: &mut Settings) -> Result<()> {
     let Some(text) = settings.text(CONNECTION_STRING) else {
         return Ok(());
@@ -182,6 +184,7 @@ fn add_connection_string(settings: &mut Settings) -> Result<()> {
     )
 }
 
+/// Selects the credentials: an account key, a SAS token, a client secret or a role.
 fn login(settings: &mut Settings) -> Result<Login> {
     settings.check_at_most_one(&[KEY, "credentials"])?;
     settings.check_at_most_one(&[SAS, "credentials"])?;

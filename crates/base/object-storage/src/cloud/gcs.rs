@@ -73,6 +73,7 @@ pub(crate) fn open(settings: &mut Settings) -> Result<Cloud> {
     };
     let transport = Transport::new(format!("{endpoint}/{bucket}"), connection, dialect);
 
+    // The transport authenticates and retries, so `object_store` does neither.
     let api = GoogleCloudStorageBuilder::new()
         .with_bucket_name(&bucket)
         .with_base_url(&endpoint)
@@ -105,6 +106,7 @@ fn with_scheme(host: String) -> String {
     }
 }
 
+/// Selects the credential source. Returns `None` for anonymous requests.
 fn source(settings: &mut Settings, is_emulator: bool) -> Result<Option<Source>> {
     settings.check_at_most_one(&[JSON, PATH, DEFAULT, "credentials"])?;
     if let Some(text) = settings.text(JSON) {
@@ -182,6 +184,7 @@ fn parse(text: &str) -> Result<Value, String> {
 }
 
 impl Gcs {
+    /// Gets an access token from the instance metadata service, or with JSON credentials.
     async fn fetch(&self, source: &Source, now_ms: i64) -> Result<Lease<String>, String> {
         let json = match source {
             Source::Json(json) => json.clone(),

@@ -55,7 +55,7 @@ pub struct S3Options {
 
 pub(crate) fn open(settings: &mut Settings) -> Result<Cloud> {
     // Ignore an unreadable profile here: a credential source that needs it reports that.
-    let of_user = |names: &[&str], key: &str| {
+    let from_env_or_profile = |names: &[&str], key: &str| {
         names
             .iter()
             .find_map(|name| variable(name))
@@ -65,11 +65,11 @@ pub(crate) fn open(settings: &mut Settings) -> Result<Cloud> {
     settings.set_if_absent(
         "s3.endpoint.url",
         "AWS_ENDPOINT_URL",
-        of_user(&["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"], "endpoint_url"),
+        from_env_or_profile(&["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"], "endpoint_url"),
     )?;
 
     let endpoint = settings.endpoint("s3.endpoint.url")?;
-    let region = of_user(&["AWS_REGION", "AWS_DEFAULT_REGION"], "region")
+    let region = from_env_or_profile(&["AWS_REGION", "AWS_DEFAULT_REGION"], "region")
         .or_else(|| region_of_host(endpoint.as_deref()?));
     settings.set_if_absent(
         "s3.region",
@@ -88,7 +88,7 @@ pub(crate) fn open(settings: &mut Settings) -> Result<Cloud> {
         connection.max_timeouts = usize::MAX;
     }
 
-    if let Some(path) = of_user(&["AWS_CA_BUNDLE"], "ca_bundle")
+    if let Some(path) = from_env_or_profile(&["AWS_CA_BUNDLE"], "ca_bundle")
         .filter(|_| endpoint.as_ref().is_none_or(|url| url.starts_with("https")))
     {
         let trust: ottla_security::settings::Settings =
@@ -181,10 +181,11 @@ impl S3Options {
         let endpoint = settings::endpoint(&endpoint).map_err(invalid)?;
 
         // Virtual-hosted style does not work with an IP address.
-        let in_host = settings::endpoint(&endpoint.replacen("://", &format!("://{bucket}."), 1))
-            .ok()
-            .filter(|_| !self.is_path_style);
-        let url = in_host.unwrap_or_else(|| format!("{endpoint}/{bucket}"));
+        let virtual_hosted_url =
+            settings::endpoint(&endpoint.replacen("://", &format!("://{bucket}."), 1))
+                .ok()
+                .filter(|_| !self.is_path_style);
+        let url = virtual_hosted_url.unwrap_or_else(|| format!("{endpoint}/{bucket}"));
 
         let transport = Transport::new(
             url.clone(),
@@ -199,17 +200,19 @@ impl S3Options {
             },
         );
 
-        let nobody = AwsCredential {
+        let no_credentials = AwsCredential {
             key_id: String::new(),
             secret_key: String::new(),
             token: None,
         };
 
+        // The transport signs and retries, so `object_store` does neither. `url` already includes
+        // the bucket, and the virtual-hosted style keeps it from being added again.
         let api = AmazonS3Builder::new()
             .with_bucket_name(&bucket)
             .with_endpoint(url)
             .with_virtual_hosted_style_request(true)
-            .with_credentials(Arc::new(StaticCredentialProvider::new(nobody)))
+            .with_credentials(Arc::new(StaticCredentialProvider::new(no_credentials)))
             .with_skip_signature(true)
             .with_retry(no_retries())
             .with_http_connector(transport.clone());

@@ -226,6 +226,7 @@ impl Transport {
 }
 
 impl Shared {
+    /// Sends a request, and retries transient failures within the limits of the connection.
     async fn send(self: &Arc<Self>, mut request: Request<Bytes>) -> Result<Response<Bytes>> {
         if [Method::PUT, Method::POST].contains(request.method()) {
             let length = HeaderValue::from(request.body().len());
@@ -341,6 +342,8 @@ impl Shared {
         Ok(signed.map(|_| request.body().clone()))
     }
 
+    /// Sends `signed`, the authenticated form of `request`, once, and reads and checks the
+    /// response.
     async fn exchange(
         &self,
         request: &Request<Bytes>,
@@ -477,24 +480,24 @@ impl Shared {
             .and_then(|code| code.to_str().ok())
             .map(str::to_owned);
         let code = xml_text(&text, "Code").or(of_header).unwrap_or_default();
-        let mut said = format!("{} answered {}", self.server, response.status());
+        let mut summary = format!("{} answered {}", self.server, response.status());
 
         for detail in [&code, &xml_text(&text, "Message").unwrap_or_default()]
             .into_iter()
             .filter(|detail| !detail.is_empty())
         {
-            said = format!("{said}: {}", excerpt(detail));
+            summary = format!("{summary}: {}", excerpt(detail));
         }
 
         let advised = |kind, advice: &str| {
-            Error::new(kind, format!("{}; {advice}", said.trim_end_matches('.')))
+            Error::new(kind, format!("{}; {advice}", summary.trim_end_matches('.')))
         };
         let is_conditional = CONDITIONAL_HEADERS
             .iter()
             .any(|name| request.headers().contains_key(*name));
         let is_write = [Method::PUT, Method::POST].contains(request.method());
         let is_list = request.extensions().get() == Some(&ExpectedResponse::List);
-        let may_pass =
+        let is_transient =
             matches!(status, 408 | 429 | 500 | 502..) || TRANSIENT_CODES.contains(&code.as_str());
 
         let mut error = match (status, code.as_str(), self.dialect.advice(response)) {
@@ -506,7 +509,7 @@ impl Shared {
                 conflict()
             }
             (404, "NoSuchKey" | "BlobNotFound", _) if !is_write && !is_list => not_found(),
-            _ if may_pass => advised(
+            _ if is_transient => advised(
                 ErrorKind::Unavailable,
                 "check the store's health if this persists",
             ),
@@ -541,7 +544,7 @@ impl Shared {
         };
         error.answer = Some(ErrorResponse { status, code });
 
-        if may_pass {
+        if is_transient {
             Failure::Transient(error)
         } else {
             Failure::Final(error)
