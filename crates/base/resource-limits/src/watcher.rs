@@ -58,11 +58,15 @@ fn sample(stat: &File) -> Option<Sample> {
     })
 }
 
+/// Polls the memory use of the process, and blames the jobs that cause a surge or an abort.
 fn watch(stat: &File) {
-    let bytes = (memory_limit() / 3).clamp(MIN_BLAME_BYTES, MAX_BLAME_BYTES);
-    let pages = (bytes / rustix::param::page_size()) as u64;
-    let reason = format!("its memory had just grown by over {} MiB", bytes >> 20);
-    let Some(mut growth) = sample(stat).map(|now| MemorySurge::new(pages / 8, now)) else {
+    let blame_bytes = (memory_limit() / 3).clamp(MIN_BLAME_BYTES, MAX_BLAME_BYTES);
+    let blame_pages = (blame_bytes / rustix::param::page_size()) as u64;
+    let reason = format!(
+        "its memory had just grown by over {} MiB",
+        blame_bytes >> 20
+    );
+    let Some(mut growth) = sample(stat).map(|now| MemorySurge::new(blame_pages / 8, now)) else {
         return;
     };
 
@@ -92,15 +96,13 @@ fn watch(stat: &File) {
         let pages_attributed_to_job = |account: &Account| {
             growth.pages_attributed_to_job(account.faults.load(Ordering::Relaxed), now)
         };
-        for account in if was_growing {
-            Account::all()
-        } else {
-            Vec::new()
-        } {
-            if pages_attributed_to_job(&account) >= pages {
-                account.blame(&reason)
-            } else {
-                account.clear_blame()
+        if was_growing {
+            for account in Account::all() {
+                if pages_attributed_to_job(&account) >= blame_pages {
+                    account.blame(&reason)
+                } else {
+                    account.clear_blame()
+                }
             }
         }
 
@@ -115,7 +117,8 @@ fn watch(stat: &File) {
             at_fault.iter().for_each(|account| {
                 account.blame("it aborted, as after a stack overflow or a failed allocation")
             });
-            return IS_ABORTING.store(false, Ordering::SeqCst);
+            IS_ABORTING.store(false, Ordering::SeqCst);
+            return;
         }
     }
 }
