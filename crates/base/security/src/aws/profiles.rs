@@ -95,9 +95,9 @@ pub fn parse_aws_profiles(
     let mut sections = BTreeMap::<String, AwsProfile>::new();
     let mut section = None;
     let mut indent_of_setting = None;
-    for (number, whole) in (1..).zip(text.lines().flat_map(|line| line.split('\r'))) {
-        let line = without_comment(whole).trim();
-        let indent = whole.len() - whole.trim_start().len();
+    for (number, raw_line) in (1..).zip(text.lines().flat_map(|line| line.split('\r'))) {
+        let line = without_comment(raw_line).trim();
+        let indent = raw_line.len() - raw_line.trim_start().len();
 
         // Skip blank lines and indented sub-settings, such as those under `s3 =`.
         if line.is_empty()

@@ -152,6 +152,7 @@ impl Provider {
         }
     }
 
+    /// Gets the base credentials, then assumes each role of the chain in turn.
     async fn fetch(&self, now_ms: i64) -> Result<Lease<AwsCredentials>, String> {
         let profiles = Profiles::load()?;
         let Source { first, roles } = self.source(&profiles)?;

@@ -72,6 +72,7 @@ pub enum AwsSource {
 }
 
 impl AwsSource {
+    /// Returns `None` if this source is not configured.
     fn read(self, profiles: &Profiles) -> Result<Option<Source>, String> {
         let java = java_properties::all().map_err(|error| error.0)?;
         let option = |name: &str| {
@@ -110,12 +111,12 @@ impl AwsSource {
                 ));
             }
             AwsSource::Profile => {
-                let usual = profiles
+                let default_profile = profiles
                     .get("default")
                     .is_some_and(has_credentials)
                     .then(|| "default".to_owned());
                 return profiles::profile_name_from_env()
-                    .or(usual)
+                    .or(default_profile)
                     .map(|name| Source::from_profile(profiles, &name))
                     .transpose();
             }
@@ -217,14 +218,16 @@ fn read_chain_step(
             return Err(unsupported(&format!("authentication with {key}")));
         }
 
-        let lack = match has_shell_syntax(profile) {
+        let no_keys_message = match has_shell_syntax(profile) {
             true => {
                 "its keys are written for a shell: remove export, set or $Env: before their names, \
                  and the quotes"
             }
             false => "it has no credentials: add aws_access_key_id, role_arn or credential_process",
         };
-        return Ok(ChainStep::End(BaseSource::Keys(keys()?.ok_or(lack)?)));
+        return Ok(ChainStep::End(BaseSource::Keys(
+            keys()?.ok_or(no_keys_message)?,
+        )));
     };
 
     if value("mfa_serial").is_some() {

@@ -101,6 +101,8 @@ impl Directory {
         Directory::change(path, revoked, request, Renewal::All)
     }
 
+    /// Under the lock, creates or loads the state, revokes the holders in `revoked`, adds the
+    /// requested hosts and users, and writes the files.
     fn change(
         path: &Path,
         revoked: &[&str],
@@ -126,6 +128,7 @@ impl Directory {
                 path.display()
             )));
         }
+
         create_folder(&path).map_err(io_error("create", &path))?;
         let _lock = lock(&path)?;
 
@@ -135,6 +138,7 @@ impl Directory {
         state.advertised_host = state
             .advertised_host
             .or_else(|| hosts.iter().find(|host| !host.starts_with('*')).cloned());
+        // An invalid alias is skipped, whereas an invalid host is an error.
         request
             .aliases
             .iter()
@@ -157,6 +161,7 @@ impl Directory {
             .into_iter()
             .try_for_each(|user| directory.state.add_user(user))?;
         directory.write(request, renewal)?;
+
         for user in revoked.iter().filter(|user| {
             needs_no_escaping(user) && !directory.state.passwords.contains_key(**user)
         }) {
@@ -373,6 +378,8 @@ impl Directory {
         })
     }
 
+    /// Issues the certificates that `renewal` calls for, and writes the state and the generated
+    /// files. Keeps a `server.properties` that the user has edited.
     fn write(&mut self, request: &Request<'_>, renewal: Renewal) -> Result<(), CertificatesError> {
         let authority = &self.state.authority;
         let issue = |holder: &str, hosts: &[&str], file: PathBuf| {
@@ -385,12 +392,12 @@ impl Directory {
         };
 
         let node_file = self.server_folder().join("server.pem");
-        let of_node = issue(NODE_USER, &self.hosts(), node_file)?;
+        let node_certificate = issue(NODE_USER, &self.hosts(), node_file)?;
         let users = self.state.passwords.keys();
-        let of_users =
+        let user_certificates =
             users.map(|user| issue(user, &[], self.user_folder(user).join("client.pem")));
-        let of_users = of_users.collect::<Result<Vec<_>, _>>()?;
-        let list = authority.revocation_list(
+        let user_certificates = user_certificates.collect::<Result<Vec<_>, _>>()?;
+        let revocation_list = authority.revocation_list(
             self.state.ledger.revoked_serials(),
             Validity::days(CA_VALIDITY_DAYS),
         )?;
@@ -403,22 +410,22 @@ impl Directory {
             .passwords
             .keys()
             .map(String::as_str)
-            .zip(&of_users)
-            .chain([(NODE_USER, &of_node)])
+            .zip(&user_certificates)
+            .chain([(NODE_USER, &node_certificate)])
         {
             self.state
                 .ledger
                 .note(holder, issued.certificate.as_bytes());
         }
 
-        let mut of_nodes = files::node_files(&self.state, &of_node, list);
-        let found = fs::read(self.server_folder().join("server.properties"));
+        let mut server_files = files::node_files(&self.state, &node_certificate, revocation_list);
+        let old_properties = fs::read(self.server_folder().join("server.properties"));
         let may_be_cluster = request.hosts.len() >= 3
-            || found
-                .as_ref()
-                .is_ok_and(|found| text::decode(found).contains(files::CLUSTER_REPLICAS));
-        self.has_edited_properties =
-            found.is_ok_and(|found| Some(hash(&found)) != self.state.properties_hash);
+            || old_properties.as_ref().is_ok_and(|old_properties| {
+                text::decode(old_properties).contains(files::CLUSTER_REPLICAS)
+            });
+        self.has_edited_properties = old_properties
+            .is_ok_and(|old_properties| Some(hash(&old_properties)) != self.state.properties_hash);
 
         if !self.has_edited_properties {
             let properties = files::server_properties(
@@ -427,13 +434,13 @@ impl Directory {
                 may_be_cluster,
             );
             self.state.properties_hash = Some(hash(properties.as_bytes()));
-            of_nodes.push(("server.properties", properties));
+            server_files.push(("server.properties", properties));
         }
 
         write_folder(&self.path, vec![(STATE_FILE, self.state.to_json())])?;
-        write_folder(&self.server_folder(), of_nodes)?;
+        write_folder(&self.server_folder(), server_files)?;
 
-        for ((user, password), issued) in self.state.passwords.iter().zip(of_users) {
+        for ((user, password), issued) in self.state.passwords.iter().zip(user_certificates) {
             let folder = self.user_folder(user);
             write_folder(
                 &folder,

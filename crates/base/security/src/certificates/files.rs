@@ -222,6 +222,7 @@ ssl.ca.location={folder}/ca.pem
 "
     );
 
+    // The contents are in the order of the names in `USER_FILES`.
     USER_FILES
         .into_iter()
         .zip([

@@ -165,6 +165,7 @@ fn spawn_error_message(words: &[String], error: &std::io::Error) -> String {
     }
 }
 
+/// Runs the program `words[0]` for at most `limit`, and returns its standard output.
 async fn execute(words: &[String], limit: Duration) -> Result<Secret, String> {
     let mut command = Command::new(words.first().map_or("", String::as_str));
     command
@@ -178,12 +179,13 @@ async fn execute(words: &[String], limit: Duration) -> Result<Secret, String> {
         .map_err(|error| spawn_error_message(words, &error))?;
     let mut output = Vec::new();
     let mut errors = Vec::new();
-    let pipes = (child.stdout.take(), child.stderr.take());
+    let (stdout, stderr) = (child.stdout.take(), child.stderr.take());
     let too_much = || format!("printed more than {} MiB", MAX_OUTPUT_BYTES >> 20);
 
     let work = async {
         let reading =
-            async { tokio::try_join!(read(pipes.0, &mut output), read(pipes.1, &mut errors)) };
+            async { tokio::try_join!(read(stdout, &mut output), read(stderr, &mut errors)) };
+        // A process that the program started may keep the pipes open after the program exits.
         let draining = async {
             let _ = child.wait().await;
             sleep(DRAIN_TIMEOUT).await;

@@ -184,7 +184,8 @@ impl ClientInner {
         }
     }
 
-    /// Sends the request. Returns the response head, and when the connection was obtained.
+    /// Sends the request. Returns the response head, and when the connection was obtained. With
+    /// `tracks_progress`, the response timeout expires only once sending has stalled.
     async fn begin(
         &self,
         mut request: Request<Bytes>,

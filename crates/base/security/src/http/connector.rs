@@ -83,6 +83,7 @@ impl Connector {
         }
     }
 
+    /// Connects to the host of `url`, through `proxy` if given, and adds TLS for a secure URL.
     fn connect<'a>(&'a self, url: &'a Uri, proxy: Option<&'a Proxy>) -> ConnectFuture<'a> {
         let (host, port) = host_and_port(url).unwrap_or_default();
         let is_forwarded = self.forwarding_proxy(url).is_some();

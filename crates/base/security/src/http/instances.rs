@@ -117,13 +117,14 @@ impl Instances {
 
         let mut outcomes = Vec::new();
         let mut has_response = false;
-        while let Some((index, is_limited)) = turns.pop_front() {
+        while let Some((index, has_connect_limit)) = turns.pop_front() {
             let mut request = requests[index].clone();
-            if is_limited {
+            if has_connect_limit {
                 request
                     .extensions_mut()
                     .insert(ConnectLimit(FIRST_CONNECT_LIMIT));
             } else if has_response {
+                // Second attempts are queued last, and are needed only if no instance responded.
                 break;
             }
 
@@ -138,7 +139,7 @@ impl Instances {
                 }
                 Err(error) if error.kind.may_have_arrived() => !is_repeatable,
                 // The network may just be slow. If no other responds, it gets the whole timeout.
-                Err(_) if is_limited && began.elapsed() >= FIRST_CONNECT_LIMIT => {
+                Err(_) if has_connect_limit && began.elapsed() >= FIRST_CONNECT_LIMIT => {
                     turns.push_back((index, false));
                     continue;
                 }

@@ -99,7 +99,7 @@ impl Proxy {
             java.get(&format!("{scheme}.{name}"))
                 .filter(|option| !option.value.is_empty())
         };
-        if let Some(named) = option("proxyHost") {
+        if let Some(proxy_host) = option("proxyHost") {
             let port = option("proxyPort")
                 .map_or(Ok(if scheme == "https" { 443 } else { 80 }), |port| {
                     port.value.parse()
@@ -113,21 +113,19 @@ impl Proxy {
             });
 
             let server = port.map(|port| Server {
-                host: named.value.clone(),
+                host: proxy_host.value.clone(),
                 port,
                 login: login.map(Secret::new),
             });
             let proxy = Proxy {
-                source: named.to_string(),
+                source: proxy_host.to_string(),
                 is_preferred: true,
                 server: server.map_err(|_| "proxyPort is not a port"),
             };
-            return (!is_non_proxy_host(
-                java.get("http.nonProxyHosts")
-                    .map(|list| list.value.as_str()),
-                host,
-            ))
-            .then_some(proxy);
+            let exempt = java
+                .get("http.nonProxyHosts")
+                .map(|list| list.value.as_str());
+            return (!is_non_proxy_host(exempt, host)).then_some(proxy);
         }
 
         // Ignore `HTTP_PROXY`: it is usually meant for other programs, and a plaintext proxy could
@@ -136,13 +134,15 @@ impl Proxy {
             return None;
         }
 
-        let either = |name: &str| {
+        let variable_in_either_case = |name: &str| {
             [name.to_owned(), name.to_uppercase()]
                 .into_iter()
                 .find_map(|name| Some((variable(&name)?, name)))
         };
-        let (url, source) = either("https_proxy")?;
-        let exempt = either("no_proxy").map(|(list, _)| list).unwrap_or_default();
+        let (url, source) = variable_in_either_case("https_proxy")?;
+        let exempt = variable_in_either_case("no_proxy")
+            .map(|(list, _)| list)
+            .unwrap_or_default();
         (!is_no_proxy_host(&exempt, host, port)).then(|| Proxy {
             source,
             is_preferred: false,

@@ -16,6 +16,7 @@ pub(super) async fn connect(
     port: u16,
 ) -> io::Result<()> {
     let refused = |problem: &str| Err(io::Error::new(ErrorKind::PermissionDenied, problem));
+    // Version 5, the number of methods, and the methods: 0 is none, 2 is user and password.
     let methods: &[u8] = if login.is_some() {
         &[5, 2, 0, 2]
     } else {
@@ -23,6 +24,7 @@ pub(super) async fn connect(
     };
     socket.write_all(methods).await?;
 
+    // The proxy answers with its version and the method that it chose.
     match (socket.read_u16().await?.to_be_bytes(), login) {
         ([5, 0], _) => {}
         ([5, 2], Some((user, password))) => {
@@ -46,6 +48,7 @@ pub(super) async fn connect(
         _ => return refused("the proxy does not speak SOCKS5: check its port"),
     }
 
+    // The request is the version, CONNECT (1), a reserved byte, and the address with its type.
     let (kind, address) = match host.parse() {
         Ok(IpAddr::V4(address)) => (1, address.octets().to_vec()),
         Ok(IpAddr::V6(address)) => (4, address.octets().to_vec()),
@@ -55,6 +58,7 @@ pub(super) async fn connect(
         .write_all(&[vec![5, 1, 0, kind], address, port.to_be_bytes().to_vec()].concat())
         .await?;
 
+    // The reply has the same layout, with a status (0 for success) in place of the command.
     let address_bytes = match socket.read_u32().await?.to_be_bytes() {
         [5, 0, _, 1] => 4,
         [5, 0, _, 4] => 16,
@@ -66,6 +70,7 @@ pub(super) async fn connect(
         }
     };
 
+    // Discard the bound address and its 2-byte port.
     socket
         .read_exact(&mut vec![0; address_bytes + 2])
         .await

@@ -96,6 +96,7 @@ impl Jwks {
 }
 
 impl Key {
+    /// Returns `None` for a key that is malformed, unsupported or not meant for signatures.
     fn parse(json: &Value) -> Option<Key> {
         let text = |name: &str| json[name].as_str();
         let may_verify = json["key_ops"]
@@ -119,6 +120,7 @@ impl Key {
             number(name)
                 .and_then(|number| Some([vec![0; len.checked_sub(number.len())?], number].concat()))
         };
+        // The prefix 4 marks an uncompressed point (SEC 1).
         let point = |len| Some([vec![4], padded("x", len)?, padded("y", len)?].concat());
         let curve = text("crv").unwrap_or_default().to_owned();
 

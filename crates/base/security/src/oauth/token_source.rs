@@ -60,6 +60,7 @@ impl TokenSource {
         module: &LoginModule,
         retriever: &dyn Fn() -> Result<Retriever, SettingError>,
     ) -> Result<TokenSource, SettingError> {
+        // These are read only to reject unsupported classes.
         JWT_RETRIEVER.read(settings)?;
         JWT_VALIDATOR.read(settings)?;
 

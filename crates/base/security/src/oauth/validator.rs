@@ -197,6 +197,8 @@ impl Validator {
 
     pub(crate) fn validate(&self, token: &str, now_ms: i64) -> Result<ValidatedToken, BadToken> {
         let jwt = Jwt::parse(token)?;
+        // Strimzi's rules check everything. The others leave the name and the times to this
+        // function, and differ in the claim that gives the start of validity.
         let start_claim = match &self.rules {
             Rules::Signed(rules) => rules.check(&jwt).map(|()| "nbf")?,
             Rules::Unsecured(rules) => rules.check(&jwt).map(|()| "iat")?,

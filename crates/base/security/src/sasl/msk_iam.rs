@@ -62,7 +62,7 @@ impl MskIam {
         settings: &Settings,
         mechanism: &str,
     ) -> Result<Option<MskIam>, SettingError> {
-        let names = |class| {
+        let is_handler = |class| {
             [LOGIN_HANDLER.key, CLIENT_HANDLER.key]
                 .iter()
                 .any(|key| settings.text(key) == Some(class))
@@ -70,8 +70,8 @@ impl MskIam {
 
         let handler = match mechanism {
             MECHANISM => HANDLER,
-            "OAUTHBEARER" if names(OAUTH_HANDLER) => OAUTH_HANDLER,
-            _ if names(HANDLER) => {
+            "OAUTHBEARER" if is_handler(OAUTH_HANDLER) => OAUTH_HANDLER,
+            _ if is_handler(HANDLER) => {
                 return Err(
                     settings.error("sasl.mechanism", format!("{HANDLER} needs {MECHANISM}"))
                 );
@@ -79,13 +79,14 @@ impl MskIam {
             _ => return Ok(None),
         };
 
-        if mechanism == MECHANISM && names(OAUTH_HANDLER) {
+        if mechanism == MECHANISM && is_handler(OAUTH_HANDLER) {
             return Err(settings.error(
                 "sasl.mechanism",
                 format!("{OAUTH_HANDLER} needs OAUTHBEARER"),
             ));
         }
 
+        // Reading a class property rejects an unsupported class.
         for property in [LOGIN, LOGIN_HANDLER, CLIENT_HANDLER]
             .iter()
             .filter(|property| settings.text(property.key) != Some(handler))
@@ -191,6 +192,7 @@ pub(super) fn check_reply(reply: &[u8]) -> Result<(), String> {
     }
 }
 
+/// Builds the credential provider from the JAAS options of aws-msk-iam-auth.
 fn provider(module: &LoginModule, process_limit: Duration) -> Result<Provider, String> {
     // Reject unknown options: a misspelled awsProfileName would select the wrong identity.
     let known = || OTHER_OPTIONS.into_iter().chain(ROLE_OPTIONS);
@@ -224,8 +226,11 @@ fn provider(module: &LoginModule, process_limit: Duration) -> Result<Provider, S
     let number = |name, default: u32| options.number(name, default).map_err(|error| error.0);
 
     let identity = identity(module)?;
-    let is_usual = matches!(identity, Identity::DefaultChain);
-    match (flag("awsAddDefaultProviders", is_usual)?, is_usual) {
+    let is_default_chain = matches!(identity, Identity::DefaultChain);
+    match (
+        flag("awsAddDefaultProviders", is_default_chain)?,
+        is_default_chain,
+    ) {
         (true, false) => {
             return Err(
                 "awsAddDefaultProviders=true is not supported, because it falls back to another \

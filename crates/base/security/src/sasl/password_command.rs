@@ -50,6 +50,7 @@ impl PasswordCommand {
         } else {
             jaas::PLAIN_MODULE
         });
+        // If the mechanism's own module has no options, use any module that names a user.
         let module = context
             .modules
             .iter()

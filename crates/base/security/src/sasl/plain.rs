@@ -69,7 +69,7 @@ impl PlainServer {
             ));
         }
 
-        // Compare even for unknown users, so that timing does not reveal which users exist.
+        // A JAAS password that was imported into the store is checked only there.
         let is_imported = |listed: &Secret| {
             self.store
                 .as_ref()
@@ -79,11 +79,12 @@ impl PlainServer {
             .passwords
             .get(user)
             .filter(|listed| !is_imported(listed));
-        let is_listed = expected
+        // Compare even for unknown users, so that timing does not reveal which users exist.
+        let matches_jaas = expected
             .unwrap_or(&Secret::new(""))
             .matches(password.as_bytes());
 
-        if !is_listed {
+        if !matches_jaas {
             let verified = self
                 .store
                 .as_ref()
@@ -106,6 +107,6 @@ impl PlainServer {
             reply: Vec::new(),
             login: Login::from_user(user),
         };
-        Ok((done, !is_listed))
+        Ok((done, !matches_jaas))
     }
 }

@@ -119,6 +119,7 @@ impl SaslServer {
         Ok(all)
     }
 
+    /// Sets up one mechanism of a listener. OAUTHBEARER is not ready until its keys are loaded.
     fn prepare(
         &mut self,
         mechanism: Mechanism,
@@ -135,6 +136,7 @@ impl SaslServer {
                 java_class::LOGIN,
                 java_class::LOGIN_HANDLER,
             ] {
+                // Fails if the class is not supported.
                 property.read(settings)?;
             }
         }
@@ -173,8 +175,9 @@ impl SaslServer {
                     return Err(SettingError(format!("listener {listener} has {no_users}")));
                 }
 
-                self.warnings
-                    .extend((!server.has_users()).then_some(no_users));
+                if !server.has_users() {
+                    self.warnings.push(no_users);
+                }
                 Authenticator::Plain(Arc::new(server))
             }
             Mechanism::Scram(mechanism) => Authenticator::Scram(Arc::new(ScramServer::new(

@@ -160,8 +160,8 @@ impl UserStore {
         }
 
         let fingerprint = self.fingerprint(user, password);
-        let last = self.verified.lock().get(user).cloned();
-        if last.is_some_and(|(key, known)| {
+        let last_login = self.verified.lock().get(user).cloned();
+        if last_login.is_some_and(|(key, known)| {
             known == fingerprint
                 && stored
                     .iter()
@@ -170,22 +170,15 @@ impl UserStore {
             return Some(true);
         }
 
-        for (
-            mechanism,
-            ScramUser {
+        for (mechanism, credential) in stored {
+            let ScramUser {
                 salt,
                 stored_key,
                 iterations,
                 ..
-            },
-        ) in stored
-        {
-            if bool::from(
-                Keys::derive(mechanism, password, salt, iterations)
-                    .user
-                    .stored_key[..]
-                    .ct_eq(&stored_key[..]),
-            ) {
+            } = credential;
+            let derived = Keys::derive(mechanism, password, salt, iterations);
+            if bool::from(derived.user.stored_key[..].ct_eq(&stored_key[..])) {
                 self.verified
                     .lock()
                     .insert(user.to_owned(), (stored_key, fingerprint));

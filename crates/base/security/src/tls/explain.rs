@@ -9,6 +9,7 @@ use super::keys::{self, Keys};
 use super::protocols::Protocols;
 use crate::x509::certificate::{Certificate, EXPIRED, Side, expired_on, not_valid_before};
 
+/// Describes a handshake error as seen from `side`, whose own certificates are `keys`.
 pub(super) fn describe_tls_error(
     error: &Error,
     side: Side,

@@ -323,6 +323,7 @@ impl LoadedConfigs {
             ))
         };
 
+        // `None` if any certificate is acceptable, so there are warnings only if all are refused.
         let refusals: Option<Vec<String>> = keys
             .0
             .iter()

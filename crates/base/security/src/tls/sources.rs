@@ -319,22 +319,23 @@ impl<'a> RawStore<'a> {
 }
 
 impl<'a> StoreSource<'a> {
+    /// Reads the one of the alternative `properties` that is set. It is an error to set several.
     fn read(
         settings: &'a Settings,
         properties: &[&'static str],
     ) -> Result<Option<StoreSource<'a>>, SettingError> {
-        let mut set: Vec<_> = properties
+        let mut configured: Vec<_> = properties
             .iter()
             .filter_map(|property| Some((*property, settings.text(property)?)))
             .collect();
 
         // A listener's own source replaces the one for all listeners, whatever its form.
         let is_own = |(property, _): &(&str, &str)| settings.name(property) != *property;
-        if set.iter().any(is_own) {
-            set.retain(is_own);
+        if configured.iter().any(is_own) {
+            configured.retain(is_own);
         }
 
-        match set[..] {
+        match configured[..] {
             // In librdkafka, `probe` means the system CAs.
             [] | [("ssl.ca.location", "probe")] => Ok(None),
             [(one, _), (other, _), ..] => Err(conflict_error(settings, one, other)),

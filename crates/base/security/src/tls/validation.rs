@@ -81,6 +81,7 @@ impl TlsUsage<'_> {
         Ok(doubt)
     }
 
+    /// Checks that connections that work with the `old` stores also work with the `new` ones.
     pub(super) fn check_change(
         &self,
         old: &TlsStores,
@@ -108,6 +109,7 @@ impl TlsUsage<'_> {
                 verify_against_truststore(&old_trust, &old.keys.content, *side, CrlCheck::Nothing)
                     .is_ok()
             }) {
+                // Nodes switch at different times, so old and new stores must accept each other.
                 let mut pairs = vec![(&new_trust, old, CrlCheck::Coverage)];
                 if !new.has_same_keystore(old) && self.sides().contains(&side) {
                     pairs.extend([
@@ -115,10 +117,12 @@ impl TlsUsage<'_> {
                         (&old_trust, new, CrlCheck::Nothing),
                     ]);
                 }
-                let all = pairs.into_iter().try_for_each(|(trust, holder, demand)| {
-                    verify_against_truststore(trust, &holder.keys.content, side, demand)
-                });
-                all.map_err(|problem| {
+                let verified = pairs
+                    .into_iter()
+                    .try_for_each(|(trust, holder, crl_check)| {
+                        verify_against_truststore(trust, &holder.keys.content, side, crl_check)
+                    });
+                verified.map_err(|problem| {
                     SettingError(format!("other brokers could no longer connect: {problem}"))
                 })?;
             }
@@ -135,6 +139,7 @@ impl TlsUsage<'_> {
             .collect()
     }
 
+    /// Checks that the new keystore can take the place of the old one.
     fn check_new_keys(
         &self,
         old: &TlsStores,
@@ -429,6 +434,7 @@ fn check_same_names(settings: &Settings, old: &Keys, new: &Keys) -> Result<(), S
             .map(Identity::certificate)
             .filter(|new| allows_dn || new.subject == old.subject);
 
+        // `None`: there is no successor. `Some(Some(_))`: every successor lacks an old name.
         match successors.map(lost_name).min_by_key(Option::is_some) {
             None => {
                 return refuse(

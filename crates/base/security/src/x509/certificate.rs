@@ -249,20 +249,28 @@ impl PublicKey {
 
 impl Extensions {
     fn add(&mut self, extension: &X509Extension<'_>) {
-        /// Key usage, alternative names, basic constraints, policy constraints, extended key usage.
+        const KEY_USAGE: &str = "2.5.29.15";
+        const ALTERNATIVE_NAMES: &str = "2.5.29.17";
+        const BASIC_CONSTRAINTS: &str = "2.5.29.19";
+        const NAME_CONSTRAINTS: &str = "2.5.29.30";
+        const DISTRIBUTION_POINTS: &str = "2.5.29.31";
+        const POLICY_CONSTRAINTS: &str = "2.5.29.36";
+        const EXTENDED_KEY_USAGE: &str = "2.5.29.37";
+
+        /// Extensions that count as not understood if they do not parse, even if not critical.
         const RESTRICTING_EXTENSION_OIDS: [&str; 5] = [
-            "2.5.29.15",
-            "2.5.29.17",
-            "2.5.29.19",
-            "2.5.29.36",
-            "2.5.29.37",
+            KEY_USAGE,
+            ALTERNATIVE_NAMES,
+            BASIC_CONSTRAINTS,
+            POLICY_CONSTRAINTS,
+            EXTENDED_KEY_USAGE,
         ];
 
         let oid = ber::oid(extension.oid.as_bytes()).unwrap_or_default();
         match oid.as_str() {
-            "2.5.29.17" => self.encoded_alternative_names = Some(extension.value.to_vec()),
-            "2.5.29.30" => self.name_constraints = Some(extension.value.to_vec()),
-            "2.5.29.31" => self.distribution_points = extension.value.to_vec(),
+            ALTERNATIVE_NAMES => self.encoded_alternative_names = Some(extension.value.to_vec()),
+            NAME_CONSTRAINTS => self.name_constraints = Some(extension.value.to_vec()),
+            DISTRIBUTION_POINTS => self.distribution_points = extension.value.to_vec(),
             _ => {}
         }
 
@@ -274,7 +282,7 @@ impl Extensions {
                 (self.is_authority, self.max_path_length) = (basic.ca, basic.path_len_constraint)
             }
             // Name constraints and CRL distribution points are decoded where they are used.
-            _ if ["2.5.29.30", "2.5.29.31"].contains(&oid.as_str()) => {}
+            _ if [NAME_CONSTRAINTS, DISTRIBUTION_POINTS].contains(&oid.as_str()) => {}
             ParsedExtension::KeyUsage(usage) => {
                 self.forbids_signing_certificates = !usage.key_cert_sign();
                 self.forbids_signing_lists = !usage.crl_sign();

@@ -43,6 +43,7 @@ pub(crate) fn check(
         return Ok(());
     }
 
+    // A name can equal the host and still not match, such as an IP address given as a DNS name.
     let names: Vec<String> = names.iter().map(AlternativeName::text).collect();
     Err(
         if names.is_empty() || names.iter().any(|name| name == host) {

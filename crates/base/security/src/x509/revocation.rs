@@ -183,6 +183,8 @@ impl Revocations {
                 .iter()
                 .filter(|list| list.issuer == certificate.issuer)
                 .collect();
+            // The leaf needs a CRL unless the lists are partial. Any certificate below the anchor
+            // needs one if the lists cover authorities, or if its issuer has a list.
             let needs_list = issuer.is_some()
                 && ((at == 0 && !self.are_partial) || self.cover_authorities || !lists.is_empty());
 

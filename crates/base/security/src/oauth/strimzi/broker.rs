@@ -37,6 +37,7 @@ impl Rules {
         settings: &Settings,
         module: &LoginModule,
     ) -> Result<Rules, SettingError> {
+        // These are read only to reject unsupported classes.
         LOGIN.read(settings)?;
         if !client::is_named(settings) {
             LOGIN_HANDLER.read(settings)?;
@@ -60,6 +61,7 @@ impl Rules {
             ));
         }
 
+        // Only the default value of these options is supported.
         let defaults = [
             ("access.token.is.jwt", true),
             ("enable.metrics", false),

@@ -42,7 +42,7 @@ pub(crate) fn build_token_source(
     module: &LoginModule,
 ) -> Result<(TokenSource, LoginModule), SettingError> {
     // Ignore the environment if Kafka's own properties are set, so it cannot redirect the secret.
-    let has_kafkas_names = settings
+    let has_kafka_properties = settings
         .text(TOKEN_URL)
         .or(retriever::client_id(settings, module))
         .is_some();
@@ -51,17 +51,17 @@ pub(crate) fn build_token_source(
         settings,
         module,
         &[CLIENT_OPTIONS],
-        if has_kafkas_names {
+        if has_kafka_properties {
             EnvPrecedence::Ignored
         } else {
             EnvPrecedence::Yields
         },
     )?;
 
-    let written = CREDENTIALS
+    let in_jaas = CREDENTIALS
         .into_iter()
         .find(|name| module.text(&format!("oauth.{name}")).is_some());
-    let credential = written.or_else(|| {
+    let credential = in_jaas.or_else(|| {
         CREDENTIALS
             .into_iter()
             .find(|name| options.text(name).is_some())
@@ -69,7 +69,7 @@ pub(crate) fn build_token_source(
     let (mut settings, mut module) = options.to_kafka_settings(settings, module)?;
     settings.set(LOGIN_HANDLER.key, "");
 
-    for (name, kafkas) in [
+    for (name, kafka_name) in [
         ("client.id", "clientId"),
         ("client.secret", "clientSecret"),
         ("scope", "scope"),
@@ -78,7 +78,7 @@ pub(crate) fn build_token_source(
         module.options.extend(
             options
                 .text(name)
-                .map(|value| (kafkas.to_owned(), Secret::new(value))),
+                .map(|value| (kafka_name.to_owned(), Secret::new(value))),
         );
     }
 
@@ -161,6 +161,7 @@ fn retriever_for_grant(
 
     let id = required("client.id")?.trim();
     let secret = options.text("client.secret");
+    // `field` is the form field that carries the credential's value.
     let (grant, field, secret, mut fields) = match credential.trim_end_matches(".location") {
         "refresh.token" => (
             "refresh_token",
@@ -199,6 +200,7 @@ fn retriever_for_grant(
         .ends_with(".location")
         .then(|| (field, PathBuf::from(value)));
     match &file {
+        // Read the file now only to report a wrong path early.
         Some((_, path)) => drop(
             text_file::read(path)
                 .map_err(|problem| options.error(credential, &format!("is wrong: {problem}")))?,

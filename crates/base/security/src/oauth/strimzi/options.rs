@@ -60,7 +60,7 @@ impl Options {
         settings: &Settings,
         module: &LoginModule,
         lists: &[&str],
-        outside: EnvPrecedence,
+        env_precedence: EnvPrecedence,
     ) -> Result<Options, SettingError> {
         let mut options = Options {
             values: BTreeMap::new(),
@@ -81,7 +81,7 @@ impl Options {
         // Check this first: an environment variable meant for other programs must not fail the
         // login.
         options.require("enable.metrics", false)?;
-        if outside == EnvPrecedence::Ignored {
+        if env_precedence == EnvPrecedence::Ignored {
             return Ok(options);
         }
 
@@ -96,9 +96,9 @@ impl Options {
             let value = value
                 .or_else(|| environment::variable(&key.to_uppercase().replace('.', "_")))
                 .or_else(|| environment::variable(&key));
-            if let Some(value) = value
-                .filter(|_| outside == EnvPrecedence::Wins || !options.values.contains_key(name))
-            {
+            if let Some(value) = value.filter(|_| {
+                env_precedence == EnvPrecedence::Wins || !options.values.contains_key(name)
+            }) {
                 options.values.insert(name.to_owned(), value);
             }
         }

@@ -56,6 +56,7 @@ impl GssapiServer {
         let keytab = options.keytab(&config)?.ok_or_else(|| {
             options::invalid("a listener needs a keytab; a ticket cache has no keys")
         })?;
+        // An unbound listener accepts tickets for any principal of its service in the keytab.
         let is_unbound = options.principal.as_deref() == Some(ANY_PRINCIPAL);
         let principal = match options.principal(&config)? {
             None if !is_unbound => Some(options::sole_principal(&keytab)?),

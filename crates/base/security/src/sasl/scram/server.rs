@@ -98,6 +98,7 @@ impl ScramServer {
         let last = ClientFinal::parse(message)
             .ok_or_else(|| self.refusal("the final SCRAM message is malformed"))?;
 
+        // Old versions of librdkafka prepend the client nonce to the combined nonce.
         if last.nonce != nonce && last.nonce.strip_prefix(&first.nonce) != Some(nonce) {
             return Err(self.refusal(format!(
                 "user {} answered with a mismatched nonce",
