@@ -83,13 +83,13 @@ impl CrossSiteGuard {
                 .get(name)
                 .map(|value| String::from_utf8_lossy(value.as_bytes()))
         };
-        let address = text(HOST);
+        let host_header = text(HOST);
         let has_pages = self.names.pages.is_some();
 
         if let Some(origin) = text(ORIGIN) {
             let site = origin.strip_prefix(if is_encrypted { "https://" } else { "http://" });
-            let is_own = has_pages && site.is_some() && site == address.as_deref();
-            if !is_own
+            let is_same_origin = has_pages && site.is_some() && site == host_header.as_deref();
+            if !is_same_origin
                 && !self
                     .origins
                     .iter()
@@ -106,18 +106,19 @@ impl CrossSiteGuard {
             }
         }
 
-        let Some(address) = address.filter(|_| self.checks_host) else {
+        let Some(host_header) = host_header.filter(|_| self.checks_host) else {
             return Ok(());
         };
-        let host = address
+        let host = host_header
             .rsplit_once(':')
             .filter(|(_, port)| !port.contains(']'))
-            .map_or(&*address, |(host, _)| host);
+            .map_or(&*host_header, |(host, _)| host);
         let host = host
             .trim_matches(['[', ']'])
             .trim_end_matches('.')
             .to_ascii_lowercase();
         let domain = host.rsplit('.').next().unwrap_or_default();
+        // A name without dots is its own `domain`.
         let is_private =
             self.names.include_private && (domain == host || PRIVATE_DOMAINS.contains(&domain));
 

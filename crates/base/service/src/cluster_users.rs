@@ -167,6 +167,7 @@ impl ClusterUsers {
         }))
     }
 
+    /// Returns whether the brokers accept the password under any mechanism. A success is cached.
     async fn accepts(&self, user: &str, password: &Secret) -> Result<bool, ClientError> {
         let mut mechanisms = mechanisms(&self.logins);
         if let Some(known) = self
@@ -178,6 +179,7 @@ impl ClusterUsers {
             if known.at.elapsed() < LOGIN_CACHE_TTL {
                 return Ok(true);
             }
+            // Try the mechanism that worked last time first.
             mechanisms.shared_sort_by_key(|mechanism| *mechanism != known.mechanism);
         }
 

@@ -227,6 +227,7 @@ impl Logins {
         let (roles, rights) = throttle
             .attempt(caller.address(), (&name, &password), check)
             .await?;
+        // As in Jetty, `**` admits every user, and `*` every user who has a role.
         let admits =
             |role: &String| role == "**" || roles.iter().any(|own| role == "*" || own == role);
 

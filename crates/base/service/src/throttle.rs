@@ -72,6 +72,7 @@ impl Throttle {
             )
         });
         let was_refused = || self.with_record(&key, |record| record.refused.contains(&password));
+        // The lock on the failure count and the end of the delay. Known passwords skip it.
         let mut turn = None;
 
         if !was_accepted && !was_refused() {
@@ -116,16 +117,15 @@ impl Throttle {
             return checked;
         };
 
-        let count = if turn.1.elapsed() < ENTRY_TTL {
-            turn.0
+        let (old_count, delay_end) = *turn;
+        let count = if delay_end.elapsed() < ENTRY_TTL {
+            old_count
         } else {
             0
         };
-        *turn = (
-            count.saturating_add(1),
-            Instant::now() + FAILURE_BACKOFF.exact(count),
-        );
-        sleep_until(turn.1).await;
+        let delay_end = Instant::now() + FAILURE_BACKOFF.exact(count);
+        *turn = (count.saturating_add(1), delay_end);
+        sleep_until(delay_end).await;
         checked
     }
 

@@ -196,8 +196,9 @@ fn run(colocated: &ColocatedService, format: LogFormat, node: &UnixStream) -> an
     result
 }
 
+/// Starts the service on the node's command, and runs it until it fails or is told to stop.
 async fn serve(colocated: &ColocatedService, node: &UnixStream) -> anyhow::Result<()> {
-    let (reports, mut waiting) = mpsc::unbounded_channel::<Report>();
+    let (reports, mut queued_reports) = mpsc::unbounded_channel::<Report>();
     let (start, started) = oneshot::channel();
     let (stop, mut stopped) = oneshot::channel();
     let _ = NODE.set(node.try_clone()?);
@@ -217,7 +218,7 @@ async fn serve(colocated: &ColocatedService, node: &UnixStream) -> anyhow::Resul
     ));
 
     tokio::spawn(async move {
-        while let Some(report) = waiting.recv().await {
+        while let Some(report) = queued_reports.recv().await {
             let _ = tokio::io::AsyncWriteExt::write_all(&mut answers, report.to_line().as_bytes())
                 .await;
         }

@@ -70,6 +70,7 @@ pub(super) async fn open(
         });
     }
 
+    // Four bytes tell them apart. They are put back in front of the stream.
     let mut start = vec![0; 4];
     stream.read_exact(&mut start).await?;
     let is_http2 = PREFACE.starts_with(&start);

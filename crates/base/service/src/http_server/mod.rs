@@ -289,6 +289,8 @@ impl Server {
         while connections.join_next().await.is_some() {}
     }
 
+    /// Serves one connection as HTTP/1.1 or HTTP/2, or as the first and then the second after an
+    /// `h2c` upgrade.
     async fn serve_connection(
         self: Arc<Self>,
         stream: TcpStream,
@@ -334,15 +336,17 @@ impl Server {
             upgrading: Mutex::new(None),
         });
 
-        let first = Mutex::new(None);
+        // The HTTP/1.1 request that asked for an upgrade. It has already been admitted, and takes
+        // the place of the first HTTP/2 request.
+        let upgrade_request = Mutex::new(None);
         let service = || {
             service_fn(|request| {
                 client.has_asked.store(true, Ordering::Relaxed);
                 let server = Arc::clone(&self);
                 let client = Arc::clone(&client);
-                let first = first.lock().take();
+                let upgrade_request = upgrade_request.lock().take();
                 async move {
-                    let response = match first {
+                    let response = match upgrade_request {
                         Some(admitted) => server.call(admitted).await,
                         None => server.answer(request, &client).await,
                     };
@@ -379,7 +383,7 @@ impl Server {
 
             stream = upgraded;
             *admitted.request.version_mut() = Version::HTTP_2;
-            *first.lock() = Some(admitted);
+            *upgrade_request.lock() = Some(admitted);
         }
 
         let mut builder = hyper::server::conn::http2::Builder::new(TokioExecutor::new());

@@ -55,6 +55,7 @@ async fn drain_body(mut body: Incoming) {
 }
 
 impl Server {
+    /// Answers a request, and adds the CORS headers if its origin is allowed.
     pub(super) async fn answer(
         &self,
         mut request: Request<Incoming>,
@@ -84,17 +85,18 @@ impl Server {
         };
 
         // A CORS preflight request carries no credentials.
-        let asks = request.method() == Method::OPTIONS
+        let is_preflight = request.method() == Method::OPTIONS
             && request
                 .headers()
                 .contains_key(header::ACCESS_CONTROL_REQUEST_METHOD);
-        let mut response = if asks {
+        let mut response = if is_preflight {
             Response::default()
         } else {
             self.guard(request, client).await
         };
         let headers = response.headers_mut();
 
+        // Only an origin that is listed by name may send credentials; `*` is not enough.
         if cors
             .origins
             .iter()
@@ -113,13 +115,14 @@ impl Server {
         response
     }
 
+    /// Admits a request, reads its body, and passes it to the API or starts an `h2c` upgrade.
     async fn guard(&self, mut request: Request<Incoming>, client: &Client) -> Response<Bytes> {
         let method = request.method();
         let path = request.uri().path();
-        let listed = self.api.rules(method, path);
+        let api_rules = self.api.rules(method, path);
         let is_probe = endpoint::is_probe(path);
-        let is_for_operators = listed.is_none() && (is_probe || path == endpoint::METRICS);
-        let rules = match listed {
+        let is_for_operators = api_rules.is_none() && (is_probe || path == endpoint::METRICS);
+        let rules = match api_rules {
             Some(rules) => rules,
             None if is_probe => READS.open(),
             None if is_for_operators => READS.with_required_acl(AclOperation::Describe),
@@ -137,17 +140,20 @@ impl Server {
         let is_login_probe = login.is_none()
             && method == Method::GET
             && request.headers().contains_key(LOGIN_PROBE_HEADER);
-        let stranger = Caller::new(
+        let unauthenticated = Caller::new(
             self.options.name,
             client.address.ip(),
             format!("{method} {target}"),
             login,
         );
         if is_login_probe {
-            stranger.skip_denial_log();
+            unauthenticated.skip_denial_log();
         }
 
-        let (caller, lease) = match self.admit(&request, client, rules, stranger.clone()).await {
+        let (caller, lease) = match self
+            .admit(&request, client, rules, unauthenticated.clone())
+            .await
+        {
             Ok(admitted) => admitted,
             Err(refusal) => {
                 // Dropping an HTTP/2 body resets the stream, so clients may lose the response.
@@ -157,7 +163,7 @@ impl Server {
                         drain_body(request.into_body()),
                     ));
                 }
-                return self.refuse(&stranger, refusal);
+                return self.refuse(&unauthenticated, refusal);
             }
         };
 
@@ -181,7 +187,7 @@ impl Server {
         }
 
         let (head, mut body) = request.into_parts();
-        let late = |_| {
+        let timed_out = |_| {
             (
                 StatusCode::REQUEST_TIMEOUT,
                 "The body of the request did not arrive in time".to_owned(),
@@ -192,7 +198,7 @@ impl Server {
             self.read(&mut body, &caller),
         )
         .await
-        .map_err(late)
+        .map_err(timed_out)
         .and_then(|read| read);
 
         let (body, memory) = match read {
@@ -230,6 +236,7 @@ impl Server {
         self.call(admitted).await
     }
 
+    /// Runs the checks that precede the body. Returns the caller with its permissions.
     async fn admit(
         &self,
         request: &Request<Incoming>,
@@ -257,13 +264,13 @@ impl Server {
             .map_err(|why| (StatusCode::FORBIDDEN, why))?;
 
         let logins = self.options.logins.as_ref();
-        let needed = logins.filter(|logins| !rules.is_open && !logins.is_open(path));
-        if let Some(logins) = needed {
+        let required_logins = logins.filter(|logins| !rules.is_open && !logins.is_open(path));
+        if let Some(logins) = required_logins {
             let _waiting = self.reserve_request_slot(&caller.holder())?;
             let rights = logins
                 .check(&self.throttle, &caller)
                 .await
-                .map_err(|unwelcome| match unwelcome {
+                .map_err(|failure| match failure {
                     AuthError::Unknown(why) => {
                         caller.refused(why);
                         (StatusCode::UNAUTHORIZED, "Unauthorized".to_owned())
@@ -286,12 +293,12 @@ impl Server {
                 .map_err(|denied| (StatusCode::FORBIDDEN, denied.0))?;
         }
 
-        let share = self.reserve_request_slot(&caller.holder())?;
+        let request_slot = self.reserve_request_slot(&caller.holder())?;
+        // On a port with logins, a request for an open path does not admit the connection.
+        let admits_connection = required_logins.is_some() || logins.is_none();
         Ok((
             caller,
-            client
-                .slot
-                .lease(needed.is_some() || logins.is_none(), Some(share)),
+            client.slot.lease(admits_connection, Some(request_slot)),
         ))
     }
 

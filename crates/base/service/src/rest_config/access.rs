@@ -24,13 +24,14 @@ pub fn logins(
     java_options: &str,
 ) -> anyhow::Result<Option<Logins>> {
     // Detect empty values, which Docker Compose substitutes for unset variables.
-    let empty = [PASSWORD_FILE, METHOD, ROLES].map(|key| keys.is_empty(key).then_some(key));
+    let [empty_file, empty_method, empty_roles] =
+        [PASSWORD_FILE, METHOD, ROLES].map(|key| keys.is_empty(key).then_some(key));
     let file = keys.text(PASSWORD_FILE);
     let realm = keys.text("authentication.realm");
     let roles = keys.list(ROLES);
     let open_paths = keys.list("authentication.skip.paths").unwrap_or_default();
     let method = keys.text(METHOD).map(|method| method.to_ascii_uppercase());
-    let names_section = method.as_deref() == Some("BASIC")
+    let realm_has_jaas_section = method.as_deref() == Some("BASIC")
         && !realm
             .as_deref()
             .map(jaas_section)
@@ -38,7 +39,8 @@ pub fn logins(
             .unwrap_or_default()
             .is_empty();
 
-    let own = own.filter(|_| !names_section);
+    let own = own.filter(|_| !realm_has_jaas_section);
+    // The role `**` admits every user, and `*` every user who has a role.
     let (users, default_role) = match (method.as_deref(), file, own) {
         (Some("NONE"), Some(_), _) => bail!(
             "{METHOD}=NONE would disable the authentication set by {PASSWORD_FILE}; remove one of \
@@ -62,7 +64,7 @@ pub fn logins(
             "*",
         ),
         (None, None, None) if realm.is_none() && roles.is_none() => {
-            let Some(key) = empty[0].or(empty[1]) else {
+            let Some(key) = empty_file.or(empty_method) else {
                 return Ok(None);
             };
             bail!("{key} is empty, so there would be no login; give it a value, or remove the key")
@@ -76,7 +78,7 @@ pub fn logins(
         }
     };
 
-    if empty[2].is_some() {
+    if empty_roles.is_some() {
         bail!("{ROLES} is empty; name the roles that may log in, or ** for all users");
     }
 

@@ -194,7 +194,7 @@ pub fn read(
         .unwrap_or_default()
         .join(",")
         .to_ascii_lowercase();
-    let shared = keys.take(&tls_key);
+    let shared_tls = keys.take(&tls_key);
     let mut endpoints = Vec::new();
 
     for url in urls {
@@ -211,7 +211,7 @@ pub fn read(
             format!("listeners has {url:?}; expected a URL such as http://localhost:{default_port}")
         })?;
         let prefix = format!("listener.name.{name}.");
-        let mut properties = shared.clone();
+        let mut properties = shared_tls.clone();
         properties.extend(keys.take(&|key| tls_key(key.strip_prefix(&prefix)?)));
 
         let is_empty = |key: &&str| {
@@ -219,12 +219,12 @@ pub fn read(
                 .get(*key)
                 .is_some_and(|value| value.trim().is_empty())
         };
-        let asks = ["ssl.client.authentication", "ssl.client.auth"];
-        let has_value = asks
+        let client_auth_keys = ["ssl.client.authentication", "ssl.client.auth"];
+        let has_value = client_auth_keys
             .iter()
             .any(|key| properties.contains_key(*key) && !is_empty(key));
 
-        if let Some(key) = asks
+        if let Some(key) = client_auth_keys
             .into_iter()
             .find(is_empty)
             .filter(|_| !has_value && scheme_of(&name, &protocols) == "https")
@@ -257,7 +257,7 @@ pub fn read(
         });
     }
 
-    if shared.values().any(|value| !value.trim().is_empty())
+    if shared_tls.values().any(|value| !value.trim().is_empty())
         && endpoints.iter().all(|endpoint| endpoint.tls.is_none())
     {
         warnings.push(
