@@ -163,6 +163,7 @@ fn is_part_of_password(key: &str, text: &str, start: usize, end: usize) -> bool 
         && !["env", "file", "dir", "directory"].contains(&name)
 }
 
+/// Builds the providers that `config.providers` lists, by name.
 fn providers(values: &BTreeMap<String, String>) -> Result<Providers, ProviderError> {
     let mut providers = Providers::new();
     let names = values.get("config.providers").map_or("", String::as_str);
@@ -333,6 +334,8 @@ impl<'a> Reference<'a> {
     }
 }
 
+/// Returns the value of a reference, or `None` if it is missing or not allowed. `key` is the
+/// property that contains the reference, for errors.
 fn look_up(
     key: &str,
     provider: &Provider,

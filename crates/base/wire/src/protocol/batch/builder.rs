@@ -262,12 +262,16 @@ impl BatchBuilder {
         value: Option<&[u8]>,
         headers: impl Iterator<Item = (&'h [u8], Option<&'h [u8]>)> + Clone,
     ) -> Result<(), BatchError> {
+        /// The longest varint that can hold the length of a record.
+        const MAX_LENGTH_BYTES: usize = 5;
+
         if timestamp < NO_TIMESTAMP {
             return Err(BatchError::Unwritable("invalid negative timestamp"));
         }
         if self.last_offset.is_some_and(|last| offset <= last) {
             return Err(BatchError::Unwritable("offsets must increase"));
         }
+
         let offset_delta = offset
             .checked_sub(self.base_offset)
             .and_then(|delta| i32::try_from(delta).ok())
@@ -280,11 +284,13 @@ impl BatchBuilder {
             .or(self.delete_horizon_ms)
             .unwrap_or(timestamp);
         let timestamp_delta = timestamp.wrapping_sub(base_timestamp);
+
         let (body, header_count) =
             body_size(offset_delta, timestamp_delta, key, value, headers.clone());
         let (body_len, header_count) = match (i32::try_from(body), i32::try_from(header_count)) {
             (Ok(len), Ok(count))
-                if self.batch.len() + body + 5 - LOG_OVERHEAD <= i32::MAX as usize =>
+                if self.batch.len() + body + MAX_LENGTH_BYTES - LOG_OVERHEAD
+                    <= i32::MAX as usize =>
             {
                 (len, count)
             }
@@ -296,7 +302,7 @@ impl BatchBuilder {
         };
 
         let out = &mut self.batch;
-        out.reserve(body + 5);
+        out.reserve(body + MAX_LENGTH_BYTES);
         put_varint(out, body_len);
         let body_start = out.len();
         out.push(0); // attributes: no bit has a meaning yet

@@ -176,6 +176,8 @@ impl OldMessage {
         self.messages_within(MAX_BYTES)
     }
 
+    /// Returns this message or, if it is compressed, the messages in it. `limit` bounds their
+    /// decompressed size.
     fn messages_within(&self, limit: usize) -> Result<OldMessages, String> {
         let compression = self
             .compression()
@@ -207,6 +209,7 @@ impl OldMessage {
 
         let last = last_offset(&messages.content)?
             .ok_or("Found invalid compressed record set with no inner records")?;
+        // From magic 1 on, inner offsets are relative, and the wrapper has the last one's offset.
         if self.magic > 0 {
             messages.append_time =
                 (self.time() == TimestampType::LogAppendTime).then_some(self.timestamp);

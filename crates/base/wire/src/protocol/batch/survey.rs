@@ -33,13 +33,15 @@ pub(super) fn survey(header: &BatchHeader, records: &[u8]) -> Option<Survey> {
     for index in 0..header.record_count as u32 {
         let len = Zigzag::read(records, &mut at)?.len()?;
         let end = at + len;
-        let attributes = 1;
-        at += attributes;
-        let delta = Zigzag::read(records, &mut at)?.value();
-        min_delta = min_delta.min(delta);
-        max_delta = max_delta.max(delta);
+        let attribute_bytes = 1;
+        at += attribute_bytes;
+        let timestamp_delta = Zigzag::read(records, &mut at)?.value();
+        min_delta = min_delta.min(timestamp_delta);
+        max_delta = max_delta.max(timestamp_delta);
+        // `index << 1` is the zigzag encoding of the expected offset delta.
         offsets_are_dense &= Zigzag::read(records, &mut at)? == Zigzag(index << 1);
 
+        // Skip the key, the value, and each header's key and value.
         match Zigzag::read(records, &mut at)?.len() {
             Some(key_len) => at += key_len,
             None => has_null_key = true,

@@ -243,7 +243,7 @@ impl Translator {
         })
     }
 
-    /// Parses a group after its opening `(`.
+    /// Parses a group after its opening `(`. Returns `None` for a comment or for bare inline flags.
     fn group(&mut self) -> Result<Option<Fragment>, InvalidRegex> {
         let outer_flags = self.reader.flags;
         let look_around = ["?=", "?!", "?<=", "?<!"]
