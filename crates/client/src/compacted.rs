@@ -201,6 +201,8 @@ impl CompactedTopic {
             };
             let data = self.fetch(Use::Fetch, wanted, wait).await?;
 
+            // The only error that a fetch passes on is OFFSET_OUT_OF_RANGE. Before the first read,
+            // it means that the log starts later.
             if data.error_code != 0 && position.next.is_none() {
                 // The end stays unknown until the next read.
                 let first = self.first_offset().await?;
@@ -265,6 +267,7 @@ impl CompactedTopic {
         fetched
     }
 
+    /// Fetches once from the leader. OFFSET_OUT_OF_RANGE is left in the data for the caller.
     async fn try_fetch(
         &self,
         use_: Use,
@@ -295,6 +298,7 @@ impl CompactedTopic {
         let version = connection
             .version_up_to::<FetchRequest>(newest)
             .map_err(ClientError::from)?;
+        // Version 12, the last with topic names, is also the first with this field.
         let last_fetched_epoch = if version >= MAX_TOPIC_NAME_VERSION {
             wanted.last_fetched_epoch
         } else {

@@ -168,6 +168,7 @@ impl Metadata {
                 continue;
             }
 
+            // A recreated topic has a new id, and must not inherit the old leader epochs.
             let old = self
                 .topics
                 .get(&name)

@@ -236,10 +236,10 @@ impl Pool {
         port: u16,
         check: impl FnOnce(Connection, Duration) -> F,
     ) -> Result<Connection, ConnectFailures> {
-        let of_slot = self.attempts(broker, use_);
+        let slot_attempts = self.attempts(broker, use_);
 
         // Hold the lock while connecting, so that concurrent callers share one attempt.
-        let mut attempts = of_slot.lock().await;
+        let mut attempts = slot_attempts.lock().await;
         if let Some(connection) = self.open(broker, use_, host, port.into()) {
             return Ok(connection);
         }
@@ -295,7 +295,7 @@ impl Pool {
                 }
 
                 // If the pool was closed meanwhile, the broker may belong to a replaced cluster.
-                if Arc::ptr_eq(&of_slot, &self.attempts(broker, use_)) {
+                if Arc::ptr_eq(&slot_attempts, &self.attempts(broker, use_)) {
                     self.outages
                         .broker_lost(&format_address(&server), &failures.failures);
                 }
@@ -455,7 +455,7 @@ pub(super) fn connect_any_except<'a>(
         // The addresses still to try, ordered by server and then by address.
         let mut waiting = BTreeSet::new();
         let mut attempts = JoinSet::new();
-        let mut launch = start;
+        let mut next_attempt_at = start;
         loop {
             tokio::select! {
                 biased;
@@ -474,7 +474,7 @@ pub(super) fn connect_any_except<'a>(
                                 error,
                             };
                             failures.push((index, rank, failure));
-                            launch = Instant::now();
+                            next_attempt_at = Instant::now();
                         }
                         Some(Err(_)) | None => {}
                     }
@@ -501,7 +501,7 @@ pub(super) fn connect_any_except<'a>(
                         Some(Err(_)) | None => {}
                     }
                 }
-                () = sleep_until(launch), if !waiting.is_empty() => {
+                () = sleep_until(next_attempt_at), if !waiting.is_empty() => {
                     if let Some((index, rank, address)) = waiting.pop_first() {
                         let mut options = options.clone();
                         let remaining = options.setup_timeout.saturating_sub(start.elapsed());
@@ -521,7 +521,7 @@ pub(super) fn connect_any_except<'a>(
                             (index, rank, address, outcome)
                         });
                     }
-                    launch = Instant::now() + CONNECT_STAGGER_DELAY;
+                    next_attempt_at = Instant::now() + CONNECT_STAGGER_DELAY;
                 }
                 else => {
                     failures.shared_sort_by_key(|(index, rank, _)| (*index, *rank));

@@ -110,7 +110,7 @@ impl Admin {
                     max_version_level: update.max_version_level,
                     allow_downgrade: version < UPGRADE_TYPE_VERSION && downgrade,
                     upgrade_type: if version < UPGRADE_TYPE_VERSION {
-                        1
+                        UpgradeType::Upgrade as i8
                     } else {
                         update.upgrade_type as i8
                     },

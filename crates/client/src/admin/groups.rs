@@ -379,6 +379,8 @@ impl Admin {
         self.describe_consumer_groups_boxed(groups).await
     }
 
+    /// Tries ConsumerGroupDescribe first, and falls back to DescribeGroups for the groups that it
+    /// does not find and for brokers that lack it.
     #[inline(never)]
     fn describe_consumer_groups_boxed<'a>(
         &'a self,
@@ -386,43 +388,47 @@ impl Admin {
     ) -> Boxed<'a, Results<String, ConsumerGroupDescription>> {
         Box::pin(async move {
             let call = &self.call();
-            let classic = &NonConsumerGroups::default();
+            let known_classic = &NonConsumerGroups::default();
             call.rounds(
                 "describeConsumerGroups",
                 groups.iter().cloned(),
                 |pending: Vec<String>| async move {
                     let (coordinators, mut results) = call.group_by_coordinator(&pending).await;
-                    let mut modern: BTreeMap<i32, Vec<String>> = BTreeMap::new();
-                    let mut old: BTreeMap<i32, Vec<String>> = BTreeMap::new();
+                    let mut consumer_by_broker: BTreeMap<i32, Vec<String>> = BTreeMap::new();
+                    let mut classic_by_broker: BTreeMap<i32, Vec<String>> = BTreeMap::new();
                     for (broker, groups) in coordinators {
-                        let serves = match call.cluster.connection(broker, Use::General).await {
-                            Ok(connection) => {
-                                connection.served().serves(ApiKey::ConsumerGroupDescribe)
-                            }
-                            // The request below reports the error.
-                            Err(_) => true,
-                        };
+                        let serves_new_api =
+                            match call.cluster.connection(broker, Use::General).await {
+                                Ok(connection) => {
+                                    connection.served().serves(ApiKey::ConsumerGroupDescribe)
+                                }
+                                // The request below reports the error.
+                                Err(_) => true,
+                            };
 
                         for group in groups {
-                            let by_broker = if serves && !classic.contains(&group) {
-                                &mut modern
+                            let by_broker = if serves_new_api && !known_classic.contains(&group) {
+                                &mut consumer_by_broker
                             } else {
-                                &mut old
+                                &mut classic_by_broker
                             };
                             by_broker.entry(broker).or_default().push(group);
                         }
                     }
 
-                    let answers = call.send_to_brokers(modern, |connection, groups: &[String]| {
-                        let request = ConsumerGroupDescribeRequest {
-                            group_ids: groups.to_vec(),
-                            ..Default::default()
-                        };
-                        Ok((
-                            request,
-                            connection.version_of::<ConsumerGroupDescribeRequest>()?,
-                        ))
-                    });
+                    let answers = call.send_to_brokers(
+                        consumer_by_broker,
+                        |connection, groups: &[String]| {
+                            let request = ConsumerGroupDescribeRequest {
+                                group_ids: groups.to_vec(),
+                                ..Default::default()
+                            };
+                            Ok((
+                                request,
+                                connection.version_of::<ConsumerGroupDescribeRequest>()?,
+                            ))
+                        },
+                    );
 
                     for (broker, groups, answer) in answers.await {
                         match answer {
@@ -432,11 +438,14 @@ impl Admin {
                                     match ErrorCode::from_code(group.error_code) {
                                         ErrorCode::GroupIdNotFound
                                         | ErrorCode::UnsupportedVersion => {
-                                            classic.insert(
+                                            known_classic.insert(
                                                 group.group_id.clone(),
                                                 group.error_message,
                                             );
-                                            old.entry(broker).or_default().push(group.group_id);
+                                            classic_by_broker
+                                                .entry(broker)
+                                                .or_default()
+                                                .push(group.group_id);
                                         }
                                         code => {
                                             let outcome = ApiError::check(
@@ -457,10 +466,10 @@ impl Admin {
                         }
                     }
 
-                    for (id, outcome) in call.describe_classic_round(old).await {
+                    for (id, outcome) in call.describe_classic_round(classic_by_broker).await {
                         let outcome = outcome.and_then(|group| call.classic_consumer_group(group));
                         let outcome =
-                            outcome.map_err(|error| match (&error, classic.message(&id)) {
+                            outcome.map_err(|error| match (&error, known_classic.message(&id)) {
                                 // Prefer the ConsumerGroupDescribe error message, which is more
                                 // specific.
                                 (
@@ -576,6 +585,7 @@ impl Admin {
                 client_id: member.client_id,
                 host: member.client_host,
                 member_epoch: Some(member.member_epoch),
+                // The member type is -1 for unknown, 0 for classic and 1 for consumer.
                 upgraded: (member.member_type != -1).then_some(member.member_type == 1),
             })
             .collect();

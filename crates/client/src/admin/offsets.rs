@@ -105,17 +105,18 @@ impl Admin {
                         leaders,
                         |connection, partitions: &[(TopicPartition, i32)]| {
                             let version = connection.version_of::<ListOffsetsRequest>()?;
-                            let needed = partitions
+                            let min_version = partitions
                                 .iter()
                                 .filter_map(|(partition, _)| specs.get(partition))
                                 .map(|spec| spec.first_version())
                                 .max();
                             let with_isolation = isolation_level != IsolationLevel::ReadUncommitted;
 
-                            if version < needed.unwrap_or(0) || (with_isolation && version < 2) {
+                            if version < min_version.unwrap_or(0) || (with_isolation && version < 2)
+                            {
                                 let theirs = connection.served().range(ListOffsetsRequest::KEY);
                                 let mut ours = ListOffsetsRequest::KEY.versions();
-                                ours.min = needed.unwrap_or(0).max(ours.min);
+                                ours.min = min_version.unwrap_or(0).max(ours.min);
                                 return Err(RequestError::UnsupportedVersion {
                                     peer: connection.peer(),
                                     api: ListOffsetsRequest::KEY,

@@ -95,7 +95,7 @@ impl Admin {
         call.run_with_retries("describeMetadataQuorum", || async {
             let response = call.cluster.send_to_controller(&request).await?;
             ApiError::check(response.error_code, response.error_message)?;
-            let odd = |what: &str| {
+            let unexpected = |what: &str| {
                 ClientError::Api(ApiError::new(
                     ErrorCode::UnknownServerError,
                     Some(what.to_owned()),
@@ -108,7 +108,7 @@ impl Admin {
                 .flat_map(|topic| topic.partitions);
             let partition = partitions
                 .next()
-                .ok_or_else(|| odd("the response does not describe the metadata log"))?;
+                .ok_or_else(|| unexpected("the response does not describe the metadata log"))?;
             ApiError::check(partition.error_code, partition.error_message)?;
 
             let nodes = response.nodes.into_iter().map(|node| {

@@ -139,11 +139,11 @@ impl Admin {
         };
 
         let code = |response: &AlterClientQuotasResponse| {
-            let moved = response
+            let has_controller_moved = response
                 .entries
                 .iter()
                 .any(|entry| ErrorCode::from_code(entry.error_code) == ErrorCode::NotController);
-            if moved {
+            if has_controller_moved {
                 ErrorCode::NotController
             } else {
                 ErrorCode::None

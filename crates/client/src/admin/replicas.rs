@@ -82,9 +82,8 @@ impl Admin {
             (partition.topic.clone(), wanted)
         });
 
-        let topic = |(topic, partitions): (String, Vec<FetchPartition>)| match version
-            > MAX_TOPIC_NAME_VERSION
-        {
+        let uses_ids = version > MAX_TOPIC_NAME_VERSION;
+        let topic = |(topic, partitions): (String, Vec<FetchPartition>)| match uses_ids {
             true => FetchTopic {
                 topic_id: id(&topic),
                 partitions,
@@ -106,6 +105,7 @@ impl Admin {
             ..Default::default()
         };
 
+        // Version 15 moved the replica id into `replica_state`.
         if version >= 15 {
             request.replica_state.replica_id = DEBUGGING_CONSUMER;
         } else {

@@ -146,11 +146,11 @@ impl Admin {
         }
 
         let code = |response: &AlterUserScramCredentialsResponse| {
-            let moved = response
+            let has_controller_moved = response
                 .results
                 .iter()
                 .any(|result| ErrorCode::from_code(result.error_code) == ErrorCode::NotController);
-            if moved {
+            if has_controller_moved {
                 ErrorCode::NotController
             } else {
                 ErrorCode::None

@@ -215,9 +215,10 @@ impl Admin {
         per_item_results(ids.iter().copied(), outcome)
     }
 
+    /// Describes topics with DescribeTopicPartitions, following its cursor to the last page.
     async fn describe_by_pages(
         &self,
-        partitions_a_page: i32,
+        partitions_per_page: i32,
         names: &[String],
     ) -> Result<Results<String, TopicDescription>, ClientError> {
         let mut sorted = names.to_vec();
@@ -241,7 +242,7 @@ impl Admin {
                         ..Default::default()
                     })
                     .collect(),
-                response_partition_limit: partitions_a_page,
+                response_partition_limit: partitions_per_page,
                 cursor: cursor.clone(),
                 ..Default::default()
             };

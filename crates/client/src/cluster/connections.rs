@@ -125,6 +125,7 @@ impl Cluster {
                         }
                     }
 
+                    // Report each server once, even if it is both a broker and a bootstrap server.
                     failures.retain(|failure| {
                         error
                             .failures

@@ -71,6 +71,7 @@ impl Cluster {
             .copied()
     }
 
+    /// Looks up and caches the coordinators of `keys`. Returns their broker ids, in input order.
     #[inline(never)]
     fn find_coordinators<'a>(
         &'a self,
@@ -118,6 +119,7 @@ impl Cluster {
                 return Ok(keys.iter().map(of_key).collect());
             }
 
+            // Older brokers take one key per request, so send all requests before awaiting any.
             let mut requests = Vec::new();
             for key in keys {
                 let request = FindCoordinatorRequest {

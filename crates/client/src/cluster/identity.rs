@@ -198,12 +198,12 @@ impl Cluster {
         }))
     }
 
-    /// Connects to a bootstrap server, even if the cluster was recreated. `of_brokers` holds the
-    /// connection failures of the known brokers.
+    /// Connects to a bootstrap server, even if the cluster was recreated. `broker_failures` holds
+    /// the connection failures of the known brokers.
     pub(super) async fn connect_to_bootstrap_server(
         &self,
         options: &ConnectionOptions,
-        of_brokers: &[ConnectFailure],
+        broker_failures: &[ConnectFailure],
     ) -> Result<Connection, ClientError> {
         let servers = &self.inner.bootstrap;
         let credentials = self.inner.pool.credentials();
@@ -225,6 +225,7 @@ impl Cluster {
 
         let mut rejected = Vec::new();
         let mut failures = Vec::new();
+        // The first server that answers for another cluster, in case none has the expected id.
         let mut replacement = None;
         let start = Instant::now();
         loop {
@@ -257,7 +258,7 @@ impl Cluster {
                     Ok(()) => {
                         note_answer(index);
                         return self
-                            .check_advertised_listeners(&server, &response, of_brokers)
+                            .check_advertised_listeners(&server, &response, broker_failures)
                             .map(|()| connection);
                     }
                     Err(error) => {

@@ -684,7 +684,8 @@ impl Cluster {
             .unwrap_or_else(|| Err(ErrorCode::UnknownTopicOrPartition.into()))
     }
 
-    /// Looks up the leaders of many partitions, in input order, with at most one request.
+    /// Looks up the leaders of many partitions, in input order, with at most one request. Each
+    /// leader is a broker id and a leader epoch.
     pub async fn leaders(
         &self,
         partitions: &[TopicPartition],

@@ -91,6 +91,7 @@ impl Cluster {
                 }
             };
             let turn = self.with_deadline(turn_or_result).await?;
+            // Without a result, this caller has the turn, and sends the request for all.
             if !request.result.initialized() {
                 self.send_shared(&request, auto_create).await?;
             }

@@ -161,6 +161,7 @@ impl ClientConfig {
         self.boolean("partitioner.ignore.keys") || self.string("partitioner.class").is_some()
     }
 
+    /// Checks the producer's rules, and adjusts defaults that conflict with explicit settings.
     pub(super) fn check_producer(&mut self) -> Result<(), ConfigError> {
         if self.is_set("partitioner") && self.ignores_keys() {
             let warning =
@@ -223,17 +224,17 @@ impl ClientConfig {
             return Err(ConfigError::rule("transaction.timeout.ms", message));
         }
 
-        let least = self
+        let min_delivery_timeout = self
             .long("linger.ms")
             .saturating_add(self.long("request.timeout.ms"))
             .min(i64::from(i32::MAX));
-        if self.long("delivery.timeout.ms") < least {
+        if self.long("delivery.timeout.ms") < min_delivery_timeout {
             if self.is_set("delivery.timeout.ms") {
                 let message = "delivery.timeout.ms should be equal to or larger than linger.ms + \
                                request.timeout.ms";
                 return Err(ConfigError::rule("delivery.timeout.ms", message));
             }
-            self.put("delivery.timeout.ms", Value::Integer(least));
+            self.put("delivery.timeout.ms", Value::Integer(min_delivery_timeout));
         }
 
         self.apply_message_timeout();

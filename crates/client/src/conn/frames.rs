@@ -63,6 +63,7 @@ pub(super) async fn read_frames(mut socket: ReadHalf, shared: Arc<Shared>) {
     }
 }
 
+/// Passes each response to the request that waits for it. Returns why the connection ended.
 async fn read_until_closed(socket: &mut ReadHalf, shared: &Shared) -> Disconnect {
     let max = shared.options.max_response_bytes;
     let mut buffer = BytesMut::new();
@@ -80,11 +81,12 @@ async fn read_until_closed(socket: &mut ReadHalf, shared: &Shared) -> Disconnect
 
         let responses = shared.state().responses;
         if responses == 0
-            && let Some(stranger) = detect_protocol(&buffer)
+            && let Some(other_protocol) = detect_protocol(&buffer)
         {
-            return stranger;
+            return other_protocol;
         }
 
+        // Every response starts with a 4-byte correlation id.
         let size = match usize::try_from(buffer.get_i32()) {
             Ok(size) if size >= 4 => size,
             _ => return Disconnect::NotKafka,

@@ -91,15 +91,15 @@ impl Session {
                 .await
                 .map_err(to_disconnect)?;
 
-        let name = self.client.mechanism();
+        let mechanism = self.client.mechanism();
         let Handshake {
             is_enabled,
             offered,
-        } = handshake(writer, name).await?;
+        } = handshake(writer, mechanism).await?;
         if !is_enabled {
             let text = format!(
-                "Client SASL mechanism '{name}' not enabled in the server, enabled mechanisms are \
-                 [{offered}]"
+                "Client SASL mechanism '{mechanism}' not enabled in the server, enabled \
+                 mechanisms are [{offered}]"
             );
             return Err(AuthenticationError::Mechanism(text).into());
         }
@@ -118,13 +118,13 @@ impl Session {
 
             let code = ErrorCode::from_code(response.error_code);
             if code.is_error() {
-                let told = response
+                let reason = response
                     .error_message
                     .unwrap_or_else(|| code.message().to_owned());
                 return Err(if on_auth_rejected(&exchange) {
-                    Disconnect::Io(told)
+                    Disconnect::Io(reason)
                 } else {
-                    AuthenticationError::Login(told).into()
+                    AuthenticationError::Login(reason).into()
                 });
             }
 

@@ -590,6 +590,7 @@ impl Connection {
         &self.handle.shared.host
     }
 
+    /// Connects, runs the TLS, ApiVersions and SASL handshakes, and starts the two tasks.
     async fn set_up(
         credentials: &Credentials,
         host: &str,

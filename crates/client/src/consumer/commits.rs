@@ -364,7 +364,7 @@ impl Committer {
             deadline.saturating_duration_since(Instant::now()),
             shared.cluster.backoff(),
         );
-        let mut last = None;
+        let mut last_error = None;
         while Instant::now() < deadline {
             let attempt = async { commit.await_response(commit.start(shared).await?).await };
             let error = match timeout_at(deadline, attempt).await {
@@ -379,7 +379,7 @@ impl Committer {
                 }
                 // Back off until the next heartbeat response delivers the new member epoch.
                 sleep(shared.cluster.backoff().pause(attempts.failures())).await;
-                last = Some(error);
+                last_error = Some(error);
                 continue;
             }
 
@@ -398,9 +398,9 @@ impl Committer {
                 Err(ClientError::TimedOut { .. }) => return Err(timeout_error(limit, Some(error))),
                 Err(error) => return Err(error.into()),
             }
-            last = Some(error);
+            last_error = Some(error);
         }
-        Err(timeout_error(limit, last))
+        Err(timeout_error(limit, last_error))
     }
 }
 

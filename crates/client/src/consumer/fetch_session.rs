@@ -86,7 +86,8 @@ impl FetchSession {
         let topics = listed
             .chunk_by(|(a, of_a), (b, of_b)| a.topic == b.topic && of_a.topic_id == of_b.topic_id)
             .map(|run| {
-                let (topic, topic_id) = topic_fields(by_id, &run[0].0.topic, run[0].1.topic_id);
+                let (first, params) = run[0];
+                let (topic, topic_id) = topic_fields(by_id, &first.topic, params.topic_id);
                 let partitions = run.iter().map(|(partition, wanted)| FetchPartition {
                     partition: partition.partition,
                     current_leader_epoch: wanted.leader_epoch,

@@ -141,6 +141,8 @@ pub async fn fetch_existing(
     Ok(response)
 }
 
+/// Fetches once from the leader of the first wanted partition, and skips the partitions that have
+/// another leader. Fails if no records come back.
 async fn fetch(
     cluster: &Cluster,
     topic: &str,

@@ -62,6 +62,7 @@ impl<'a> Scanner<'a> {
         let allowed = ranges
             .into_iter()
             .filter(|(partition, _)| !self.denied.contains(&partition.topic));
+        // For each partition: the range that is left, and the size of its next fetch.
         let mut pending = allowed
             .map(|(partition, range)| (partition, (range, FIRST_FETCH_BYTES)))
             .collect_map();
@@ -133,7 +134,7 @@ impl<'a> Scanner<'a> {
                         complete.insert(partition);
                     } else {
                         // Grow the fetch size, unless the scan skips far past the fetched data.
-                        let reached = fetched.position().0;
+                        let (reached, _) = fetched.position();
                         let factor = if next - reached <= (reached - range.start).saturating_mul(4)
                         {
                             4
@@ -181,6 +182,7 @@ impl<'a> Scanner<'a> {
                 whole.start = whole.start.min(range.start);
             }
 
+            // Resolves the searches that the record satisfies, and returns the next offset wanted.
             let mut visit =
                 |partition: &TopicPartition, record: &ConsumerRecord, producer_id: Option<i64>| {
                     let Some(searches) = searches.get_mut(partition) else {
@@ -207,6 +209,7 @@ impl<'a> Scanner<'a> {
                         .map_or(i64::MAX, |(offset, _)| *offset)
                 };
 
+            // A search that is still open after a complete scan has no record left to read.
             for partition in self.scan(ranges, isolation, &mut visit).await {
                 for index in searches
                     .remove(&partition)

@@ -310,19 +310,20 @@ impl Accumulator {
         };
 
         // Choose the partition: the record's own, else by its key, else the sticky one.
-        let count = topic.metadata.partitions.len();
+        let partition_count = topic.metadata.partitions.len();
         let partitioner = self.batching.partitioner;
         let chosen = record
             .partition
-            .or_else(|| partitioner.partition(record.key, count));
-        let (mut partition, sticky) = match chosen {
+            .or_else(|| partitioner.partition(record.key, partition_count));
+        let (mut partition, is_sticky) = match chosen {
             Some(partition)
-                if usize::try_from(partition).is_ok_and(|partition| partition < count) =>
+                if usize::try_from(partition)
+                    .is_ok_and(|partition| partition < partition_count) =>
             {
                 (partition, false)
             }
             Some(_) => return AppendResult::NeedsMetadata,
-            None if count == 0 => return AppendResult::NeedsMetadata,
+            None if partition_count == 0 => return AppendResult::NeedsMetadata,
             None if partitioner.is_random && record.key.is_some() => {
                 (topic.sticky.draw(&topic.metadata, &mut self.random), false)
             }
@@ -331,7 +332,7 @@ impl Accumulator {
                 true,
             ),
         };
-        if sticky
+        if is_sticky
             && !topic
                 .queues
                 .get(&partition)
@@ -427,7 +428,7 @@ impl Accumulator {
         // A new batch has a `linger.ms` deadline for the sender to track, and a full one is due.
         let full = batch.is_full(batch_size);
         let wake_sender = !fits || full;
-        if sticky {
+        if is_sticky {
             topic.sticky.produced(appended, batch_size, full);
         }
 

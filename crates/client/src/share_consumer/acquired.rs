@@ -102,6 +102,7 @@ impl AcquiredRecordIter {
             };
 
             match record {
+                // The record is in a fetched batch, but was not acquired.
                 Ok(Some(record)) if record.offset < first => {}
                 Ok(Some(record)) if record.offset == first => {
                     let (_, _, delivery_count) = self.take_to(first)?;
@@ -110,6 +111,7 @@ impl AcquiredRecordIter {
                         delivery_count,
                     }));
                 }
+                // The acquired offsets before this record have no records.
                 Ok(Some(record)) => {
                     let before = record.offset - 1;
                     self.next = Some(record);

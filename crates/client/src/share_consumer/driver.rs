@@ -158,6 +158,7 @@ impl Driver {
             readable.clear();
         }
 
+        // With a record limit, fetch from one broker at a time, in turn.
         if shared.settings.has_record_limit {
             let others = readable
                 .keys()
@@ -185,6 +186,7 @@ impl Driver {
 
             let mut session = self.sessions.remove(&node).unwrap_or_default();
             let mut sent = Vec::new();
+            // Acknowledgements need an existing session with the broker that still leads.
             for outgoing in state.outgoing.remove(&node).unwrap_or_default() {
                 let leader = metadata.leader(&outgoing.origin.0.topic_partition);
                 if session.is_new() || leader.is_some_and(|(leader, _)| leader != node) {
@@ -250,7 +252,8 @@ impl Driver {
         next
     }
 
-    /// Refreshes the subscribed topics' metadata if it is missing or stale.
+    /// Refreshes the subscribed topics' metadata if it is missing or stale. `complete` means that
+    /// all assigned partitions have a known leader. Returns when to check again.
     fn request_metadata(
         &mut self,
         subscription: &BTreeSet<String>,
@@ -421,6 +424,7 @@ impl Driver {
         }
     }
 
+    /// Buffers the acquired records, and completes the acknowledgements that the fetch carried.
     fn finish_fetch(
         &mut self,
         node: i32,
@@ -428,10 +432,10 @@ impl Driver {
         sent: Vec<PendingAcks>,
         result: Result<ShareFetchResponse, ClientError>,
     ) {
-        let whole = result
+        let top_level_error = result
             .as_ref()
             .map(|response| (response.error_code, response.error_message.clone()));
-        if let Err(error) = self.answered(node, session, whole) {
+        if let Err(error) = self.answered(node, session, top_level_error) {
             return self.fail_all_acks(sent, &error);
         }
 
@@ -446,7 +450,7 @@ impl Driver {
             self.shared.cluster.update_broker(broker);
         }
 
-        let lock = u64::try_from(response.acquisition_lock_timeout_ms)
+        let lock_timeout = u64::try_from(response.acquisition_lock_timeout_ms)
             .ok()
             .filter(|millis| *millis > 0)
             .map(Duration::from_millis);
@@ -482,7 +486,7 @@ impl Driver {
 
         {
             let mut state = self.shared.state();
-            state.acquisition_lock_timeout = lock.or(state.acquisition_lock_timeout);
+            state.acquisition_lock_timeout = lock_timeout.or(state.acquisition_lock_timeout);
             if !all_acquired.is_empty() {
                 state.wants_records = false;
                 state.acquired.extend(all_acquired);
@@ -576,6 +580,7 @@ impl Driver {
         }
     }
 
+    /// Completes the acknowledgements in `sent`, or queues them again after a retriable error.
     fn finish_acknowledge(
         &mut self,
         node: i32,
@@ -583,10 +588,10 @@ impl Driver {
         sent: Vec<PendingAcks>,
         result: Result<ShareAcknowledgeResponse, ClientError>,
     ) {
-        let whole = result
+        let top_level_error = result
             .as_ref()
             .map(|response| (response.error_code, response.error_message.clone()));
-        if let Err(error) = self.answered(node, session, whole) {
+        if let Err(error) = self.answered(node, session, top_level_error) {
             if result.is_ok() && error.recovery().is_retriable() {
                 self.shared
                     .state()
@@ -602,13 +607,13 @@ impl Driver {
 
         let Ok(response) = result else { return };
         let mut outcomes: BTreeMap<(Uuid, i32), Result<(), ClientError>> = BTreeMap::new();
-        let mut again = HashSet::new();
+        let mut to_retry = HashSet::new();
         for topic in response.responses {
             for data in topic.partitions {
                 let key = (topic.topic_id, data.partition_index);
                 let code = ErrorCode::from_code(data.error_code);
                 if recovery(code) == Recovery::Retry {
-                    again.insert(key);
+                    to_retry.insert(key);
                 }
                 if let Some(pending) = sent.iter().find(|pending| pending.origin.0.key() == key) {
                     self.moved(&pending.origin.0, code, &data.current_leader.into());
@@ -617,17 +622,17 @@ impl Driver {
             }
         }
 
-        let (again, sent): (Vec<PendingAcks>, Vec<PendingAcks>) = sent
+        let (to_retry, sent): (Vec<PendingAcks>, Vec<PendingAcks>) = sent
             .into_iter()
-            .partition(|pending| again.contains(&pending.origin.0.key()));
-        if !again.is_empty() {
+            .partition(|pending| to_retry.contains(&pending.origin.0.key()));
+        if !to_retry.is_empty() {
             self.back_off(node);
             self.shared
                 .state()
                 .outgoing
                 .entry(node)
                 .or_default()
-                .extend(again);
+                .extend(to_retry);
         }
         self.complete_acks(sent, outcomes);
     }

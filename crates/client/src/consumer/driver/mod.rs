@@ -352,6 +352,7 @@ impl Driver {
             }
         }
 
+        // The lag is unknown until a response has given the end offset.
         let lacks_lag = by_partition && asked.iter().any(|asked| asked.end_offset.is_none());
         let skips_wait = lacks_lag || is_full;
         let wait = if skips_wait {
@@ -397,6 +398,7 @@ impl Driver {
         now: Instant,
     ) -> Instant {
         let max_age = self.shared.settings.metadata_max_age;
+        // `None` needs no metadata, `Some(None)` all topics, and `Some(Some(_))` the named ones.
         let subscribed = match subscription {
             Subscription::Topics(topics) => Some(Some(topics.clone())),
             // A pattern subscription needs metadata for all topics.
@@ -404,7 +406,7 @@ impl Driver {
             Subscription::None | Subscription::ServerPattern(_) | Subscription::Manual => None,
         };
 
-        let mut all = false;
+        let mut wants_all_topics = false;
         if let Some(subscribed) = subscribed {
             let is_stale = self.subscribed_at.is_none_or(|at| now >= at + max_age)
                 || self.subscribed != subscribed;
@@ -415,16 +417,16 @@ impl Driver {
                         .into_iter()
                         .filter(|topic| self.shared.cluster.metadata().topic(topic).is_none()),
                 ),
-                None => all = is_stale,
+                None => wants_all_topics = is_stale,
             }
         }
 
-        let later = self
+        let next_check = self
             .subscribed_at
             .map_or(now + max_age, |at| at + max_age)
             .max(now + Duration::from_millis(50));
-        if self.metadata_in_flight || (wanted.is_empty() && !all) {
-            return later;
+        if self.metadata_in_flight || (wanted.is_empty() && !wants_all_topics) {
+            return next_check;
         }
         let allowed_at = self.shared.cluster.next_refresh();
         if allowed_at > now {
@@ -435,18 +437,18 @@ impl Driver {
         let shared = Arc::clone(&self.shared);
         self.jobs.spawn(async move {
             let names: Vec<String> = wanted.iter().cloned().collect();
-            let (topics, auto_create) = if all {
+            let (topics, auto_create) = if wants_all_topics {
                 (Topics::All, AutoCreate::Never)
             } else {
                 (Topics::Named(&names), shared.auto_create())
             };
             let result = shared.cluster.refresh(topics, auto_create).await;
             JobResult::Metadata {
-                names: (!all).then_some(wanted),
+                names: (!wants_all_topics).then_some(wanted),
                 result,
             }
         });
-        later
+        next_check
     }
 
     fn finish(&mut self, outcome: JobResult) {

@@ -152,7 +152,7 @@ impl Driver {
             }
             Err(error) => Some(error),
         };
-        let comparable = !ends.is_empty();
+        let has_epoch_ends = !ends.is_empty();
 
         let mut stale_topics = BTreeSet::new();
         let mut state = shared.state();
@@ -173,7 +173,7 @@ impl Driver {
                 assigned.back_off(shared.cluster.backoff().pause(assigned.failures));
                 continue;
             }
-            if !comparable {
+            if !has_epoch_ends {
                 assigned.checked_epoch = Some(asked.leader_epoch);
                 assigned.need = FetchPrerequisite::Nothing;
                 continue;
@@ -196,8 +196,8 @@ impl Driver {
                 continue;
             }
 
-            let undefined = end.end_offset < 0 || end.leader_epoch < 0;
-            if !undefined && end.end_offset >= asked.offset {
+            let is_end_unknown = end.end_offset < 0 || end.leader_epoch < 0;
+            if !is_end_unknown && end.end_offset >= asked.offset {
                 assigned.succeeded();
                 assigned.checked_epoch = Some(asked.leader_epoch);
                 assigned.need = FetchPrerequisite::Nothing;
@@ -210,7 +210,7 @@ impl Driver {
                 end_offset = end.end_offset,
                 "the log was truncated"
             );
-            let end_offset = (!undefined).then_some(end.end_offset);
+            let end_offset = (!is_end_unknown).then_some(end.end_offset);
             if shared.settings.auto_offset_reset == OffsetReset::None {
                 assigned.fail(ConsumerError::LogTruncation {
                     partition: asked.partition.clone(),
@@ -218,7 +218,7 @@ impl Driver {
                     end_offset,
                 });
                 assigned.back_off(shared.cluster.backoff().pause(assigned.failures));
-            } else if undefined {
+            } else if is_end_unknown {
                 state.clear_position(&asked.partition, FetchPrerequisite::Policy);
             } else {
                 state.seek(&asked.partition, end.end_offset, Some(end.leader_epoch));

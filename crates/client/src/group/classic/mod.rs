@@ -259,6 +259,7 @@ impl Group {
         protocol.on_join_complete(self, &name, assignment).await
     }
 
+    /// Sends one JoinGroup request. An error says how to go on, such as by joining again.
     async fn send_join(
         &mut self,
         protocol: &mut dyn GroupProtocol,

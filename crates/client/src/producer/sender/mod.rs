@@ -339,6 +339,7 @@ impl Sender {
         }
 
         let producer = match &self.producer_id {
+            // A transactional producer has its id from the transaction coordinator.
             ProducerIdState::NotWanted => self
                 .shared
                 .accumulator()
@@ -423,7 +424,7 @@ impl Sender {
             .as_ref()
             .map(|state| (state.id().to_string(), state.is_transaction_v2()));
         let max_version = match transaction {
-            // A later version would add the partitions to the transaction implicitly.
+            // Transaction version 1: a later Produce version would add the partitions implicitly.
             Some((_, false)) => MAX_PRODUCE_VERSION_FOR_TXN_V1,
             _ if known_by_id => i16::MAX,
             _ => MAX_TOPIC_NAME_VERSION,

@@ -286,6 +286,7 @@ impl Transactions {
         }
     }
 
+    /// Handles a TxnOffsetCommit response: completes the job, fails it, or retries the rest.
     fn on_offset_commit(
         &mut self,
         mut job: Job,

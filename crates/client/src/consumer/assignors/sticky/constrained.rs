@@ -35,16 +35,16 @@ pub(super) fn assign(
     claims: OwnershipClaims<'_>,
 ) -> (Assignment, BTreeMap<TopicPartition, String>) {
     let total: usize = topics.values().map(Vec::len).sum();
-    let count = claims.owned.len().max(1);
+    let member_count = claims.owned.len().max(1);
     let mut builder = Builder {
         racks,
         disputed: claims.disputed,
         maybe_revoked: HashMap::new(),
         under_min: Vec::new(),
         at_min: Vec::new(),
-        min: total / count,
-        max: total.div_ceil(count),
-        expected_over: total % count,
+        min: total / member_count,
+        max: total.div_ceil(member_count),
+        expected_over: total % member_count,
         over: 0,
         assignment: claims
             .owned

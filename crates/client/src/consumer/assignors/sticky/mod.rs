@@ -148,16 +148,16 @@ fn claims<'a>(
         max_generation: NO_GENERATION,
     };
 
-    let mut wanted: HashSet<&str> = HashSet::new();
+    let mut first_subscription: HashSet<&str> = HashSet::new();
     let mut owners: HashMap<TopicPartition, usize> = HashMap::new();
-    for (at, (member, before)) in members.iter().zip(previous).enumerate() {
-        if wanted.is_empty() {
-            wanted.extend(member.topics.iter().map(String::as_str));
-        } else if member.topics.len() != wanted.len()
+    for (index, (member, before)) in members.iter().zip(previous).enumerate() {
+        if first_subscription.is_empty() {
+            first_subscription.extend(member.topics.iter().map(String::as_str));
+        } else if member.topics.len() != first_subscription.len()
             || !member
                 .topics
                 .iter()
-                .all(|topic| wanted.contains(topic.as_str()))
+                .all(|topic| first_subscription.contains(topic.as_str()))
         {
             claims.same_subscriptions = false;
         }
@@ -171,31 +171,32 @@ fn claims<'a>(
             .iter()
             .filter(|partition| topics.contains_key(&partition.topic))
         {
-            let Some(&other) = owners.get(partition) else {
-                claims.owned[at].1.push(partition.clone());
-                owners.insert(partition.clone(), at);
+            let Some(&other_index) = owners.get(partition) else {
+                claims.owned[index].1.push(partition.clone());
+                owners.insert(partition.clone(), index);
                 continue;
             };
 
             // Kafka compares with the generation in the subscription itself, which can be lower
             // than the one in the sticky assignor's user data.
-            let other_generation = members[other].generation.unwrap_or(NO_GENERATION);
+            let other_generation = members[other_index].generation.unwrap_or(NO_GENERATION);
             if generation < other_generation {
                 continue;
             }
+            // On a tie, neither member keeps the partition.
             if generation == other_generation {
                 claims.disputed.insert(partition.clone());
             } else {
-                claims.owned[at].1.push(partition.clone());
+                claims.owned[index].1.push(partition.clone());
             }
-            if let Some(position) = claims.owned[other]
+            if let Some(position) = claims.owned[other_index]
                 .1
                 .iter()
                 .position(|owned| owned == partition)
             {
-                claims.owned[other].1.remove(position);
+                claims.owned[other_index].1.remove(position);
             }
-            owners.insert(partition.clone(), at);
+            owners.insert(partition.clone(), index);
         }
     }
 
