@@ -109,6 +109,7 @@ impl ConfigKey {
         &self.0
     }
 
+    /// Parses and validates the given value of this key, or else its default.
     fn parse(&self, given: Option<&str>) -> Result<Value, String> {
         let key = &self.0;
         let Some(text) = given.or(key.default) else {
@@ -148,6 +149,7 @@ impl ConfigKey {
             .check(value.as_scalar())
             .map_err(|reason| invalid(&reason))?;
 
+        // A fixed key accepts only its default.
         match key.fixed {
             Some(reason)
                 if given.is_some()

@@ -111,6 +111,7 @@ pub(crate) async fn store_connectors(
     }
 
     let mut results = Vec::new();
+    // `keys` are the changed keys, or `None` for a new connector.
     for (connector, keys, config) in plan {
         let name = &connector.name;
         let would = |done: &'static str, would: &'static str| if is_dry { would } else { done };
@@ -241,6 +242,7 @@ async fn validate(
     Err(Failure::new(format!("{path}: {last}")).into())
 }
 
+/// Pauses, stops, resumes, restarts or deletes the named connectors.
 pub(crate) async fn run_lifecycle_action(
     session: &mut Session,
     options: &Options,
@@ -250,7 +252,7 @@ pub(crate) async fn run_lifecycle_action(
 ) -> anyhow::Result<Exit> {
     options.conflict("task", &["only-failed"])?;
     let task = options.parsed::<u32>("task")?;
-    let (restart, restarting) = match (task, options.has("only-failed")) {
+    let (restart_suffix, restart_verb) = match (task, options.has("only-failed")) {
         (Some(task), _) => (
             format!("/tasks/{task}/restart"),
             format!("Restarting task {task} of"),
@@ -265,15 +267,16 @@ pub(crate) async fn run_lifecycle_action(
         ),
     };
 
+    // Check that all the connectors exist before changing any.
     for name in names {
         client.connector_summary(name).await?;
     }
 
-    let (method, below, verb) = match action {
+    let (method, path_suffix, verb) = match action {
         "pause" => (Method::PUT, "/pause", "Pausing"),
         "stop" => (Method::PUT, "/stop", "Stopping"),
         "resume" => (Method::PUT, "/resume", "Resuming"),
-        "restart" => (Method::POST, restart.as_str(), restarting.as_str()),
+        "restart" => (Method::POST, restart_suffix.as_str(), restart_verb.as_str()),
         _ => (Method::DELETE, "", "Deleted"),
     };
 
@@ -289,7 +292,7 @@ pub(crate) async fn run_lifecycle_action(
     let mut results = Vec::new();
     for name in names {
         client
-            .ask(method.clone(), &connector_path(name, below), None)
+            .ask(method.clone(), &connector_path(name, path_suffix), None)
             .await?;
         print_message(session, &format!("{verb} connector {name}."))?;
         results.push(match task {

@@ -145,6 +145,7 @@ async fn fetch_connectors(client: &Client) -> anyhow::Result<(Vec<String>, Vec<P
     Ok((names, configs))
 }
 
+/// Decides whether a connector would run natively, as a jar that the cluster has, or not at all.
 async fn build_report<'a>(
     client: &Client,
     name: &'a str,

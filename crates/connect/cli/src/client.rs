@@ -63,7 +63,7 @@ impl Client {
             .map(String::as_str)
             .or(options.value("url")?)
             .or(session.variable("KAFKA_CONNECT_URL"));
-        let of_profile = match given {
+        let profile_service = match given {
             // A named worker does not depend on a usable profile.
             Some(url) => profile::service(session, options, "connect")
                 .ok()
@@ -74,8 +74,8 @@ impl Client {
 
         let given = given
             .map(str::to_owned)
-            .or_else(|| Some(of_profile.as_ref()?.url.clone()));
-        let mut tls: Properties = of_profile
+            .or_else(|| Some(profile_service.as_ref()?.url.clone()));
+        let mut tls: Properties = profile_service
             .as_ref()
             .map(|service| service.tls())
             .transpose()?
@@ -111,8 +111,8 @@ impl Client {
             );
         }
 
-        let mut address = profile::service_flag(session, of_profile.as_ref(), "url", &url);
-        if of_profile
+        let mut address = profile::service_flag(session, profile_service.as_ref(), "url", &url);
+        if profile_service
             .as_ref()
             .is_some_and(|service| service.profile.is_none())
         {
@@ -124,7 +124,7 @@ impl Client {
             address + &ottla_cli::suggestion::repeat(options, &credentials);
 
         let login = match (options.value("user")?, options.value("password-file")?) {
-            (None, None) => of_profile
+            (None, None) => profile_service
                 .map(|service| service.login())
                 .transpose()?
                 .flatten(),
@@ -144,11 +144,11 @@ impl Client {
             .transpose()?
             .map(Arc::new);
         let limit = session.wait_limit();
-        let usual = Limits::default();
+        let default_limits = Limits::default();
         let limits = Limits {
-            connect_timeout: limit.unwrap_or(usual.connect_timeout),
+            connect_timeout: limit.unwrap_or(default_limits.connect_timeout),
             response_timeout: limit.unwrap_or(RESPONSE_TIMEOUT),
-            ..usual
+            ..default_limits
         };
         session.set_cluster(Some(&url));
 

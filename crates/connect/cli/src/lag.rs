@@ -28,7 +28,7 @@ pub(crate) async fn measure_sink_lags(
 ) -> anyhow::Result<()> {
     let config = admin_config(session, options, None)?;
     let limit = session.wait_limit().unwrap_or(TIMEOUT);
-    let late = |_| {
+    let timed_out = |_| {
         anyhow!(
             "the brokers did not respond within {} ms",
             limit.as_millis()
@@ -36,14 +36,14 @@ pub(crate) async fn measure_sink_lags(
     };
     let admin = tokio::time::timeout(limit, Admin::connect(&config))
         .await
-        .map_err(late)??;
+        .map_err(timed_out)??;
     client
         .check_cluster(admin.cluster().metadata().cluster_id.as_deref())
         .await?;
 
     let topics = tokio::time::timeout(limit, admin.list_topics())
         .await
-        .map_err(late)??;
+        .map_err(timed_out)??;
     for info in sinks {
         let subscription = Subscription::from_info(info);
         if subscription.has_own_brokers || subscription.has_references {
@@ -58,7 +58,7 @@ pub(crate) async fn measure_sink_lags(
         let lag =
             tokio::time::timeout(limit, fetch_group_lag(&admin, &subscription.group, &topics))
                 .await
-                .map_err(late)??;
+                .map_err(timed_out)??;
         lags.insert(json_str(&info["name"]).to_owned(), lag);
     }
 

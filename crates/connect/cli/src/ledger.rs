@@ -71,9 +71,9 @@ pub(crate) async fn run(
 ) -> anyhow::Result<Exit> {
     client.connector_summary(name).await?;
     let status = client.get(&connector_path(name, "/status")).await?;
-    let is_meant =
+    let is_selected =
         |entry: &&Value| tables.is_empty() || tables.iter().any(|table| entry["table"] == **table);
-    let entries: Vec<&Value> = ledger_entries(&status).iter().filter(is_meant).collect();
+    let entries: Vec<&Value> = ledger_entries(&status).iter().filter(is_selected).collect();
 
     // Apache's worker keeps no ledger, so an empty result would mislead.
     if status["connector"]["runtime"] == "java" {
@@ -86,14 +86,14 @@ pub(crate) async fn run(
             .into());
     }
 
-    let about = if tables.is_empty() {
+    let for_tables = if tables.is_empty() {
         String::new()
     } else {
         format!(" for {}", join_names(tables, "or"))
     };
 
     if options.has("clear") {
-        let question = format!("Clear the ledger of {name}{about}? That repairs no data.");
+        let question = format!("Clear the ledger of {name}{for_tables}? That repairs no data.");
         if !session.confirm(&question, true)? {
             return Ok(Exit::FAILURE);
         }
@@ -127,7 +127,9 @@ pub(crate) async fn run(
     } else if session.format() == Format::Json {
         print_json(session, &entries)?;
     } else if entries.is_empty() {
-        session.warn(format_args!("the ledger of '{name}' has no entry{about}"));
+        session.warn(format_args!(
+            "the ledger of '{name}' has no entry{for_tables}"
+        ));
     } else {
         table(session, entries.into_iter().map(|entry| (name, entry))).print(session)?;
     }

@@ -71,7 +71,7 @@ fn run(
     session: &mut Session,
     words: Vec<OsString>,
     worker: RunWorkerFn,
-    judge: CompatCheck,
+    check_compat: CompatCheck,
 ) -> anyhow::Result<Exit> {
     let words = args::args_to_utf8(words)?;
     session.redact_secrets_in(&words);
@@ -106,7 +106,7 @@ fn run(
     )?;
     let runtime = runtime()?;
     let result = match action {
-        "check" => runtime.block_on(check::run(session, &client, judge)),
+        "check" => runtime.block_on(check::run(session, &client, check_compat)),
         _ => runtime.block_on(run_action(session, &options, &client, action, operands)),
     };
     runtime.shutdown_background();

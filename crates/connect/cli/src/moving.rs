@@ -15,6 +15,7 @@ pub(crate) async fn run(
     client: &Client,
     names: &[String],
 ) -> anyhow::Result<Exit> {
+    // Check that all the connectors exist before moving any.
     for name in names {
         client.connector(name).await?;
     }

@@ -153,6 +153,8 @@ pub(crate) async fn run(
     report(session, name, &requests, is_running)
 }
 
+/// Prints the state of each snapshot request, and fails if one has failed or was cancelled.
+/// `is_running` is whether the connector has a running task.
 fn report(
     session: &mut Session,
     name: &str,

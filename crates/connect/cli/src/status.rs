@@ -247,7 +247,7 @@ fn show_ledgers(
     connectors: &[Connector],
     are_named: bool,
 ) -> std::io::Result<()> {
-    let of_all = |part: fn(&Value) -> &[Value]| {
+    let of_all_connectors = |part: fn(&Value) -> &[Value]| {
         connectors.iter().flat_map(move |connector| {
             part(&connector.status)
                 .iter()
@@ -256,13 +256,13 @@ fn show_ledgers(
     };
 
     if are_named && session.width().is_some() {
-        if of_all(ledger::ledger_entries).next().is_some() {
+        if of_all_connectors(ledger::ledger_entries).next().is_some() {
             writeln!(session.out)?;
-            ledger::table(session, of_all(ledger::ledger_entries)).print(session)?;
+            ledger::table(session, of_all_connectors(ledger::ledger_entries)).print(session)?;
         }
-        if of_all(snapshots::snapshots_of).next().is_some() {
+        if of_all_connectors(snapshots::snapshots_of).next().is_some() {
             writeln!(session.out)?;
-            snapshots::table(session, of_all(snapshots::snapshots_of)).print(session)?;
+            snapshots::table(session, of_all_connectors(snapshots::snapshots_of)).print(session)?;
         }
         return Ok(());
     }
@@ -294,7 +294,7 @@ fn show_ledgers(
         ));
     }
 
-    for (name, snapshot) in of_all(snapshots::snapshots_of)
+    for (name, snapshot) in of_all_connectors(snapshots::snapshots_of)
         .filter(|(_, snapshot)| are_named || snapshot["state"] == "RUNNING")
     {
         let table = json_str(&snapshot["table"]);
@@ -337,17 +337,11 @@ fn overview_table(
                 .max(json_array(&connector.info["tasks"]).len())
         );
 
-        let lag = lags.get(connector.name()).map_or_else(
-            || {
-                if connector.info["type"] == "sink" {
-                    "?"
-                } else {
-                    MISSING
-                }
-                .to_owned()
-            },
-            i64::to_string,
-        );
+        let lag = match lags.get(connector.name()) {
+            Some(lag) => lag.to_string(),
+            None if connector.info["type"] == "sink" => "?".to_owned(),
+            None => MISSING.to_owned(),
+        };
 
         table.row(
             vec![

@@ -41,6 +41,7 @@ const CONVERTER_TYPE_KEY: ConfigKey = ConfigKey::new(
 pub fn plugins() -> Vec<Plugin> {
     let mut plugins = registry::plugins();
 
+    // Adds a class both as a record converter and as a header converter.
     macro_rules! add {
         ($class:expr, $keys:expr, $make:expr) => {
             add!($class, $keys, $make, |config, _| Ok(Box::new(

@@ -64,6 +64,7 @@ pub fn convert_to_string(value: &Value) -> String {
     out
 }
 
+/// Appends a value as text. Strings and bytes are quoted if embedded in a collection or a struct.
 fn append(out: &mut String, value: &Value, is_embedded: bool) {
     let quote = |out: &mut String, text: &str| {
         out.extend(["\"", &text.replace('\\', "\\\\").replace('"', "\\\""), "\""])

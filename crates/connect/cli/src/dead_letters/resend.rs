@@ -459,6 +459,7 @@ async fn send(
     Ok(())
 }
 
+/// Resends `records` in the open transaction, and commits it together with the queue's offsets.
 async fn write(
     queue: &Queue,
     producer: &Producer,
@@ -476,7 +477,7 @@ async fn write(
         let target = plan.get_mut(&topic).with_context(|| {
             format!("the queue changed during the resend: new dead letter from {topic}")
         })?;
-        let original = header(record, "partition")
+        let original_partition = header(record, "partition")
             .filter(|_| to_topic.is_none())
             .and_then(|partition| partition.parse::<i32>().ok());
         let headers: Vec<RecordHeader> = record
@@ -486,9 +487,9 @@ async fn write(
             .cloned()
             .collect();
 
-        let again = ProducerRecord {
+        let resent = ProducerRecord {
             topic: &topic,
-            partition: original.filter(|partition| {
+            partition: original_partition.filter(|partition| {
                 usize::try_from(*partition).is_ok_and(|partition| partition < target.partitions)
             }),
             timestamp: Some(record_time(record)).filter(|timestamp| *timestamp >= 0),
@@ -496,7 +497,7 @@ async fn write(
             value: record.value.as_deref(),
             headers: &headers,
         };
-        producer.send(again).await?;
+        producer.send(resent).await?;
         target.count += 1;
     }
 

@@ -186,6 +186,8 @@ impl RegistryConverter {
         Ok(target)
     }
 
+    /// Registers or looks up the record's own schema `text`, or gets the subject's latest version
+    /// if that is configured or `text` is empty.
     async fn fetch_target(
         &self,
         topic: &str,
@@ -211,7 +213,7 @@ impl RegistryConverter {
         )
         .map_err(ConnectError::config)?;
 
-        let about = |error: SerdesError| {
+        let subject_error = |error: SerdesError| {
             from_registry_error(&error).context(format_args!("the subject {subject}"))
         };
         let permit = NoWriteRules::verify(&self.registry, Some(&subject), DISABLE_RULES_HINT)
@@ -235,20 +237,21 @@ impl RegistryConverter {
                         }
                         _ => self.registry.look_up(&subject, &text, self.normalize).await,
                     };
-                    (registered.map_err(about)?, own, Vec::new())
+                    (registered.map_err(subject_error)?, own, Vec::new())
                 }
                 None => {
                     let latest = self
                         .registry
                         .version_in_context(&subject, Version::Latest, false)
                         .await
-                        .map_err(about)?;
-                    let latest = self.registry.resolve(latest).await.map_err(about)?;
-                    let parsed = latest.parse().map_err(about)?;
+                        .map_err(subject_error)?;
+                    let latest = self.registry.resolve(latest).await.map_err(subject_error)?;
+                    let parsed = latest.parse().map_err(subject_error)?;
                     (latest.registered, parsed, latest.dependencies)
                 }
             };
 
+        // Protobuf frames also identify the message within the schema. `[0]` is its first message.
         let path = match parsed.schema_type() {
             SchemaType::Protobuf => {
                 let named = CodecOptions {
@@ -268,7 +271,7 @@ impl RegistryConverter {
         Ok(TargetSchema {
             frame: permit
                 .frame(&registered, self.place, &path)
-                .map_err(about)?,
+                .map_err(subject_error)?,
             plan,
         })
     }

@@ -161,6 +161,7 @@ impl AdaptedConfig {
         }
     }
 
+    /// Moves the value of the key `old` to `new`, unless `new` is set and wins. Adds a remark.
     fn rename(&mut self, old: &str, new: &str, successor: ReplacementKey) {
         let Some(given) = self.properties.remove(old) else {
             return;
@@ -185,7 +186,7 @@ impl AdaptedConfig {
             ));
         }
 
-        let present = |item: &str| {
+        let new_spelling = |item: &str| {
             successor
                 .values
                 .iter()
@@ -195,7 +196,7 @@ impl AdaptedConfig {
 
         let value = given
             .split(',')
-            .map(|item| present(item).unwrap_or(item))
+            .map(|item| new_spelling(item).unwrap_or(item))
             .collect::<Vec<_>>()
             .join(",");
         let advice = if value == given {
@@ -214,6 +215,8 @@ impl AdaptedConfig {
         self.properties.insert(new.to_owned(), value);
     }
 
+    /// Applies a rule to one setting. The arms that return keep the setting; the others remove it,
+    /// with an optional remark.
     fn apply(&mut self, entry: &RuleKey, definition: &ConfigDef, setting: &ConfigEntry<'_>) {
         let key = &setting.written;
         let remark = match entry.policy {
@@ -341,12 +344,12 @@ impl ConfigEntry<'_> {
             return None;
         }
 
-        let weighty = drivers::significant_rule(parameter, has_driver)
-            .filter(|weighty| !weighty.lists(self.value));
+        let significant = drivers::significant_rule(parameter, has_driver)
+            .filter(|significant| !significant.lists(self.value));
         if let Some(RuleKey {
             policy: KeyPolicy::Unsupported(advice),
             ..
-        }) = weighty
+        }) = significant
         {
             return Some(unsupported_key_error(&self.written, advice));
         }

@@ -198,6 +198,7 @@ impl Clients<'_> {
                 } else {
                     set("batch.size", "65536");
                 }
+                // An idempotent producer allows at most 5 requests in flight.
                 if given
                     .get("max.in.flight.requests.per.connection")
                     .and_then(|count| count.trim().parse::<i32>().ok())

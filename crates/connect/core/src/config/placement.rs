@@ -207,7 +207,7 @@ pub fn check_compatibility(
         .map(|(key, value)| (key.clone(), value.replace(HIDDEN, "hidden")))
         .collect();
     let resolved = unresolved_config(&config).redact_passwords(plugins);
-    let mut fit =
+    let mut compat =
         find_compat_problems(worker, plugins, &resolved).unwrap_or_else(|error| ConfigCompat {
             errors: vec![error.to_string()],
             ..ConfigCompat::default()
@@ -217,32 +217,34 @@ pub fn check_compatibility(
         .get("connector.class")
         .and_then(|class| plugins.connector(class).ok())
     {
-        note_implicit_settings(connector.class, &config, &mut fit);
+        note_implicit_settings(connector.class, &config, &mut compat);
     }
 
     for provider in providers_in(&config) {
-        let reads = "ottla reads variables, files and folders";
+        let supported_hint = "ottla reads variables, files and folders";
         if JAVA_ONLY_PROVIDERS
             .iter()
             .any(|foreign| provider.to_ascii_lowercase().contains(foreign))
         {
-            fit.errors.push(format!(
-                "By its name, the provider {provider} needs a jar; {reads}."
+            compat.errors.push(format!(
+                "By its name, the provider {provider} needs a jar; {supported_hint}."
             ));
         } else {
-            fit.differences.push(format!(
-                "Its references to the provider {provider} were not checked; {reads}."
+            compat.differences.push(format!(
+                "Its references to the provider {provider} were not checked; {supported_hint}."
             ));
         }
     }
 
-    fit.errors
+    compat
+        .errors
         .iter_mut()
-        .chain(&mut fit.differences)
+        .chain(&mut compat.differences)
         .for_each(|text| *text = resolved.redactor.redact(text));
-    fit
+    compat
 }
 
+/// Validates a config offline, and sorts the findings into errors and mere differences.
 fn find_compat_problems(
     worker: &WorkerConfig,
     plugins: &Plugins,
@@ -250,7 +252,7 @@ fn find_compat_problems(
 ) -> Result<ConfigCompat> {
     let infos = validate_config_offline(worker, plugins, resolved)?.to_json();
     let config = &resolved.properties;
-    let mut fit = ConfigCompat::default();
+    let mut compat = ConfigCompat::default();
     for key in infos["configs"].as_array().into_iter().flatten() {
         let name = key["value"]["name"].as_str().unwrap_or_default();
 
@@ -274,19 +276,19 @@ fn find_compat_problems(
         for error in texts("errors") {
             if has_reference(value) || depends_on_host(config, error) {
                 add_once(
-                    &mut fit.differences,
+                    &mut compat.differences,
                     format!(
                         "Without the workers' files and secrets this could not be checked: {error}"
                     ),
                 );
             } else {
-                add_once(&mut fit.errors, error.to_owned());
+                add_once(&mut compat.errors, error.to_owned());
             }
         }
-        texts("warnings").for_each(|warning| add_once(&mut fit.differences, warning.to_owned()));
+        texts("warnings").for_each(|warning| add_once(&mut compat.differences, warning.to_owned()));
     }
 
-    Ok(fit)
+    Ok(compat)
 }
 
 /// Returns whether an error is about a file that this machine lacks, or about the value of a

@@ -183,11 +183,14 @@ impl ResolvedConfig {
     }
 }
 
+/// Resolves the references to the providers in `names` and to those with common names. Other
+/// `${...}` text stays as it is.
 fn resolve(providers: &Properties, names: &[String], mut properties: Properties) -> ResolvedConfig {
     let mut redactor = Redactor::default();
     let mut problems = Vec::new();
     for (key, value) in &mut properties {
         let mut resolved = String::new();
+        // Each piece has at most one reference, at its end.
         for piece in value.split_inclusive('}') {
             let (before, reference) = piece.split_at(
                 piece

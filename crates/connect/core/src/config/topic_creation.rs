@@ -93,6 +93,7 @@ fn parse_topic_settings(
     default: Option<&NewTopic>,
 ) -> Result<NewTopic, ConfigProblem> {
     let prefix = format!("{PREFIX}{group}.");
+    // `Ok(None)` means the broker's default. `inherited` is `None` for the default group itself.
     let count = |setting: &str, max: i32, inherited: Option<Option<i32>>| {
         let key = format!("{prefix}{setting}");
         let message = match (

@@ -190,6 +190,7 @@ impl<'a> Validation<'a> {
         let own = (plugin.config_def)();
         let mut problems = common.problems(config);
         problems.extend(own.problems(config));
+        // For a key whose reference could not be resolved, report only that.
         problems.retain(|problem| {
             !resolved
                 .problems
@@ -259,6 +260,7 @@ impl<'a> Validation<'a> {
             .collect()
     }
 
+    /// Fills in recommended values, and checks the keys that sources and sinks have in common.
     fn check_common(&mut self) {
         for (key, ty) in CONVERTERS {
             let class = self.worker.values().string(key);
@@ -336,6 +338,7 @@ impl<'a> Validation<'a> {
         }
     }
 
+    /// Describes and checks the keys of one converter, transformation or predicate among `parts`.
     fn check_sub_plugin(&mut self, part: &SubPlugin<'_>, parts: &[SubPlugin<'_>]) {
         let prefix = &part.prefix;
         let settings = part.settings(self.config);
@@ -345,6 +348,7 @@ impl<'a> Validation<'a> {
             .as_ref()
             .map(|plugin| (plugin.config_def)())
             .unwrap_or_default();
+        // Converters have no group.
         let group = match part.ty {
             PluginType::Transformation => Some(format!("Transforms: {}", part.alias)),
             PluginType::Predicate => Some(format!("Predicates: {}", part.alias)),
@@ -396,7 +400,7 @@ impl<'a> Validation<'a> {
         }
 
         let problems = definition.problems(&settings);
-        let is_complete = problems.is_empty();
+        let has_valid_keys = problems.is_empty();
 
         // An alias may begin with another alias and a dot.
         let is_of_another = |key: &str| {
@@ -428,7 +432,7 @@ impl<'a> Validation<'a> {
             .collect();
         remarks
             .into_iter()
-            .for_each(|add_diagnostic| self.add_diagnostic(add_diagnostic));
+            .for_each(|diagnostic| self.add_diagnostic(diagnostic));
 
         for ConfigProblem { key, message } in problems {
             // The message has to name the key as the user wrote it.
@@ -445,7 +449,7 @@ impl<'a> Validation<'a> {
             self.add_error(&format!("{prefix}{key}"), message);
         }
 
-        if is_complete && let Err(error) = instantiate_plugin(part, self.config) {
+        if has_valid_keys && let Err(error) = instantiate_plugin(part, self.config) {
             let blamed = find_key_for_error(&definition, &error.to_string(), group.is_some());
             let key =
                 blamed.map_or_else(|| part.class_key.clone(), |name| format!("{prefix}{name}"));
@@ -493,6 +497,7 @@ impl<'a> Validation<'a> {
         }
     }
 
+    /// Diagnoses a key that no definition has and that belongs to no configured sub-plugin.
     fn check_undefined_key(&mut self, key: &str, ty: PluginType, owner: &KeyOwner<'_>) {
         let of_converter = CONVERTERS.iter().find_map(|(class, ty)| {
             Some((*class, *ty, key.strip_prefix(class)?.strip_prefix('.')?))
@@ -503,7 +508,7 @@ impl<'a> Validation<'a> {
         });
         let is_source = ty == PluginType::Source;
 
-        let add_diagnostic =
+        let diagnostic =
             if is_override(key) || (is_source && TopicCreation::is_group_key(self.config, key)) {
                 self.infos.infos.entry(key.to_owned()).or_default();
                 return;
@@ -544,7 +549,7 @@ impl<'a> Validation<'a> {
             } else {
                 owner.diagnose(key)
             };
-        self.add_diagnostic(add_diagnostic);
+        self.add_diagnostic(diagnostic);
     }
 
     /// Returns whether a connector's converter setting matches, or is irrelevant to, the worker's
@@ -575,8 +580,9 @@ impl<'a> Validation<'a> {
     fn check_sink(&mut self) {
         let topics = list_values(self.config, "topics").collect::<Vec<_>>();
         let regex = self.text("topics.regex");
-        let dead = self.text("errors.deadletterqueue.topic.name");
+        let dlq_topic = self.text("errors.deadletterqueue.topic.name");
 
+        // Exactly one of the two must be set.
         if topics.is_empty() == regex.is_empty() {
             let both = "topics and topics.regex are mutually exclusive options, but both are set.";
             for key in ["topics", "topics.regex"] {
@@ -601,25 +607,26 @@ impl<'a> Validation<'a> {
             );
         }
 
-        if topics.contains(&dead) {
+        if topics.contains(&dlq_topic) {
             let listed = format!("the list of topics ('topics=[{}]')", topics.join(", "));
             self.add_error(
                 "topics",
                 format!(
-                    "The DLQ topic '{dead}' may not be included in {listed} consumed by the \
+                    "The DLQ topic '{dlq_topic}' may not be included in {listed} consumed by the \
                      connector"
                 ),
             );
         }
 
-        if !dead.is_empty()
-            && Pattern::whole(regex).is_ok_and(|pattern| pattern.is_match(dead).unwrap_or(false))
+        if !dlq_topic.is_empty()
+            && Pattern::whole(regex)
+                .is_ok_and(|pattern| pattern.is_match(dlq_topic).unwrap_or(false))
         {
             let matched = format!("the regex for the topics ('topics.regex={regex}')");
             self.add_error(
                 "topics.regex",
                 format!(
-                    "The DLQ topic '{dead}' may not be matched by {matched} consumed by the \
+                    "The DLQ topic '{dlq_topic}' may not be matched by {matched} consumed by the \
                      connector"
                 ),
             );
@@ -651,23 +658,23 @@ impl<'a> Validation<'a> {
             self.infos.add(problem);
         }
 
-        let support = "exactly.once.support";
-        let boundary = "transaction.boundary";
-        let topic = "offsets.storage.topic";
+        let support_key = "exactly.once.support";
+        let boundary_key = "transaction.boundary";
+        let offsets_topic_key = "offsets.storage.topic";
 
-        let is_required = self.text(support).eq_ignore_ascii_case("required");
+        let is_required = self.text(support_key).eq_ignore_ascii_case("required");
         if is_required && !self.worker.exactly_once() {
             self.add_error(
-                support,
+                support_key,
                 "This worker does not have exactly-once source support enabled.",
             );
         }
 
-        if self.config.contains_key(topic) && !self.infos.has_error(topic) {
-            let is_taken = |key| self.worker.values().string(key) == self.text(topic);
+        if self.config.contains_key(offsets_topic_key) && !self.infos.has_error(offsets_topic_key) {
+            let is_taken = |key| self.worker.values().string(key) == self.text(offsets_topic_key);
             if self.worker.mode() == Mode::Standalone {
                 self.add_diagnostic(Diagnostic::no_effect(
-                    topic,
+                    offsets_topic_key,
                     "a standalone worker keeps offsets in a file",
                 ));
             } else if ["config.storage.topic", "status.storage.topic"]
@@ -675,8 +682,10 @@ impl<'a> Validation<'a> {
                 .any(is_taken)
             {
                 self.add_error(
-                    topic,
-                    format!("{topic} names a topic in which the workers keep other things."),
+                    offsets_topic_key,
+                    format!(
+                        "{offsets_topic_key} names a topic in which the workers keep other things."
+                    ),
                 );
             }
         }
@@ -689,19 +698,19 @@ impl<'a> Validation<'a> {
 
         if is_required && !make().supports_exactly_once(&config) {
             self.add_error(
-                support,
+                support_key,
                 "The connector does not support exactly-once semantics with the provided \
                  configuration.",
             );
         }
 
-        if self.text(boundary).eq_ignore_ascii_case("connector")
+        if self.text(boundary_key).eq_ignore_ascii_case("connector")
             && !make().defines_transactions(&config)
         {
             let message = "The connector does not support connector-defined transaction boundaries \
                            with the given configuration. Please reconfigure it to use a different \
                            transaction boundary definition.";
-            self.add_error(boundary, message);
+            self.add_error(boundary_key, message);
         }
     }
 }

@@ -130,7 +130,7 @@ impl ConfigStore {
         transactional_id: Option<&str>,
         notices: mpsc::UnboundedSender<ConfigEvent>,
     ) -> Result<ConfigStore> {
-        let of_leader = |(id, properties)| {
+        let leader_producer_config = |(id, properties)| {
             config_with(
                 ClientKind::Producer,
                 properties,
@@ -140,19 +140,19 @@ impl ConfigStore {
 
         let transactional = transactional_id
             .zip(clients.producer.as_ref())
-            .map(of_leader)
+            .map(leader_producer_config)
             .transpose()?;
         let reader = Arc::new(Reader {
             state: watch::Sender::default(),
             notices,
             has_caught_up: AtomicBool::new(false),
         });
-        let of_log = Arc::clone(&reader);
+        let log_reader = Arc::clone(&reader);
         let apply = move |records: &[ConsumerRecord]| {
-            of_log.state.send_modify(|state| {
+            log_reader.state.send_modify(|state| {
                 records
                     .iter()
-                    .for_each(|record| of_log.read(Arc::make_mut(state), record))
+                    .for_each(|record| log_reader.read(Arc::make_mut(state), record))
             });
         };
 

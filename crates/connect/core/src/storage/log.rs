@@ -345,6 +345,7 @@ fn read_failure(topic: &str, error: ConsumerError) -> ConnectError {
     }
 }
 
+/// Passes records to `apply` forever, and publishes the positions and any non-retriable error.
 async fn run_consumer_loop(
     topic: String,
     consumer: Consumer,
@@ -373,8 +374,8 @@ async fn run_consumer_loop(
                 shared.progress.send_modify(|progress| {
                     progress.refusal = None;
                     for (partition, position) in partitions.iter().zip(&mut progress.positions) {
-                        if let Some(Ok(now)) = consumer.position(partition).now_or_never() {
-                            *position = now;
+                        if let Some(Ok(current)) = consumer.position(partition).now_or_never() {
+                            *position = current;
                         }
                     }
                 });
