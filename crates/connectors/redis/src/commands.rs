@@ -30,6 +30,7 @@ pub(crate) fn sets_expiry(record: &Record, layout: &Layout) -> bool {
         && matches!(ttl(record, layout), Ok(Some(_)))
 }
 
+/// Returns the commands that write a record, or that remove its entry if the value is null.
 pub(crate) fn build_commands(record: &Record, layout: &Layout) -> Result<Vec<Cmd>> {
     let key = key(record, layout)?;
     let on_key = |name: &str, arguments: &[&[u8]]| {

@@ -381,12 +381,14 @@ fn tls(
     }
 }
 
+/// Parses the config of the connector class that has `redis.type`.
 pub(crate) fn parse_typed_config(config: &Config) -> Result<(Server, Layout), ConfigProblem> {
     let port = u16::try_from(config.integer("redis.port")).unwrap_or(PORT);
     let mut server = Server::new(
         config,
         config.string("redis.host"),
         port,
+        // The value is in seconds.
         config.millis("redis.timeout") * 1000,
     );
     let malformed = || {

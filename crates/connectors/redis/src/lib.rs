@@ -182,6 +182,7 @@ impl Task {
         Ok((pipeline, owners))
     }
 
+    /// Sends the records from the first one that is not done, and notes in `done` which succeed.
     async fn attempt(&mut self, records: &[SinkRecord]) -> Result<()> {
         let start = self.done.iter().take_while(|is_done| **is_done).count();
         let records = &records[start..];
@@ -196,18 +197,19 @@ impl Task {
             }
         };
 
-        let foreign = self.wrong_type_keys(&mut connection, records).await;
+        let wrong_type = self.wrong_type_keys(&mut connection, records).await;
 
         // A bad record leaves the connection usable for the worker's bisection.
-        let (pipeline, owners) = match foreign.and_then(|foreign| self.pipeline(records, foreign)) {
-            Ok(both) => both,
-            Err(error) => {
-                self.connection = (error.kind() == ErrorKind::Data).then_some(connection);
-                return Err(error);
-            }
-        };
+        let (pipeline, record_of_command) =
+            match wrong_type.and_then(|wrong_type| self.pipeline(records, wrong_type)) {
+                Ok(built) => built,
+                Err(error) => {
+                    self.connection = (error.kind() == ErrorKind::Data).then_some(connection);
+                    return Err(error);
+                }
+            };
 
-        if !owners.is_empty() {
+        if !record_of_command.is_empty() {
             let mut replies = connection.send(&pipeline).await?;
 
             // The `EXEC` reply contains the commands' replies, unless a command was rejected.
@@ -222,7 +224,7 @@ impl Task {
             let replicated = connection.wait_for_replicas(&self.server).await;
             if has_run && replicated.is_ok() {
                 self.done = vec![true; start + records.len()];
-                for (index, reply) in owners.iter().zip(&replies) {
+                for (index, reply) in record_of_command.iter().zip(&replies) {
                     self.done[start + index] &= !matches!(reply, Value::ServerError(_));
                 }
             }
@@ -235,7 +237,7 @@ impl Task {
 
                 // Not a data error: after a change of redis.type, later records fail too.
                 return Err(
-                    match owners
+                    match record_of_command
                         .get(at)
                         .filter(|_| is_own_key)
                         .map(|index| &records[*index].origin)

@@ -231,7 +231,7 @@ impl Reader {
     /// Returns the next rows, and whether more may follow at once.
     async fn next_page(&mut self) -> Result<(SourceBatch, bool)> {
         loop {
-            let Some((object, described)) = &self.object else {
+            let Some((object, described_at)) = &self.object else {
                 self.describe().await?;
                 continue;
             };
@@ -253,7 +253,7 @@ impl Reader {
                 self.config.count("batch.max.rows").min(MAX_ROWS),
             );
 
-            let described = *described;
+            let described_at = *described_at;
             let (reply, json) = self.first_rows(&query).await?;
             if is_query_too_large(&reply) {
                 let span = before.as_second() - start;
@@ -281,12 +281,14 @@ impl Reader {
             let rows = json["records"].as_array().ok_or_else(|| {
                 ConnectError::failed(reply.describe("the response has no records"))
             })?;
+            // The first attempt is strict, because a value that does not fit may only mean that the
+            // metadata is stale.
             let page = self.batch(rows, None);
 
             // A row newer than the cached metadata may have a field that the query does not select.
             let may_be_stale = |(_, last): &(_, Option<Position>)| {
                 last.as_ref()
-                    .is_some_and(|last| described.as_second() - last.time.as_second() < 2)
+                    .is_some_and(|last| described_at.as_second() - last.time.as_second() < 2)
             };
             if page.as_ref().map_or(true, may_be_stale) && self.describe().await? {
                 continue;
@@ -298,6 +300,7 @@ impl Reader {
             let has_more = last.is_some() && (rows.len() >= limit || json["done"] == false);
             self.position = last.or(self.position.take());
 
+            // The shortened time range is exhausted, so continue from its end.
             if !has_more && before < latest {
                 self.position = Some(Position {
                     time: before,

@@ -159,6 +159,7 @@ impl Session {
         }
     }
 
+    /// Returns the org's URL and the `Authorization` header for it.
     async fn log_in(&self) -> Result<(String, HeaderValue)> {
         let form = match &self.grant {
             Grant::Form(form) => form.clone(),
@@ -221,6 +222,7 @@ impl Session {
             _ => return Err(reply.error(&detail, CREDENTIALS_HINT)),
         }
 
+        // Never send the token in clear text, unless the login itself was.
         let is_safe =
             |org: &String| org.starts_with("https://") || self.login_url.starts_with("http://");
         match url::parse_base(text("instance_url"))

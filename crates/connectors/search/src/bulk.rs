@@ -45,11 +45,11 @@ pub(crate) async fn write(
     outcomes: &mut [Outcome],
 ) -> Result<()> {
     // The indexes of the pending operations, and the maximum number per request.
-    let mut open: Vec<usize> = (0..operations.len()).collect();
+    let mut pending: Vec<usize> = (0..operations.len()).collect();
     let mut limit = operations.len();
     let mut retries = cluster.retries;
-    while !open.is_empty() {
-        let sent = &open[..limit.min(open.len())];
+    while !pending.is_empty() {
+        let sent = &pending[..limit.min(pending.len())];
         let mut body = Vec::new();
         sent.iter()
             .for_each(|place| operations[*place].write(&mut body));
@@ -60,7 +60,7 @@ pub(crate) async fn write(
         if reply.status == 413 {
             limit = sent.len().div_ceil(2);
             if sent.len() == 1 {
-                outcomes[open.remove(0)] = Outcome::Malformed(
+                outcomes[pending.remove(0)] = Outcome::Malformed(
                     reply.describe("the document exceeds the maximum request size"),
                 );
             }
@@ -81,25 +81,24 @@ pub(crate) async fn write(
             )));
         };
 
-        let mut again = Vec::new();
-        let mut delayed = HashSet::new();
+        let mut to_retry = Vec::new();
+        let mut failed_documents = HashSet::new();
         let mut failure = None;
         for (&place, item) in sent.iter().zip(items) {
             let operation = &operations[place];
+            let (_, id) = &operation.address;
             match outcome(operation, item) {
                 Err(error) => {
                     // A fatal error takes precedence.
                     failure = failure
                         .filter(|earlier: &ConnectError| earlier.kind() != ErrorKind::Retriable)
                         .or(Some(error));
-                    delayed.insert(&operation.address);
-                    again.push(place);
+                    failed_documents.insert(&operation.address);
+                    to_retry.push(place);
                 }
                 // Also retry later writes to the same document, to preserve their order.
-                Ok(_)
-                    if !operation.address.1.is_empty() && delayed.contains(&operation.address) =>
-                {
-                    again.push(place)
+                Ok(_) if !id.is_empty() && failed_documents.contains(&operation.address) => {
+                    to_retry.push(place)
                 }
                 Ok(outcome) => outcomes[place] = outcome,
             }
@@ -107,19 +106,20 @@ pub(crate) async fn write(
 
         if let Some(error) = failure {
             // Partial progress means that the cluster is only slow, not failing.
-            if again.len() < sent.len() {
+            if to_retry.len() < sent.len() {
                 retries = cluster.retries;
             }
             retries.after(error, None, &cluster.context).await?;
         }
 
-        again.extend_from_slice(&open[sent.len()..]);
-        open = again;
+        to_retry.extend_from_slice(&pending[sent.len()..]);
+        pending = to_retry;
     }
 
     Ok(())
 }
 
+/// Interprets one item of a bulk response. Its only member is named after the action.
 fn outcome(operation: &Operation, item: &Value) -> Result<Outcome> {
     let result = item
         .as_object()
@@ -144,7 +144,7 @@ fn outcome(operation: &Operation, item: &Value) -> Result<Outcome> {
         operation.address.0,
         excerpt(&format_server_error(error))
     );
-    let is_of_index = match kind {
+    let is_index_error = match kind {
         "illegal_argument_exception" | "validation_exception" => {
             INDEX_REASONS.iter().any(|part| reason.contains(part))
         }
@@ -163,7 +163,7 @@ fn outcome(operation: &Operation, item: &Value) -> Result<Outcome> {
                 .map_or_else(|| operation.address.0.clone(), Arc::from);
             Ok(Outcome::Conflict { version, index })
         }
-        400 if !is_of_index => Ok(Outcome::Malformed(message)),
+        400 if !is_index_error => Ok(Outcome::Malformed(message)),
         // An ingest pipeline's `fail` processor gives status 500.
         _ if kind == "fail_processor_exception" => Ok(Outcome::Malformed(message)),
         _ if is_transient(status) => Err(ConnectError::retriable(message)),

@@ -76,6 +76,7 @@ impl<'a> Writer<'a> {
         form: &'a Encoding,
         earlier: Option<&RawValue>,
     ) -> Result<(Vec<u8>, Vec<Discrepancy>)> {
+        // For a null, `timestamp` writes the record's own timestamp.
         static RECORD_TIME: Value = Value::Null;
 
         let data = &self.record.value;
@@ -85,10 +86,11 @@ impl<'a> Writer<'a> {
         let present = |name: &str| {
             members
                 .iter()
-                .find(|member| member.0 == name && !member.2.is_null())
+                .find(|(field, _, value, _)| *field == name && !value.is_null())
                 .copied()
         };
 
+        // `None` if no `@timestamp` has to be added, and `Some(None)` if one is needed but missing.
         let time = match &self.settings.time {
             TimestampSource::Own => None,
             TimestampSource::Record if present(TIMESTAMP).is_some() => None,
@@ -114,10 +116,11 @@ impl<'a> Writer<'a> {
                 "the record has no time for @timestamp; check data.stream.timestamp.field",
             )
         })?;
-        members.retain(|member| member.0 != TIMESTAMP);
+        members.retain(|(field, ..)| *field != TIMESTAMP);
 
         let separator = if members.is_empty() { "" } else { "," };
         self.object(members, earlier)?;
+        // Remove the closing brace, to append one more member.
         self.out.pop();
         self.out
             .extend(format!("{separator}\"{TIMESTAMP}\":").bytes());

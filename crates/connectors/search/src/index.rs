@@ -18,7 +18,7 @@ const MAX_NAMESPACE_BYTES: usize = 100;
 /// an index list or pattern, because transforms can produce arbitrary topic names.
 pub(crate) fn name(naming: &Naming, topic: &str) -> Result<String> {
     let cut = |text: &str, bytes| text[..text.floor_char_boundary(bytes)].to_owned();
-    let index = || {
+    let default_name = || {
         let lower = cut(&topic.to_lowercase(), MAX_NAME_BYTES).replace(':', "_");
         let name = lower.strip_prefix(['-', '_', '+']).unwrap_or(&lower);
         if matches!(name, "." | "..") {
@@ -29,11 +29,11 @@ pub(crate) fn name(naming: &Naming, topic: &str) -> Result<String> {
     };
 
     let name = match naming {
-        Naming::Index => index(),
+        Naming::Index => default_name(),
         Naming::Mapped(names) => names
             .iter()
             .find(|(mapped, _)| mapped == topic)
-            .map_or_else(index, |(_, name)| name.clone()),
+            .map_or_else(default_name, |(_, name)| name.clone()),
         Naming::Stream { prefix, namespace } => {
             prefix.clone()
                 + &cut(
@@ -41,7 +41,7 @@ pub(crate) fn name(naming: &Naming, topic: &str) -> Result<String> {
                     MAX_NAMESPACE_BYTES,
                 )
         }
-        Naming::TemplatedStream { prefix, .. } => prefix.clone() + &index(),
+        Naming::TemplatedStream { prefix, .. } => prefix.clone() + &default_name(),
         Naming::Existing(names) => match names.iter().find(|(mapped, _)| mapped == topic) {
             Some((_, name)) => name.clone(),
             None => {

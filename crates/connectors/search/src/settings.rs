@@ -142,6 +142,7 @@ impl Settings {
             _ => (IdStrategy::Key, IdStrategy::Position),
         };
 
+        // Reads a key that only one flavor defines.
         let own = |key, owner| {
             (original == owner)
                 .then(|| config.optional(key).map(str::to_owned))

@@ -159,15 +159,15 @@ impl SearchTask {
             .expect("it was just added");
         let Some(mut operation) = Operation::new(settings, known.name.clone(), given, place)?
         else {
-            let deleting = (!settings.is_stream)
+            let advice = (!settings.is_stream)
                 .then_some("set behavior.on.null.values=delete with keys as ids");
-            record_skipped_tombstone(given, deleting, &cluster.context);
+            record_skipped_tombstone(given, advice, &cluster.context);
             return Ok(());
         };
 
         let index = known.name.clone();
         let may_map = !settings.ignores_schema.includes(&record.topic);
-        let unprepared =
+        let add_context =
             |error: ConnectError| error.context(format!("Cannot prepare the index {index}"));
         if !known.is_prepared {
             index::ensure_index(
@@ -177,7 +177,7 @@ impl SearchTask {
                 record.value.schema.as_deref().filter(|_| may_map),
             )
             .await
-            .map_err(unprepared)?;
+            .map_err(add_context)?;
             // A delete has no schema to derive the mapping from.
             known.is_prepared = operation.action != Action::Delete;
         }
@@ -186,10 +186,12 @@ impl SearchTask {
             let form = known
                 .form(cluster, record.value.schema.as_ref(), may_map)
                 .await
-                .map_err(unprepared)?;
+                .map_err(add_context)?;
 
             let replaces =
                 settings.id_strategy(&record.topic) == IdStrategy::Key && !settings.is_stream;
+            // A placeholder stands for an unchanged value, which the document's previous version
+            // has.
             let mut earlier = None;
             if replaces && has_placeholder(&record.value.value, &settings.placeholder) {
                 let address = &operation.address;
@@ -412,13 +414,13 @@ impl SinkTask for SearchTask {
         let (mut outcomes, mut result) = self.write(operations).await;
 
         // Also after an error, so that a restart does not repeat the records before it.
-        let further = if self.settings.is_stream && self.settings.on_conflict.is_none() {
+        let follow_ups = if self.settings.is_stream && self.settings.on_conflict.is_none() {
             find_new_events(&mut self.cluster, operations, &mut outcomes).await
         } else {
             Ok(repeat_after_clearing(clearing, operations, &outcomes))
         };
-        result = result.and(match further {
-            Ok(further) => self.complete(further, &mut outcomes).await,
+        result = result.and(match follow_ups {
+            Ok(follow_ups) => self.complete(follow_ups, &mut outcomes).await,
             Err(error) => Err(error),
         });
 
@@ -473,8 +475,8 @@ impl SinkTask for SearchTask {
                         skip("raise the version in external.version.header with each change")
                     }
                 },
-                (Outcome::Conflict { .. }, Some(word)) => {
-                    if word == "warn" {
+                (Outcome::Conflict { .. }, Some(behavior)) => {
+                    if behavior == "warn" {
                         tracing::warn!("Skipped a record: {}", conflict());
                     }
                     skip(

@@ -25,10 +25,11 @@ pub(crate) async fn find_clearing_updates(
         .filter(|(_, operation)| !operation.json_columns.is_empty())
         .collect();
     let mut clearing = HashMap::new();
+    // The documents of the earlier upserts in `operations`, by address.
     let mut unwritten = HashMap::<_, Vec<Value>>::new();
 
-    for some in upserts.chunks(DOCUMENTS_PER_READ) {
-        let wanted: Vec<Value> = some
+    for chunk in upserts.chunks(DOCUMENTS_PER_READ) {
+        let wanted: Vec<Value> = chunk
             .iter()
             .map(|(_, operation)| {
                 json!({
@@ -42,7 +43,7 @@ pub(crate) async fn find_clearing_updates(
             .await?
             .json();
 
-        for (number, &(at, operation)) in some.iter().enumerate() {
+        for (number, &(at, operation)) in chunk.iter().enumerate() {
             let Ok(document) = serde_json::from_slice::<Value>(&operation.document) else {
                 continue;
             };

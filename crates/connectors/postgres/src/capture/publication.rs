@@ -148,6 +148,7 @@ fn autocreate_error(settings: &Settings, problem: &str) -> ConnectError {
     )))
 }
 
+/// Returns the SQL that creates the publication, as `publication.autocreate.mode` directs.
 async fn create_sql(session: &mut Session, settings: &Settings) -> Result<String> {
     let config = &settings.config;
     let name = settings.publication();
@@ -156,7 +157,7 @@ async fn create_sql(session: &mut Session, settings: &Settings) -> Result<String
     let operations = OPERATIONS
         .map(|(code, _)| !config.is_set("skipped.operations") || settings.emits_operation(code));
     let has_generated = catalog::version(session).await? >= 180_000;
-    let future = PublicationView::new(
+    let planned = PublicationView::new(
         Publication {
             operations,
             has_generated,
@@ -165,13 +166,13 @@ async fn create_sql(session: &mut Session, settings: &Settings) -> Result<String
         catalog::tables(session, settings).await?,
     );
 
-    let wanted: Vec<&PgTable> = future
+    let wanted: Vec<&PgTable> = planned
         .tables
         .iter()
         .filter(|table| table.is_captured && table.is_logged)
         .collect();
 
-    let (target, joining) = match config.string("publication.autocreate.mode") {
+    let (target, members) = match config.string("publication.autocreate.mode") {
         "disabled" => {
             return Err(autocreate_error(
                 settings,
@@ -187,10 +188,13 @@ async fn create_sql(session: &mut Session, settings: &Settings) -> Result<String
             ));
         }
         "filtered" => (format!(" FOR TABLE {}", list(&wanted)), wanted),
-        "all_tables" => (" FOR ALL TABLES".to_owned(), future.tables.iter().collect()),
+        "all_tables" => (
+            " FOR ALL TABLES".to_owned(),
+            planned.tables.iter().collect(),
+        ),
         _ => (String::new(), Vec::new()),
     };
-    check_updates(&future, settings, &joining)?;
+    check_updates(&planned, settings, &members)?;
 
     let published = OPERATIONS
         .iter()
@@ -273,7 +277,7 @@ async fn alter_sql(
 
     // Null without any slot: a connector starting concurrently may not have its slot yet.
     let slots = "pg_replication_slots WHERE database = current_database() AND NOT temporary";
-    let is_alone = session
+    let is_only_slot = session
         .query_one(&format!(
             "SELECT bool_and(slot_name = {}) FROM {slots}",
             literal(settings.slot())
@@ -284,7 +288,9 @@ async fn alter_sql(
     let dropped = coverage
         .tables
         .iter()
-        .filter(|table| is_alone && !table.is_captured && coverage.members.contains_key(&table.oid))
+        .filter(|table| {
+            is_only_slot && !table.is_captured && coverage.members.contains_key(&table.oid)
+        })
         .collect();
     let steps = [("ADD", added), ("DROP", dropped)]
         .into_iter()

@@ -107,7 +107,16 @@ impl Session {
         options.with_login_timeout(login).await
     }
 
+    /// Sends the startup message, and answers authentication requests until the server is ready.
     async fn log_in(&mut self, options: &Options, replicates: bool) -> Result<()> {
+        // The codes of the server's authentication requests.
+        const OK: u32 = 0;
+        const CLEARTEXT_PASSWORD: u32 = 3;
+        const MD5_PASSWORD: u32 = 5;
+        const SASL: u32 = 10;
+        const SASL_CONTINUE: u32 = 11;
+        const SASL_FINAL: u32 = 12;
+
         let names = [
             ("user", &*options.user),
             ("database", &*options.database),
@@ -130,9 +139,11 @@ impl Session {
                 .ok_or_else(missing)
         };
 
+        // `Some` while a SCRAM exchange is unfinished.
         let mut scram: Option<ScramSha256> = None;
         loop {
             let frame = self.next().await?;
+            // `R` is an authentication request, and `Z` is ReadyForQuery.
             match frame.tag {
                 b'R' => {}
                 b'Z' if scram.is_none() => return Ok(()),
@@ -146,13 +157,13 @@ impl Session {
 
             let mut reader = Reader::new(&frame.body);
             match (reader.u32()?, &mut scram) {
-                (0, _) => {}
-                (3, _) => {
+                (OK, _) => {}
+                (CLEARTEXT_PASSWORD, _) => {
                     let password = password()?;
                     self.send(|out| frontend::password_message(password, out))
                         .await?;
                 }
-                (5, _) => {
+                (MD5_PASSWORD, _) => {
                     let hash = md5_hash(
                         options.user.as_bytes(),
                         password()?,
@@ -161,7 +172,7 @@ impl Session {
                     self.send(|out| frontend::password_message(hash.as_bytes(), out))
                         .await?;
                 }
-                (10, scram) => {
+                (SASL, scram) => {
                     let scram =
                         scram.insert(ScramSha256::new(password()?, ChannelBinding::unsupported()));
                     self.send(|out| {
@@ -169,12 +180,12 @@ impl Session {
                     })
                     .await?;
                 }
-                (11, Some(scram)) => {
+                (SASL_CONTINUE, Some(scram)) => {
                     scram.update(reader.rest()).map_err(ConnectError::failed)?;
                     self.send(|out| frontend::sasl_response(scram.message(), out))
                         .await?;
                 }
-                (12, Some(exchange)) => {
+                (SASL_FINAL, Some(exchange)) => {
                     exchange
                         .finish(reader.rest())
                         .map_err(ConnectError::failed)?;

@@ -69,6 +69,7 @@ pub(super) async fn take(
         .query_one("SELECT txid_snapshot_xmax(txid_current_snapshot())")
         .await?;
 
+    // Selecting from a table holds its ACCESS SHARE lock until the transaction ends.
     if settings.config.string("snapshot.locking.mode") == "shared" {
         for (_, table) in &tables {
             session
@@ -179,15 +180,16 @@ struct SnapshotReader<'a> {
 }
 
 impl SnapshotReader<'_> {
+    /// Reads one table's rows. The last row stays in `held`. `is_first` marks the first table.
     async fn table(&mut self, listed: &PgTable, is_first: bool) -> Result<()> {
         let query_override = self.settings.filter.query_override(&listed.id);
-        let narrowing = match query_override {
+        let published = match query_override {
             Some(_) => PublicationFilter::default(),
             None => PublicationFilter::read(&mut self.session, self.settings, listed.oid).await?,
         };
         let mut attributes = catalog::attributes(&mut self.session, listed.oid).await?;
-        narrowing.choose_key(&mut attributes);
-        attributes.retain(|attribute| narrowing.keeps(attribute));
+        published.choose_key(&mut attributes);
+        attributes.retain(|attribute| published.keeps(attribute));
 
         let types = catalog::types(&mut self.session, &attributes).await?;
         let mut captured = Arc::new(TableVersion::new(
@@ -206,7 +208,7 @@ impl SnapshotReader<'_> {
             .iter()
             .map(|&index| quoted(&captured.attributes[index].name))
             .collect();
-        let filter = narrowing.filter.as_deref().unwrap_or("true");
+        let filter = published.filter.as_deref().unwrap_or("true");
         let select = format!(
             "SELECT {} FROM {} WHERE {filter}",
             columns.join(", "),
@@ -218,14 +220,15 @@ impl SnapshotReader<'_> {
             .begin(query_override.unwrap_or(&select))
             .await?;
 
-        let mut places = Vec::new();
+        let mut attribute_indexes = Vec::new();
         let mut count = 0u64;
         loop {
             let frame = self.session.next().await?;
+            // `T` is RowDescription, `D` is DataRow, and `Z` is ReadyForQuery.
             match frame.tag {
                 b'T' => {
                     let names = Reader::new(&frame.body).row_description()?;
-                    places = names
+                    attribute_indexes = names
                         .iter()
                         .map(|name| {
                             captured
@@ -237,7 +240,10 @@ impl SnapshotReader<'_> {
                 }
                 b'D' => {
                     let mut cells = vec![Cell::Null; captured.attributes.len()];
-                    for (place, text) in places.iter().zip(Reader::new(&frame.body).data_row()?) {
+                    for (place, text) in attribute_indexes
+                        .iter()
+                        .zip(Reader::new(&frame.body).data_row()?)
+                    {
                         if let (Some(place), Some(text)) = (place, text) {
                             cells[*place] = Cell::Text(text);
                         }
@@ -262,6 +268,7 @@ impl SnapshotReader<'_> {
                         &self.changes.forms,
                         &mut self.changes.events,
                     )?;
+                    // At this table's first row, the held row is the last one of an earlier table.
                     self.release(|mark| {
                         if count == 0 && mark != Snapshot::First {
                             Snapshot::LastInTable

@@ -39,6 +39,7 @@ pub(super) enum StreamRange {
     RemovalsBefore(Lsn),
 }
 
+/// Streams the changes in `part`, then closes the connections and sends the remaining records.
 pub(super) async fn follow(
     part: StreamRange,
     settings: &Settings,
@@ -171,6 +172,7 @@ struct Stream<'a> {
 }
 
 impl Stream<'_> {
+    /// Reads changes and delivers them in batches, until the end of the range.
     async fn run(&mut self, incremental: &mut Incremental) -> Result<()> {
         let end = match self.part {
             StreamRange::All => Lsn(u64::MAX),
@@ -178,19 +180,21 @@ impl Stream<'_> {
         };
         let mut sent = self.changes.position;
         let mut sent_at = Instant::now();
-        let beat = Some(self.settings.config.millis("heartbeat.interval.ms"))
-            .filter(|beat| !beat.is_zero());
+        let heartbeat_interval = Some(self.settings.config.millis("heartbeat.interval.ms"))
+            .filter(|interval| !interval.is_zero());
 
         loop {
             let mut bytes = 0;
-            let mut is_exhausted = false;
+            let mut needs_input = false;
             while !self.outlet.is_full(&self.records, bytes) {
                 let Some(frame) = self.link.session.buffered()? else {
-                    is_exhausted = true;
+                    needs_input = true;
                     break;
                 };
 
                 bytes += frame.body.len();
+                // `d` is CopyData, which carries the stream, and `N` is a notice. CopyDone,
+                // CommandComplete and ReadyForQuery end the stream.
                 match frame.tag {
                     b'd' => {}
                     b'c' | b'C' | b'Z' => {
@@ -278,18 +282,18 @@ impl Stream<'_> {
                 || (is_dirty && sent_at.elapsed() >= IDLE_INTERVAL)
             {
                 self.outlet.doubts = self.changes.doubts.settle(self.changes.position.commit);
-                let room = Vec::with_capacity(self.records.len());
+                let next_records = Vec::with_capacity(self.records.len());
                 let batch = self
                     .outlet
-                    .batch(std::mem::replace(&mut self.records, room), position);
+                    .batch(std::mem::replace(&mut self.records, next_records), position);
                 self.link.deliver(batch, self.outlet, self.settings).await?;
                 sent = self.changes.position;
                 sent_at = Instant::now();
             }
 
-            if is_exhausted {
+            if needs_input {
                 let deadline = Instant::now()
-                    + beat
+                    + heartbeat_interval
                         .unwrap_or(IDLE_INTERVAL)
                         .min(incremental.longest_wait());
                 self.link.wait(self.outlet, self.settings, deadline).await?;
@@ -347,6 +351,7 @@ impl Stream<'_> {
             .map(|()| bytes)
     }
 
+    /// Handles a Relation message, which gives a table's columns for the changes that follow.
     async fn describe(&mut self, relation: Relation) -> Result<()> {
         if self.part == StreamRange::All {
             self.survey.described(&relation);
@@ -354,7 +359,7 @@ impl Stream<'_> {
 
         let mut captured = None;
         if catalog::is_captured(self.settings, &relation.id)? {
-            let (now, attributes, types) = match self.look_up(&relation).await {
+            let (current, attributes, types) = match self.look_up(&relation).await {
                 Ok(found) => found,
                 // The server or a firewall may have ended the session while it was idle.
                 Err(_) => self.look_up(&relation).await?,
@@ -366,11 +371,16 @@ impl Stream<'_> {
                 &self.changes.forms,
                 &mut self.changes.events,
             )?;
-            table.check_generated(&now, &mut self.changes.events)?;
+            table.check_generated(&current, &mut self.changes.events)?;
 
-            let is_key_unknown = now.is_empty() && relation.identity == b'f';
+            // A dropped table has no current columns, and with `REPLICA IDENTITY FULL` the stream
+            // does not mark the key.
+            let is_key_unknown = current.is_empty() && relation.identity == b'f';
             if table.table.key_columns.is_empty()
-                && (is_key_unknown || now.iter().any(|attribute| attribute.key_position.is_some()))
+                && (is_key_unknown
+                    || current
+                        .iter()
+                        .any(|attribute| attribute.key_position.is_some()))
             {
                 let id = &table.table.id;
                 let events = &self.changes.events;
@@ -432,6 +442,7 @@ impl Stream<'_> {
         Ok((now, attributes, types))
     }
 
+    /// Returns a TOAST lookup's result, from the prefetched ones or else by querying the table.
     async fn answer(&mut self, relation: u32, lookup: &Lookup) -> Result<LookupResult> {
         let answers = self.answers.entry(relation).or_default();
         if let Some(answer) = answers.take(lookup) {
@@ -446,11 +457,11 @@ impl Stream<'_> {
             self.link.session.peek_copy_data(),
         );
         let settings = self.settings;
-        let idle = self.catalog.take();
+        let idle_session = self.catalog.take();
         let lock_ms = settings.config.integer("snapshot.lock.timeout.ms");
 
         let fetch = async {
-            if let Some(mut session) = idle {
+            if let Some(mut session) = idle_session {
                 match answers
                     .fetch(&mut session, relation, &lookups, lock_ms)
                     .await
@@ -482,13 +493,13 @@ impl Stream<'_> {
             fetched => fetched,
         };
 
-        let doing = |error: ConnectError| {
+        let add_context = |error: ConnectError| {
             error.context(escape::line(&format!(
                 "cannot read an unchanged large value from {}",
                 captured.table.id
             )))
         };
-        let (answer, session) = fetched.map_err(doing)?;
+        let (answer, session) = fetched.map_err(add_context)?;
         self.catalog = Some(session);
         Ok(answer)
     }
@@ -506,9 +517,9 @@ impl Stream<'_> {
         let limit = MIN_QUERY_TIMEOUT * (1 << self.failed_checks.min(6));
 
         let settings = self.settings;
-        let idle = self.catalog.take();
+        let idle_session = self.catalog.take();
         let check_catalog = async {
-            let mut session = match idle {
+            let mut session = match idle_session {
                 Some(session) => session,
                 None => settings.connect().await?,
             };
@@ -518,13 +529,13 @@ impl Stream<'_> {
                 .map(|()| session)
         };
 
-        let looked = self
+        let checked = self
             .link
             .run_with_keepalive(self.outlet, timeout(limit, check_catalog))
             .await?;
         let mut interval = settings.config.millis("status.update.interval.ms");
 
-        match looked.unwrap_or_else(|_| {
+        match checked.unwrap_or_else(|_| {
             Err(ConnectError::retriable(
                 "the server has not answered the catalog query in time",
             ))

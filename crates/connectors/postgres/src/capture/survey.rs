@@ -188,28 +188,29 @@ impl CatalogMonitor {
             self.ahead.extend(renamed.map(|(oid, _)| *oid));
         }
 
+        // Drop the discrepancies whose fix is to read a table that the snapshot reads anyway.
         if is_read_next {
-            let mut read = HashSet::new();
+            let mut fixed_by_snapshot = HashSet::new();
             for known in now
                 .tables
                 .values()
                 .filter(|known| settings.filter.snapshots(&known.name).unwrap_or(false))
             {
-                read.insert(events.read_again(&known.name));
+                fixed_by_snapshot.insert(events.read_again(&known.name));
             }
             drift
                 .found
-                .retain(|found| !read.contains(&found.suggested_fix));
+                .retain(|found| !fixed_by_snapshot.contains(&found.suggested_fix));
         }
 
         // Deduplicate, because all partitions of a table report the same discrepancy.
-        let mut entered = HashSet::new();
+        let mut seen = HashSet::new();
         events.place = ChangePosition::Lsn(reached.0);
         drift
             .found
             .iter()
             .filter(|discrepancy| {
-                entered.insert((discrepancy.kind, &discrepancy.table, &discrepancy.column))
+                seen.insert((discrepancy.kind, &discrepancy.table, &discrepancy.column))
             })
             .for_each(|found| events.record(found));
 

@@ -157,8 +157,10 @@ pub(super) fn attributes_at_change(relation: &Relation, now: &[Attribute]) -> Ve
             .filter(|attribute| attribute.key_position.is_some())
             .count()
     };
-    let is_whole = key_size(&attributes) == key_size(now);
+    let has_whole_key = key_size(&attributes) == key_size(now);
 
+    // Whether the key at the time of the change differs from the current one. The replica identity
+    // `d` is the primary key, `i` is an index, and `f` is the full row.
     let is_other_key = match relation.identity {
         b'd' => {
             attributes.iter().any(|attribute| attribute.in_identity)
@@ -170,7 +172,7 @@ pub(super) fn attributes_at_change(relation: &Relation, now: &[Attribute]) -> Ve
         _ => false,
     };
 
-    if is_other_key || !is_whole {
+    if is_other_key || !has_whole_key {
         for attribute in &mut attributes {
             attribute.key_position =
                 (attribute.in_identity && relation.identity != b'f').then_some(1);
@@ -512,6 +514,7 @@ impl TableVersion {
         Ok(row)
     }
 
+    /// Converts the cell of column `index`. A column that events do not need becomes null.
     fn value(
         &self,
         index: usize,

@@ -102,6 +102,7 @@ impl CaptureTask {
     }
 }
 
+/// Carries out the steps of the startup plan, and then streams if the plan says so.
 async fn run(
     plan: Plan,
     settings: &Settings,
@@ -110,6 +111,8 @@ async fn run(
     mut survey: CatalogMonitor,
     outlet: &mut BatchSender,
 ) -> Result<()> {
+    const UNDEFINED_OBJECT: &str = "42704";
+
     if let Some((position, reason)) = plan.loss {
         outlet.send_loss(position, reason).await?;
     }
@@ -136,7 +139,8 @@ async fn run(
             // The server cannot decode changes older than the publication. Ignore that error, or a
             // slot created in advance by an administrator would block the snapshot forever.
             Err(error)
-                if matches!(part, StreamRange::RemovalsBefore(_)) && has_code(&error, "42704") =>
+                if matches!(part, StreamRange::RemovalsBefore(_))
+                    && has_code(&error, UNDEFINED_OBJECT) =>
             {
                 changes = Changes::new(settings, context)?
             }

@@ -81,9 +81,8 @@ impl Lookup {
         };
         let attributes = &captured.attributes;
 
-        if new.cells.len() != attributes.len()
-            || !(captured.reselects_nulls || new.cells.contains(&Cell::Unchanged))
-        {
+        let may_lack_values = || captured.reselects_nulls || new.cells.contains(&Cell::Unchanged);
+        if new.cells.len() != attributes.len() || !may_lack_values() {
             return None;
         }
 
@@ -104,6 +103,8 @@ impl Lookup {
             _ => None,
         };
 
+        // Returns the chosen columns' indexes, and their SQL names and literals. `None` if no
+        // column is chosen, or one has no text in the change.
         let key_of = |is_part: &dyn Fn(usize) -> bool| {
             let key: Vec<usize> = (0..attributes.len())
                 .filter(|&index| is_part(index))
@@ -346,6 +347,8 @@ impl LookupCache {
         mut lookups: &[Lookup],
         lock_ms: i64,
     ) -> Result<LookupResult> {
+        const INSUFFICIENT_PRIVILEGE: &str = "42501";
+
         loop {
             let access = match self.access {
                 Some(access) => access,
@@ -364,6 +367,7 @@ impl LookupCache {
             match session.attempt(&sql, |cells| round.add(cells)).await? {
                 None => {}
                 Some(error) if error.kind() == ErrorKind::Retriable => return Err(error),
+                // A prefetched lookup may be the cause, so retry with only the required one.
                 Some(_) if lookups.len() > 1 => {
                     lookups = &lookups[..1];
                     continue;
@@ -373,8 +377,8 @@ impl LookupCache {
                     let answer = LookupResult::Unreadable(error.to_string());
                     self.access = None;
                     self.reach = 0;
-                    self.denied =
-                        has_code(&error, "42501").then(|| (Instant::now(), answer.clone()));
+                    self.denied = has_code(&error, INSUFFICIENT_PRIVILEGE)
+                        .then(|| (Instant::now(), answer.clone()));
                     return Ok(answer);
                 }
             }
@@ -385,10 +389,11 @@ impl LookupCache {
                 .min(MAX_LOOKUPS)
                 .saturating_sub(1);
 
-            let seen = lookups
+            // An answer counts only if its change's transaction was visible to the query.
+            let visible = lookups
                 .iter()
                 .take_while(|lookup| !round.unseen.contains(&lookup.xid));
-            self.ready = seen.cloned().zip(round.answers).collect();
+            self.ready = visible.cloned().zip(round.answers).collect();
 
             match self.ready.pop_front() {
                 Some((_, answer)) => return Ok(answer),

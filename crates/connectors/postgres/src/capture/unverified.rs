@@ -118,7 +118,7 @@ impl UnverifiedValues {
             // If a lookup found the row despite this delete, a later insert wrote it.
             RowChange::Delete(_) => return,
         };
-        let place = |name: &String| {
+        let index_of = |name: &String| {
             captured
                 .attributes
                 .iter()
@@ -129,26 +129,26 @@ impl UnverifiedValues {
         let of_table = self
             .subjects
             .range_mut((relation, String::new(), Vec::new())..)
-            .take_while(|(subject, _)| subject.0 == relation);
+            .take_while(|((oid, ..), _)| *oid == relation);
         for ((_, column, key), rows) in of_table {
             let (Some(column), Some(key)) = (
-                place(column),
-                key.iter().map(place).collect::<Option<Vec<_>>>(),
+                index_of(column),
+                key.iter().map(index_of).collect::<Option<Vec<_>>>(),
             ) else {
                 continue;
             };
 
-            let has_moved = old.is_some_and(|old| {
+            let has_key_changed = old.is_some_and(|old| {
                 key.iter()
                     .any(|&index| old.cells.get(index) != Some(&logged_cell(Some(old), new, index)))
             });
-            if new.cells[column] == Cell::Unchanged && !has_moved {
+            if new.cells[column] == Cell::Unchanged && !has_key_changed {
                 continue;
             }
 
-            let end = digest(key.iter().map(|&index| logged_cell(old, new, index)))
+            let unverified_until = digest(key.iter().map(|&index| logged_cell(old, new, index)))
                 .and_then(|key| rows.keys.remove(&key));
-            if self.commit < end.unwrap_or_default().max(rows.any_key) {
+            if self.commit < unverified_until.unwrap_or_default().max(rows.any_key) {
                 captured.record_later_value(column, events);
             }
         }

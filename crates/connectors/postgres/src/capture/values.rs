@@ -35,6 +35,7 @@ pub(super) fn convert(
         time,
         binary,
     } = forms.modes;
+    // Returns an index into pairs of values: 0 for positive infinity, 1 for negative.
     let infinity = || {
         ["infinity", "-infinity"]
             .iter()

@@ -36,6 +36,7 @@ pub(crate) fn server_error(
     }
 
     let text = escape::line(&text);
+    // The first two characters are the class: 28 is invalid authorization, 3D an unknown database.
     match (code.get(..2).unwrap_or_default(), code) {
         _ if is_wrong_password => ConnectError::config(text).with_slow_restart(),
         _ if is_from_pooler(&[

@@ -59,6 +59,8 @@ pub(crate) struct TlsOptions {
 }
 
 impl TlsOptions {
+    /// Sends `SSLRequest`, and upgrades the socket to TLS as the mode and the server's answer
+    /// allow.
     pub(super) async fn negotiate(
         &self,
         mut socket: impl Stream + 'static,

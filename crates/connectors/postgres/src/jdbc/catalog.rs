@@ -66,6 +66,8 @@ pub(super) fn columns_sql(id: &TableId) -> String {
     )
 }
 
+/// Builds a table from the rows of `columns_sql`, one per column. Fields are read by their index in
+/// its SELECT list. `None` if there are no rows.
 pub(super) fn table(rows: &[SimpleQueryRow]) -> Option<Table> {
     let column = |row: &SimpleQueryRow| {
         let [

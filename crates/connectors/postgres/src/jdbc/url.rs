@@ -47,7 +47,7 @@ pub(super) fn options(url: &Url) -> Result<(Options, Option<String>), String> {
             .unwrap_or(options.connect_timeout);
     }
 
-    let checks_nothing = parameters
+    let skips_verification = parameters
         .choice(
             "sslfactory",
             &[("org.postgresql.ssl.NonValidatingFactory", ())],
@@ -59,7 +59,7 @@ pub(super) fn options(url: &Url) -> Result<(Options, Option<String>), String> {
         (None, Some(true)) => SslMode::VerifyFull,
         (None, _) => SslMode::Prefer,
     };
-    options.tls.mode = if checks_nothing {
+    options.tls.mode = if skips_verification {
         mode.min(SslMode::Require)
     } else {
         mode
