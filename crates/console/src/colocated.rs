@@ -112,6 +112,7 @@ async fn start(context: ServiceContext) -> anyhow::Result<RunningService> {
         sql: sibling("sql").transpose()?,
         client,
     };
+    // Reading a key removes it, so any that remains is unknown.
     if let Some(key) = keys.0.keys().next() {
         bail!(
             "ui.{key} is unknown; the console has ui.login, ui.origins, ui.read.only, \

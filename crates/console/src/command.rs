@@ -170,6 +170,7 @@ fn run(session: &mut Session, words: Vec<OsString>) -> anyhow::Result<Exit> {
         others.push(settings);
     }
 
+    // The console opens on the last cluster.
     let settings = others.pop().context("no cluster is configured")?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
@@ -214,6 +215,7 @@ fn args_per_cluster(
     const VARIABLE: &str = "KAFKA_SCHEMA_REGISTRY_URL";
 
     let named = options.values("profile");
+    // A repeated profile keeps its last position.
     let profiles: Vec<&str> = (0..named.len())
         .filter(|at| !named[at + 1..].contains(&named[*at]))
         .map(|at| named[at])
@@ -233,7 +235,7 @@ fn args_per_cluster(
         )));
     }
 
-    let of_one = [
+    let per_cluster_flags = [
         &[
             "bootstrap-server",
             "command-config",
@@ -253,7 +255,7 @@ fn args_per_cluster(
     for word in options.given() {
         match word.trim_start_matches('-').split_once('=') {
             Some(("profile", _)) => {}
-            Some((flag, value)) if of_one.contains(&flag) => {
+            Some((flag, value)) if per_cluster_flags.contains(&flag) => {
                 let own = profiles.iter().enumerate().find_map(|(at, name)| {
                     Some((at, value.strip_prefix(name)?.strip_prefix('=')?))
                 });
@@ -273,6 +275,7 @@ fn args_per_cluster(
     Ok(lines)
 }
 
+/// Builds one cluster's settings from its command line and its profile.
 fn read_settings(
     session: &mut Session,
     options: &Options,
@@ -388,12 +391,13 @@ fn service_guard(session: &Session, words: Vec<String>) -> ServiceGuard {
     })
 }
 
+/// Reads a service's address and login from the four named flags, or else from the profile.
 fn read_service_options(
     session: &Session,
     options: &Options,
-    [url, user, password, authority]: [&str; 4],
+    [url, user, password, ca_file]: [&str; 4],
 ) -> anyhow::Result<Option<Service>> {
-    for flag in [user, password, authority] {
+    for flag in [user, password, ca_file] {
         options.require_used_with(flag, &[url])?;
     }
 
@@ -433,7 +437,7 @@ fn read_service_options(
     };
 
     let trust = options
-        .value(authority)?
+        .value(ca_file)?
         .into_iter()
         .flat_map(|path| [("location", path), ("type", "PEM")]);
     let trust: Properties = trust
@@ -441,10 +445,7 @@ fn read_service_options(
         .collect();
 
     if !trust.is_empty() && !address.starts_with("https://") {
-        return Err(Usage(format!(
-            "--{authority} needs a URL that begins with https://"
-        ))
-        .into());
+        return Err(Usage(format!("--{ca_file} needs a URL that begins with https://")).into());
     }
 
     Ok(Some(

@@ -129,6 +129,7 @@ impl Dispatcher {
         })
     }
 
+    /// Checks the caller's login and limits, and runs the route as a stream or as a single request.
     pub(crate) async fn answer(
         &self,
         route: &'static Route,
@@ -151,7 +152,7 @@ impl Dispatcher {
         let visitor = visitor.ok_or_else(|| not_logged_in(sessions))?;
         visitor.sampler.clients.check_login().await?;
         let call = ApiCall::new(parse(route, request.body())?, visitor.sampler);
-        let taker = permit_owner(&call, &caller, request.headers());
+        let owner = permit_owner(&call, &caller, request.headers());
         drop(request);
 
         if let Handler::Stream(stream) = route.handler {
@@ -160,7 +161,7 @@ impl Dispatcher {
             } else {
                 &self.scans
             };
-            let permit = permits.take(&taker).map_err(|problem| {
+            let permit = permits.take(&owner).map_err(|problem| {
                 problem.advise("stop one of yours or close its tab, and try again")
             })?;
             let mut response = response(
@@ -203,16 +204,18 @@ impl Dispatcher {
             return Ok(response);
         }
 
-        let permit = tokio::time::timeout(QUEUE_TIMEOUT, self.requests.wait_for(&taker)).await;
+        // After the timeout, `take` either succeeds or explains which limit is reached.
+        let permit = tokio::time::timeout(QUEUE_TIMEOUT, self.requests.wait_for(&owner)).await;
         let permit = permit
-            .or_else(|_| self.requests.take(&taker))
+            .or_else(|_| self.requests.take(&owner))
             .map_err(|problem| problem.advise("try again"))?;
         let (mut answer, answered) = oneshot::channel();
         let is_change = matches!(route.handler, Handler::Change(_));
 
-        let make = Box::new(move || -> LocalFuture<'static, ()> {
+        let make_future = Box::new(move || -> LocalFuture<'static, ()> {
             Box::pin(async move {
                 let _permit = permit;
+                // A read stops when the browser disconnects, but a change always runs to its end.
                 let result = tokio::select! {
                     result = run(route, &call, &caller) => result,
                     () = answer.closed(), if !is_change => return,
@@ -222,9 +225,9 @@ impl Dispatcher {
         });
 
         if is_change {
-            self.work.start_uncancellable(make)
+            self.work.start_uncancellable(make_future)
         } else {
-            self.work.start(make)
+            self.work.start(make_future)
         }
 
         answered.await.unwrap_or_else(|_| {
@@ -376,6 +379,7 @@ async fn run(route: &Route, call: &ApiCall, caller: &Caller) -> Result<Response<
     }
 }
 
+/// Returns a plan's preview, or checks its confirmation, applies it and logs the outcome.
 async fn preview_or_apply(
     route: &Route,
     call: &ApiCall,

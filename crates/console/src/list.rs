@@ -67,6 +67,7 @@ pub(crate) fn paginate<'a, T>(
             .collect::<Option<Vec<_>>>();
         let mut keyed = keyed.ok_or_else(|| invalid_field("sort", "a column of the list"))?;
 
+        // Unknown values come last in both directions.
         keyed.shared_sort_by(|(one, _), (other, _)| {
             let order = one.partial_cmp(other).unwrap_or(Ordering::Equal);
             (*one == SortKey::Unknown)

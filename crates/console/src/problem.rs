@@ -156,13 +156,13 @@ impl From<ClientError> for Problem {
             }
             _ if error.is_unsupported_version() => Cause::Unsupported.because(text),
             (_, Some(code)) if code.name().ends_with("AUTHORIZATION_FAILED") => {
-                let of = code
+                let resource = code
                     .name()
                     .trim_end_matches("_AUTHORIZATION_FAILED")
                     .replace('_', " ")
                     .to_lowercase();
                 Cause::Denied.because(format!(
-                    "the ACLs do not give this user permission on the {of}"
+                    "the ACLs do not give this user permission on the {resource}"
                 ))
             }
             (_, Some(ErrorCode::SecurityDisabled)) => Cause::Unsupported

@@ -156,6 +156,8 @@ impl Sessions {
         })
     }
 
+    /// Checks the credentials and opens a session. At a session limit, the user's least recently
+    /// used session is closed, and a user who has none is refused.
     pub(crate) async fn log_in(&self, request: &Value, caller: &Caller) -> Result<LoginTokens> {
         let text = |name: &str| request[name].as_str().unwrap_or_default();
 
@@ -203,7 +205,7 @@ impl Sessions {
         let own: Vec<usize> = (0..open.len())
             .filter(|at| open[*at].user() == session.user())
             .collect();
-        let users = (0..open.len())
+        let distinct_users = (0..open.len())
             .filter(|at| {
                 !open[..*at]
                     .iter()
@@ -214,7 +216,7 @@ impl Sessions {
             Some(oldest) if own.len() >= MAX_SESSIONS_PER_USER || open.len() >= MAX_SESSIONS => {
                 open.remove(*oldest);
             }
-            None if users >= MAX_USERS || open.len() >= MAX_SESSIONS => {
+            None if distinct_users >= MAX_USERS || open.len() >= MAX_SESSIONS => {
                 return Err(Cause::Limit
                     .because("too many users are logged in")
                     .advise("wait until one logs out, or start another console"));

@@ -334,6 +334,7 @@ pub(crate) async fn delete_acls(call: &ApiCall) -> Result<ChangePlan<'_>> {
         .require_confirmation(principal.as_str()))
 }
 
+/// Explains whether the ACLs allow a principal one operation on a resource.
 pub(crate) async fn check_access(call: &ApiCall) -> Result<Value> {
     let asked = parse_acl(&call.body, "LITERAL", "ALLOW")?;
     if asked.entry.operation == AclOperation::All {
@@ -366,13 +367,13 @@ pub(crate) async fn check_access(call: &ApiCall) -> Result<Value> {
         if is_allowed { "may" } else { "may not" }
     )];
     if rule.is_null() {
-        let open =
+        let without_acls =
             "The resource has no ACL. Brokers with allow.everyone.if.no.acl.found=true allow it.";
         sentences.push(
             if answer["resourceHasAcls"] == true {
                 "No ACL allows it."
             } else {
-                open
+                without_acls
             }
             .to_owned(),
         );
@@ -490,10 +491,11 @@ async fn other_mechanism_warning(
     }))
 }
 
+/// Plans setting a user's SCRAM password. Existing credentials keep their iteration counts.
 pub(crate) async fn set_user(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let password = call.name("password")?.to_owned();
     let admin = call.admin().await?;
-    let (user, mechanism, old, command) = credential(call).await?;
+    let (user, mechanism, old_iterations, command) = credential(call).await?;
     let name = mechanism.name();
     let has_single_store = admin.has_single_user_store().await?;
 
@@ -503,7 +505,10 @@ pub(crate) async fn set_user(call: &ApiCall) -> Result<ChangePlan<'_>> {
     } else {
         Vec::new()
     };
-    let mut changed = vec![(mechanism, old.unwrap_or(mechanism.min_iterations()))];
+    let mut changed = vec![(
+        mechanism,
+        old_iterations.unwrap_or(mechanism.min_iterations()),
+    )];
     changed.extend(
         existing
             .iter()
@@ -549,10 +554,10 @@ pub(crate) async fn set_user(call: &ApiCall) -> Result<ChangePlan<'_>> {
         command,
         Box::pin(apply),
     );
-    let shut_out = old
+    let lockout_warning = old_iterations
         .map(|_| format!("Clients with the old password can no longer authenticate with {name}"));
     Ok(plan
-        .warn(shut_out)
+        .warn(lockout_warning)
         .warn(other_mechanism_warning(call, user, mechanism).await?))
 }
 
@@ -615,6 +620,7 @@ pub(crate) async fn quotas(call: &ApiCall) -> Result<Value> {
     }))
 }
 
+/// Plans a quota change. A null value removes that quota, and a null name is the default entity.
 pub(crate) async fn alter_quotas(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let entity = call.pairs("entity")?;
     let admin = call.admin().await?;
@@ -676,6 +682,7 @@ pub(crate) async fn alter_quotas(call: &ApiCall) -> Result<ChangePlan<'_>> {
         changes.join(", ")
     );
     let request = [ClientQuotaAlteration { entity, ops }];
+    // Only validate here, so that the preview shows the errors.
     single_result(admin.alter_client_quotas(&request, true).await)?;
 
     let apply = async move {

@@ -82,6 +82,7 @@ fn complete_balancer_advice(status: &mut Value, connection: &str) {
     }
 }
 
+/// Returns the brokers, quorum, features and reassignments. Failed requests become `gaps`.
 pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
     let view = call.sampler.view().await?;
     let admin = call.admin().await?;
@@ -93,7 +94,7 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
     let mut balancer = None;
 
     if view.stale.is_none() {
-        let answers = tokio::join!(
+        let (cluster, quorum, levels, reassignments, status) = tokio::join!(
             RegisteredBrokers::fetch(admin),
             admin.describe_metadata_quorum(),
             admin.describe_features(None),
@@ -104,15 +105,15 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
         let mut note = |error: ottla_client::ClientError, what: &str| {
             gaps.push(Problem::from(error).of(&format!("{what} cannot be shown")))
         };
-        registered = answers.0.map_err(|error| note(error, "racks")).ok();
-        voters = answers.1.map_err(|error| note(error, "the quorum")).ok();
-        features = answers.2.map_err(|error| note(error, "features")).ok();
-        moves = answers.3.map_err(|error| note(error, "moves")).ok();
+        registered = cluster.map_err(|error| note(error, "racks")).ok();
+        voters = quorum.map_err(|error| note(error, "the quorum")).ok();
+        features = levels.map_err(|error| note(error, "features")).ok();
+        moves = reassignments.map_err(|error| note(error, "moves")).ok();
 
         // Both requests need the same permission, so report only one failure.
         balancer = moves
             .as_ref()
-            .and_then(|_| answers.4.map_err(|error| note(error, "the balancer")).ok());
+            .and_then(|_| status.map_err(|error| note(error, "the balancer")).ok());
     }
 
     if let Some(status) = &mut balancer {
@@ -140,13 +141,11 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
         .flat_map(|topic| &topic.metadata.partitions)
     {
         for id in &partition.replicas {
-            let counts = counts.entry(*id).or_default();
+            let [leaders, replicas, not_preferred] = counts.entry(*id).or_default();
             let leads = partition.leader == Some(*id);
-            *counts = [
-                counts[0] + usize::from(leads),
-                counts[1] + 1,
-                counts[2] + usize::from(leads && partition.replicas[0] != *id),
-            ];
+            *leaders += usize::from(leads);
+            *replicas += 1;
+            *not_preferred += usize::from(leads && partition.replicas[0] != *id);
         }
     }
 
@@ -235,12 +234,13 @@ async fn describe_partition(
         .into())
 }
 
+/// Plans a leader election for one partition, one topic or all topics.
 pub(crate) async fn elect(call: &ApiCall) -> Result<ChangePlan<'_>> {
-    let word = call.word("type", &["preferred", "unclean"])?;
+    let election_type = call.word("type", &["preferred", "unclean"])?;
     let name = call.maybe_name("topic")?;
     let chosen = call.maybe_int("partition")?;
     let admin = call.admin().await?;
-    let is_unclean = word == "unclean";
+    let is_unclean = election_type == "unclean";
     let election = if is_unclean {
         ElectionType::Unclean
     } else {
@@ -265,7 +265,7 @@ pub(crate) async fn elect(call: &ApiCall) -> Result<ChangePlan<'_>> {
 
     let mut partitions = Vec::new();
     let mut rows = Vec::new();
-    let mut has_others = false;
+    let mut has_unpreviewed = false;
     for topic in &topics {
         for info in topic
             .partitions
@@ -280,7 +280,7 @@ pub(crate) async fn elect(call: &ApiCall) -> Result<ChangePlan<'_>> {
 
             // Skip partitions that were not previewed: they could lose records unnoticed.
             if call.pinned(&partition, 0)?.is_none() {
-                has_others = true;
+                has_unpreviewed = true;
                 continue;
             }
 
@@ -296,7 +296,7 @@ pub(crate) async fn elect(call: &ApiCall) -> Result<ChangePlan<'_>> {
     }
 
     let mut command = format!(
-        "{} --election-type {word}",
+        "{} --election-type {election_type}",
         call.tool("kafka-leader-election")
     );
     command += &name.map_or_else(
@@ -305,7 +305,7 @@ pub(crate) async fn elect(call: &ApiCall) -> Result<ChangePlan<'_>> {
     );
     command.extend(chosen.map(|partition| flag("partition", partition)));
 
-    if partitions.is_empty() && has_others {
+    if partitions.is_empty() && has_unpreviewed {
         let problem = Cause::NotFound
             .because("the partitions that need an election have changed since the preview");
         return Err(problem.advise("look at a new preview"));
@@ -331,6 +331,7 @@ pub(crate) async fn elect(call: &ApiCall) -> Result<ChangePlan<'_>> {
         pluralize(partitions.len(), "partition")
     );
 
+    // Only the set of partitions is pinned, so the offset is a dummy.
     let shown = partitions
         .iter()
         .map(|partition| (partition.clone(), 0))
@@ -352,11 +353,13 @@ pub(crate) async fn elect(call: &ApiCall) -> Result<ChangePlan<'_>> {
         .pin_offsets(shown);
     Ok(plan
         .warn(is_unclean.then_some("Records that the new leader lacks are lost"))
-        .require_confirmation(is_unclean.then(|| name.unwrap_or(word))))
+        .require_confirmation(is_unclean.then(|| name.unwrap_or(election_type))))
 }
 
+/// Plans starting or cancelling partition reassignments.
 pub(crate) async fn reassign(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let admin = call.admin().await?;
+    // Each move is a partition, its current state, and its new replicas or `None` to cancel.
     let mut moves = Vec::new();
     let mut targets = BTreeMap::new();
 
@@ -405,10 +408,10 @@ pub(crate) async fn reassign(call: &ApiCall) -> Result<ChangePlan<'_>> {
     }
 
     let mut warnings = check_moves(admin, &moves).await?;
-    let shrinks = moves.iter().find(|(_, now, replicas)| {
+    let shrinks = moves.iter().find(|(_, current, replicas)| {
         replicas
             .as_ref()
-            .is_some_and(|ids| ids.len() < now.replicas.len())
+            .is_some_and(|ids| ids.len() < current.replicas.len())
     });
     warnings.extend(
         shrinks.map(|(partition, ..)| format!("{partition} will have fewer replicas than now")),
@@ -419,14 +422,17 @@ pub(crate) async fn reassign(call: &ApiCall) -> Result<ChangePlan<'_>> {
         }),
     );
 
-    let entry =
-        |(partition, now, replicas): &(TopicPartition, TopicPartitionInfo, Option<Vec<i32>>)| {
-            json!({
-                "topic": partition.topic,
-                "partition": partition.partition,
-                "replicas": replicas.as_ref().unwrap_or(&now.replicas),
-            })
-        };
+    let entry = |(partition, current, replicas): &(
+        TopicPartition,
+        TopicPartitionInfo,
+        Option<Vec<i32>>,
+    )| {
+        json!({
+            "topic": partition.topic,
+            "partition": partition.partition,
+            "replicas": replicas.as_ref().unwrap_or(&current.replicas),
+        })
+    };
     let file =
         json!({"version": 1, "partitions": moves.iter().map(entry).collect::<Value>()}).to_string();
     let tool = call.tool("kafka-reassign-partitions");
@@ -440,19 +446,19 @@ pub(crate) async fn reassign(call: &ApiCall) -> Result<ChangePlan<'_>> {
         shell_word(&file)
     );
 
-    let then = |replicas: &Option<Vec<i32>>| {
+    let new_replicas_cell = |replicas: &Option<Vec<i32>>| {
         replicas
             .as_ref()
             .map_or_else(|| "(as before the move)".to_owned(), join_with_commas)
     };
     let rows = moves
         .iter()
-        .map(|(partition, now, replicas)| {
+        .map(|(partition, current, replicas)| {
             vec![
                 partition.topic.clone(),
                 partition.partition.to_string(),
-                join_with_commas(&now.replicas),
-                then(replicas),
+                join_with_commas(&current.replicas),
+                new_replicas_cell(replicas),
             ]
         })
         .collect();

@@ -111,6 +111,7 @@ pub(super) fn parse_config_values(
     Ok(configs)
 }
 
+/// Plans config changes for a topic, a group, a broker or, with an empty name, all brokers.
 pub(crate) async fn alter(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let ((resource, noun, _), changes, admin) = (
         resource(call)?,
@@ -122,16 +123,12 @@ pub(crate) async fn alter(call: &ApiCall) -> Result<ChangePlan<'_>> {
     }
 
     // A config provider reference in a value can read a file.
-    let reaches_out = |(name, value): &(&String, &Option<String>)| {
+    let is_unsafe = |(name, value): &(&String, &Option<String>)| {
         name.split('.').any(|word| UNSAFE_KEY_PARTS.contains(&word))
             || value.as_ref().is_some_and(|value| value.contains("${"))
     };
 
-    if let Some((name, _)) = changes
-        .iter()
-        .find(reaches_out)
-        .filter(|_| noun == "broker")
-    {
+    if let Some((name, _)) = changes.iter().find(is_unsafe).filter(|_| noun == "broker") {
         let problem = Cause::ReadOnly.because(format!(
             "'{name}' can name a file, a class or a host, so the console does not change it"
         ));
@@ -140,7 +137,7 @@ pub(crate) async fn alter(call: &ApiCall) -> Result<ChangePlan<'_>> {
 
     let entries = describe(call, &resource).await?;
     let name = call.text("name")?;
-    let keeper = if noun == "topic" {
+    let owner = if noun == "topic" {
         internal_topics::check_action(call, name, TopicAction::Alter).await?
     } else {
         None
@@ -227,6 +224,7 @@ pub(crate) async fn alter(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let confirm =
         (!losses.is_empty()).then_some(if name.is_empty() { "all brokers" } else { name });
     let request = [(resource, operations)].into();
+    // Only validate here, so that the preview shows the errors.
     single_result(admin.incremental_alter_configs(&request, true).await)?;
 
     let apply = async move {
@@ -240,8 +238,8 @@ pub(crate) async fn alter(call: &ApiCall) -> Result<ChangePlan<'_>> {
     Ok(match noun {
         "topic" if confirm.is_some() => plan
             .warn(dependents::collect_warnings(call, name).await?)
-            .pin_topic(name, keeper),
-        "topic" => plan.pin_topic(name, keeper),
+            .pin_topic(name, owner),
+        "topic" => plan.pin_topic(name, owner),
         _ => plan,
     })
 }

@@ -53,20 +53,23 @@ fn connector_path(call: &ApiCall, below: &str) -> Result<String> {
     ))
 }
 
+/// Returns the `ottla connect` command line that is equivalent to a change. It has `--user` only if
+/// the console has its own login for Connect, and neither a logged-in user nor a profile.
 fn cli_command(call: &ApiCall, rest: &RestClient, words: &str) -> String {
-    let own = call
+    let console_login = call
         .clients()
         .settings
         .connect
         .as_ref()
         .and_then(|service| service.own_login.as_ref());
-    let user = own
+    // `password` is a placeholder for the name of a file. The password itself is never shown.
+    let login_flags = console_login
         .filter(|_| call.clients().login.is_none() && call.clients().settings.profile.is_none())
         .map(|login| flag("user", &login.user) + " --password-file password");
     format!(
         "ottla connect {words}{}{}",
         call.clients().service_flags("url", rest.url()),
-        user.unwrap_or_default()
+        login_flags.unwrap_or_default()
     )
 }
 
@@ -267,6 +270,7 @@ fn table_snapshot(snapshot: &Value) -> Value {
     })
 }
 
+/// Returns a page of connectors, each built from its `info`, `status` and lag.
 pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
     let rest = call.clients().connect().await?;
     let (names, expanded, progress, snapshot) = tokio::join!(
@@ -280,46 +284,49 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
     let progress = progress.unwrap_or_default();
 
     // Connect's expanded list omits connectors that have no status yet.
-    let both = |name: &Value| {
+    let expand = |name: &Value| {
         expanded
             .get(str_or_empty(name))
-            .filter(|both| both.is_object())
+            .filter(|connector| connector.is_object())
             .cloned()
             .unwrap_or_else(|| json!({"info": {"name": name}}))
     };
 
-    let mut all: Vec<Value> = array_or_empty(&names).iter().map(both).collect();
+    let mut all: Vec<Value> = array_or_empty(&names).iter().map(expand).collect();
 
     // A user who may not read configs gets only the status, which has the name and type too.
-    for both in all.iter_mut().filter(|both| both["info"].is_null()) {
-        both["info"] = both["status"].clone();
+    for connector in all
+        .iter_mut()
+        .filter(|connector| connector["info"].is_null())
+    {
+        connector["info"] = connector["status"].clone();
     }
 
     all.shared_sort_by(|one, other| {
         str_or_empty(&one["info"]["name"]).cmp(str_or_empty(&other["info"]["name"]))
     });
-    for both in &mut all {
-        both["lag"] = sink_lag(&both["info"], snapshot.as_deref()).into();
+    for connector in &mut all {
+        connector["lag"] = sink_lag(&connector["info"], snapshot.as_deref()).into();
     }
 
-    let page = list::paginate(call, all.iter().collect(), |both, field| {
+    let page = list::paginate(call, all.iter().collect(), |connector, field| {
         Some(match field {
-            "name" | "type" => SortKey::Text(str_or_empty(&both["info"][field])),
-            "class" => SortKey::Text(str_or_empty(&both["info"]["config"][CLASS])),
-            "state" => SortKey::Text(state_of(&both["status"])),
-            "tasks" => SortKey::count(array_or_empty(&both["status"]["tasks"]).len()),
-            "lag" => SortKey::from_number(both["lag"].as_f64()),
+            "name" | "type" => SortKey::Text(str_or_empty(&connector["info"][field])),
+            "class" => SortKey::Text(str_or_empty(&connector["info"]["config"][CLASS])),
+            "state" => SortKey::Text(state_of(&connector["status"])),
+            "tasks" => SortKey::count(array_or_empty(&connector["status"]["tasks"]).len()),
+            "lag" => SortKey::from_number(connector["lag"].as_f64()),
             _ => return None,
         })
     })?;
 
     let mut rows = Vec::new();
-    for both in &page.rows {
+    for connector in &page.rows {
         rows.push(
             connector_row(
                 call,
-                &both["info"],
-                &both["status"],
+                &connector["info"],
+                &connector["status"],
                 &progress,
                 snapshot.as_deref(),
             )
@@ -367,9 +374,10 @@ impl SecretKeys {
     }
 }
 
+/// Returns a connector's status, config, topics and offsets, without its secrets.
 pub(crate) async fn details(call: &ApiCall) -> Result<Value> {
     let (rest, name) = (call.clients().connect().await?, call.name("connector")?);
-    let paths = [
+    let [info_path, status_path, topics_path, offsets_path] = [
         connector_path(call, "")?,
         connector_path(call, "/status")?,
         connector_path(call, "/topics")?,
@@ -377,14 +385,15 @@ pub(crate) async fn details(call: &ApiCall) -> Result<Value> {
     ];
 
     let (info, status, topics, offsets, progress, snapshot) = tokio::join!(
-        rest.get(&paths[0]),
-        rest.get(&paths[1]),
-        rest.get(&paths[2]),
-        rest.get(&paths[3]),
+        rest.get(&info_path),
+        rest.get(&status_path),
+        rest.get(&topics_path),
+        rest.get(&offsets_path),
         rest.get("/progress"),
         snapshot(call)
     );
 
+    // A user who may not read configs gets only the status, which has the name and type too.
     let info = info.or_else(|problem| {
         if problem.cause == Cause::Denied {
             status.clone()
@@ -502,7 +511,7 @@ impl ConfigEdit {
         let is_kept_secret = |(name, value): &(&String, &Value)| {
             !changes.contains_key(*name) && secrets.text(name, value).contains(HIDDEN)
         };
-        let moves = |name: &&String| {
+        let changes_connection = |name: &&String| {
             old.get(*name) != config.get(*name)
                 && [old.get(*name), config.get(*name)]
                     .iter()
@@ -513,7 +522,7 @@ impl ConfigEdit {
         if let Some(((secret, _), address)) = old
             .iter()
             .find(is_kept_secret)
-            .zip(changes.keys().find(moves))
+            .zip(changes.keys().find(changes_connection))
         {
             let problem = Cause::Invalid.because(format!(
                 "changing '{address}' could send the stored '{secret}' to another server"
@@ -595,6 +604,7 @@ async fn paused_warning(call: &ApiCall, rest: &RestClient) -> Result<Option<Stri
         .then(|| format!("It stays {} until you resume it", state.to_lowercase())))
 }
 
+/// Plans creating a connector, or changing its config.
 pub(crate) async fn configure(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let (rest, name, is_new) = (
         call.clients().connect().await?,
@@ -667,7 +677,7 @@ pub(crate) async fn configure(call: &ApiCall) -> Result<ChangePlan<'_>> {
         ),
     };
 
-    let idle = if is_new {
+    let paused = if is_new {
         None
     } else {
         paused_warning(call, rest).await?
@@ -691,9 +701,10 @@ pub(crate) async fn configure(call: &ApiCall) -> Result<ChangePlan<'_>> {
 
     Ok(ChangePlan::new(effect, command, Box::pin(apply))
         .with_table(&["Key", "Now", "Then"], rows)
-        .warn(idle))
+        .warn(paused))
 }
 
+/// Plans pausing, resuming, stopping, restarting or deleting a connector, or restarting one task.
 pub(crate) async fn change_state(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let (rest, name, task) = (
         call.clients().connect().await?,
@@ -703,7 +714,7 @@ pub(crate) async fn change_state(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let action = call.word("action", &["pause", "resume", "stop", "restart", "delete"])?;
     let write_access = call.clients().write_access(rest).await?;
 
-    let (method, below, done) = match (action, task) {
+    let (method, subpath, done) = match (action, task) {
         ("restart", Some(task)) => (Method::POST, format!("/tasks/{task}/restart"), "restarted"),
         (_, Some(_)) => return Err(invalid_field("action", "restart for a task")),
         ("restart", None) => (
@@ -720,8 +731,9 @@ pub(crate) async fn change_state(call: &ApiCall) -> Result<ChangePlan<'_>> {
             .map(|()| (Method::DELETE, String::new(), "deleted"))?,
     };
 
+    // Fail in the preview already if the connector does not exist.
     rest.get(&connector_path(call, "")?).await?;
-    let path = connector_path(call, &below)?;
+    let path = connector_path(call, &subpath)?;
     let deletes = action == "delete";
 
     let (what, command) = match task {
@@ -740,7 +752,7 @@ pub(crate) async fn change_state(call: &ApiCall) -> Result<ChangePlan<'_>> {
     };
 
     let effect = format!("{what} will be {done}.");
-    let idle = if action == "restart" {
+    let paused = if action == "restart" {
         paused_warning(call, rest).await?
     } else {
         None
@@ -752,7 +764,7 @@ pub(crate) async fn change_state(call: &ApiCall) -> Result<ChangePlan<'_>> {
             .map(|_| format!("{what} was {done}."))
     };
     Ok(ChangePlan::new(effect, command, Box::pin(apply))
-        .warn(idle)
+        .warn(paused)
         .warn(deletes.then_some("The connector's config is deleted, but its offsets are kept"))
         .require_confirmation(deletes.then_some(name)))
 }
@@ -857,15 +869,16 @@ pub(crate) async fn dead_letters(call: &ApiCall) -> Result<Value> {
     }))
 }
 
+/// Plans sending a connector's pending dead letters back to their topics.
 pub(crate) async fn replay(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let (rest, name) = (call.clients().connect().await?, call.name("connector")?);
-    let mut waiting = open_dead_letter_queue(call, rest).await?;
-    for (partition, end) in &mut waiting.ends {
+    let mut queue = open_dead_letter_queue(call, rest).await?;
+    for (partition, end) in &mut queue.ends {
         *end = call.pinned(partition, *end)?.unwrap_or(0);
     }
 
-    let shown = waiting.ends.clone().into_iter().collect();
-    let mut resending = with_timeout(ResendJob::plan(waiting)).await?;
+    let shown = queue.ends.clone().into_iter().collect();
+    let mut resending = with_timeout(ResendJob::plan(queue)).await?;
     let total = |resending: &ResendJob| {
         pluralize(
             resending
@@ -880,7 +893,9 @@ pub(crate) async fn replay(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let counts = resending.counts();
     let warnings = resending.warnings();
     let has_duplicates = resending.has_duplicates();
-    if let (true, Some(unsendable)) = (counts.is_empty(), warnings.first()) {
+    if counts.is_empty()
+        && let Some(unsendable) = warnings.first()
+    {
         return Err(Cause::Failed.because(unsendable.clone()));
     }
 

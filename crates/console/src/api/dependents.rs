@@ -72,6 +72,8 @@ async fn groups(call: &ApiCall, topic: &str) -> Result<Vec<String>> {
     )
 }
 
+/// Returns warnings that name the connectors that read or write `topic`, or keep dead letters in
+/// it.
 async fn connectors(call: &ApiCall, topic: &str) -> Result<Vec<String>> {
     let rest = call.clients().connect().await?;
     let all = rest.get("/connectors?expand=info").await?;
@@ -86,7 +88,7 @@ async fn connectors(call: &ApiCall, topic: &str) -> Result<Vec<String>> {
     let mut queues = Vec::new();
     let mut unknown = Vec::new();
 
-    for some in infos.chunks(CONCURRENCY) {
+    for chunk in infos.chunks(CONCURRENCY) {
         // Also fetch each connector's active topics, which its config may not list.
         let ask = async |info: &Value| {
             rest.get(&format!(
@@ -96,13 +98,13 @@ async fn connectors(call: &ApiCall, topic: &str) -> Result<Vec<String>> {
             .await
         };
 
-        for (info, used) in some
+        for (info, active_topics) in chunk
             .iter()
-            .zip(join_all(some.iter().copied().map(&ask)).await)
+            .zip(join_all(chunk.iter().copied().map(&ask)).await)
         {
             let name = str_or_empty(&info["name"]);
-            let has_used = used.as_ref().is_ok_and(|used| {
-                array_or_empty(&used[name]["topics"])
+            let has_used = active_topics.as_ref().is_ok_and(|active_topics| {
+                array_or_empty(&active_topics[name]["topics"])
                     .iter()
                     .any(|candidate| candidate == topic)
             });
@@ -112,13 +114,14 @@ async fn connectors(call: &ApiCall, topic: &str) -> Result<Vec<String>> {
                     .any(|candidate| candidate.trim() == topic)
             });
 
-            match info["type"] == "sink" {
+            let is_sink = info["type"] == "sink";
+            match is_sink {
                 true if dead_letter_topic(info).is_ok_and(|candidate| candidate == topic) => {
                     queues.push(name)
                 }
                 true if has_used || subscribes_to(info, topic) => readers.push(name),
                 false if has_used || is_named => writers.push(name),
-                false if used.is_err() => unknown.push(name),
+                false if active_topics.is_err() => unknown.push(name),
                 _ => {}
             }
         }

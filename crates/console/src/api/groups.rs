@@ -76,6 +76,7 @@ fn group_not_found(name: &str) -> Problem {
     Cause::NotFound.because(format!("there is no group '{name}' that this user may see"))
 }
 
+/// Returns a group's offsets, lag, members and history.
 pub(crate) async fn details(call: &ApiCall) -> Result<Value> {
     let name = call.name("group")?;
     let view = call
@@ -215,6 +216,8 @@ fn cli_command(
     format!("{}{} {action}{flags}", call.tool(tool), flag("group", name))
 }
 
+/// Plans resetting an inactive group's offsets. No offset moves past its previewed value, unless
+/// retention has deleted that.
 pub(crate) async fn reset(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let name = call.name("group")?;
     let admin = call.admin().await?;
@@ -236,20 +239,20 @@ pub(crate) async fn reset(call: &ApiCall) -> Result<ChangePlan<'_>> {
     } = plan_reset(admin, name, kind, named, to).await?;
 
     let mut new = BTreeMap::<TopicPartition, i64>::new();
-    let mut held = BTreeMap::new();
+    let mut capped = BTreeMap::new();
     for (partition, offset) in planned {
         let Some(pinned) = call.pinned(&partition, offset)? else {
             continue;
         };
         if pinned < offset {
-            held.insert(partition.clone(), OffsetSpec::Earliest);
+            capped.insert(partition.clone(), OffsetSpec::Earliest);
         }
         new.insert(partition, pinned);
     }
 
     // Retention may have deleted the previewed offset, which would then be out of range.
     for (partition, listed) in admin
-        .list_offsets(&held, IsolationLevel::ReadUncommitted)
+        .list_offsets(&capped, IsolationLevel::ReadUncommitted)
         .await
     {
         let start = listed?.offset;
@@ -268,6 +271,7 @@ pub(crate) async fn reset(call: &ApiCall) -> Result<ChangePlan<'_>> {
         new.iter()
             .filter_map(|(partition, offset)| Some(offset.saturating_sub(*old.get(partition)?)))
     };
+    // Sum the forward shifts and the backward shifts separately.
     let [skipped, repeated] = [1, -1].map(|sign: i64| {
         shifts()
             .map(|shift| shift.saturating_mul(sign).max(0))
@@ -282,22 +286,22 @@ pub(crate) async fn reset(call: &ApiCall) -> Result<ChangePlan<'_>> {
         .filter(|(count, _)| *count > 0)
         .map(|(count, outcome)| format!("At most {} {outcome}", pluralize(count, "record")));
 
-    let forgets = (kind == GroupType::Share).then_some(
+    let redelivery_warning = (kind == GroupType::Share).then_some(
         "All records from the new offsets on are delivered again, also acknowledged ones",
     );
-    let keeps_state = (kind == GroupType::Streams && repeated > 0).then_some(
+    let state_warning = (kind == GroupType::Streams && repeated > 0).then_some(
         "The application keeps its state, so its counts and sums get these records twice; \
          kafka-streams-application-reset resets that state",
     );
 
-    let now = |partition| old.get(partition).map(i64::to_string).unwrap_or_default();
+    let old_offset = |partition| old.get(partition).map(i64::to_string).unwrap_or_default();
     let rows = new
         .iter()
         .map(|(partition, offset)| {
             vec![
                 partition.topic.clone(),
                 partition.partition.to_string(),
-                now(partition),
+                old_offset(partition),
                 offset.to_string(),
             ]
         })
@@ -336,8 +340,8 @@ pub(crate) async fn reset(call: &ApiCall) -> Result<ChangePlan<'_>> {
     Ok(plan
         .with_table(&["Topic", "Partition", "Offset", "New offset"], rows)
         .warn(warnings)
-        .warn(forgets)
-        .warn(keeps_state)
+        .warn(redelivery_warning)
+        .warn(state_warning)
         .warn(notices)
         .pin_offsets(shown))
 }
@@ -401,6 +405,8 @@ async fn reset_scope(
     Ok((Some(partitions.collect_set()), scope))
 }
 
+/// Plans deleting a group's offsets for one topic. A consumer group may be active, as long as no
+/// member reads that topic.
 pub(crate) async fn delete_offsets(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let name = call.name("group")?;
     let topic = call.name("topic")?;

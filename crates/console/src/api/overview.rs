@@ -313,8 +313,9 @@ fn add_warning(check: &mut Value, warning: Option<Value>) {
     }
 }
 
+/// Returns the check for connectors that have failed, are degraded, or have ledger entries.
 async fn connectors_check(call: &ApiCall) -> Value {
-    let asked = timeout(SERVICE_TIMEOUT, async {
+    let response = timeout(SERVICE_TIMEOUT, async {
         call.clients()
             .connect()
             .await?
@@ -323,11 +324,11 @@ async fn connectors_check(call: &ApiCall) -> Value {
     })
     .await;
 
-    let asked = asked.map_or_else(
+    let response = response.map_or_else(
         |_| Err("Kafka Connect has not answered in time.".to_owned()),
-        |asked| asked.map_err(|problem| problem.message),
+        |response| response.map_err(|problem| problem.message),
     );
-    let all = asked
+    let all = response
         .as_ref()
         .ok()
         .and_then(Value::as_object)
@@ -346,7 +347,7 @@ async fn connectors_check(call: &ApiCall) -> Value {
         "Read their traces, remove the causes, and restart them."
     };
 
-    let troubled: Vec<&str> = all
+    let degraded: Vec<&str> = all
         .clone()
         .filter(|(_, connector)| is_degraded(&connector["status"]))
         .map(|(name, _)| name.as_str())
@@ -355,7 +356,7 @@ async fn connectors_check(call: &ApiCall) -> Value {
         .clone()
         .filter(|(_, connector)| state_of(&connector["status"]) == "UNASSIGNED")
         .count();
-    let differing: Vec<&str> = all
+    let with_ledger: Vec<&str> = all
         .clone()
         .filter(|(_, connector)| !ledger_entries(&connector["status"]).is_empty())
         .map(|(name, _)| name.as_str())
@@ -367,25 +368,25 @@ async fn connectors_check(call: &ApiCall) -> Value {
         all.count(),
         &failed,
         ["failed", advice],
-        asked.as_ref().err().cloned().into_iter().collect(),
+        response.as_ref().err().cloned().into_iter().collect(),
     );
 
-    let words = [
+    let degraded_text = [
         "unassigned, or with an error in the last 2 minutes",
         "Look at the tasks and their last errors.",
     ];
-    let of_ledgers = [
+    let ledger_text = [
         "with data that was changed or missed",
         "The ledger has the fix for each table and column.",
     ];
     add_warning(
         &mut check,
-        finding("warning", "connector", &troubled, words),
+        finding("warning", "connector", &degraded, degraded_text),
     );
-    mark_effect(&mut check, unassigned > 0 && unassigned == troubled.len());
+    mark_effect(&mut check, unassigned > 0 && unassigned == degraded.len());
     add_warning(
         &mut check,
-        finding("warning", "connector", &differing, of_ledgers),
+        finding("warning", "connector", &with_ledger, ledger_text),
     );
     check
 }
@@ -438,6 +439,7 @@ async fn queries_check(call: &ApiCall) -> Option<(Value, Vec<String>)> {
     Some((check, failed.into_iter().map(str::to_owned).collect()))
 }
 
+/// Returns the health checks, the cluster totals, and the busiest topics and most lagging groups.
 pub(crate) async fn overview(call: &ApiCall) -> Result<Value> {
     let connectors = async {
         call.clients().settings.connect.as_ref()?;
@@ -480,6 +482,7 @@ pub(crate) async fn overview(call: &ApiCall) -> Result<Value> {
     );
     merge_effects(&mut checks);
 
+    // The overall status is the worst one of any check.
     let status = STATUSES
         .into_iter()
         .rfind(|status| checks.iter().any(|check| check["status"] == *status));
@@ -488,7 +491,7 @@ pub(crate) async fn overview(call: &ApiCall) -> Result<Value> {
         .iter()
         .filter(|topic| !topic.is_internal())
         .collect();
-    let count = topics.len();
+    let topic_count = topics.len();
     let partitions = topics
         .iter()
         .map(|topic| topic.partitions.len())
@@ -512,7 +515,7 @@ pub(crate) async fn overview(call: &ApiCall) -> Result<Value> {
         "clusterId": snapshot.cluster_id,
         "checks": checks,
         "brokers": snapshot.brokers.len(),
-        "topics": count,
+        "topics": topic_count,
         "partitions": partitions,
         "groups": own_groups(snapshot),
         "bytes": snapshot
@@ -549,6 +552,7 @@ pub(crate) async fn overview(call: &ApiCall) -> Result<Value> {
     Ok(answer)
 }
 
+/// Searches the names of topics, groups, subjects, connectors and brokers.
 pub(crate) async fn find(call: &ApiCall) -> Result<Value> {
     let text = call.text("text")?.trim().to_lowercase();
     let clients = call.clients();
@@ -589,6 +593,7 @@ pub(crate) async fn find(call: &ApiCall) -> Result<Value> {
         _ => false,
     };
 
+    // Prefix matches sort first, then names that are not internal, then short ones.
     let rank = |(page, name): (&'static str, _)| {
         Some((
             (

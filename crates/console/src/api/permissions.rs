@@ -29,6 +29,7 @@ async fn denied(operations: &[AclOperation], allowed: impl Future<Output = Optio
         .collect()
 }
 
+/// Returns which of Write, Delete and Alter the user may not do on a topic.
 pub(super) async fn denied_on_topic(call: &ApiCall, name: &str) -> Value {
     let request = MetadataRequest {
         topics: Some(vec![MetadataRequestTopic {
@@ -41,6 +42,7 @@ pub(super) async fn denied_on_topic(call: &ApiCall, name: &str) -> Value {
         ..Default::default()
     };
 
+    // A bit set, indexed by operation code. Metadata has it from version 8 on.
     let allowed = async {
         let connection = call
             .admin()

@@ -192,6 +192,7 @@ fn to_cli_input(record: &ParsedRecord) -> Option<(&str, String)> {
     Some((text(record.value.as_deref()?)?, flags))
 }
 
+/// Returns a shell command that produces the same records. Large input is left to a file.
 fn cli_command(call: &ApiCall, topic: &str, records: &[ParsedRecord]) -> String {
     if let [record] = records
         && let Some((value, flags)) = to_cli_input(record)
@@ -261,13 +262,13 @@ async fn plan_produce<'a>(
     what: &str,
     origin: RecordSource,
 ) -> Result<ChangePlan<'a>> {
-    let (home, import) = match origin {
+    let (original_partition, import) = match origin {
         RecordSource::Typed => (None, None),
-        RecordSource::Copy(home) => (home, None),
+        RecordSource::Copy(original_partition) => (original_partition, None),
         RecordSource::File(command) => (None, Some(command)),
     };
     let metadata = call.topic(topic).await?;
-    let keeper = internal_topics::check_action(call, topic, TopicAction::Write).await?;
+    let owner = internal_topics::check_action(call, topic, TopicAction::Write).await?;
 
     if let Some(partition) = records
         .iter()
@@ -309,7 +310,7 @@ async fn plan_produce<'a>(
     };
     let mut placement = match call.value("pinned").maybe_text("partitions")? {
         Some(pinned) => Placement::parse(pinned, records.len(), &metadata).ok_or_else(outdated)?,
-        None => Placement::find(call, &metadata, &records, home).await,
+        None => Placement::find(call, &metadata, &records, original_partition).await,
     };
     warnings.append(&mut placement.warnings);
 
@@ -333,9 +334,10 @@ async fn plan_produce<'a>(
     Ok(plan
         .warn(warnings)
         .pin_value("partitions", placement.pinned())
-        .pin_topic(topic, keeper))
+        .pin_topic(topic, owner))
 }
 
+/// Produces the records and waits for all results. An error says how many were written.
 async fn write(call: &ApiCall, topic: &str, records: Vec<ParsedRecord>) -> Result<String> {
     let producer = call.clients().producer(None).await?;
     let mut deliveries = Vec::new();
@@ -461,31 +463,32 @@ pub(crate) async fn resend(call: &ApiCall) -> Result<ChangePlan<'_>> {
         record.headers = headers(call, &original.headers)?;
     }
 
-    for typed in &parts {
-        if call.body.get(typed.part.name()).is_some() {
+    for schema in &parts {
+        // The request has the key or the value only if it replaces the original.
+        if call.body.get(schema.part.name()).is_some() {
             replace(
                 &mut record,
-                typed.part,
-                encode_key_or_value(call, typed, Some(&original)).await?,
+                schema.part,
+                encode_key_or_value(call, schema, Some(&original)).await?,
             );
-            let is_by_schema = call.value(typed.part.name())["as"] == "schema";
+            let is_by_schema = call.value(schema.part.name())["as"] == "schema";
             warnings.extend(if is_by_schema {
-                losses::decoding_warning(typed, &original).await
+                losses::decoding_warning(schema, &original).await
             } else {
                 None
             });
         } else if to != from
             && !keeps_bytes
-            && let Some(bytes) = reencode_for_target(typed, &record).await?
+            && let Some(bytes) = reencode_for_target(schema, &record).await?
         {
-            replace(&mut record, typed.part, Some(bytes));
+            replace(&mut record, schema.part, Some(bytes));
             warnings.push(format!(
                 "The {} is encoded by the schema of subject '{}'",
-                typed.part.name(),
-                typed.subject
+                schema.part.name(),
+                schema.subject
             ));
-            warnings.extend(Comparison::new(typed).losses(&original, &record).await?);
-            warnings.extend(losses::decoding_warning(typed, &original).await);
+            warnings.extend(Comparison::new(schema).losses(&original, &record).await?);
+            warnings.extend(losses::decoding_warning(schema, &original).await);
         }
     }
 
@@ -496,10 +499,10 @@ pub(crate) async fn resend(call: &ApiCall) -> Result<ChangePlan<'_>> {
     };
 
     // Remember the original partition, because the key may now hash to a different one.
-    let home = (to == from && record.key == original.key).then_some(partition);
-    record.partition = home.filter(|_| record.key.is_none());
+    let original_partition = (to == from && record.key == original.key).then_some(partition);
+    record.partition = original_partition.filter(|_| record.key.is_none());
 
-    let others = [
+    let copy_warnings = [
         matches!(outcome, TxnOutcome::Aborted | TxnOutcome::Open)
             .then_some("Its transaction was not committed, but all consumers will get the copy"),
         record
@@ -515,14 +518,15 @@ pub(crate) async fn resend(call: &ApiCall) -> Result<ChangePlan<'_>> {
         &parts,
         vec![record],
         &what,
-        RecordSource::Copy(home),
+        RecordSource::Copy(original_partition),
     )
     .await?
     .warn(warnings)
-    .warn(others.into_iter().flatten())
+    .warn(copy_warnings.into_iter().flatten())
     .about([from]))
 }
 
+/// Plans producing the records of an exported file.
 pub(crate) async fn import(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let topic = call.name("topic")?;
     let keeps_partitions = call.flag("keepsPartitions")?;
@@ -535,6 +539,8 @@ pub(crate) async fn import(call: &ApiCall) -> Result<ChangePlan<'_>> {
             .each_ref()
             .map(|schema| schema.has_schema() && !keeps_bytes),
     );
+    // `are_json` tells for each record whether its key and its value are JSON to encode by a
+    // schema.
     let (mut records, are_json): (Vec<_>, Vec<_>) =
         read.map_err(import_problem)?.into_iter().unzip();
 
@@ -562,7 +568,7 @@ pub(crate) async fn import(call: &ApiCall) -> Result<ChangePlan<'_>> {
         let writer = typed.writer(None).await?;
         let PartSchema { part, subject, .. } = typed;
         let mut comparison = Comparison::new(typed);
-        let mut rounded = None;
+        let mut loss_warning = None;
         for (number, record) in to_encode {
             let misfit = |problem: Problem| {
                 let problem = problem.of(&format!(
@@ -577,17 +583,17 @@ pub(crate) async fn import(call: &ApiCall) -> Result<ChangePlan<'_>> {
                 .map(|json| writer.encode(json))
                 .transpose()
                 .map_err(misfit)?;
-            let original = (is_preview && rounded.is_none()).then(|| record.clone());
+            let original = (is_preview && loss_warning.is_none()).then(|| record.clone());
             replace(record, *part, bytes);
 
             if let Some(mut original) = original {
                 // JSON from the file is not schema-encoded, whatever its headers say.
                 original.headers.clear();
-                rounded = comparison.losses(&original, record).await?;
+                loss_warning = comparison.losses(&original, record).await?;
             }
         }
 
-        warnings.extend(rounded);
+        warnings.extend(loss_warning);
         warnings.extend(if is_preview {
             losses::file_schema_warning(typed, call.text("lines")?).await
         } else {

@@ -47,7 +47,7 @@ async fn open_scan<'a>(
     let admin = call.admin().await?;
     let from = call.choice("from", &["newest", "oldest", "offset", "time"])?;
     let (mut bounds, note) = fetch::bounds(admin, topic, call.maybe_int("partition")?).await?;
-    let mut since = BTreeMap::new();
+    let mut offsets_at_time = BTreeMap::new();
     if from == "time" {
         let spec = OffsetSpec::Timestamp(call.offset("time")?);
         let specs = bounds
@@ -58,15 +58,17 @@ async fn open_scan<'a>(
             .list_offsets(&specs, IsolationLevel::ReadUncommitted)
             .await
         {
-            since.insert(partition.partition, listed?.offset);
+            offsets_at_time.insert(partition.partition, listed?.offset);
         }
     }
 
     for (partition, OffsetBounds { offsets, stable }) in &mut bounds {
-        offsets.end = if is_committed { *stable } else { offsets.end };
+        if is_committed {
+            offsets.end = *stable;
+        }
         let start = match from {
             "offset" => call.offset("offset")?,
-            "time" => since
+            "time" => offsets_at_time
                 .get(partition)
                 .copied()
                 .filter(|offset| *offset >= 0)
@@ -85,35 +87,40 @@ async fn open_scan<'a>(
     Ok(scan)
 }
 
+/// Streams the matching records and the progress of the scan, until a row or time limit.
 pub(crate) async fn scan(call: &ApiCall, events: &EventStream) -> Result<()> {
-    let (mut judge, limit) = (
+    let (mut matcher, limit) = (
         Matcher::read(call, call.name("topic")?).await?,
         call.count("limit", DEFAULT_ROWS, MAX_ROWS)?,
     );
     let topic = call.topic(call.name("topic")?).await?;
     if call.maybe_text("from")? == Some("live") {
-        return tail_topic(call, events, &topic, judge).await;
+        return tail_topic(call, events, &topic, matcher).await;
     }
 
     let mut scan = open_scan(call, &topic, limit, false).await?;
     let began = Instant::now();
-    let mut told = Instant::now();
+    let mut last_event_at = Instant::now();
     let mut rows = Vec::new();
     let mut taken = 0;
 
     loop {
         while taken < limit
-            && let Some(row) = scan.take(!judge.filters())
+            && let Some(row) = scan.take(!matcher.filters())
         {
             rows.push(row.text);
             taken += 1;
         }
 
         let is_last = taken == limit || scan.is_over() || began.elapsed() > SCAN_TIME_LIMIT;
-        if is_last || told.elapsed() > EVENT_INTERVAL {
+        if is_last || last_event_at.elapsed() > EVENT_INTERVAL {
             let notes = [
                 scan.notes.clone(),
-                if is_last { judge.remarks() } else { Vec::new() },
+                if is_last {
+                    matcher.remarks()
+                } else {
+                    Vec::new()
+                },
             ]
             .concat();
             let mut event = json!({
@@ -127,13 +134,13 @@ pub(crate) async fn scan(call: &ApiCall, events: &EventStream) -> Result<()> {
             event["notes"] = notes.into();
             event["isLast"] = is_last.into();
             events.send(event).await?;
-            told = Instant::now();
+            last_event_at = Instant::now();
         }
 
         if is_last {
             return Ok(());
         }
-        scan.read(&mut judge, None).await?;
+        scan.read(&mut matcher, None).await?;
     }
 }
 
@@ -158,8 +165,8 @@ impl RowRateLimit {
 async fn tail_topic(
     call: &ApiCall,
     events: &EventStream,
-    first: &TopicMetadata,
-    mut judge: Matcher,
+    initial: &TopicMetadata,
+    mut matcher: Matcher,
 ) -> Result<()> {
     let admin = call.admin().await?;
     let chosen = call.maybe_int("partition")?;
@@ -168,7 +175,7 @@ async fn tail_topic(
     let mut covered: BTreeMap<i32, std::ops::Range<i64>> = BTreeMap::new();
     let mut scanned = 0;
     let mut skipped = 0;
-    let mut told = None::<Instant>;
+    let mut last_event_at = None::<Instant>;
     let mut allowance = RowRateLimit {
         rows: LIVE_ROWS_PER_SEC,
         at: Instant::now(),
@@ -176,15 +183,16 @@ async fn tail_topic(
 
     for round in 1_u64.. {
         let began = Instant::now();
+        // Refresh the metadata now and then, to notice new partitions and a recreated topic.
         if round % 10 == 0 {
-            admin.cluster().expire_topic(&first.name);
+            admin.cluster().expire_topic(&initial.name);
         }
 
         let topic = admin
             .cluster()
-            .topic(&first.name, AutoCreate::Never)
+            .topic(&initial.name, AutoCreate::Never)
             .await?;
-        if topic.id != first.id {
+        if topic.id != initial.id {
             return Err(Cause::NotFound
                 .because("the topic was deleted and created again")
                 .advise("start the live view again"));
@@ -192,17 +200,19 @@ async fn tail_topic(
 
         let (mut bounds, note) = fetch::bounds(admin, &topic, chosen).await?;
         for (partition, OffsetBounds { offsets, .. }) in &mut bounds {
-            let start = if first.partition(*partition).is_some() {
+            // Partitions that were added after the view began are read from their start.
+            let start = if initial.partition(*partition).is_some() {
                 offsets.end
             } else {
                 offsets.start
             };
             let covered = covered.entry(*partition).or_insert(start..start);
+            // This round scans from where the previous one ended.
             offsets.start =
                 std::mem::replace(&mut covered.end, offsets.end).clamp(offsets.start, offsets.end);
         }
 
-        let is_backward = !judge.filters();
+        let is_backward = !matcher.filters();
         let mut rows = VecDeque::<Row>::new();
 
         let mut room = allowance.after(0);
@@ -239,14 +249,16 @@ async fn tail_topic(
 
             // Send occasional keep-alive events for an idle topic, so proxies do not close the
             // stream.
-            let pause = if rows.is_empty() && scan.scanned == 0 {
+            let event_gap = if rows.is_empty() && scan.scanned == 0 {
                 25 * EVENT_INTERVAL
             } else {
                 EVENT_INTERVAL / 2
             };
 
             if (is_over && !rows.is_empty())
-                || ((is_over || !is_backward) && told.is_none_or(|told| told.elapsed() > pause))
+                || ((is_over || !is_backward)
+                    && last_event_at
+                        .is_none_or(|last_event_at| last_event_at.elapsed() > event_gap))
             {
                 let range = |(partition, offsets): (&i32, &std::ops::Range<i64>)| {
                     json!({
@@ -267,13 +279,13 @@ async fn tail_topic(
                 event["records"] = to_json(rows.drain(..).map(|row| row.text));
                 event["covered"] = covered.iter().map(range).collect();
                 events.send(event).await?;
-                told = Some(Instant::now());
+                last_event_at = Some(Instant::now());
             }
 
             if is_over {
                 break;
             }
-            scan.read(&mut judge, None).await?;
+            scan.read(&mut matcher, None).await?;
         }
 
         scanned += scan.scanned;
@@ -285,9 +297,9 @@ async fn tail_topic(
 
 /// Streams the latest record per key and partition, since compaction works per partition.
 pub(crate) async fn latest_by_key(call: &ApiCall, events: &EventStream) -> Result<()> {
-    let first = call.count("offset", 0, usize::MAX)?;
+    let rows_to_skip = call.count("offset", 0, usize::MAX)?;
     let limit = call.count("limit", DEFAULT_ROWS, MAX_ROWS)?;
-    let (mut judge, topic, admin) = (
+    let (mut matcher, topic, admin) = (
         Matcher::read(call, call.name("topic")?).await?,
         call.topic(call.name("topic")?).await?,
         call.admin().await?,
@@ -299,9 +311,10 @@ pub(crate) async fn latest_by_key(call: &ApiCall, events: &EventStream) -> Resul
 
     let mut scan = Scan::new(admin, &topic, false, bounds, limit);
     scan.notes.extend(note);
+    // The offset of the latest record, by key and partition. `bytes` estimates its memory.
     let mut latest = BTreeMap::<(Box<[u8]>, i32), i64>::new();
     let mut bytes = 0;
-    let mut keyless = false;
+    let mut has_keyless = false;
     let event = |scan: &Scan<'_>, keys: usize| {
         json!({
             "records": [],
@@ -313,11 +326,11 @@ pub(crate) async fn latest_by_key(call: &ApiCall, events: &EventStream) -> Resul
         })
     };
     let began = Instant::now();
-    let mut told = Instant::now();
+    let mut last_event_at = Instant::now();
 
     while !scan.is_over() {
         let mut observe = |record: &ConsumerRecord, outcome: TxnOutcome, is_hit: bool| {
-            keyless |= record.key.is_none();
+            has_keyless |= record.key.is_none();
             let Some(key) = record
                 .key
                 .as_deref()
@@ -338,7 +351,7 @@ pub(crate) async fn latest_by_key(call: &ApiCall, events: &EventStream) -> Resul
                 bytes -= size;
             }
         };
-        scan.read(&mut judge, Some(&mut observe)).await?;
+        scan.read(&mut matcher, Some(&mut observe)).await?;
 
         if bytes > MAX_TABLE_BYTES || began.elapsed() > SCAN_TIME_LIMIT {
             let problem = Cause::Limit.because(format!(
@@ -350,14 +363,14 @@ pub(crate) async fn latest_by_key(call: &ApiCall, events: &EventStream) -> Resul
             );
         }
 
-        if told.elapsed() > EVENT_INTERVAL {
+        if last_event_at.elapsed() > EVENT_INTERVAL {
             events.send(event(&scan, latest.len())).await?;
-            told = Instant::now();
+            last_event_at = Instant::now();
         }
     }
 
     let mut rows = Vec::new();
-    for (&(_, partition), &offset) in latest.iter().skip(first).take(limit) {
+    for (&(_, partition), &offset) in latest.iter().skip(rows_to_skip).take(limit) {
         let (found, _) = fetch::first_record(
             admin.cluster(),
             &topic.name,
@@ -372,13 +385,13 @@ pub(crate) async fn latest_by_key(call: &ApiCall, events: &EventStream) -> Resul
 
         // The record may have been compacted away since the scan.
         if let Some((record, outcome)) = found.filter(|(record, _)| record.offset == offset) {
-            rows.push(judge.row(&record, outcome).await);
+            rows.push(matcher.row(&record, outcome).await);
         }
     }
 
-    scan.notes.extend(judge.remarks());
+    scan.notes.extend(matcher.remarks());
     scan.notes
-        .extend(keyless.then(|| "Records without a key are left out.".to_owned()));
+        .extend(has_keyless.then(|| "Records without a key are left out.".to_owned()));
     let mut last = event(&scan, latest.len());
     last["records"] = to_json(rows);
     last["isLast"] = true.into();
@@ -402,7 +415,7 @@ pub(crate) async fn details(call: &ApiCall) -> Result<Value> {
 
 /// Exports records. Fails instead of returning a silently incomplete file.
 pub(crate) async fn export(call: &ApiCall) -> Result<Download> {
-    let (mut judge, limit) = (
+    let (mut matcher, limit) = (
         Matcher::read(call, call.name("topic")?).await?,
         call.count("limit", MAX_EXPORTED_RECORDS, MAX_EXPORTED_RECORDS)?,
     );
@@ -414,12 +427,12 @@ pub(crate) async fn export(call: &ApiCall) -> Result<Download> {
         ));
     }
 
-    let (export, ending, heading) = match call.choice("as", &["stored", "decoded", "csv"])? {
+    let (export, extension, heading) = match call.choice("as", &["stored", "decoded", "csv"])? {
         "stored" => (ExportFormat::Stored, "jsonl", ""),
         "decoded" => (ExportFormat::Decoded, "decoded.jsonl", ""),
         _ => (ExportFormat::Csv, "csv", csv::HEADER_ROW),
     };
-    judge.export = Some(export);
+    matcher.export = Some(export);
 
     let topic = call.topic(call.name("topic")?).await?;
     let mut scan = open_scan(call, &topic, limit, true).await?;
@@ -432,12 +445,12 @@ pub(crate) async fn export(call: &ApiCall) -> Result<Download> {
         && !scan.is_over()
         && began.elapsed() < SCAN_TIME_LIMIT
     {
-        match scan.take(!judge.filters()) {
+        match scan.take(!matcher.filters()) {
             Some(row) => {
                 bytes += row.text.len();
                 rows.push(row);
             }
-            None => scan.read(&mut judge, None).await?,
+            None => scan.read(&mut matcher, None).await?,
         }
     }
 
@@ -448,6 +461,7 @@ pub(crate) async fn export(call: &ApiCall) -> Result<Download> {
     }
 
     let is_too_large = bytes > MAX_EXPORTED_BYTES && rows.len() > 1;
+    // Drop the row that exceeded the size limit, unless it is the only one.
     rows.truncate(rows.len() - usize::from(is_too_large));
 
     // Sort by offset, so that importing the file preserves the order of each key's records.
@@ -463,10 +477,10 @@ pub(crate) async fn export(call: &ApiCall) -> Result<Download> {
         .into_bytes();
     let undecoded = rows
         .iter()
-        .filter(|row| judge.undecoded.contains(&(row.partition, row.offset)))
+        .filter(|row| matcher.undecoded.contains(&(row.partition, row.offset)))
         .count();
     Ok(Download {
-        name: format!("{}.{ending}", topic.name),
+        name: format!("{}.{extension}", topic.name),
         content,
         records: rows.len(),
         undecoded,

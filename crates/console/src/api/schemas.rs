@@ -172,6 +172,7 @@ pub(crate) async fn check(call: &ApiCall) -> Result<Value> {
     Ok(json!({"isCompatible": is_compatible, "reasons": reasons}))
 }
 
+/// Plans registering a schema. Fails already in the preview if the registry would refuse it.
 pub(crate) async fn register(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let (registry, subject) = (
         call.clients().writable_registry().await?,

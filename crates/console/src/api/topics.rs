@@ -58,6 +58,7 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
     Ok(view.add_freshness(page.answer(page.rows.iter().map(|topic| topic.row()).collect(), count)))
 }
 
+/// Returns a topic's partitions, rate history and consuming groups.
 pub(crate) async fn details(call: &ApiCall) -> Result<Value> {
     let name = call.name("topic")?;
     if call.sampler.view().await?.snapshot.topic(name).is_none() {
@@ -99,6 +100,7 @@ pub(crate) async fn details(call: &ApiCall) -> Result<Value> {
         .iter()
         .filter_map(|log| Some(log.end? - log.start?))
         .max();
+    // The largest partition's size as a multiple of the average.
     let skew = largest
         .zip(topic.records().filter(|all| *all > 0))
         .map(|(largest, all)| largest as f64 * topic.partitions.len() as f64 / all as f64);
@@ -166,6 +168,7 @@ pub(crate) async fn producers(call: &ApiCall) -> Result<Value> {
     Ok(json!({"rows": rows.collect::<Value>()}))
 }
 
+/// Plans creating a topic. The preview has the brokers validate the request.
 pub(crate) async fn create(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let name = call.name("topic")?;
     let partitions = call.maybe_int("partitions")?;
@@ -225,11 +228,12 @@ pub(crate) async fn create(call: &ApiCall) -> Result<ChangePlan<'_>> {
     ))
 }
 
+/// Plans raising a topic's partition count. The preview has the brokers validate the request.
 pub(crate) async fn add_partitions(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let name = call.name("topic")?;
     let total_count = call.int("partitions")?;
     let admin = call.admin().await?;
-    let now = call.topic(name).await?.partitions.len();
+    let current_count = call.topic(name).await?.partitions.len();
 
     let wanted = [(
         name.to_owned(),
@@ -240,7 +244,7 @@ pub(crate) async fn add_partitions(call: &ApiCall) -> Result<ChangePlan<'_>> {
     )]
     .into();
 
-    let keeper = internal_topics::check_action(call, name, TopicAction::Alter).await?;
+    let owner = internal_topics::check_action(call, name, TopicAction::Alter).await?;
     single_result(admin.create_partitions(&wanted, true).await)?;
     let increase = PartitionIncrease {
         topic: name,
@@ -260,7 +264,7 @@ pub(crate) async fn add_partitions(call: &ApiCall) -> Result<ChangePlan<'_>> {
     ];
 
     Ok(ChangePlan::new(
-        format!("Topic '{name}' will have {total_count} partitions instead of {now}."),
+        format!("Topic '{name}' will have {total_count} partitions instead of {current_count}."),
         command,
         Box::pin(apply),
     )
@@ -268,9 +272,10 @@ pub(crate) async fn add_partitions(call: &ApiCall) -> Result<ChangePlan<'_>> {
     .warn(moved_keys)
     .warn(warnings)
     .warn(dependents::collect_warnings(call, name).await?)
-    .pin_topic(name, keeper))
+    .pin_topic(name, owner))
 }
 
+/// Plans deleting the records before an offset, or all records, in one partition or in all.
 pub(crate) async fn truncate(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let name = call.name("topic")?;
     let chosen = call.maybe_int("partition")?;
@@ -280,7 +285,7 @@ pub(crate) async fn truncate(call: &ApiCall) -> Result<ChangePlan<'_>> {
         .map(|_| call.offset("before"))
         .transpose()?;
 
-    let numbers = chosen.map_or(
+    let partitions = chosen.map_or(
         call.topic(name)
             .await?
             .partitions
@@ -290,34 +295,35 @@ pub(crate) async fn truncate(call: &ApiCall) -> Result<ChangePlan<'_>> {
         |chosen| vec![chosen],
     );
 
-    let wanted = numbers
+    // -1 stands for the partition's end.
+    let wanted = partitions
         .into_iter()
         .map(|partition| (TopicPartition::new(name, partition), before.unwrap_or(-1)))
         .collect();
-    let keeper = internal_topics::check_action(call, name, TopicAction::Alter).await?;
+    let owner = internal_topics::check_action(call, name, TopicAction::Alter).await?;
 
-    let mut doomed = Vec::new();
+    let mut to_delete = Vec::new();
     for (partition, offsets) in ottla_tools::internal::plan_deletion(admin, wanted).await? {
-        doomed.extend(
+        to_delete.extend(
             call.pinned(&partition, offsets.end)?
                 .map(|end| (partition, offsets.start..end)),
         );
     }
 
-    let ends = doomed
+    let ends = to_delete
         .iter()
         .map(|(partition, offsets)| (partition.clone(), offsets.end))
         .collect();
     let size = |offsets: &std::ops::Range<i64>| (offsets.end - offsets.start).max(0);
     let count = pluralize(
-        doomed
+        to_delete
             .iter()
             .map(|(_, offsets)| size(offsets))
             .fold(0, i64::saturating_add),
         "record",
     );
 
-    let rows = doomed.iter().map(|(partition, offsets)| {
+    let rows = to_delete.iter().map(|(partition, offsets)| {
         [
             partition.partition.into(),
             offsets.start,
@@ -345,7 +351,7 @@ pub(crate) async fn truncate(call: &ApiCall) -> Result<ChangePlan<'_>> {
         require_all_ok(
             admin
                 .delete_records(
-                    &doomed
+                    &to_delete
                         .into_iter()
                         .map(|(partition, offsets)| (partition, offsets.end))
                         .collect(),
@@ -364,7 +370,7 @@ pub(crate) async fn truncate(call: &ApiCall) -> Result<ChangePlan<'_>> {
         .warn(dependents::collect_warnings(call, name).await?)
         .pin_offsets(ends)
         .require_confirmation(name)
-        .pin_topic(name, keeper))
+        .pin_topic(name, owner))
 }
 
 pub(crate) async fn delete(call: &ApiCall) -> Result<ChangePlan<'_>> {

@@ -39,21 +39,21 @@ async fn find_open_in_partitions(
         .view_with(|snapshot| !snapshot.times.is_empty())
         .await?
         .snapshot;
-    let mut filled = Vec::new();
+    let mut non_empty = Vec::new();
 
     for topic in &snapshot.topics {
         let logs = (0..)
             .zip(&topic.partitions)
             .filter(|(_, log)| log.end > log.start);
-        filled.extend(
+        non_empty.extend(
             logs.map(|(partition, log)| (TopicPartition::new(topic.name(), partition), log.end)),
         );
     }
 
-    let mut held = named;
+    let mut candidates = named;
     let mut failure = None;
-    for some in filled.chunks(BATCH_SIZE) {
-        let specs = some
+    for chunk in non_empty.chunks(BATCH_SIZE) {
+        let specs = chunk
             .iter()
             .map(|(partition, _)| (partition.clone(), OffsetSpec::Latest))
             .collect();
@@ -61,20 +61,22 @@ async fn find_open_in_partitions(
             .list_offsets(&specs, IsolationLevel::ReadCommitted)
             .await;
 
-        for (partition, end) in some {
+        for (partition, end) in chunk {
             match stables.remove(partition) {
-                Some(Ok(stable)) if Some(stable.offset) < *end => held.push(partition.clone()),
+                Some(Ok(stable)) if Some(stable.offset) < *end => {
+                    candidates.push(partition.clone())
+                }
                 Some(Err(error)) => failure = Some(error),
                 _ => {}
             }
         }
     }
 
-    held.shared_sort();
-    held.dedup();
+    candidates.shared_sort();
+    candidates.dedup();
 
     let mut open = Vec::new();
-    for (partition, states) in admin.describe_producers(&held).await {
+    for (partition, states) in admin.describe_producers(&candidates).await {
         let states = states
             .map_err(|error| failure = Some(error))
             .unwrap_or_default();
@@ -90,6 +92,7 @@ async fn find_open_in_partitions(
     Ok(open)
 }
 
+/// Lists the open transactions, oldest first, including those that no coordinator knows.
 pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
     let admin = call.admin().await?;
     let mut gaps = Vec::new();
@@ -139,7 +142,7 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
         )
         .await;
 
-    let held = |(partition, state): &(TopicPartition, ProducerState)| {
+    let partition_json = |(partition, state): &(TopicPartition, ProducerState)| {
         let start = state.current_transaction_start_offset;
         let end = ends.get(partition).and_then(|end| end.as_ref().ok());
         json!({
@@ -169,7 +172,7 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
         let age = transaction
             .transaction_start_time_ms
             .map(|start| now_ms.saturating_sub(start));
-        let partitions = own.map(|entry| held(&entry)).collect::<Value>();
+        let partitions = own.map(|entry| partition_json(&entry)).collect::<Value>();
         rows.push(json!({
             "id": id,
             "producerId": long_as_string(transaction.producer_id),
@@ -181,14 +184,15 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
         }));
     }
 
-    let rest: Vec<_> = by_producer.into_values().flatten().collect();
-    let rest = if rest.is_empty() {
-        Ok(rest)
+    // What remains is open in a partition, but belongs to no described transaction.
+    let unclaimed: Vec<_> = by_producer.into_values().flatten().collect();
+    let unclaimed = if unclaimed.is_empty() {
+        Ok(unclaimed)
     } else {
-        filter_hanging(admin, rest).await
+        filter_hanging(admin, unclaimed).await
     };
 
-    for open @ (_, state) in &rest
+    for open @ (_, state) in &unclaimed
         .map_err(|error| gaps.push(Problem::from(error).of("hanging transactions may be missing")))
         .unwrap_or_default()
     {
@@ -200,7 +204,7 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
             "ageMs": age,
             "timeoutMs": null,
             "isHanging": age > HANGING_TXN_AGE_MS,
-            "partitions": [held(open)],
+            "partitions": [partition_json(open)],
         }));
     }
 
@@ -209,6 +213,7 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
     Ok(json!({"rows": rows, "gaps": gaps.iter().map(Problem::to_json).collect::<Value>()}))
 }
 
+/// Plans aborting a transaction: by its transactional id, or a hanging one by partition and offset.
 pub(crate) async fn abort(call: &ApiCall) -> Result<ChangePlan<'_>> {
     const DONE: &str = "The transaction was aborted.";
 

@@ -205,6 +205,7 @@ pub(crate) async fn fetch(
     answers
 }
 
+/// Sends one Fetch request, and returns a result for each partition, in the order of `partitions`.
 async fn send(
     cluster: &Cluster,
     broker: i32,
@@ -257,6 +258,7 @@ async fn send(
             aborted: is_stable.then(|| data.aborted_transactions.unwrap_or_default()),
         };
 
+        // The first partition's batch is exempt from the size limit, so it must not be missing.
         let answer = ApiError::check(data.error_code, None).and_then(|()| {
             match place == 0 && fetched.batch_at(0).is_none() {
                 true => Err(ApiError::new(

@@ -80,6 +80,8 @@ fn to_jq_condition(field: &Value) -> Result<String> {
 
     let steps: Vec<&str> = steps.collect();
     let (first, last) = steps.split_at(steps.len().saturating_sub(MAX_DOTTED_STEPS));
+    // Build the lookup of the last steps from the inside out. At each, the remaining steps may also
+    // be a single dotted name.
     let mut rest = ".".to_owned();
     for (at, next) in last.iter().enumerate().rev() {
         let name = Value::from(*next);

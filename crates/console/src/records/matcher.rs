@@ -55,6 +55,8 @@ async fn decode(lens: &mut RecordInspector, record: &ConsumerRecord) {
 }
 
 impl Matcher {
+    /// Builds the matcher from a request's filter and formats, with one inspector per filter
+    /// clause.
     pub(crate) async fn read(call: &ApiCall, topic: &str) -> Result<Matcher> {
         let owner = call.admin().await?.topic_owner(topic).await?;
         let formats = Formats::read(call)?;

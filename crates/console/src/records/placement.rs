@@ -55,6 +55,7 @@ struct KeySearch {
 }
 
 impl KeySearch {
+    /// Tests the partitioners against an existing record, and notes where a searched key occurs.
     fn observe_record(
         &mut self,
         record: &ConsumerRecord,
@@ -97,10 +98,8 @@ impl KeySearch {
         places
             .entry(record.partition)
             .and_modify(|newest| {
-                *newest = if newest.offset < seen.offset {
-                    seen
-                } else {
-                    *newest
+                if newest.offset < seen.offset {
+                    *newest = seen;
                 }
             })
             .or_insert(seen);
@@ -180,12 +179,12 @@ impl Placement {
             .iter()
             .filter_map(|record| Some((record.key.clone()?, BTreeMap::new())))
             .collect();
-        let count = topic.partitions.len();
-        let deletes = records
+        let partition_count = topic.partitions.len();
+        let has_tombstones = records
             .iter()
             .any(|record| record.key.is_some() && record.value.is_none());
 
-        if found.is_empty() || (count == 1 && !deletes) {
+        if found.is_empty() || (partition_count == 1 && !has_tombstones) {
             return Placement {
                 partitions: records
                     .iter()
@@ -195,7 +194,7 @@ impl Placement {
             };
         }
 
-        let mut survey = KeySearch {
+        let mut search = KeySearch {
             found,
             sampled: 0,
             fitting: [true; 3],
@@ -203,12 +202,12 @@ impl Placement {
         };
 
         let read = timeout(
-            if deletes {
+            if has_tombstones {
                 TOMBSTONE_TIMEOUT
             } else {
                 SEARCH_TIMEOUT
             },
-            survey.read(call, topic),
+            search.read(call, topic),
         )
         .await;
 
@@ -219,27 +218,36 @@ impl Placement {
                     .message
             }),
             // Except for tombstones, a partitioner that matches a full sample is good enough.
-            Err(_) if !deletes && survey.sampled == SAMPLE_SIZE && survey.hash(count).is_some() => {
+            Err(_)
+                if !has_tombstones
+                    && search.sampled == SAMPLE_SIZE
+                    && search.hash(partition_count).is_some() =>
+            {
                 None
             }
             Err(_) => Some(format!(
                 "Only about {} were searched for the keys, so another partition may have older \
                  ones",
-                pluralize(survey.scanned, "record")
+                pluralize(search.scanned, "record")
             )),
         };
 
-        Placement::from_search(&survey, count, records, home, gap)
+        Placement::from_search(&search, partition_count, records, home, gap)
     }
 
+    /// Chooses each record's partitions from where its key was found, and warns about surprises.
+    /// `gap` says why the search was incomplete.
     fn from_search(
-        survey: &KeySearch,
-        count: usize,
+        search: &KeySearch,
+        partition_count: usize,
         records: &[ParsedRecord],
         home: Option<i32>,
         gap: Option<String>,
     ) -> Placement {
-        let (client, hash) = survey.hash(count).unwrap_or(PARTITIONERS[0]);
+        let (client, hash) = search.hash(partition_count).unwrap_or(PARTITIONERS[0]);
+        // The keys to warn about. `moved`: found only where Java would not put them. `spread`:
+        // found in several partitions. `astray`: sent to an explicit partition, but found in
+        // another. `new`: not found. `idle`: a tombstone with no value to delete.
         let [mut moved, mut spread, mut astray, mut new, mut idle] =
             <[AffectedKeys<'_>; 5]>::default();
         let mut placement = Placement::default();
@@ -257,12 +265,12 @@ impl Placement {
                 continue;
             };
 
-            let places = survey.places(key);
-            let by_java = partition_for_key(key, count);
+            let places = search.places(key);
+            let by_java = partition_for_key(key, partition_count);
 
             // Ignore the original's partition if the key was found in several.
             let home = home.filter(|_| {
-                survey
+                search
                     .found
                     .get(key)
                     .is_none_or(|partitions| partitions.len() <= 1)
@@ -271,7 +279,7 @@ impl Placement {
                 (Some(partition), _) => vec![partition],
                 (None, Some(_)) if value.is_none() => places.clone(),
                 (None, Some(newest)) => vec![*newest],
-                (None, None) => vec![home.unwrap_or_else(|| hash.partition(key, count))],
+                (None, None) => vec![home.unwrap_or_else(|| hash.partition(key, partition_count))],
             };
 
             match (partition, &places[..]) {
@@ -295,7 +303,7 @@ impl Placement {
         }
 
         let is_single = records.len() == 1;
-        let tell = |AffectedKeys(keys, places): AffectedKeys<'_>, one: &str, many: &str| {
+        let warning_for = |AffectedKeys(keys, places): AffectedKeys<'_>, one: &str, many: &str| {
             let places = format!(
                 "partition{} {}",
                 if places.len() == 1 { "" } else { "s" },
@@ -309,7 +317,7 @@ impl Placement {
             (!keys.is_empty()).then_some(text)
         };
 
-        let unusual = match survey.hash(count) {
+        let unusual = match search.hash(partition_count) {
             None => Some(
                 "The topic's keys do not match the Java producer's partitioner, so its producers \
                  may use another partition"
@@ -324,20 +332,20 @@ impl Placement {
         };
 
         let warnings = [
-            tell(
+            warning_for(
                 moved,
                 "The key lies in {}, so the record goes there, although Java's producer would \
                  choose another",
                 "Records follow {} to a partition that Java's producer would not choose",
             ),
-            tell(
+            warning_for(
                 spread,
                 "The key lies in {}. A value goes to the one with its newest record, and a \
                  tombstone to each",
                 "The topic has {} in several partitions. A value goes to the one with the newest \
                  record, and a tombstone to each",
             ),
-            tell(
+            warning_for(
                 astray,
                 "The key lies in {}, and a record in a different partition neither replaces nor \
                  deletes it",
@@ -345,13 +353,13 @@ impl Placement {
                  replace nor delete them",
             ),
             unusual.and_then(|why| {
-                tell(
+                warning_for(
                     new,
                     &format!("The key is new, and goes to {{}}. {why}"),
                     &format!("The topic lacks {{}}. {why}"),
                 )
             }),
-            tell(
+            warning_for(
                 idle,
                 "No value with exactly this key was found, so the tombstone in {} may delete \
                  nothing. Check the key and its format",

@@ -138,15 +138,15 @@ impl PartitionScan {
         chunk.rows.truncate(fitting);
         let advanced = reading.position - chunk.at;
         let remaining = self.unread.end - reading.position;
-        (chunk.from, chunk.at, chunk.bytes) = (
-            chunk.from.min(reading.first_offset),
-            reading.position,
-            chunk.bytes + reading.bytes,
-        );
+        chunk.from = chunk.from.min(reading.first_offset);
+        chunk.at = reading.position;
+        chunk.bytes += reading.bytes;
 
         if remaining <= 0 {
+            // The chunk is complete. Size the next one to hold about `chunk_bytes`.
             let growth = (self.chunk_bytes as f64 / chunk.bytes.max(1) as f64).min(256.0);
             self.span = (((self.unread.end - chunk.from) as f64 * growth) as i64).max(1);
+            // Dropped rows stay unread, so that a later chunk finds them again.
             self.unread.end = chunk
                 .rows
                 .back()
@@ -348,19 +348,19 @@ impl<'a> Scan<'a> {
     /// Fetches once for the partitions without buffered rows, least-read first.
     pub(crate) async fn read(
         &mut self,
-        judge: &mut Matcher,
+        matcher: &mut Matcher,
         mut observer: Option<Observer<'_>>,
     ) -> Result<()> {
-        let mut hungry: Vec<(&i32, &PartitionScan)> = self
+        let mut to_fetch: Vec<(&i32, &PartitionScan)> = self
             .lanes
             .iter()
             .filter(|(_, lane)| lane.needs_fetch())
             .collect();
-        hungry.shared_sort_by_key(|(_, lane)| lane.readings);
+        to_fetch.shared_sort_by_key(|(_, lane)| lane.readings);
 
         let mut wanted = Vec::new();
-        let mut asked = 0;
-        for (&partition, lane) in hungry {
+        let mut requested_bytes = 0;
+        for (&partition, lane) in to_fetch {
             let offset = lane.next_offset(self.is_backward);
             let max_bytes = lane.chunk_bytes + lane.chunk_bytes / 4 + lane.batch_bytes;
             wanted.push(FetchSpec {
@@ -369,8 +369,8 @@ impl<'a> Scan<'a> {
                 max_bytes,
                 is_stable: offset < lane.stable,
             });
-            asked += max_bytes;
-            if asked >= ROUND_BYTES {
+            requested_bytes += max_bytes;
+            if requested_bytes >= ROUND_BYTES {
                 break;
             }
         }
@@ -382,7 +382,7 @@ impl<'a> Scan<'a> {
             };
             match answer {
                 Ok(fetched) => {
-                    self.process_fetch(&mut lane, &fetched, judge, &mut observer)
+                    self.process_fetch(&mut lane, &fetched, matcher, &mut observer)
                         .await
                 }
                 Err(error) => {
@@ -410,13 +410,15 @@ impl<'a> Scan<'a> {
                 .advise("choose one partition"));
         }
 
-        judge
+        matcher
             .incomplete_reason()
             .into_iter()
             .for_each(|note| self.note(note));
-        judge.check()
+        matcher.check()
     }
 
+    /// Counts a failed fetch, and skips records that were deleted meanwhile. A denial or a missing
+    /// topic or partition ends the scan.
     async fn handle_error(
         &mut self,
         partition: i32,
@@ -463,15 +465,18 @@ impl<'a> Scan<'a> {
         Ok(())
     }
 
+    /// Matches one partition's fetched records, and advances its scan. With an `observer`, records
+    /// go to it instead of becoming rows.
     async fn process_fetch(
         &mut self,
         lane: &mut PartitionScan,
         fetched: &FetchedPartition,
-        judge: &mut Matcher,
+        matcher: &mut Matcher,
         observer: &mut Option<Observer<'_>>,
     ) {
         let batches = fetched.batches();
         let Some(first) = batches.first() else {
+            // No batch fit the fetch size, so ask for more next time.
             lane.batch_bytes = (lane.batch_bytes * 8).min(ROUND_BYTES);
             return;
         };
@@ -523,7 +528,7 @@ impl<'a> Scan<'a> {
                 self.scanned += 1;
                 reading.first_offset = reading.first_offset.min(record.offset);
 
-                let is_hit = judge.matches_search(&record, batch.txn_outcome).await;
+                let is_hit = matcher.matches_search(&record, batch.txn_outcome).await;
                 if let Some(observe) = observer {
                     observe(&record, batch.txn_outcome, is_hit);
                 } else if is_hit {
@@ -539,6 +544,7 @@ impl<'a> Scan<'a> {
                         break 'batches;
                     }
 
+                    // A backward scan keeps only the newest matches.
                     while found.len() > lane.keep
                         || (found_bytes > MAX_BYTES_PER_FETCH && found.len() > 1)
                     {
@@ -550,17 +556,15 @@ impl<'a> Scan<'a> {
                 }
             }
 
-            (reading.position, reading.bytes) = (
-                batch.next_offset.max(reading.position),
-                reading.bytes + batch.bytes,
-            );
+            reading.position = batch.next_offset.max(reading.position);
+            reading.bytes += batch.bytes;
             if reading.position >= offsets.end {
                 break;
             }
         }
 
         for (record, txn_outcome) in found {
-            let text = judge.row(&record, txn_outcome).await;
+            let text = matcher.row(&record, txn_outcome).await;
             reading.rows.push(Row {
                 partition: record.partition,
                 offset: record.offset,
@@ -569,6 +573,7 @@ impl<'a> Scan<'a> {
             });
         }
 
+        // Give up on a partition whose fetch makes no progress.
         lane.failures = if reading.position > offset {
             0
         } else {

@@ -26,6 +26,7 @@ struct TextSpans {
 }
 
 impl TextSpans {
+    /// Renders bytes as text, JSON or hex, truncated at the size limit `room`.
     fn from_bytes(bytes: &[u8], format: Format, layout: Layout, room: usize) -> TextSpans {
         let mut pieces = TextSpans {
             pieces: Vec::new(),
@@ -188,6 +189,7 @@ pub(crate) fn row(
 
 /// Returns a key or value as text that an edit form can hold losslessly, and its format.
 fn editable_text(seen: &PrintableRecord<'_>, at: usize, format: Format) -> Value {
+    // `at` is 0 for the key and 1 for the value.
     let Some(bytes) = [seen.key, seen.value][at] else {
         return json!({"text": "", "as": "null"});
     };

@@ -213,7 +213,7 @@ impl<'a> PartSchema<'a> {
             self.message = found
                 .message
                 .clone()
-                .filter(|name| all.iter().any(|entry| entry.1 == *name));
+                .filter(|name| all.iter().any(|(_, message)| message == name));
         }
 
         if self.newest.is_some() || !found.subjects.is_empty() {
@@ -570,7 +570,7 @@ pub(crate) async fn warnings(parts: &[PartSchema<'_>; 2], records: &[ParsedRecor
             warnings.extend(typed.type_warning(record).await);
         }
 
-        let names = |record: &ParsedRecord| {
+        let has_id = |record: &ParsedRecord| {
             key_or_value(record, *part).map(|bytes| has_schema_id(*part, &record.headers, bytes))
         };
         let (count, schema) = match typed.count_mismatches(records).await {
@@ -582,7 +582,7 @@ pub(crate) async fn warnings(parts: &[PartSchema<'_>; 2], records: &[ParsedRecor
             _ if typed.newest.is_some() && !typed.has_schema() => (
                 records
                     .iter()
-                    .filter(|record| names(record) == Some(false))
+                    .filter(|record| has_id(record) == Some(false))
                     .count(),
                 "a schema, as the topic's others are".to_owned(),
             ),

@@ -26,6 +26,7 @@ const DETAILS_INTERVAL: Duration = Duration::from_secs(60);
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 const LOOKUP_BYTES: usize = 16 << 20;
 
+/// Collects a snapshot of the brokers, topics and groups, without offsets, sizes or configs.
 pub(super) async fn names_snapshot(admin: &Admin) -> Result<Snapshot> {
     let began = Instant::now();
     let mut listings = admin.list_topics().await?;
@@ -100,7 +101,7 @@ pub(super) async fn full_snapshot(
     add_offsets(admin, &mut new).await;
     update_groups(admin, &mut groups, &mut new, old).await;
 
-    let same = |topic: &Topic| {
+    let old_topic = |topic: &Topic| {
         old?.topic(topic.name())
             .filter(|old| old.metadata.id == topic.metadata.id)
     };
@@ -108,6 +109,7 @@ pub(super) async fn full_snapshot(
         old.detailed
             .is_some_and(|detailed| detailed.elapsed() < DETAILS_INTERVAL)
     };
+    // On a large cluster, reuse recent sizes and configs instead of fetching them every time.
     match old
         .filter(is_recent)
         .filter(|_| new.topics.len() > SMALL_CLUSTER_TOPICS && !follows_change)
@@ -118,7 +120,9 @@ pub(super) async fn full_snapshot(
             new.detail_gaps = old.detail_gaps.clone();
 
             for topic in &mut new.topics {
-                let Some(old) = same(topic) else { continue };
+                let Some(old) = old_topic(topic) else {
+                    continue;
+                };
                 topic.retention_ms = old.retention_ms;
                 topic.cleanup_policy = old.cleanup_policy.clone();
                 topic.is_tiered = old.is_tiered;
@@ -140,6 +144,7 @@ pub(super) async fn full_snapshot(
         }
     }
 
+    // Append one sample to each time series.
     let (old_times, seconds) = old.map_or((&[][..], 1.0), |old| {
         (
             &old.times,
@@ -156,7 +161,7 @@ pub(super) async fn full_snapshot(
         .collect();
 
     for topic in &mut new.topics {
-        let old = same(topic);
+        let old = old_topic(topic);
         let written = old.and_then(|old| {
             sum(topic
                 .partitions
@@ -253,6 +258,7 @@ fn partition_mut<'a>(
         .get_mut(usize::try_from(partition.partition).ok()?)
 }
 
+/// Adds the start and end offsets, and the last stable offsets of the topics that a group reads.
 async fn add_offsets(admin: &Admin, new: &mut Snapshot) {
     // Share one deadline across batches, so an unresponsive broker causes only one timeout.
     let admin = Admin::new(
@@ -399,6 +405,7 @@ async fn add_tiered_state(admin: &Admin, new: &mut Snapshot) {
     }
 }
 
+/// Adds each topic's retention, cleanup policy and tiering. Skips topics with a known denial.
 async fn add_configs(admin: &Admin, new: &mut Snapshot) {
     let keys = ["retention.ms", "cleanup.policy", "remote.storage.enable"].map(str::to_owned);
     let mut failure = None;

@@ -15,12 +15,13 @@ use crate::fields::{Fields, array_or_empty};
 use crate::plan::{ChangePlan, pluralize};
 use crate::problem::{Cause, Result};
 
+/// Plans running the statements of a script in order. Dropping anything needs a confirmation.
 pub(crate) async fn execute(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let statements = split_script(call.text("sql")?)?;
     let properties = properties(call)?;
     let mut dropped = Vec::<String>::new();
     let mut warnings = Vec::<String>::new();
-    let mut kept = Vec::new();
+    let mut pinned_topics = Vec::new();
     let mut written = Vec::new();
     let needs_catalog = statements
         .iter()
@@ -33,13 +34,13 @@ pub(crate) async fn execute(call: &ApiCall) -> Result<ChangePlan<'_>> {
         call.clients().require_connectors_allowed()?;
     }
 
-    let known = if needs_catalog {
+    let server_catalog = if needs_catalog {
         catalog(call).await?
     } else {
         Value::Null
     };
     let topic_of = |name: &str| {
-        array_or_empty(&known["sources"])
+        array_or_empty(&server_catalog["sources"])
             .iter()
             .find(|source| source["name"] == name)?["topic"]
             .as_str()
@@ -75,14 +76,14 @@ pub(crate) async fn execute(call: &ApiCall) -> Result<ChangePlan<'_>> {
                 ));
 
                 if let Some(topic) = topic {
-                    kept.push((
+                    pinned_topics.push((
                         topic.to_owned(),
                         internal_topics::check_action(call, topic, TopicAction::Alter).await?,
                     ));
                     warnings.extend(dependents::collect_warnings(call, topic).await?);
                 }
             }
-            Effect::Declare { topic, .. } => kept.push((
+            Effect::Declare { topic, .. } => pinned_topics.push((
                 topic.clone(),
                 internal_topics::check_action(call, topic, TopicAction::Declare).await?,
             )),
@@ -126,12 +127,16 @@ pub(crate) async fn execute(call: &ApiCall) -> Result<ChangePlan<'_>> {
             .next()
             .unwrap_or_default()
             .split_whitespace();
-        let is_told = |word: &&str| {
+        let is_significant = |word: &&str| {
             !["OR", "REPLACE", "IF", "NOT", "EXISTS"]
                 .iter()
                 .any(|filler| word.eq_ignore_ascii_case(filler))
         };
-        words.filter(is_told).take(3).collect::<Vec<_>>().join(" ")
+        words
+            .filter(is_significant)
+            .take(3)
+            .collect::<Vec<_>>()
+            .join(" ")
     };
 
     let effect = format!(
@@ -179,10 +184,10 @@ pub(crate) async fn execute(call: &ApiCall) -> Result<ChangePlan<'_>> {
         &["Statement"],
         shown.into_iter().map(|text| vec![text]).collect(),
     );
-    Ok(kept.iter().fold(
+    Ok(pinned_topics.iter().fold(
         plan.warn(warnings)
             .about(written)
             .require_confirmation(names.as_deref()),
-        |plan, (topic, keeper)| plan.pin_topic(topic, *keeper),
+        |plan, (topic, owner)| plan.pin_topic(topic, *owner),
     ))
 }

@@ -48,6 +48,7 @@ pub(crate) async fn query(call: &ApiCall, events: &EventStream) -> Result<()> {
         .map_err(shorten_error)
 }
 
+/// Runs a read-only statement directly on the topics if possible, and otherwise on the SQL server.
 async fn route_query(
     call: &ApiCall,
     query: &ScriptStatement,

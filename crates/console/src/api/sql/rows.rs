@@ -226,14 +226,14 @@ fn cell(text: &str) -> Value {
 /// Converts a SHOW, DESCRIBE or EXPLAIN result into columns and rows.
 fn tabulate(entity: &Value) -> (Vec<String>, Vec<Vec<Cell>>) {
     let cell = |text: &str| Cell::String(text.to_owned().into());
-    let is_told = |(name, _): &(&String, &Value)| {
+    let is_shown = |(name, _): &(&String, &Value)| {
         !["@type", "statementText", "warnings"].contains(&name.as_str())
     };
     let members: Vec<(&String, &Value)> = entity
         .as_object()
         .into_iter()
         .flatten()
-        .filter(is_told)
+        .filter(is_shown)
         .collect();
     let text = |value: &Value| match value {
         Value::Null => Cell::Null,

@@ -138,6 +138,8 @@ fn parse_row(line: &[u8]) -> Vec<Cell> {
         .collect()
 }
 
+/// Forwards a query's response to the browser. A query without an end keeps only its newest rows
+/// between two events.
 pub(super) async fn send_rows(
     mut lines: LineStream,
     text: &str,
@@ -151,6 +153,7 @@ pub(super) async fn send_rows(
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
 
     loop {
+        // `None` is a tick, and `Some(None)` is the end of the response.
         let arrived = tokio::select! {
             biased;
             _ = ticks.tick() => None,
@@ -164,6 +167,7 @@ pub(super) async fn send_rows(
             .flat_map(|text| text.split(|byte| *byte == b'\n'))
         {
             has_changes |= !line.is_empty();
+            // A row is a JSON array. An object is the header or an error.
             if line.starts_with(b"[") && has_end {
                 answer.add(|| parse_row(line));
             } else if line.starts_with(b"[") {
@@ -190,8 +194,8 @@ pub(super) async fn send_rows(
         }
 
         let is_last = (arrived == Some(None) || answer.is_cut) && failure.is_none();
-        if is_last || ((arrived.is_none() || failure.is_some()) && std::mem::take(&mut has_changes))
-        {
+        let is_flush_due = arrived.is_none() || failure.is_some();
+        if is_last || (is_flush_due && std::mem::take(&mut has_changes)) {
             newest
                 .drain(..)
                 .for_each(|line| answer.add_push_row(&parse_row(&line)));
