@@ -219,12 +219,12 @@ impl<'a> Annotations<'a> {
 
         let start = member("start")?.ok_or("the iteration needs a start")?;
         let restart = member("restart")?;
-        let falls = restart.as_ref().is_some_and(|restart| *restart < start);
-        let step = member("step")?.unwrap_or_else(|| if falls { -1 } else { 1 }.into());
+        let counts_down = restart.as_ref().is_some_and(|restart| *restart < start);
+        let step = member("step")?.unwrap_or_else(|| if counts_down { -1 } else { 1 }.into());
         if step.is_zero()
             || restart
                 .as_ref()
-                .is_some_and(|restart| *restart == start || falls != step.is_negative())
+                .is_some_and(|restart| *restart == start || counts_down != step.is_negative())
         {
             return Err(
                 "the step of the iteration must lead from its start to its restart".to_owned(),

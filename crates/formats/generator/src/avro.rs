@@ -142,6 +142,7 @@ impl<'a> SchemaCompiler<'a> {
         Ok(text)
     }
 
+    /// Compiles one type. Its annotations take precedence over the default ranges.
     fn shape(
         &mut self,
         node: &'a Node,

@@ -369,6 +369,8 @@ impl<'a> SchemaCompiler<'a> {
         })
     }
 
+    /// Compiles the subschemas of one value: by `const` or `enum`, else by the first undecided list
+    /// of alternatives, else by type.
     fn shape(&mut self, all: &AllOf<'a>) -> Result<Template, String> {
         if let Some(constant) = all.keyword_values("const").next() {
             return Ok(Template::Literals(vec![constant.json.to_string()]));
@@ -385,14 +387,14 @@ impl<'a> SchemaCompiler<'a> {
             ));
         }
 
-        let is_open = |list: &Subschema<'_>| {
+        let is_undecided = |list: &Subschema<'_>| {
             !array_items(list.json).is_empty() && !all.decided.contains(&list.json.address())
         };
         let mut branches = Vec::new();
         if let Some(list) = all
             .keyword_values("oneOf")
             .chain(all.keyword_values("anyOf"))
-            .find(is_open)
+            .find(is_undecided)
         {
             for alternative in list.items() {
                 branches.push(self.template_id(
@@ -482,14 +484,18 @@ impl<'a> SchemaCompiler<'a> {
             properties.entry(name).or_default().1 = true;
         }
 
-        let others: Vec<_> = all.keyword_values("additionalProperties").collect();
-        if properties.is_empty() && others.iter().any(|other| other.json.members().is_some()) {
+        let additional: Vec<_> = all.keyword_values("additionalProperties").collect();
+        if properties.is_empty()
+            && additional
+                .iter()
+                .any(|other| other.json.members().is_some())
+        {
             let names = AllOf {
                 parts: all.keyword_values("propertyNames").collect(),
                 decided: Vec::new(),
             };
             let keys = self.shapes.add(names.string()?);
-            let values = self.template_id(others, Vec::new())?;
+            let values = self.template_id(additional, Vec::new())?;
             return Ok(Template::Map {
                 keys,
                 values,
@@ -502,7 +508,7 @@ impl<'a> SchemaCompiler<'a> {
             if !parts.iter().any(|part| part.is_false()) {
                 let shape = self.template_id(
                     if parts.is_empty() {
-                        others.clone()
+                        additional.clone()
                     } else {
                         parts
                     },

@@ -186,6 +186,7 @@ impl Pattern {
             }
             RegexNode::Sequence(parts) => {
                 // Sum in `u128`, so that an unlimited length can be subtracted again.
+                // `rest` is the shortest and the longest total length of the parts still to write.
                 let mut rest: (u128, u128) = parts.iter().fold((0, 0), |sums, part| {
                     (
                         sums.0 + part.shortest as u128,

@@ -56,6 +56,8 @@ impl<'a> Writer<'a> {
         String::from_utf8(std::mem::take(&mut self.out)).map_err(|error| error.to_string())
     }
 
+    /// Writes a random value of a template as JSON. Beyond `SHRINK_DEPTH` it prefers small values,
+    /// so that recursion ends.
     fn value(&mut self, id: Id, depth: usize) -> Result<(), String> {
         if depth > MAX_DEPTH {
             return Err(format!(
@@ -67,7 +69,7 @@ impl<'a> Writer<'a> {
         let shapes = self.shapes;
         let start = self.out.len();
 
-        let inner = depth + 1;
+        let inner_depth = depth + 1;
         let is_deep = depth > SHRINK_DEPTH;
         match &shapes[id] {
             Template::Literals(texts) => {
@@ -101,23 +103,23 @@ impl<'a> Writer<'a> {
             }
             Template::List { first, items, size } => {
                 let count = self.count(*size, is_deep);
-                return self.list(first, *items, count, inner);
+                return self.list(first, *items, count, inner_depth);
             }
             Template::Map { keys, values, size } => {
                 let count = self.count(*size, is_deep);
-                return self.map(*keys, *values, count, inner);
+                return self.map(*keys, *values, count, inner_depth);
             }
-            Template::Object(members) => return self.object(members, is_deep, inner),
+            Template::Object(members) => return self.object(members, is_deep, inner_depth),
             Template::OneOf(branches) => {
-                let end = is_deep
+                let leaf = is_deep
                     .then(|| {
                         branches
                             .iter()
                             .find(|branch| !shapes[**branch].is_container())
                     })
                     .flatten();
-                let branch = end.unwrap_or_else(|| self.pick(branches));
-                return self.value(*branch, inner);
+                let branch = leaf.unwrap_or_else(|| self.pick(branches));
+                return self.value(*branch, inner_depth);
             }
         }
 

@@ -91,6 +91,8 @@ fn digits_and_exponent(value: f64) -> (String, i32) {
         .min()
         .unwrap_or(0);
     let is_narrow = rest.bits().max((&unit * 10u8).bits()) < 63 + common;
+    // Generate digits until rounding down (`is_low`) or up (`is_high`) stays within the margin.
+    // `whole` has the digits so far, and `last` is the exponent of the last one.
     let mut whole = 0u128;
     let mut last = estimate + 1;
 

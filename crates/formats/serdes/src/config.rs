@@ -251,6 +251,7 @@ impl Properties<'_> {
             .map_err(|error| SettingError(prefix_property_names(&error.0)))
     }
 
+    /// Returns the authentication headers for one registry URL.
     fn login(&self, url: &RegistryUrl) -> Result<HeaderMap, SettingError> {
         let required = |key, source| {
             self.text(key)

@@ -293,10 +293,10 @@ impl<'a> ImportPublisher<'a> {
         choices.shared_sort_by_key(|choice| (*choice != subject, *choice));
         choices.dedup();
 
-        let unshared = absolute_path(subject)
+        let unique = absolute_path(subject)
             .is_none()
             .then(|| format!("{}:{subject}", without_context(self.subject)));
-        for choice in [subject, name].into_iter().chain(&unshared) {
+        for choice in [subject, name].into_iter().chain(&unique) {
             if !choices.contains(&choice) {
                 choices.push(choice);
             }
@@ -320,28 +320,28 @@ impl<'a> ImportPublisher<'a> {
             }
         }
 
-        let is_shared = self.schema.imports.iter().any(|other| {
+        let is_name_shared = self.schema.imports.iter().any(|other| {
             other.subject != *subject && (other.name == *name || other.subject == *name)
         });
         let is_used = |subject: &String| in_use.iter().any(|used| used.subject == *subject);
         if is_used(subject) {
             return Ok(subject.clone());
         }
-        if !is_shared && is_used(name) {
+        if !is_name_shared && is_used(name) {
             return Ok(name.clone());
         }
 
-        let Some(unshared) = unshared else {
+        let Some(unique) = unique else {
             return Ok(subject.clone());
         };
-        let is_taken = is_used(&unshared)
+        let is_taken = is_used(&unique)
             || none_if_inaccessible(
                 self.registry
                     .versions(&qualify_reference(&self.home, subject), false)
                     .await,
             )?
             .is_some();
-        Ok(if is_taken { unshared } else { subject.clone() })
+        Ok(if is_taken { unique } else { subject.clone() })
     }
 
     async fn references_in_use(&self) -> Result<Vec<Reference>> {

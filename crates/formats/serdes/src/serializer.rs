@@ -223,6 +223,7 @@ impl UntypedCore {
         })
     }
 
+    /// Registers or looks up the schema for a topic, and returns how to frame its records.
     async fn target(&self, topic: &str) -> Result<TopicEncoding> {
         let own = &self.schema.local;
         let name = self.schema.name();

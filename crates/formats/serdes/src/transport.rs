@@ -183,6 +183,7 @@ fn combine_errors(mut failures: Vec<SerdesError>) -> SerdesError {
     }
 }
 
+/// Returns a successful response's JSON, or else an error. `login` has the request's credentials.
 fn parse_response(
     response: &Response<Bytes>,
     url: &RegistryUrl,
@@ -191,7 +192,7 @@ fn parse_response(
     let status = response.status();
     let json = serde_json::from_slice::<Value>(response.body());
     if status.is_success() {
-        let foreign = |_| {
+        let not_json = |_| {
             SerdesError::Protocol(format!(
                 "{url} does not answer with JSON; check that this is the URL of a schema registry"
             ))
@@ -199,7 +200,7 @@ fn parse_response(
         return if response.body().is_empty() {
             Ok(Value::Null)
         } else {
-            json.map_err(foreign)
+            json.map_err(not_json)
         };
     }
 

@@ -25,6 +25,7 @@ const PRIMITIVE_TYPES: [(&str, Type); 9] = [
     ("bytes", Type::Bytes),
 ];
 
+/// Writes a schema as a JSON object. `field` is its name, if it is a struct's field.
 pub fn write(out: &mut Vec<u8>, schema: &Schema, field: Option<&str>, style: Style) -> Result<()> {
     out.extend_from_slice(b"{\"type\":");
     match &schema.ty {

@@ -32,12 +32,12 @@ pub fn fuzz_registry(bytes: &[u8]) -> usize {
     };
 
     let formats = [SchemaType::Avro, SchemaType::Protobuf, SchemaType::Json];
-    let mut readers = 0;
-    for own in formats
+    let mut reads = 0;
+    for codec in formats
         .into_iter()
         .filter_map(|format| try_build_codec(format, &text, options))
     {
-        let data = match own.read(Bytes::copy_from_slice(record), &|_| ()) {
+        let data = match codec.read(Bytes::copy_from_slice(record), &|_| ()) {
             Ok(data) => data,
             Err(error) => {
                 assert_eq!(
@@ -49,7 +49,7 @@ pub fn fuzz_registry(bytes: &[u8]) -> usize {
             }
         };
 
-        readers += 1;
+        reads += 1;
         let others = formats.into_iter().filter_map(|format| {
             try_build_codec(
                 format,
@@ -57,12 +57,12 @@ pub fn fuzz_registry(bytes: &[u8]) -> usize {
                 options,
             )
         });
-        for writer in others.chain([own]) {
+        for writer in others.chain([codec]) {
             let _ = writer.write(&data.value, &mut Vec::new(), &|_| ());
         }
     }
 
-    readers
+    reads
 }
 
 fn try_build_codec(

@@ -137,6 +137,7 @@ pub fn real<T: Copy + Debug + UpperExp + FromStr + PartialEq + Into<f64>>(
         .split(|&byte| byte == b'E')
         .next()
         .unwrap_or_default();
+    // Java always writes a fraction, as in `1.0E10`.
     let Some(point) = digits.iter().position(|&byte| byte == b'.') else {
         out.truncate(start);
         return write_formatted(out, format_args!("{value:.1E}"));

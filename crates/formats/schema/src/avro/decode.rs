@@ -95,11 +95,11 @@ impl<'a> Decoder<'a> {
                 } else {
                     self.input.long()?
                 };
-                if !(self.plan.is_plain
+                let wrote_logical = self.plan.is_plain
                     && node
                         .logical
-                        .is_some_and(|logical| logical.write_number(value, self.out)))
-                {
+                        .is_some_and(|logical| logical.write_number(value, self.out));
+                if !wrote_logical {
                     text::integer(self.out, value);
                 }
             }

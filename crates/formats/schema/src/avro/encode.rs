@@ -194,6 +194,8 @@ impl Encoder<'_> {
         // `decode` prints a top-level union without its branch name in both notations.
         let may_be_bare = notation != Notation::Avro || self.depth == 1 || *json == Json::Null;
 
+        // Avro notation wraps a value as `{"TYPE": value}`. If the value does not fit that type,
+        // the object may be a bare record or map instead.
         let mut named = None;
         if let Json::Object(members) = json
             && let Some((key, inner)) = members

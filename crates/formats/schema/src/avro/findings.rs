@@ -188,6 +188,7 @@ impl<'a> Findings<'a> {
         format!("/{}", parts.join("/"))
     }
 
+    /// Returns the registry's `errorType` and its full message for a finding.
     fn message(
         &self,
         finding: &Finding<'_>,

@@ -130,6 +130,7 @@ impl HazardSearch<'_> {
         Ok(())
     }
 
+    /// Compares the reader's record, `ours`, with the writer's, and reports likely renames.
     fn records(&mut self, record: &str, ours: &Record, theirs: &Record) -> Result<(), SchemaError> {
         let mut read = HashSet::new();
         let mut unwritten = Vec::new();
@@ -150,26 +151,31 @@ impl HazardSearch<'_> {
         // A new field with the type of a removed one was probably renamed, especially if it has the
         // same position. At another position, the type's details must match too.
         for may_have_moved in [false, true] {
-            let mut lost: HashMap<_, BTreeMap<_, _>> = HashMap::new();
+            let mut unread_by_type: HashMap<_, BTreeMap<_, _>> = HashMap::new();
             for (position, (name, field)) in theirs
                 .fields
                 .iter()
                 .enumerate()
                 .filter(|(position, _)| !read.contains(position))
             {
-                lost.entry(type_names(
-                    self.writer,
-                    field.id,
-                    may_have_moved,
-                    self.report,
-                )?)
-                .or_default()
-                .insert(position, name);
+                unread_by_type
+                    .entry(type_names(
+                        self.writer,
+                        field.id,
+                        may_have_moved,
+                        self.report,
+                    )?)
+                    .or_default()
+                    .insert(position, name);
             }
 
             for (position, id, place) in std::mem::take(&mut unwritten) {
-                let alike =
-                    lost.get_mut(&type_names(self.reader, id, may_have_moved, self.report)?);
+                let alike = unread_by_type.get_mut(&type_names(
+                    self.reader,
+                    id,
+                    may_have_moved,
+                    self.report,
+                )?);
                 let found = alike.and_then(|alike| {
                     if may_have_moved {
                         alike.pop_first()
@@ -271,6 +277,7 @@ fn semantic_type(node: &Node) -> Option<&str> {
     node.text_property(key)
 }
 
+/// Returns the hazard's code and reason if the reader, `ours`, gives a value another meaning.
 fn find_semantic_change(ours: &Node, theirs: &Node) -> Option<(&'static str, String)> {
     if let (
         Some(Logical::Decimal { precision, scale }),

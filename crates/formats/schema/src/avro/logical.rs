@@ -89,8 +89,8 @@ impl Logical {
                 | ("map", BaseType::Entries)
                 | ("variant", BaseType::Variant) => Logical::Other,
                 (name, BaseType::Long) => {
-                    let global = name.strip_prefix("local-");
-                    let digits = match global.unwrap_or(name) {
+                    let without_local = name.strip_prefix("local-");
+                    let digits = match without_local.unwrap_or(name) {
                         "timestamp-millis" => 3,
                         "timestamp-micros" => 6,
                         "timestamp-nanos" => 9,
@@ -98,7 +98,7 @@ impl Logical {
                     };
                     Logical::Timestamp {
                         digits,
-                        is_local: global.is_some(),
+                        is_local: without_local.is_some(),
                     }
                 }
                 _ => return None,

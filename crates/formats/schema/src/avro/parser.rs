@@ -169,6 +169,7 @@ impl Parser {
         }
     }
 
+    /// Parses a type that is written as a JSON object.
     fn definition(
         &mut self,
         json: &Json<'_>,
@@ -415,6 +416,7 @@ impl Parser {
         Ok(fields)
     }
 
+    /// Parses a field's attributes. `id` is its type, which is already parsed.
     fn field(&mut self, json: &Json<'_>, id: Id) -> Result<Field, SchemaError> {
         let order = match json
             .get("order")

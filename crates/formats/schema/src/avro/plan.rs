@@ -63,7 +63,7 @@ impl CodecPlan {
 }
 
 fn plan_type(types: &Types, node: &Node) -> TypePlan {
-    let ready = |before: &str, name: &str, after: &str| {
+    let json_text = |before: &str, name: &str, after: &str| {
         let mut out = before.as_bytes().to_vec();
         text::string(&mut out, name);
         out.extend_from_slice(after.as_bytes());
@@ -76,14 +76,14 @@ fn plan_type(types: &Types, node: &Node) -> TypePlan {
             prepared.texts = record
                 .fields
                 .keys()
-                .map(|name| ready("", name, ":"))
+                .map(|name| json_text("", name, ":"))
                 .collect()
         }
         Kind::Enum(enumeration) => {
             prepared.texts = enumeration
                 .symbols
                 .iter()
-                .map(|symbol| ready("", symbol, ""))
+                .map(|symbol| json_text("", symbol, ""))
                 .collect()
         }
         Kind::Map(_) => {
@@ -92,14 +92,14 @@ fn plan_type(types: &Types, node: &Node) -> TypePlan {
         }
         Kind::Union(branches) => {
             let nodes = || branches.iter().map(|&branch| &types[branch]);
-            let is_rival = |node: &&Node| {
+            let is_number_or_string = |node: &&Node| {
                 !matches!(
                     node.kind,
                     Kind::Null | Kind::Boolean | Kind::Array(_) | Kind::Map(_) | Kind::Record(_)
                 )
             };
             prepared.texts = nodes()
-                .map(|node| ready("{", node.full_name(), ":"))
+                .map(|node| json_text("{", node.full_name(), ":"))
                 .collect();
 
             prepared.union = Some(Box::new(UnionPlan {
@@ -107,7 +107,7 @@ fn plan_type(types: &Types, node: &Node) -> TypePlan {
                     .map(|node| node.full_name().to_owned())
                     .zip(0..)
                     .collect(),
-                has_ambiguous_scalars: nodes().filter(is_rival).count() > 1,
+                has_ambiguous_scalars: nodes().filter(is_number_or_string).count() > 1,
                 has_record: nodes().any(|node| matches!(node.kind, Kind::Record(_))),
                 needs_name: nodes().map(|_| OnceLock::new()).collect(),
             }));

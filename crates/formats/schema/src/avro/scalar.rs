@@ -36,6 +36,7 @@ pub(super) enum Scalar<'a> {
     Uuid([u8; 16]),
 }
 
+/// Converts JSON to a scalar of the type `node`. `None` if it does not fit.
 pub(super) fn read<'a>(node: &Node, json: &'a Json<'_>, notation: Notation) -> Option<Scalar<'a>> {
     let logical = node.logical.filter(|_| notation == Notation::Plain);
     match (&node.kind, json) {

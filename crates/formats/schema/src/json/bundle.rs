@@ -202,6 +202,7 @@ impl<'a> BundleBuilder<'a> {
         let draft = self.documents.draft(schema);
         let is_modern = draft == Draft::Modern;
         let mut copy = Map::new();
+        // Up to draft 7, a `$ref` overrides its siblings.
         for (name, value) in members
             .iter()
             .filter(|(name, _)| is_modern || *name == "$ref" || !members.contains_key("$ref"))
@@ -235,6 +236,7 @@ impl<'a> BundleBuilder<'a> {
                 "const" if draft > Draft::Four => value.to_value(),
                 "minContains" | "maxContains" | "format" if is_modern => value.to_value(),
                 _ if typed_keyword(name, draft).is_none() => continue,
+                // In draft 4 these are flags that modify `minimum` and `maximum`.
                 "exclusiveMinimum" | "exclusiveMaximum" if draft == Draft::Four => {
                     match (
                         value,
@@ -399,9 +401,10 @@ fn sort_and_measure_depth(
         let refusal = |why: &str| format!("cannot validate records: '{}' {why}", excerpt(place));
         if is_leaving {
             let below = applies.iter().filter_map(|other| sizes[*other]);
-            let (chain, count) = below.fold((1, 1), |(chain, count), size| {
-                (chain.max(size.0 + 1), count + size.1)
-            });
+            let (chain, count) =
+                below.fold((1, 1), |(chain, count), (inner_chain, inner_count)| {
+                    (chain.max(inner_chain + 1), count + inner_count)
+                });
             if chain > limits::DEPTH {
                 return Err(SchemaError::TooLarge(refusal(&format!(
                     "starts a chain of more than {} subschemas",
@@ -419,6 +422,7 @@ fn sort_and_measure_depth(
             stack.push((index, true));
             stack.extend(applies.iter().map(|other| (*other, false)));
         } else if sizes[index].is_none() {
+            // Entered but not finished, so this is a cycle.
             return Err(SchemaError::Invalid(refusal(
                 "refers to itself without passing through a property or an item",
             )));

@@ -206,6 +206,8 @@ impl<'a> HazardSearch<'a, '_> {
         Ok(place.at(&self.report.name(&place.field, name)?))
     }
 
+    /// Reports what the reader's `schema` demands beyond `written`, the writer's subschemas for the
+    /// same value.
     fn pair(
         &mut self,
         schema: &'a Json,
@@ -214,6 +216,7 @@ impl<'a> HazardSearch<'a, '_> {
     ) -> Result<(), SchemaError> {
         let read = expand_refs_and_all_of(self.reader, &[schema], self.report)?;
         let written = expand_refs_and_all_of(self.writer, written, self.report)?;
+        // The writer cannot write any value here.
         if written
             .iter()
             .any(|schema| matches!(schema, Json::Bool(false)))
@@ -350,8 +353,8 @@ impl<'a> HazardSearch<'a, '_> {
                 }
                 self.visit(value, same, &place.at(&format!("{}[]", place.field)))
             }
-            ("anyOf" | "oneOf", Json::Array(compare_alternatives)) => {
-                self.compare_alternatives(compare_alternatives, written, place)
+            ("anyOf" | "oneOf", Json::Array(alternatives)) => {
+                self.compare_alternatives(alternatives, written, place)
             }
             ("if", _) if self.reader.draft(schema) >= Draft::Seven => {
                 self.compare_conditional(schema, value, written, place)

@@ -47,12 +47,14 @@ impl Change {
             && !(policy == Policy::Lenient && LENIENT_ALLOWED_CHANGES.contains(&self.0))
     }
 
+    /// Returns the registry's wording for this change.
     fn description(self, path: &str) -> String {
         let r = Incompatibility::READER;
         let w = Incompatibility::WRITER;
         let at = format!("at path '{path}'");
         let uncovered = "and is not covered by its partially open content model";
-        match self.1 {
+        let Change(_, breakage) = self;
+        match breakage {
             Breakage::None | Breakage::ItemsConstrained => String::new(),
             Breakage::KeywordAdded => {
                 format!("The keyword {at} in the {r} schema is not present in the {w} schema")
@@ -110,6 +112,7 @@ impl Change {
         }
     }
 
+    /// Explains this change in plain words.
     fn reason(self, keyword: &str) -> String {
         let plain = match (self.0, self.1) {
             ("TYPE_NARROWED", _) => {

@@ -496,17 +496,23 @@ impl<'a> Comparison<'a> {
                     self.writer.definition(writer),
                     reader.zip(writer),
                 ) {
-                    (Some(new), Some(old), Some((reader, writer))) if new.1 == old.1 => {
+                    (
+                        Some((new_message, new_local_name, is_new_imported)),
+                        Some((old_message, old_local_name, is_old_imported)),
+                        Some((reader, writer)),
+                    ) if new_local_name == old_local_name => {
                         let inner = Cursor {
                             reader,
                             writer,
-                            path: new.1.into_iter().map(PathStep::Message).collect(),
+                            path: new_local_name.into_iter().map(PathStep::Message).collect(),
                             depth: place.depth + 1,
                         };
 
                         // Only recurse into imported messages. Local messages are compared at their
                         // declaration.
-                        if (new.2 || old.2) && !self.compare_imported(inner, new.0, old.0) {
+                        if (is_new_imported || is_old_imported)
+                            && !self.compare_imported(inner, new_message, old_message)
+                        {
                             let reason = format!(
                                 "the reader's {} cannot read the writer's",
                                 new_name.trim_start_matches('.')

@@ -223,6 +223,8 @@ impl HazardSearch<'_> {
         })
     }
 
+    /// Compares the reader's message, `ours`, with the writer's, matching fields by name and
+    /// number.
     fn messages(
         &mut self,
         scopes: ScopePair,
@@ -247,10 +249,10 @@ impl HazardSearch<'_> {
             let place = self.report.name(&ours.name, &field.name)?;
             let number = field.number;
             match (by_name.get(field.name.as_str()), by_number.get(&number)) {
-                (Some(namesake), _) if namesake.number == number => {
-                    self.fields(scopes, &place, field, namesake)?
+                (Some(same_name), _) if same_name.number == number => {
+                    self.fields(scopes, &place, field, same_name)?
                 }
-                (Some(namesake), source) => {
+                (Some(same_name), source) => {
                     let gets = source.map_or_else(
                         || "no value".to_owned(),
                         |source| format!("the value of {}", source.name),
@@ -258,7 +260,7 @@ impl HazardSearch<'_> {
                     let reason = format!(
                         "its number is {} for the writer and {number} for the reader, which gets \
                          {gets}",
-                        namesake.number
+                        same_name.number
                     );
                     self.report.add("FIELD_NUMBER_CHANGED", &place, reason);
                 }
@@ -320,6 +322,7 @@ impl HazardSearch<'_> {
         Ok(())
     }
 
+    /// Compares the reader's field, `ours`, with the writer's field of the same number.
     fn fields(
         &mut self,
         scopes: ScopePair,

@@ -58,6 +58,7 @@ impl AvroFiles {
             .map(|index| &self.files[*index])
             .collect();
 
+        // The highest rank wins. Files of equal rank are ambiguous, unless their text is the same.
         let rank = |file: &AvroFile| {
             let stem = file.path.file_stem().unwrap_or_default();
             let is_named_so = stem.eq_ignore_ascii_case(wanted)

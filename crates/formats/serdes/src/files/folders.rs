@@ -121,7 +121,7 @@ impl ImportFolders {
     /// Lists files, nearest first. Skips linked folders, hidden folders and `node_modules`.
     fn list(
         &self,
-        wanted: &str,
+        wanted_extension: &str,
         reach: SearchDepth,
     ) -> Result<Vec<(PathBuf, SearchDepth)>, String> {
         let mut waiting: VecDeque<(PathBuf, SearchDepth)> = self
@@ -139,8 +139,8 @@ impl ImportFolders {
             }
 
             let descends = reach == SearchDepth::Subfolders && self.flat.as_ref() != Some(&folder);
-            let mut here = Vec::new();
-            let mut below = Vec::new();
+            let mut own_files = Vec::new();
+            let mut subfolders = Vec::new();
             for entry in fs::read_dir(&folder).into_iter().flatten().flatten() {
                 listed += 1;
                 if reach == SearchDepth::Subfolders && listed > MAX_SEARCH_ENTRIES {
@@ -152,24 +152,24 @@ impl ImportFolders {
                 let path = entry.path();
                 let name = entry.file_name();
                 if !entry.file_type().is_ok_and(|kind| kind.is_dir()) {
-                    here.extend(
+                    own_files.extend(
                         Some(path)
-                            .filter(|path| extension(path) == wanted)
+                            .filter(|path| extension(path) == wanted_extension)
                             .and_then(|path| self.resolve_inside(&path)),
                     );
                 } else if descends
                     && !name.as_encoded_bytes().starts_with(b".")
                     && name != "node_modules"
                 {
-                    below.extend(Some(path).filter(|path| !self.skipped.contains(path)));
+                    subfolders.extend(Some(path).filter(|path| !self.skipped.contains(path)));
                 }
             }
 
-            here.shared_sort();
-            below.shared_sort();
-            files.extend(here.into_iter().map(|path| (path, found_in)));
+            own_files.shared_sort();
+            subfolders.shared_sort();
+            files.extend(own_files.into_iter().map(|path| (path, found_in)));
             waiting.extend(
-                below
+                subfolders
                     .into_iter()
                     .map(|path| (path, SearchDepth::Subfolders)),
             );

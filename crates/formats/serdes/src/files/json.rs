@@ -38,27 +38,30 @@ impl JsonFiles {
             .written
             .strip_prefix("file://")
             .or(Some(link.written.as_str()).filter(|written| !is_absolute(written)));
-        let spelled = relative.and_then(|relative| {
+        let by_path = relative.and_then(|relative| {
             find_by_relative_path(folders, referrer, relative)
                 .into_iter()
                 .next()
         });
 
-        if let Some(path) = &spelled
+        if let Some(path) = &by_path
             && (!is_absolute(uri)
                 || !is_absolute(self.id(path))
                 || matches_name(self.id(path), uri))
         {
-            return Ok(spelled);
+            return Ok(by_path);
         }
 
-        let similar = find_by_url_suffix(folders, referrer, uri);
-        if let Some(path) = similar.iter().find(|path| matches_name(self.id(path), uri)) {
+        let by_suffix = find_by_url_suffix(folders, referrer, uri);
+        if let Some(path) = by_suffix
+            .iter()
+            .find(|path| matches_name(self.id(path), uri))
+        {
             return Ok(Some(path.clone()));
         }
 
         // A URL that merely ends in the referrer's file name is not a self-reference.
-        let unnamed = similar
+        let without_id = by_suffix
             .iter()
             .find(|path| path.as_path() != referrer && !is_absolute(self.id(path)))
             .cloned();
@@ -79,7 +82,7 @@ impl JsonFiles {
                     ));
                 }
             },
-            Err(limit) if spelled.is_none() && unnamed.is_none() => {
+            Err(limit) if by_path.is_none() && without_id.is_none() => {
                 return Err(format!(
                     "but {limit}; correct the $ref, or move the schemas to a smaller folder"
                 ));
@@ -87,15 +90,15 @@ impl JsonFiles {
             Err(_) => {}
         }
 
-        let alike = similar
+        let by_equivalent_id = by_suffix
             .iter()
             .find(|path| path.as_path() != referrer && is_equivalent_url(self.id(path), uri))
             .cloned();
-        match (spelled, unnamed) {
+        match (by_path, without_id) {
             (Some(path), _) => Ok(Some(path)),
             (None, Some(path)) => self.assign_url(path, uri).map(Some),
-            (None, None) if alike.is_some() => Ok(alike),
-            (None, None) => match similar.iter().find(|path| is_absolute(self.id(path))) {
+            (None, None) if by_equivalent_id.is_some() => Ok(by_equivalent_id),
+            (None, None) => match by_suffix.iter().find(|path| is_absolute(self.id(path))) {
                 Some(path) => Err(format!(
                     "but {} has the $id {}; correct the $id or the $ref",
                     path.display(),

@@ -39,6 +39,7 @@ impl Side {
         }
 
         let mut roots = Vec::new();
+        // The include folders that lie in another version's tree.
         let mut foreign = Vec::new();
         for include in includes {
             let include = canonicalize_folder(include)?;

@@ -60,6 +60,7 @@ impl IdQuery<'_> {
         QueryResult::No(format!("the registry has no schema {}", self.id))
     }
 
+    /// Decides whether the schema id is registered under the subject that the topic's rule names.
     async fn decide(&self) -> Result<QueryResult> {
         let Rule { strategy, is_full } = self.rule;
         let context = self
@@ -71,6 +72,7 @@ impl IdQuery<'_> {
             return Ok(self.unknown());
         };
 
+        // `None` if the strategy needs the name of the record.
         let fixed_subject = subject_name(strategy, self.topic, self.part, None).ok();
         let usages = self
             .registry
@@ -96,13 +98,14 @@ impl IdQuery<'_> {
             }));
         }
 
-        let (name, permit) = self.load(number, None).await?;
-        if matches!(permit.codec, Some((SchemaType::Protobuf, _))) {
-            let size = permit.size + subjects.iter().map(String::len).sum::<usize>();
+        let (name, checks) = self.load(number, None).await?;
+        // A Protobuf schema has several messages, so each record's subject is checked later.
+        if matches!(checks.codec, Some((SchemaType::Protobuf, _))) {
+            let size = checks.size + subjects.iter().map(String::len).sum::<usize>();
             return Ok(QueryResult::Yes(RecordChecks {
                 subjects: Some(subjects),
                 size,
-                ..permit
+                ..checks
             }));
         }
 
@@ -112,7 +115,7 @@ impl IdQuery<'_> {
             .matches_any_subject(&subject, &subjects, &context)
             .await?;
         Ok(if is_registered {
-            QueryResult::Yes(permit)
+            QueryResult::Yes(checks)
         } else {
             QueryResult::No(not_registered_message(self.id, &subject))
         })

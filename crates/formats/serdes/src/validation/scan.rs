@@ -233,6 +233,7 @@ impl Findings<'_> {
                 codec.message_name(path),
             ) {
                 Ok(subject) if subjects.contains(&subject) => {}
+                // The cached subjects predate this request, so ask again before refusing.
                 Ok(_) if accepted.asked < self.attempt.arrived => {
                     self.queue_lookup((part, id));
                     return Ok(());

@@ -120,6 +120,7 @@ impl<'a> Reader<'a> {
                     return Ok(Value::Null);
                 };
                 self.input.spend(branches.len()).map_err(to_connect_error)?;
+                // The struct has one field per non-null branch. Those before this branch are null.
                 let mut values = vec![Value::Null; branches[..index].iter().flatten().count()];
                 values.push(self.value(branch)?);
                 Ok(Struct::new(node.schema.clone(), values).into())
@@ -193,6 +194,7 @@ pub(super) fn write(node: &Node, value: &Value, options: Options, out: &mut Vec<
         (NodeKind::Primitive | NodeKind::FineTime, _) => write_primitive(&node.schema, value, out),
         (NodeKind::Fixed(size), _) => {
             let bytes = to_bytes(value, &node.schema)?;
+            // Only a decimal may be shorter than the fixed size. It is sign-extended.
             let padding = size.checked_sub(bytes.len()).filter(|padding| {
                 *padding == 0
                     || (*padding < 1024 && node.schema.logical() == Some(Logical::Decimal))
@@ -308,9 +310,10 @@ fn write_branch(
         _ => false,
     };
     let start = out.len();
-    let mut failure = None;
+    let mut first_error = None;
     let chosen = named.or_else(|| typed.clone().find(same_name));
 
+    // Try only the chosen branch if there is one, and otherwise each in turn.
     for (index, branch) in chosen
         .into_iter()
         .chain(typed.by_ref().filter(|_| chosen.is_none()))
@@ -318,12 +321,12 @@ fn write_branch(
         write_long(out, index as i64);
         match write(branch, value, options, out) {
             Ok(()) => return Ok(()),
-            Err(error) => failure = failure.or(Some(error)),
+            Err(error) => first_error = first_error.or(Some(error)),
         }
         out.truncate(start);
     }
 
-    Err(failure.unwrap_or_else(|| type_mismatch(value, &node.schema)))
+    Err(first_error.unwrap_or_else(|| type_mismatch(value, &node.schema)))
 }
 
 pub(super) fn write_schemaless(value: &Value, depth: usize, out: &mut Vec<u8>) -> Result<()> {

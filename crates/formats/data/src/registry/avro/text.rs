@@ -122,6 +122,7 @@ impl SchemaWriter {
             .all(|(index, kind)| !kinds[..index].contains(kind))
     }
 
+    /// Returns the Avro type of a schema's non-null values.
     fn required(&mut self, schema: &Schema, depth: usize) -> Result<Json> {
         let ty = match &schema.ty {
             Type::Int8 | Type::Int16 | Type::Int32 => json!({"type": "int"}),
@@ -169,6 +170,7 @@ impl SchemaWriter {
         match ty {
             Json::Object(mut properties) => {
                 self.add_connect_metadata(schema, &mut properties)?;
+                // A type without properties is written as its bare name.
                 Ok(if properties.len() == 1 {
                     properties["type"].take()
                 } else {

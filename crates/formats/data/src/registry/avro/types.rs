@@ -46,6 +46,7 @@ struct TypeMapper<'a> {
 }
 
 impl TypeMapper<'_> {
+    /// Maps one Avro type to its Connect schema and its binary layout.
     fn node(&mut self, id: Id, depth: usize) -> Result<Node> {
         let depth = increment_depth(depth)?;
         let types = self.types;

@@ -39,18 +39,19 @@ fn nullable_schema(
     ))
 }
 
+/// Returns the JSON Schema of the non-null values. `index` is a field's position in its struct.
 fn non_null_schema(
     schema: &Schema,
     index: Option<usize>,
     options: Options,
     depth: usize,
 ) -> Result<Json> {
-    let own = schema.ty.name().to_lowercase();
+    let type_name = schema.ty.name().to_lowercase();
     let (mut json, connect_type) = match &schema.ty {
         Type::Int8 | Type::Int16 | Type::Int32 | Type::Int64 => {
-            (json!({"type": "integer"}), Some(own))
+            (json!({"type": "integer"}), Some(type_name))
         }
-        Type::Float32 | Type::Float64 => (json!({"type": "number"}), Some(own)),
+        Type::Float32 | Type::Float64 => (json!({"type": "number"}), Some(type_name)),
         Type::Boolean => (json!({"type": "boolean"}), None),
         Type::String if schema.parameters.contains_key(ENUM) => {
             let symbols = enum_symbols(schema, ENUM)
@@ -59,9 +60,9 @@ fn non_null_schema(
         }
         Type::String => (json!({"type": "string"}), None),
         Type::Bytes if options.numeric_decimals && schema.logical() == Some(Logical::Decimal) => {
-            (json!({"type": "number"}), Some(own))
+            (json!({"type": "number"}), Some(type_name))
         }
-        Type::Bytes => (json!({"type": "string"}), Some(own)),
+        Type::Bytes => (json!({"type": "string"}), Some(type_name)),
         Type::Array(items) => (
             json!({"type": "array", "items": nullable_schema(items, None, options, depth)?}),
             None,
@@ -71,7 +72,7 @@ fn non_null_schema(
                 "type": "object",
                 "additionalProperties": nullable_schema(value, None, options, depth)?,
             }),
-            Some(own),
+            Some(type_name),
         ),
         Type::Map(key, value) => {
             let entry = json!({
@@ -80,7 +81,7 @@ fn non_null_schema(
             });
             (
                 json!({"type": "array", "items": {"type": "object", "properties": entry}}),
-                Some(own),
+                Some(type_name),
             )
         }
         Type::Struct(fields) => {

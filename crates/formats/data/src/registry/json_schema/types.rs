@@ -109,6 +109,8 @@ impl<'a> Reader<'a> {
         })
     }
 
+    /// Derives the Connect schema from the first of these that applies: `$ref`, alternatives,
+    /// `type`, properties, `allOf`, and the values of `enum` or `const`.
     fn schema(&mut self, place: Subschema<'a>, depth: usize) -> Result<Schema> {
         let json = place.json;
         let depth = self.deeper(depth)?;
@@ -154,13 +156,13 @@ impl<'a> Reader<'a> {
                 .chain(json.get("const"))
                 .find(|value| !value.is_null())
                 .unwrap_or(&Json::Null);
-            let ty = [
-                (first.is_boolean(), "boolean"),
-                (first.is_number(), "number"),
-            ]
-            .iter()
-            .find(|candidate| candidate.0)
-            .map_or("string", |candidate| candidate.1);
+            let ty = if first.is_boolean() {
+                "boolean"
+            } else if first.is_number() {
+                "number"
+            } else {
+                "string"
+            };
             self.typed(ty, place, &properties, depth)?
         } else {
             return Err(ConnectError::data("the schema has no type"));
@@ -202,6 +204,7 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
+    /// Returns the Connect schema for one JSON type name, refined by `connect.type`.
     fn typed(
         &mut self,
         ty: &str,

@@ -63,6 +63,7 @@ impl Reader {
         }
     }
 
+    /// Reads a JSON value by its schema, and adds what is lost on the way to the `dropped` score.
     pub(super) fn value(
         &mut self,
         schema: Option<&SchemaRef>,
@@ -305,11 +306,12 @@ pub(super) fn write(
     }
 
     let schema = schema.filter(|schema| !is_union(schema));
-    let named = |out: &mut Vec<u8>, (name, schema, value): (&str, Option<&Schema>, &Value)| {
-        write_text(name, out)?;
-        out.push(b':');
-        write(schema, value, options, depth, out).map_err(|error| error.context(name))
-    };
+    let write_member =
+        |out: &mut Vec<u8>, (name, schema, value): (&str, Option<&Schema>, &Value)| {
+            write_text(name, out)?;
+            out.push(b':');
+            write(schema, value, options, depth, out).map_err(|error| error.context(name))
+        };
     let (keys, inner) = match schema.map(|schema| &schema.ty) {
         Some(Type::Array(items)) => (None, Some(&**items)),
         Some(Type::Map(keys, values)) => (Some(&**keys), Some(&**values)),
@@ -340,7 +342,7 @@ pub(super) fn write(
                 members.filter(|(_, schema, value)| {
                     !value.is_null() || schema.is_none_or(|schema| schema.optional)
                 }),
-                named,
+                write_member,
             )
         }
         Value::Map(entries)
@@ -353,14 +355,14 @@ pub(super) fn write(
                 .filter_map(|(index, (key, value))| {
                     key.as_str().map(|key| (key, member(index, key), value))
                 });
-            list(out, b"{}", members, named)
+            list(out, b"{}", members, write_member)
         }
         Value::Map(entries) => list(out, b"[]", entries, |out, (key, value)| {
             list(
                 out,
                 b"{}",
                 [("key", keys, key), ("value", inner, value)],
-                named,
+                write_member,
             )
         }),
         _ => write_scalar(schema, value, options, out),

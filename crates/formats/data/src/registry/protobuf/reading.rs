@@ -197,6 +197,8 @@ impl<'a> Reader<'a> {
         })
     }
 
+    /// Reads a decimal, date, time of day or timestamp. Integer literals are the field numbers in
+    /// that type's message.
     fn logical(
         &self,
         node: &Node,

@@ -40,7 +40,9 @@ pub(crate) fn generate_schema(schema: Option<&Schema>, options: Options) -> Resu
         }
         _ => {
             let scalar = scalar_type_name(schema).filter(|_| schema.logical().is_none());
-            let wrapper = WRAPPERS.iter().find(|wrapper| Some(wrapper.0) == scalar);
+            let wrapper = WRAPPERS
+                .iter()
+                .find(|(wrapped, _)| Some(*wrapped) == scalar);
             let (scalar, name) = wrapper.ok_or_else(|| {
                 ConnectError::data("Protobuf needs a struct, a string, a number or bytes")
             })?;
@@ -198,11 +200,12 @@ impl ProtoFileBuilder {
         Ok(body)
     }
 
+    /// Returns a field's declaration.
     fn field(
         &mut self,
         message: &mut MessageBuilder,
         field: &Field,
-        is_member: bool,
+        is_in_oneof: bool,
     ) -> Result<String> {
         let name = self.identifier(&field.name)?;
         let number = message.number(&field.schema);
@@ -215,13 +218,13 @@ impl ProtoFileBuilder {
             }
             Type::Array(items) => ("repeated ", items),
             Type::Map(..) => ("repeated ", &field.schema),
-            _ if self.options.optional_for_nullables && field.schema.optional && !is_member => {
+            _ if self.options.optional_for_nullables && field.schema.optional && !is_in_oneof => {
                 ("optional ", &field.schema)
             }
             _ => ("", &field.schema),
         };
 
-        let ty = self.type_of(message, &name, schema, is_member)?;
+        let ty = self.type_of(message, &name, schema, is_in_oneof)?;
         let number_of = |key: &str| {
             schema
                 .parameters
@@ -255,14 +258,15 @@ impl ProtoFileBuilder {
         Ok(format!("{label}{ty} {name} = {number}{meta};\n"))
     }
 
+    /// Returns the name of a field's type, after declaring or importing it if needed.
     fn type_of(
         &mut self,
         message: &mut MessageBuilder,
         field: &str,
         schema: &Schema,
-        is_member: bool,
+        is_in_oneof: bool,
     ) -> Result<String> {
-        let imported = match (schema.logical(), scalar_type_name(schema)) {
+        let (import, type_name) = match (schema.logical(), scalar_type_name(schema)) {
             (Some(Logical::Decimal), _) => ("confluent/type/decimal", DECIMAL.to_owned()),
             (Some(Logical::Date), _) => ("google/type/date", DATE.to_owned()),
             (Some(Logical::Time), _) => ("google/type/timeofday", TIME.to_owned()),
@@ -281,7 +285,7 @@ impl ProtoFileBuilder {
                 return Ok(message.declare(self.simple_name(schema)?, "enum", body));
             }
             (None, Some(scalar))
-                if self.options.wrapper_for_nullables && schema.optional && !is_member =>
+                if self.options.wrapper_for_nullables && schema.optional && !is_in_oneof =>
             {
                 let plain = scalar
                     .replace("sfixed", "int")
@@ -289,8 +293,8 @@ impl ProtoFileBuilder {
                     .replace("sint", "int");
                 let wrapper = WRAPPERS
                     .iter()
-                    .find(|wrapper| wrapper.0 == plain)
-                    .map_or("", |wrapper| wrapper.1);
+                    .find(|(wrapped, _)| *wrapped == plain)
+                    .map_or("", |(_, name)| *name);
                 (
                     "google/protobuf/wrappers",
                     format!("google.protobuf.{wrapper}"),
@@ -299,8 +303,8 @@ impl ProtoFileBuilder {
             (None, Some(scalar)) => return Ok(scalar.to_owned()),
             (None, None) => return self.nested(message, field, schema),
         };
-        self.imports.insert(imported.0);
-        Ok(imported.1)
+        self.imports.insert(import);
+        Ok(type_name)
     }
 
     fn nested(

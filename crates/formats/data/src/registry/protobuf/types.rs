@@ -129,6 +129,8 @@ impl TypeMapper<'_> {
         ))
     }
 
+    /// Returns the Connect struct's fields, and the mapping between them and the message's fields.
+    /// All members of a oneof share one struct field.
     fn slots(&mut self, message: &MessageType) -> Result<(Vec<Field>, Message)> {
         // Oneofs come before the other fields in the Connect struct.
         let mut members: Vec<(usize, &Member)> = message.members.iter().enumerate().collect();
@@ -143,33 +145,36 @@ impl TypeMapper<'_> {
             .chunk_by(|(_, one), (_, next)| one.oneof.is_some() && one.oneof == next.oneof)
             .enumerate()
         {
-            let mut own = Vec::new();
+            let mut group_fields = Vec::new();
             let mut indexes = IndexMap::new();
             for (choice, &(index, member)) in group.iter().enumerate() {
                 let (schema, mapping) = self.field(message, member, slot, choice)?;
-                own.push(Field::new(&member.name, schema));
+                group_fields.push(Field::new(&member.name, schema));
                 indexes.insert(member.name.clone(), index);
                 mappings.push((index, mapping));
             }
 
-            let has_namesakes = indexes.len() < own.len();
-            let (field, filled) = match group[0].1.oneof.map(|oneof| &message.oneofs[oneof]) {
+            let has_duplicate_names = indexes.len() < group_fields.len();
+            let (first_index, first) = group[0];
+            let (field, filled) = match first.oneof.map(|oneof| &message.oneofs[oneof]) {
                 Some(name) => {
                     let union = format!(
                         "{UNION}{}",
                         name_of(&format!("{}.{name}", message.full_name), self.options)
                     );
                     self.budget.spend(union.len() / 64)?;
-                    let schema = Schema::structure(own).with_name(union).with_optional(true);
+                    let schema = Schema::structure(group_fields)
+                        .with_name(union)
+                        .with_optional(true);
                     (
                         Field::new(format!("{name}_{slot}"), schema),
                         StructSlot::Oneof(indexes),
                     )
                 }
-                None => (own.swap_remove(0), StructSlot::Member(group[0].0)),
+                None => (group_fields.swap_remove(0), StructSlot::Member(first_index)),
             };
 
-            if slots.insert(field.name.clone(), filled).is_some() || has_namesakes {
+            if slots.insert(field.name.clone(), filled).is_some() || has_duplicate_names {
                 return Err(ConnectError::data(format!(
                     "the message {} has two fields named {}",
                     message.full_name, field.name
@@ -194,8 +199,8 @@ impl TypeMapper<'_> {
             member
                 .params
                 .iter()
-                .find(|param| param.0 == key)
-                .map(|param| param.1.as_str())
+                .find(|(name, _)| name == key)
+                .map(|(_, value)| value.as_str())
         };
 
         let types = self.types;
@@ -265,6 +270,7 @@ impl TypeMapper<'_> {
         }))
     }
 
+    /// Returns a field's Connect schema and mapping. `slot` and `choice` are as in `FieldMapping`.
     fn field(
         &mut self,
         owner: &MessageType,
@@ -308,7 +314,7 @@ impl TypeMapper<'_> {
             )
         };
 
-        let (own, of_node) = if is_map {
+        let (field_schema, node_schema) = if is_map {
             let name = schema
                 .name
                 .as_deref()
@@ -328,9 +334,9 @@ impl TypeMapper<'_> {
             (schema.clone(), schema)
         };
 
-        let node = Node::new(of_node, shape, &name);
+        let node = Node::new(node_schema, shape, &name);
         Ok((
-            own,
+            field_schema,
             FieldMapping {
                 node,
                 is_map,

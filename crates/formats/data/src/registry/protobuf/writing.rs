@@ -202,6 +202,7 @@ fn encode_enum_value(enumeration: &EnumType, value: &Value) -> Option<WireValue<
         .map(WireValue::int32)
 }
 
+/// Writes the fields of the well-known message for a decimal, date, time of day or timestamp.
 fn write_logical(schema: &Schema, value: &Value, out: &mut Vec<u8>) -> Result<()> {
     let varint = |number: i64| WireValue::Varint(number as u64);
     match (schema.logical(), value) {

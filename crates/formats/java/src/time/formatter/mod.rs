@@ -76,6 +76,7 @@ fn compile_section(
     Ok(parts)
 }
 
+/// Compiles a run of `count` equal pattern letters.
 fn compile_letter(letter: char, count: usize) -> Result<Part, String> {
     let field = match letter {
         'u' => Field::Year,

@@ -252,6 +252,7 @@ impl<'a> Comparison<'a> {
         Ok(())
     }
 
+    /// Records a property or item that only the new schema declares.
     fn added(
         &mut self,
         out: &mut SubschemaDiff<'a>,
@@ -273,6 +274,7 @@ impl<'a> Comparison<'a> {
         }
 
         let node = &self.new.nodes[id];
+        // `None` for an array item.
         let is_required = if let PathStep::Name(_, name) = step {
             Some(new.required.contains(name))
         } else {

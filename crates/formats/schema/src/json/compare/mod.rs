@@ -237,17 +237,17 @@ impl<'a> Comparison<'a> {
         old: &'a Node,
         new: &'a Node,
     ) -> Result<(), SchemaError> {
-        let is_alike = match (&old.shape, &new.shape) {
+        let is_same_kind = match (&old.shape, &new.shape) {
             (NodeKind::Typed(old, _), NodeKind::Typed(new, _)) => old == new,
             (old, new) => discriminant(old) == discriminant(new),
         };
-        if !is_alike {
+        if !is_same_kind {
             // Kafka Connect decimals may be typed as either strings or numbers.
             let are_bytes = old.is_connect_bytes && new.is_connect_bytes;
-            if !(matches!(old.shape, NodeKind::Nothing)
+            let is_compatible = matches!(old.shape, NodeKind::Nothing)
                 || matches!(new.shape, NodeKind::Anything)
-                || are_bytes)
-            {
+                || are_bytes;
+            if !is_compatible {
                 self.record_change(out, PathStep::Here, "TYPE_CHANGED", Breakage::TypeChanged);
             }
             return Ok(());
@@ -289,6 +289,7 @@ impl<'a> Comparison<'a> {
                     self.record_change(out, PathStep::Keyword("enum"), kind, harm);
                 }
             }
+            // Under `not`, the reader and the writer swap roles.
             (NodeKind::Not(old), NodeKind::Not(new)) => {
                 self.reverse_if(true);
                 let excludes_less = self.try_match(*new, *old)?.is_some();
@@ -309,6 +310,7 @@ impl<'a> Comparison<'a> {
         Ok(())
     }
 
+    /// Compares two `allOf`, `anyOf` or `oneOf` lists: their keywords, sizes and members.
     fn compare_combinations(
         &mut self,
         out: &mut SubschemaDiff<'a>,
@@ -379,6 +381,8 @@ impl<'a> Comparison<'a> {
     ) -> Result<Vec<(usize, OutcomeId)>, SchemaError> {
         let count = new.members.len();
         self.spend((old.members.len() + count) / 32)?;
+        // Rows are old members and columns are new ones. `owners` has each column's row, and
+        // `partners` each row's column.
         let mut edges = HashMap::new();
         let mut owners: Vec<Option<usize>> = vec![None; count];
         let mut partners: Vec<Option<(usize, OutcomeId)>> = vec![None; old.members.len()];
@@ -391,6 +395,7 @@ impl<'a> Comparison<'a> {
         order.shared_sort_by_key(|row| unchanged[*row].is_none());
 
         for start in order {
+            // Search breadth-first for an augmenting path.
             let mut reached: HashMap<usize, (usize, OutcomeId)> = HashMap::new();
             let mut rows = VecDeque::from([start]);
             'search: while let Some(row) = rows.pop_front() {
@@ -414,6 +419,7 @@ impl<'a> Comparison<'a> {
                         continue;
                     }
 
+                    // The column is free, so reassign the rows along the path.
                     let mut free = Some(column);
                     while let Some(column) = free {
                         let (row, id) = reached[&column];

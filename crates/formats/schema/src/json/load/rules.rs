@@ -126,6 +126,7 @@ impl<'a> Loader<'a> {
         Ok(())
     }
 
+    /// Loads a keyword that has no subschemas.
     fn assertion(
         &self,
         rules: &mut Constraints,
@@ -158,6 +159,7 @@ impl<'a> Loader<'a> {
             }
             _ => {
                 let text = self.number(value)?;
+                // All bounds are counts, except `minimum`, `maximum` and their exclusive forms.
                 let is_count = !keyword.ends_with("imum");
                 if is_count && draft != Draft::Modern && text.parse::<i32>().is_err() {
                     return Err(self.expected("a whole number of 32 bits", value));

@@ -82,6 +82,7 @@ fn new_tags<'a>(
         .for_each(|(index, edit)| wanted.entry(edit.path).or_default().push(index));
 
     let mut targets: Vec<Option<&Json>> = vec![None; edits.len()];
+    // Match the paths as they are listed first. The rest are resolved as source paths below.
     TagVisitor {
         viewer: &viewer,
         path: String::new(),

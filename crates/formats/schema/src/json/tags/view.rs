@@ -161,6 +161,8 @@ impl<'a> ViewBuilder<'a> {
         Ok(ranked.into_iter().map(|(_, member)| member).collect())
     }
 
+    /// Returns the key by which a member sorts. `references` is how many `$ref`s it may still
+    /// follow.
     fn rank(&self, view: SubschemaView<'a>, references: usize) -> ViewResult<SortKey<'a>> {
         let json = view.json;
         let mut rank = SortKey::default();

@@ -118,7 +118,7 @@ impl Writer<'_> {
             present_fields.push((index, json));
         }
 
-        present_fields.sort_by_key(|present_fields| present_fields.0);
+        present_fields.sort_by_key(|(index, _)| *index);
         match present_fields
             .windows(2)
             .find(|pair| pair[0].0 == pair[1].0)

@@ -11,17 +11,23 @@ pub fn sample(types: &Types) -> Vec<u8> {
     encode(types, 0, &[], &mut 0)
 }
 
+/// Encodes a sample of the message `index`. `parents` are the enclosing messages, and `count` is
+/// the number of fields so far.
 fn encode(types: &Types, index: usize, parents: &[usize], count: &mut usize) -> Vec<u8> {
     let message = &types.messages[index];
     let path = [parents, &[index]].concat();
     let mut bytes = Vec::new();
-    let mut oneofs = Vec::new();
+    let mut filled_oneofs = Vec::new();
     for member in message
         .members
         .iter()
         .filter(|_| message.full_name != "google.protobuf.Any")
     {
-        if *count >= MAX_FIELDS || member.oneof.is_some_and(|oneof| oneofs.contains(&oneof)) {
+        if *count >= MAX_FIELDS
+            || member
+                .oneof
+                .is_some_and(|oneof| filled_oneofs.contains(&oneof))
+        {
             continue;
         }
 
@@ -51,7 +57,7 @@ fn encode(types: &Types, index: usize, parents: &[usize], count: &mut usize) -> 
             Kind::Scalar(_) => WireValue::Varint(1),
         };
         value.write_field(member.number, &mut bytes);
-        oneofs.extend(member.oneof);
+        filled_oneofs.extend(member.oneof);
     }
 
     bytes

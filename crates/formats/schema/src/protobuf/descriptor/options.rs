@@ -425,6 +425,7 @@ fn write_field(out: &mut EncodedMessage, number: u32, kind: &OptionType, values:
     }
 }
 
+/// Encodes Confluent's `Meta` option. Integer literals are its field numbers.
 fn write_meta(mut by_name: IndexMap<String, Vec<Value>>) -> EncodedMessage {
     fn text<'a>(message: &'a Value, key: &str) -> &'a str {
         match message {

@@ -116,6 +116,8 @@ impl Reader<'_> {
         Ok(messages)
     }
 
+    /// Reads a `DescriptorProto`, except its nested messages. Integer literals are field numbers
+    /// from `descriptor.proto`.
     fn members(&mut self, proto: &RawFields<'_>) -> ReadResult<Message> {
         let mut message = Message {
             name: proto.name(1)?,
@@ -143,6 +145,7 @@ impl Reader<'_> {
             let field = self.field(&proto)?;
 
             // A proto3 optional field has a synthetic oneof, which the text does not show.
+            // Field 9 is `oneof_index`, and 17 is `proto3_optional`.
             match proto.integer(9).filter(|_| !proto.flag(17)) {
                 Some(index) => {
                     let oneof = usize::try_from(index)

@@ -31,6 +31,7 @@ pub(in crate::protobuf) fn write(
         .chain(&file.public_imports)
         .filter(|path| known.contains(path.as_str()))
         .collect();
+    // The first argument of each write is a field number of `FileDescriptorProto`.
     let mut out = encode_name("default");
     file.package.iter().for_each(|package| out.text(2, package));
     imports.iter().for_each(|path| out.text(3, path));
@@ -84,11 +85,12 @@ struct Writer<'a> {
 }
 
 impl Writer<'_> {
+    /// Encodes a `DescriptorProto`. Integer literals are field numbers from `descriptor.proto`.
     fn message(&self, outer: Scope, message: &Message) -> EncodedMessage {
         let scope = self.names.enter(outer, &message.name);
         let mut out = encode_name(&message.name);
         let mut oneofs = Vec::new();
-        let mut entries = Vec::new();
+        let mut map_entries = Vec::new();
 
         for oneof in &message.oneofs {
             oneof.fields.iter().for_each(|field| {
@@ -112,7 +114,7 @@ impl Writer<'_> {
                     ..field.clone()
                 };
                 out.child(2, &self.field(scope, &field, FieldOwner::Message));
-                entries.push(entry);
+                map_entries.push(entry);
             } else if self.proto3 && field.label == Some(Label::Optional) {
                 out.child(
                     2,
@@ -125,7 +127,7 @@ impl Writer<'_> {
         }
 
         // Map entries come last, to preserve the message indexes that records use.
-        for nested in message.messages.iter().chain(&entries) {
+        for nested in message.messages.iter().chain(&map_entries) {
             out.child(3, &self.message(scope, nested));
         }
 
@@ -170,6 +172,7 @@ impl Writer<'_> {
         }
     }
 
+    /// Encodes a `FieldDescriptorProto`. Integer literals are its field numbers.
     fn field(&self, scope: Scope, field: &Field, place: FieldOwner<'_>) -> EncodedMessage {
         let mut out = encode_name(&field.name);
         if let FieldOwner::Extend(message) = place {
@@ -177,11 +180,12 @@ impl Writer<'_> {
         }
 
         out.integer(3, field.number);
-        if let Some(label) = if matches!(place, FieldOwner::Oneof(_)) {
+        let label = if matches!(place, FieldOwner::Oneof(_)) {
             Some(Label::Optional)
         } else {
             field.label
-        } {
+        };
+        if let Some(label) = label {
             out.integer(4, label as i32);
         }
 
