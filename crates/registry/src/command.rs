@@ -196,6 +196,8 @@ async fn serve(config: Config, until_stdin_ends: bool) -> anyhow::Result<()> {
     }
 }
 
+/// Merges the properties. Each source overrides those before it: the file, the environment, Java
+/// options, flags, and `--override`.
 fn properties(matches: &ArgMatches) -> anyhow::Result<BTreeMap<String, String>> {
     let mut all = BTreeMap::new();
     if let Some(path) = matches.get_one::<PathBuf>("file") {

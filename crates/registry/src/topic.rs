@@ -165,17 +165,12 @@ impl Topic {
         let mut failures = 0_u32;
         loop {
             let start = position.start();
-            match self
-                .read(
-                    &mut position,
-                    if failures == 0 {
-                        FETCH_MAX_WAIT
-                    } else {
-                        Duration::ZERO
-                    },
-                )
-                .await
-            {
+            let max_wait = if failures == 0 {
+                FETCH_MAX_WAIT
+            } else {
+                Duration::ZERO
+            };
+            match self.read(&mut position, max_wait).await {
                 Ok(()) => {
                     if position.start() > start {
                         self.warn_of_deletion(position.start());
@@ -191,7 +186,7 @@ impl Topic {
                         true => format!("the topic {name} does not exist any more"),
                         false => format!("cannot read the topic {name}: {error}"),
                     };
-                    // Ignore the first failure, which is often just a partition leader change.
+                    // Ignore the first two failures, often just a partition leader change.
                     if failures == 2 {
                         warn!("{fetch_error}; look-ups continue from memory");
                     }
@@ -208,7 +203,8 @@ impl Topic {
                     );
                     error!("{fetch_error}");
                     return self.progress.send_modify(|progress| {
-                        (progress.fetch_error, progress.is_broken) = (Some(fetch_error), true)
+                        progress.fetch_error = Some(fetch_error);
+                        progress.is_broken = true;
                     });
                 }
             }

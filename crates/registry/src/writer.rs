@@ -157,7 +157,7 @@ async fn append(
     topic: &Topic,
     stamp: EpochSequence,
     records: &[Record],
-    limit: Duration,
+    timeout: Duration,
 ) -> Result<AppendOutcome, WriteError> {
     let batch =
         build_batch(stamp, records).map_err(|error| WriteError::TooLarge(error.to_string()))?;
@@ -167,7 +167,7 @@ async fn append(
             return Err(WriteError::Failed(broken));
         }
 
-        let error = match produce(topic, batch.clone(), limit).await {
+        let error = match produce(topic, batch.clone(), timeout).await {
             Ok(offset) => break offset,
             Err(error) => error,
         };
@@ -203,7 +203,8 @@ async fn append(
         return Err(WriteError::Failed(broken));
     }
 
-    let own = (
+    // If the broker took this batch for a duplicate, the offset is that of another writer's.
+    let own_batch = (
         offset,
         digest(
             records
@@ -212,7 +213,7 @@ async fn append(
         ),
     );
 
-    Ok(if topic.progress.borrow().batches.contains(&own) {
+    Ok(if topic.progress.borrow().batches.contains(&own_batch) {
         AppendOutcome::Written
     } else {
         AppendOutcome::Overtaken

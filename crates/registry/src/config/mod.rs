@@ -92,7 +92,7 @@ impl Config {
             );
         }
 
-        let was_eligible = keys.boolean("master.eligibility")?;
+        let legacy_eligibility = keys.boolean("master.eligibility")?;
         let host_name = keys.text("host.name").unwrap_or_else(|| {
             if own.is_on_all_addresses() {
                 let servers = keys.0.get(BOOTSTRAP_SERVERS);
@@ -138,7 +138,7 @@ impl Config {
             write_timeout: keys.millis("kafkastore.timeout.ms", 10_000)?,
             is_eligible: keys
                 .boolean("leader.eligibility")?
-                .or(was_eligible)
+                .or(legacy_eligibility)
                 .unwrap_or(true),
             is_sticky: keys.boolean("leader.election.sticky")?.unwrap_or(false),
             init_timeout: keys.millis(
@@ -260,7 +260,7 @@ fn client_config(keys: &mut Keys) -> anyhow::Result<ClientConfig> {
         );
     }
 
-    let of_registry = [
+    let non_client_prefixes = [
         "checkpoint.",
         "connection.url",
         "group.id",
@@ -272,7 +272,7 @@ fn client_config(keys: &mut Keys) -> anyhow::Result<ClientConfig> {
 
     let properties = keys.take(&|key| {
         key.strip_prefix("kafkastore.")
-            .filter(|key| !of_registry.iter().any(|own| key.starts_with(own)))
+            .filter(|key| !non_client_prefixes.iter().any(|own| key.starts_with(own)))
     });
     let builder = ClientConfig::builder(ClientKind::Admin)
         .file(properties)

@@ -122,6 +122,7 @@ pub(super) fn visible_version_with_id<'a>(
         .ok_or_else(|| forbidden_error(call.caller.deny(why())))
 }
 
+/// Fails unless the caller has the permission that a route needs.
 pub(super) fn check(store: &Store, call: &ApiRequest, need: Permission) -> Result<()> {
     if call.caller.is_unrestricted() {
         return Ok(());
@@ -136,6 +137,7 @@ pub(super) fn check(store: &Store, call: &ApiRequest, need: Permission) -> Resul
     match need {
         Permission::Nothing => Ok(()),
         Permission::Cluster(operation) => on_cluster(operation),
+        // A scope that names a subject uses its ACLs. Anyone may describe the other scopes.
         Permission::Scope(operation) => match call.scope() {
             scope if !names::split(&scope).1.is_empty() && !names::is_reserved(&scope) => {
                 require(store, call, operation, &scope)

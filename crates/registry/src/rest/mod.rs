@@ -163,7 +163,7 @@ impl Api {
 
         authorization::check(&self.schemas().read(), &call, need)?;
         let is_small = call.body.len() <= MAX_FAST_PATH_BYTES;
-        let quickly = |answer: fn(&Store, &ApiRequest) -> Option<String>| {
+        let try_fast_path = |answer: fn(&Store, &ApiRequest) -> Option<String>| {
             is_small
                 .then(|| answer(&self.schemas().read(), &call))
                 .flatten()
@@ -178,11 +178,11 @@ impl Api {
             Handler::ById(read) | Handler::Read(read) | Handler::SlowRead(read) => {
                 self.run_blocking(&call, read).await?
             }
-            Handler::LookUp => match quickly(reads::look_up_fast_path) {
+            Handler::LookUp => match try_fast_path(reads::look_up_fast_path) {
                 Some(body) => body,
                 None => self.run_blocking(&call, reads::look_up).await?,
             },
-            Handler::Register => match quickly(changes::register_fast_path) {
+            Handler::Register => match try_fast_path(changes::register_fast_path) {
                 Some(body) => body,
                 None => match self
                     .run_blocking(&call, changes::register_if_existing)
@@ -241,6 +241,7 @@ impl Api {
         })
     }
 
+    /// Plans and writes a change under the write lock, or forwards the request to the leader.
     async fn change(
         self: &Arc<Api>,
         head: Parts,
@@ -248,7 +249,7 @@ impl Api {
         change: WriteHandler,
         need: Permission,
     ) -> Result<Response> {
-        let own_turn = self.changes.take(call.caller.holder()).await;
+        let permit = self.changes.take(call.caller.holder()).await;
         let error = match self.backend.turn().await {
             Ok(mut turn) => {
                 let planned = self.run_blocking(call, move |schemas, call| {
@@ -260,11 +261,12 @@ impl Api {
                 });
 
                 let (body, records) = planned.await?;
-                match if records.is_empty() {
+                let written = if records.is_empty() {
                     Ok(())
                 } else {
                     turn.write(records).await
-                } {
+                };
+                match written {
                     Ok(()) => return Ok(success(body)),
                     Err(error) => error,
                 }
@@ -273,7 +275,7 @@ impl Api {
         };
 
         // Release the permit first: the request comes back here if this instance becomes leader.
-        drop(own_turn);
+        drop(permit);
 
         Err(match error {
             WriteError::NotLeader(url) if !head.headers.contains_key(FORWARDED_HEADER) => {

@@ -205,6 +205,7 @@ pub(super) fn look_up(schemas: Schemas<'_>, call: &ApiRequest) -> Result<String>
     )
 }
 
+/// Checks a schema against the version in the path, or else against the subject's live versions.
 pub(super) fn compatibility(schemas: Schemas<'_>, call: &ApiRequest) -> Result<String> {
     let content = requested_content(call)?;
     let store = schemas.read();
@@ -218,6 +219,7 @@ pub(super) fn compatibility(schemas: Schemas<'_>, call: &ApiRequest) -> Result<S
             .filter(|version| !version.deleted)
             .cloned()
             .collect(),
+        // -1 is the latest version. A subject without one is not an error.
         Some(-1) => store
             .version(&subject, -1, false)
             .cloned()
@@ -379,6 +381,7 @@ pub(super) fn ids_of_guid(schemas: Schemas<'_>, call: &ApiRequest) -> Result<Str
     )
 }
 
+/// Lists the versions of all subjects with a prefix, each with the matching aliases of its subject.
 pub(super) fn all_schemas(schemas: Schemas<'_>, call: &ApiRequest) -> Result<String> {
     if ["resourceType", "associationType", "lifecycle"]
         .into_iter()

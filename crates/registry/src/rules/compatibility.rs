@@ -55,13 +55,18 @@ pub(crate) fn find_incompatibilities(
             .as_ref()
             .is_none_or(|group| old.content.property(group) == new.content.property(group))
     };
-    let count = if level.is_transitive() {
+    let versions_to_check = if level.is_transitive() {
         usize::MAX
     } else {
         usize::from(level.is_backward() || level.is_forward())
     };
 
-    for old in earlier.iter().rev().filter(is_in_group).take(count) {
+    for old in earlier
+        .iter()
+        .rev()
+        .filter(is_in_group)
+        .take(versions_to_check)
+    {
         if old.content.schema_type != new.content.schema_type {
             reasons.push("Incompatible because of different schema type".to_owned());
             break;

@@ -69,8 +69,8 @@ impl<'a> Schemas<'a> {
         let mut content = content.clone();
         let store = self.read();
         let config = store.config(subject);
-        let imports = store.mode(subject).imports();
-        let is_new = purpose == ParsePurpose::Register && !imports;
+        let is_import_mode = store.mode(subject).imports();
+        let is_new = purpose == ParsePurpose::Register && !is_import_mode;
         let validates = is_new
             && config
                 .validate_new_schemas
@@ -80,6 +80,7 @@ impl<'a> Schemas<'a> {
                 .validate_fields
                 .unwrap_or(store.settings().validate_fields);
 
+        // Pin each reference to the latest version (-1) to its current number.
         for reference in content
             .references
             .iter_mut()
@@ -116,7 +117,7 @@ impl<'a> Schemas<'a> {
                 .map_err(|error| invalid(&content, &error.to_string()))?;
         }
 
-        if (normalize || config.normalize == Some(true)) && !imports {
+        if (normalize || config.normalize == Some(true)) && !is_import_mode {
             content.text = schema
                 .normalized()
                 .map_err(|error| invalid(&content, &error.to_string()))?
@@ -181,6 +182,8 @@ fn resolve_references(
 ) -> std::result::Result<Vec<Dependency>, String> {
     let mut dependencies = Vec::new();
     let mut seen = HashMap::new();
+    // The traversal stack: a subject, its unvisited references, and the dependency to emit after
+    // them.
     let mut path = vec![(subject, references.iter(), None)];
     while let Some((parent, pending, _)) = path.last_mut() {
         let Some(Reference {
@@ -264,6 +267,8 @@ impl Cache {
         }
     }
 
+    /// Parses a schema through the cache. A hit in the old generation moves to the young one, and a
+    /// full young generation replaces the old.
     fn parse(
         &self,
         schema_type: SchemaType,

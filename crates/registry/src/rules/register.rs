@@ -71,10 +71,12 @@ impl Registration {
         Ok(found.filter(|version| self.id.is_none_or(|id| id == version.id)))
     }
 
+    /// Returns the existing version that matches the schema, or adds the records of a new version
+    /// to `plan`.
     pub(crate) fn plan(&self, schemas: Schemas<'_>, plan: &mut WritePlan) -> Result<Version> {
         let subject = self.subject.as_str();
         let store = schemas.read();
-        let imports = self.check_mode(&store)?.imports();
+        let is_import_mode = self.check_mode(&store)?.imports();
         let live: Vec<_> = store
             .versions(subject)
             .filter(|version| !version.deleted)
@@ -83,17 +85,20 @@ impl Registration {
         let config = store.config(subject);
         let next = store.next_version(subject);
         drop(store);
+
         let number = self
             .version
-            .filter(|number| imports && *number > 0)
+            .filter(|number| is_import_mode && *number > 0)
             .or(next);
         let number = number.ok_or_else(|| {
             ApiError::not_permitted(format!("Subject {subject} has run out of version numbers"))
         })?;
 
         let mut content = self.content.clone();
-        if !imports {
+        if !is_import_mode {
             let latest = live.last().map(Arc::as_ref);
+            // A request without a schema keeps the latest version's, with its own metadata and
+            // rules.
             if let Some(latest) = latest.filter(|_| content.is_blank()) {
                 content = SchemaContent {
                     metadata: content.metadata,
@@ -130,7 +135,8 @@ impl Registration {
                 });
             }
         }
-        if !imports && !self.force {
+
+        if !is_import_mode && !self.force {
             let reasons = compatibility::find_incompatibilities(schemas, subject, &parsed, &live)?;
             if !reasons.is_empty() {
                 let start =

@@ -32,6 +32,7 @@ fn check_name(scope: &str) -> Result<()> {
     }
 }
 
+/// Applies `changes` to a scope's stored config, and returns the result.
 pub(crate) fn update_config(
     store: &Store,
     scope: &str,

@@ -90,6 +90,7 @@ impl Store {
         })
     }
 
+    /// Applies one record of the topic. A `value` of `None` is a tombstone.
     fn apply_parsed_key(
         &mut self,
         key: Key,
@@ -174,7 +175,8 @@ impl Store {
                     .map_or(Ok(None), |fields| fields.int("id"))?
                     .unwrap_or_default();
                 self.change(&context, |context| {
-                    (context.marked_id, context.highest_id) = (id, context.highest_id.max(id))
+                    context.marked_id = id;
+                    context.highest_id = context.highest_id.max(id);
                 });
             }
             (Key::Noop, _) | (Key::DeleteSubject { .. } | Key::ClearSubject { .. }, None) => {}
