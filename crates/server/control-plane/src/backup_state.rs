@@ -84,7 +84,7 @@ impl BackupState {
         part: BackupUnit,
         work: impl Future<Output = Result<T, String>>,
     ) -> Option<T> {
-        let has_failed = self.due().contains_key(&part);
+        let has_failed_before = self.due().contains_key(&part);
         let since = self
             .due()
             .entry(part.clone())
@@ -95,20 +95,21 @@ impl BackupState {
             .since;
 
         let result = work.await;
-        let has_problem = |due: &BTreeMap<BackupUnit, PendingBackup>| {
+        let has_any_problem = |due: &BTreeMap<BackupUnit, PendingBackup>| {
             due.values().any(|due| due.problem.is_some())
         };
         let mut due = self.due();
 
         let Err(reason) = &result else {
-            if due.remove(&part).is_some_and(|old| old.problem.is_some()) && !has_problem(&due) {
+            if due.remove(&part).is_some_and(|old| old.problem.is_some()) && !has_any_problem(&due)
+            {
                 info!("backups work again");
             }
             return result.ok();
         };
 
         let problem = match &part {
-            _ if !has_failed => return None,
+            _ if !has_failed_before => return None,
             BackupUnit::Metadata => format!("cannot back up the metadata: {reason}"),
             BackupUnit::Checkpoint => {
                 format!("cannot back up the partitions' offsets and newest records: {reason}")
@@ -118,7 +119,7 @@ impl BackupState {
             }
         };
 
-        if !has_problem(&due) {
+        if !has_any_problem(&due) {
             warn!("{problem}");
         }
 

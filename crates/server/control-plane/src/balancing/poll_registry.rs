@@ -101,6 +101,7 @@ impl PollRegistry {
         });
 
         let mut state = self.0.subscribe();
+        // A report removes its order, so wait until only those of silent brokers remain.
         let reported = async {
             drop(
                 state

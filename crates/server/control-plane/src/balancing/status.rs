@@ -166,8 +166,8 @@ impl BalancerStatus {
             );
         }
 
-        let none = RoundSummary::default();
-        let sight = self.sight.as_ref().unwrap_or(&none);
+        let empty_summary = RoundSummary::default();
+        let sight = self.sight.as_ref().unwrap_or(&empty_summary);
         let planned = format!(
             "{} with {} to copy",
             format_move_count(sight.planned_moves),
@@ -288,15 +288,11 @@ impl SharedBalancerStatus {
 
     /// Returns the status as JSON. Settings are read from `image`, so changes show immediately.
     pub fn to_json(&self, node: &BrokerConfig, image: &MetadataImage, now_ms: u64) -> Value {
-        let (config, shown, none) = (
-            BalancerConfig::with_overrides(node.originals(), &stored_settings(image)),
-            self.shown(),
-            RoundSummary::default(),
-        );
-        let ((state, message, advice), sight) = (
-            shown.state(&config, now_ms),
-            shown.sight.as_ref().unwrap_or(&none),
-        );
+        let config = BalancerConfig::with_overrides(node.originals(), &stored_settings(image));
+        let shown = self.shown();
+        let empty_summary = RoundSummary::default();
+        let (state, message, advice) = shown.state(&config, now_ms);
+        let sight = shown.sight.as_ref().unwrap_or(&empty_summary);
 
         let moving = |started: &StartedMove| {
             started_move_json(
@@ -361,7 +357,8 @@ impl SharedBalancerStatus {
         image: &MetadataImage,
         now_ms: u64,
     ) {
-        let (shown, none) = (self.shown(), RoundSummary::default());
+        let (shown, empty_summary) = (self.shown(), RoundSummary::default());
+        // Only the active controller has a deadline for its next round.
         if shown.overdue_at_ms.is_none() {
             return;
         }
@@ -370,7 +367,7 @@ impl SharedBalancerStatus {
             &BalancerConfig::with_overrides(node.originals(), &stored_settings(image)),
             now_ms,
         );
-        let sight = shown.sight.as_ref().unwrap_or(&none);
+        let sight = shown.sight.as_ref().unwrap_or(&empty_summary);
         out.gauge(
             "ottla_balancer_state",
             "1 for the balancer's state.",
@@ -404,7 +401,7 @@ impl SharedBalancerStatus {
             unresolved,
         );
 
-        let each = |value: &dyn Fn(&StartedMove) -> f64| -> Vec<(Labels, f64)> {
+        let per_move = |value: &dyn Fn(&StartedMove) -> f64| -> Vec<(Labels, f64)> {
             let labels = |Move { name, reason, .. }: &Move| {
                 Labels::new([
                     ("topic", &*name.topic),
@@ -422,15 +419,15 @@ impl SharedBalancerStatus {
         out.gauge(
             "ottla_balancer_move_bytes",
             "Total bytes that a running replica move must copy.",
-            each(&|started| started.one.bytes() as f64),
+            per_move(&|started| started.one.bytes() as f64),
         );
         out.gauge(
             "ottla_balancer_move_copied_bytes",
             "Bytes that a running replica move has copied.",
-            each(&|started| started.copied as f64),
+            per_move(&|started| started.copied as f64),
         );
 
-        let seconds = each(&|started| now_ms.saturating_sub(started.since_ms) as f64 / 1000.0);
+        let seconds = per_move(&|started| now_ms.saturating_sub(started.since_ms) as f64 / 1000.0);
         out.gauge(
             "ottla_balancer_move_seconds",
             "The elapsed time of a running replica move.",

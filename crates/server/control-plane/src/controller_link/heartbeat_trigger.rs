@@ -72,6 +72,7 @@ impl HeartbeatTrigger {
                 .is_some_and(|level| feature(MetadataVersion(level)))
         };
 
+        // Whether a registration has our listeners and, if it lists directories, one of ours.
         let is_predecessor = |broker: &BrokerRegistration| {
             let has_listeners = broker
                 .listeners

@@ -201,11 +201,12 @@ struct LifecycleTask {
 }
 
 impl LifecycleTask {
+    /// Registers the broker and sends heartbeats. Returns only if the first registration times out.
     async fn run(mut self) {
         let mut started = Instant::now();
         let mut images = self.metadata.subscribe();
         let mut leader = self.controller.leader();
-        let mut refusal = None;
+        let mut last_refusal = None;
         loop {
             let image = Arc::clone(&images.borrow_and_update());
             let trigger = self.trigger(&image, &leader.borrow_and_update());
@@ -239,7 +240,7 @@ impl LifecycleTask {
                             return;
                         }
 
-                        if refusal.replace(code) != Some(code) {
+                        if last_refusal.replace(code) != Some(code) {
                             self.log_registration_failure(code);
                         }
 
@@ -248,6 +249,7 @@ impl LifecycleTask {
                 }
             };
 
+            // Wait for the next heartbeat, but end the pause early if there is a change to report.
             let changed = async {
                 while self.trigger(&images.borrow_and_update(), &leader.borrow_and_update())
                     == trigger
@@ -368,10 +370,8 @@ impl LifecycleTask {
         let code = ErrorCode::from_code(response.error_code);
         let is_unanswered = code == ErrorCode::RequestTimedOut;
 
-        match (
-            std::mem::replace(&mut self.is_unanswered, is_unanswered),
-            is_unanswered,
-        ) {
+        let was_unanswered = std::mem::replace(&mut self.is_unanswered, is_unanswered);
+        match (was_unanswered, is_unanswered) {
             (false, true) => warn!(
                 "no controller answers the heartbeats of this broker, which may be fenced; check \
                  the controllers"

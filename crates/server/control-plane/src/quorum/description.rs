@@ -61,6 +61,7 @@ impl QuorumDescription {
                 };
             }
 
+            // Converts a monotonic time to wall-clock time, with -1 for never.
             let time = |at: Option<u64>| {
                 at.map_or(-1, |at| now_ms - monotonic_ms.saturating_sub(at) as i64)
             };

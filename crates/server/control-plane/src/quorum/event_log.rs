@@ -71,6 +71,7 @@ impl QuorumEventLog {
         let Some(end) = engine.high_watermark() else {
             return;
         };
+        // The leader logs the voter changes that were committed since the last call.
         let start = self.high_watermark.replace(end).unwrap_or(end);
         if start < end
             && self.leader == Some((engine.local().id, epoch))

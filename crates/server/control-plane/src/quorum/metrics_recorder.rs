@@ -59,6 +59,8 @@ impl MetricsRecorder {
         self.state().leader_high_watermark = high_watermark.unwrap_or(i64::MAX);
     }
 
+    /// Updates the record counts, the commit and election latencies, the vote, and until when this
+    /// node counts as caught up.
     pub(super) fn sample_engine(&self, engine: &Engine) {
         let mut state = self.state();
         let end_offset = engine.log_end().end_offset;

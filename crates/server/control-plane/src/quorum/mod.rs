@@ -365,6 +365,8 @@ impl Quorum {
         options: QuorumOptions,
         log_dirs: &[PathBuf],
     ) -> Result<Quorum, QuorumError> {
+        // `whole` is the state at the end of the log, and `committed` the latest one that is known
+        // to be committed.
         let StoredQuorum {
             meta,
             metadata_dir,
@@ -387,13 +389,17 @@ impl Quorum {
         snapshots.remove_unfinished()?;
         read.remove_leftovers(&metadata_dir)?;
         snapshots.delete_before(read.start_offset)?;
-        let oldest = snapshot_ids
+        let oldest_snapshot_offset = snapshot_ids
             .iter()
             .map(|id| id.end_offset)
             .find(|&offset| offset >= read.start_offset)
             .unwrap_or(0);
-        let mut log =
-            MetadataLog::open(dir, oldest, &options.log_config, Arc::clone(&options.clock))?;
+        let mut log = MetadataLog::open(
+            dir,
+            oldest_snapshot_offset,
+            &options.log_config,
+            Arc::clone(&options.clock),
+        )?;
         if log.end_offset() == start_offset
             && ![0, newest.map_or(0, |id| id.epoch)].contains(&log.last_epoch())
         {

@@ -324,6 +324,8 @@ impl PeerChannel {
         is_answered
     }
 
+    /// Sends a Vote request. Returns the leader that the response names, and the answer. `None` if
+    /// there is no usable response.
     async fn ask_for_vote(
         &self,
         to: ReplicaKey,
@@ -351,6 +353,7 @@ impl PeerChannel {
             )
         };
 
+        // An older version cannot express a pre-vote, so answer for the peer without sending.
         if asked.pre_vote
             && connection
                 .version_of::<VoteRequest>()

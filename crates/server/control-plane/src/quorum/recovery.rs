@@ -138,12 +138,9 @@ impl RecoveredMetadata {
             BatchContent::Data(values) => {
                 let mut records = Vec::with_capacity(values.len());
                 for (value, offset) in values.into_iter().zip(batch.base_offset..) {
-                    let record = MetadataRecord::from_value(value);
-                    records.push(
-                        record
-                            .map_err(|source| QuorumError::Record { offset, source })?
-                            .0,
-                    );
+                    let (record, _version) = MetadataRecord::from_value(value)
+                        .map_err(|source| QuorumError::Record { offset, source })?;
+                    records.push(record);
                 }
 
                 let LogBatch {

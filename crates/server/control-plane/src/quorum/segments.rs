@@ -95,6 +95,7 @@ pub(super) fn read(
     );
 
     let mut size_bytes = 0;
+    // Whether a batch past the snapshot's end has an older epoch than the snapshot.
     let mut is_stale = false;
     for (index, (base_offset, path)) in segments.iter().enumerate() {
         if *base_offset != run.end_offset {
@@ -108,7 +109,7 @@ pub(super) fn read(
 
         let file = LogFile::open(path)?;
         let mut batches = file.batches(0, file.size_bytes());
-        let mut length = 0;
+        let mut valid_bytes = 0;
         loop {
             let found = match batches.next_batch() {
                 Ok(Some(found))
@@ -141,11 +142,12 @@ pub(super) fn read(
             }
 
             run.end_offset = end_offset;
-            length = batches.position();
+            valid_bytes = batches.position();
         }
 
+        // A valid size is recorded only for a segment with trailing garbage.
         run.lengths
-            .push((length < file.size_bytes()).then_some(length));
+            .push((valid_bytes < file.size_bytes()).then_some(valid_bytes));
     }
 
     if run.start_offset > snapshot.end_offset && !is_stale {
@@ -167,7 +169,7 @@ pub(super) fn read(
     let overlong = kept
         .into_iter()
         .zip(run.lengths)
-        .filter_map(|((_, path), length)| Some((path, length?)))
+        .filter_map(|((_, path), valid_bytes)| Some((path, valid_bytes?)))
         .collect();
     let surplus = segments.into_iter().map(|(_, path)| path).collect();
     Ok(LogAfterSnapshot {

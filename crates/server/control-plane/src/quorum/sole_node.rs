@@ -217,7 +217,7 @@ pub(super) fn check_brokers(
         })
     };
 
-    let is_there = |&id: &i32| {
+    let is_in_use = |&id: &i32| {
         image
             .cluster
             .broker(id)
@@ -225,7 +225,7 @@ pub(super) fn check_brokers(
             || has_replicas(id)
     };
 
-    let others: BTreeSet<i32> = registered.into_iter().filter(is_there).collect_set();
+    let others: BTreeSet<i32> = registered.into_iter().filter(is_in_use).collect_set();
     if others.is_empty() {
         return Ok(());
     }

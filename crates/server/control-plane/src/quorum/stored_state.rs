@@ -123,6 +123,7 @@ impl StoredQuorum {
             whole.load_snapshot(&snapshots, id)?;
         }
 
+        // Only the snapshot is known to be committed, while `whole` goes on to the end of the log.
         let mut committed = whole.clone();
         let read = whole.load_log(&metadata_dir, newest)?;
         if read.end_offset < committed_offset.get() {
@@ -149,6 +150,7 @@ impl StoredQuorum {
         }
 
         check_voters(options, local, &whole)?;
+        // A single voter's log is never truncated by another leader.
         if whole
             .voters
             .latest()

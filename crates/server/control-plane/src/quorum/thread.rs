@@ -687,6 +687,7 @@ impl QuorumThread {
         self.execute_commands(commands)
     }
 
+    /// Carries out the Raft engine's commands, in order.
     fn execute_commands(&mut self, commands: Vec<Command>) -> Result<(), QuorumError> {
         let mut commands = commands.into_iter().peekable();
         while let Some(command) = commands.next() {
@@ -800,6 +801,7 @@ impl QuorumThread {
         })
     }
 
+    /// Sends an election request to a voter, if its address is known.
     fn notify(&mut self, voter: ReplicaKey, notice: ElectionRequest) {
         // Differs: Kafka ignores controller.quorum.voters once the voters are in the log. But only
         // a leader can fix a stale address there, so every second election tries the configured
@@ -815,12 +817,13 @@ impl QuorumThread {
             .map(|endpoint| (endpoint.host.clone(), endpoint.port))
             .or_else(|| self.address_of(voter.id));
         if let (Some(peers), Some(address)) = (&mut self.peers, address) {
-            let max_wait = if matches!(notice, ElectionRequest::Resigned { .. }) {
+            // An unanswered request is resent for this long, so a resignation is sent only once.
+            let retry_timeout = if matches!(notice, ElectionRequest::Resigned { .. }) {
                 Duration::ZERO
             } else {
                 self.election_timeout
             };
-            peers.notify(voter, address, notice, max_wait);
+            peers.notify(voter, address, notice, retry_timeout);
         }
     }
 
@@ -872,6 +875,7 @@ impl QuorumThread {
             return Ok(());
         };
 
+        // Unless it leads, a node waits until its first image would not be stale.
         if !self.engine.is_leader()
             && self
                 .first_image_offset
