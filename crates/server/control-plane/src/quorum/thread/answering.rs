@@ -27,6 +27,8 @@ pub(super) struct WaitingFetch {
 }
 
 impl QuorumThread {
+    /// Replies to a request. The reply to a fetch without updates, or to a voter change that waits
+    /// for its commit, is sent later.
     pub(super) fn answer(&mut self, request: PeerRequest) -> Result<(), QuorumError> {
         match request {
             PeerRequest::Vote { asked, reply } => {
@@ -49,7 +51,8 @@ impl QuorumThread {
                 max_wait_ms,
                 reply,
             } => {
-                self.note_peer_log(asked.from.id, asked.fetch_offset == 0);
+                let is_log_empty = asked.fetch_offset == 0;
+                self.note_peer_log(asked.from.id, is_log_empty);
                 let answer = self.read_for_fetch(asked)?;
                 if has_updates(&answer, high_watermark) || max_wait_ms == 0 {
                     self.reply(reply, answer.leader_id, answer);
@@ -90,12 +93,11 @@ impl QuorumThread {
                 successors,
                 reply,
             } => {
-                if self.engine.is_from_other_quorum(
-                    successors
-                        .iter()
-                        .copied()
-                        .find(|voter| voter.id == self.node_id),
-                ) {
+                let local_voter = successors
+                    .iter()
+                    .copied()
+                    .find(|voter| voter.id == self.node_id);
+                if self.engine.is_from_other_quorum(local_voter) {
                     return self.handle_foreign_quorum(&announcement, reply);
                 }
 

@@ -47,6 +47,8 @@ pub(super) struct FetchState {
 }
 
 impl QuorumThread {
+    /// Sends the next fetch, unless one is under way or its backoff has not ended. It goes to the
+    /// leader, or to another server in order to find the leader.
     pub(super) fn fetch_if_due(&mut self) {
         let target = self
             .engine
@@ -91,13 +93,14 @@ impl QuorumThread {
         });
 
         // After an upgrade of kraft.version the configured voters still help to find the leader.
-        let in_log = |id: i32| self.engine.voters().latest()?.get(id)?.endpoints.first();
+        let endpoint_in_log = |id: i32| self.engine.voters().latest()?.get(id)?.endpoints.first();
         let configured = self
             .static_voters
             .iter()
             .flat_map(VoterSet::iter)
             .filter(|voter| voter.key.id != self.node_id);
-        let configured = configured.filter(|voter| in_log(voter.key.id) != voter.endpoints.first());
+        let configured =
+            configured.filter(|voter| endpoint_in_log(voter.key.id) != voter.endpoints.first());
         let configured = configured
             .filter_map(|voter| voter.endpoints.first())
             .map(|endpoint| (endpoint.host.clone(), endpoint.port));
@@ -159,6 +162,7 @@ impl QuorumThread {
                 pre_vote,
                 answer,
             } => {
+                // A voter grants the pre-vote of an empty node only if its own log is empty too.
                 if pre_vote && answer.error == ErrorCode::None {
                     self.note_peer_log(from, answer.granted);
                 }
@@ -183,6 +187,7 @@ impl QuorumThread {
                 self.fetching.has_updated_leader |= epoch == self.engine.epoch();
                 Ok(())
             }
+            // Ignore the response to an earlier fetch.
             ResponseBody::Fetch { number, .. } | ResponseBody::SnapshotPart { number, .. }
                 if number != self.fetching.number =>
             {
@@ -223,6 +228,7 @@ impl QuorumThread {
         self.fetching.next_ms = self.clock.monotonic_ms() + backoff_ms;
     }
 
+    /// Passes the response to the last fetch to the engine, and backs off if the fetch failed.
     fn take_fetched(
         &mut self,
         asked: &FetchAsked,
