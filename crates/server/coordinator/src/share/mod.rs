@@ -518,6 +518,8 @@ impl ShareShard {
         }
     }
 
+    /// Merges an update record into the stored state. A start offset or leader epoch of -1 leaves
+    /// the stored value unchanged.
     fn replay_update(&mut self, key: SharePartitionKey, value: ShareGroupOffset) {
         let Some(state) = self.states.get_mut(&key) else {
             let state = State {
@@ -530,6 +532,8 @@ impl ShareShard {
             return;
         };
 
+        // `state.leader_epoch` fences former leaders, so it never decreases. The epoch in
+        // `state.offset` is the one last stored, and shows whether a leader has read the state.
         state.leader_epoch = state.leader_epoch.max(value.leader_epoch);
         state.updates = state.updates.saturating_add(1);
 
