@@ -297,9 +297,10 @@ impl FetchSessions {
             .iter()
             .map(|wanted| &wanted.topic)
             .chain(forgotten.iter().map(|(topic, _)| topic));
-        let fits = !topics
+        let names_fit = !topics
             .any(|topic| matches!(topic, TopicKey::Name(name) if name.len() > MAX_NAME_BYTES));
 
+        // A full fetch closes the session that it names.
         if epoch == INITIAL_EPOCH || epoch == FINAL_EPOCH {
             if session_id != NO_SESSION
                 && let Entry::Occupied(slot) = self.state.lock().slots.entry(session_id)
@@ -308,7 +309,7 @@ impl FetchSessions {
                 slot.remove();
             }
 
-            let kind = if epoch == FINAL_EPOCH || !fits {
+            let kind = if epoch == FINAL_EPOCH || !names_fit {
                 SessionKind::Sessionless
             } else {
                 SessionKind::WantsSession(Box::new(params))
@@ -323,12 +324,13 @@ impl FetchSessions {
         let slot = state
             .slots
             .get_mut(&session_id)
-            .filter(|slot| fits && slot.owner == params.owner)
+            .filter(|slot| names_fit && slot.owner == params.owner)
             .ok_or(ErrorCode::FetchSessionIdNotFound)?;
         let shared = Arc::clone(&slot.session);
         let mut session = shared.lock();
 
         if session.epoch != epoch {
+            // A follower sends this invalid epoch to complete its own waiting fetch at once.
             if epoch == INTERRUPT_FETCH_EPOCH
                 && params.is_privileged
                 && session.reader.follower == params.reader.follower
@@ -423,6 +425,7 @@ impl FetchSessions {
         }
 
         let id = loop {
+            // 31 random bits, so that the id is not negative.
             let id = (state.random.next_u64() >> 33) as i32;
             if id != NO_SESSION && !state.slots.contains_key(&id) {
                 break id;
@@ -564,7 +567,8 @@ impl FetchSession {
     /// Returns the partitions that a request must read, in read order.
     fn begin_request(&mut self, params: SessionParams, now_ms: u64) -> Vec<PartitionFetch> {
         let count = self.partitions.len();
-        let mut due = (now_ms
+        // Wake idle partitions in turn, as many as it takes to re-read all once per interval.
+        let mut due_count = (now_ms
             .saturating_sub(self.swept_ms)
             .min(IDLE_REREAD_INTERVAL_MS)
             * count as u64
@@ -573,14 +577,14 @@ impl FetchSession {
         if self.reader != params.reader || self.is_privileged != params.is_privileged {
             self.reader = params.reader;
             self.is_privileged = params.is_privileged;
-            due = count;
+            due_count = count;
         }
 
-        if due > 0 {
-            for at in self.sweep_at..self.sweep_at + due {
+        if due_count > 0 {
+            for at in self.sweep_at..self.sweep_at + due_count {
                 self.wake(at % count);
             }
-            (self.swept_ms, self.sweep_at) = (now_ms, (self.sweep_at + due) % count);
+            (self.swept_ms, self.sweep_at) = (now_ms, (self.sweep_at + due_count) % count);
         }
 
         // Recorded last, so that the fetch time is not credited to a partition whose read may fail.

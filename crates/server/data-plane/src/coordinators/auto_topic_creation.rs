@@ -63,8 +63,10 @@ pub(crate) async fn create_with_configs(
         }
     }
 
-    let (ended, end) = watch::channel(());
-    let ends = broker.topics_in_creation.begin(&mut creatable, &end);
+    // Dropping the sender signals that this creation has ended. `begin` removes the topics that
+    // another request is already creating from `creatable`, but they are awaited too.
+    let (completion_sender, completion) = watch::channel(());
+    let completions = broker.topics_in_creation.begin(&mut creatable, &completion);
 
     if !creatable.is_empty() {
         let config = broker.config();
@@ -101,14 +103,14 @@ pub(crate) async fn create_with_configs(
                 response = controller.create_topics(request, quota) => log_results(response),
             }
             in_creation.end(&names);
-            drop(ended);
+            drop(completion_sender);
         }));
     }
 
-    if !ends.is_empty() {
+    if !completions.is_empty() {
         let all_have_ended = async {
-            for mut end in ends {
-                let _ = end.changed().await;
+            for mut completion in completions {
+                let _ = completion.changed().await;
             }
         };
         broker.controller.wait_briefly(all_have_ended).await;

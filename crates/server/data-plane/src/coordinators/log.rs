@@ -170,6 +170,7 @@ impl PartitionWriter for CoordinatorLog {
 
 impl CoordinatorLog {
     /// Visits entries from `from` to the log end or high watermark. Returns the offset reached.
+    /// A `from` of 0 means the log start offset.
     fn visit_log(
         &self,
         partition: i32,
@@ -273,12 +274,12 @@ fn visit_batches(
         let Ok(batch) = batch else { break };
         let header = batch.header();
         let is_first = next == from;
-        let is_in_place = if is_first {
+        let is_in_order = if is_first {
             header.last_offset() >= from
         } else {
             header.base_offset >= next
         };
-        if !is_in_place || header.last_offset() >= range.end || batch.verify_crc().is_err() {
+        if !is_in_order || header.last_offset() >= range.end || batch.verify_crc().is_err() {
             return Err(ErrorCode::CorruptMessage);
         }
 

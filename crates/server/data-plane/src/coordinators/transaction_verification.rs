@@ -104,6 +104,8 @@ pub(crate) async fn verify(
     }
 }
 
+/// Gets a verification guard from each log, and then asks the coordinator about the partitions in
+/// which the transaction is not open yet.
 async fn verify_once(
     broker: &Broker,
     transactional_id: &str,
@@ -157,7 +159,9 @@ async fn verify_once(
     for (partition, error) in errors {
         let error = match error {
             ErrorCode::None => {
-                if !orphaned_transactions::abort_earlier(broker, &partition, producer).await {
+                let has_aborted =
+                    orphaned_transactions::abort_earlier(broker, &partition, producer).await;
+                if !has_aborted {
                     continue;
                 }
                 // The marker may have invalidated the guard, so the verification is repeated.

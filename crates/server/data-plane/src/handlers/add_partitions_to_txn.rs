@@ -108,6 +108,7 @@ fn partitions_of(transaction: &AddPartitionsToTxnTransaction) -> BTreeSet<TopicP
         .collect()
 }
 
+/// Adds or verifies one transaction's partitions. If any is denied or unknown, none is attempted.
 async fn add_partitions(
     broker: &Broker,
     api_version: i16,

@@ -35,11 +35,12 @@ pub async fn handle(
     ctx: &RequestContext,
     request: ApiVersionsRequest,
 ) -> ApiVersionsResponse {
-    let named = |name: &str| ctx.api_version < 3 || is_software_name(name);
-    let has_one_id = request.cluster_id.is_none() != (request.node_id == -1);
-    if has_one_id
-        || !named(&request.client_software_name)
-        || !named(&request.client_software_version)
+    let is_valid_name = |name: &str| ctx.api_version < 3 || is_software_name(name);
+    // The cluster id and the node id must be given together, or not at all.
+    let has_only_one_id = request.cluster_id.is_none() != (request.node_id == -1);
+    if has_only_one_id
+        || !is_valid_name(&request.client_software_name)
+        || !is_valid_name(&request.client_software_version)
     {
         return ApiVersionsResponse {
             error_code: ErrorCode::InvalidRequest.code(),

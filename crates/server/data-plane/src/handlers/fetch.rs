@@ -182,6 +182,7 @@ pub fn open_fetch_context(
         .access(ctx)
         .is_restricted()
         .then(|| Arc::clone(&ctx.principal));
+    // Followers have ids from 0 up. Isolation level 1 is `read_committed`.
     let isolation = match (replica_id, request.isolation_level) {
         (0.., _) => FetchIsolation::LogEnd,
         (_, 1) => FetchIsolation::TransactionCommitted,
@@ -397,14 +398,14 @@ pub async fn read_or_wait(
     // The number of partitions with which the waiter is already registered.
     let mut registered = 0;
     // Stays true while the follower's epoch is ahead, as its fetch offset is not yet recorded.
-    let mut is_first = true;
+    let mut must_record_offsets = true;
     let mut must_respond = false;
-    // Set for the one read that follows a plan.
-    let mut is_due = false;
+    // Set for the one read that follows a plan, which sizes records without verifying them.
+    let mut must_read_planned = false;
 
     loop {
         let wake_ups_before_read = count_wake_ups(&partitions[registered..], is_follower);
-        let plan_below_bytes = if std::mem::take(&mut is_due) {
+        let plan_below_bytes = if std::mem::take(&mut must_read_planned) {
             0
         } else if limits.has_quota {
             usize::MAX
@@ -416,7 +417,7 @@ pub async fn read_or_wait(
             context,
             &partitions,
             limits,
-            is_first,
+            must_record_offsets,
             plan_below_bytes,
         );
 
@@ -430,19 +431,19 @@ pub async fn read_or_wait(
             is_last_read |= !pass.cold.is_empty();
         }
 
-        is_first = pass.is_follower_ahead;
-        if is_last_read
+        must_record_offsets = pass.is_follower_ahead;
+        let responds_now = is_last_read
             || pass.is_urgent
             || pass.available_bytes >= limits.min_bytes
-            || (must_respond && !pass.is_follower_ahead)
-        {
+            || (must_respond && !pass.is_follower_ahead);
+        if responds_now {
             // A throttled client gets no records, so a plan is enough to charge it.
-            is_due = pass.cold.planned_bytes > 0
+            must_read_planned = pass.cold.planned_bytes > 0
                 && !(limits.has_quota
                     && broker
                         .quotas
                         .would_throttle_fetch(ctx, response_bytes(&pass)));
-            if is_due {
+            if must_read_planned {
                 continue;
             }
             return (pass, partitions);

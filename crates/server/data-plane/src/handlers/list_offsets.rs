@@ -89,6 +89,7 @@ async fn handle(
     let disk_wait = DiskWait::new(request.timeout_ms);
     let duplicates = duplicate_partitions(&request);
     let mut topics = Vec::with_capacity(request.topics.len());
+    // The lookups that finish later, each with its topic and partition position in the response.
     let mut searches = Vec::new();
 
     for topic in &request.topics {
@@ -96,7 +97,7 @@ async fn handle(
             name: topic.name.clone(),
             ..Default::default()
         };
-        let mut told = HashSet::new();
+        let mut answered_duplicates = HashSet::new();
 
         for partition in &topic.partitions {
             if request.replica_id == CONSUMER_REPLICA_ID {
@@ -106,7 +107,8 @@ async fn handle(
             }
 
             let duplicate = duplicates.contains(&(topic.name.as_str(), partition.partition_index));
-            if duplicate && !told.insert(partition.partition_index) {
+            // A partition that is named more than once gets a single error.
+            if duplicate && !answered_duplicates.insert(partition.partition_index) {
                 continue;
             }
 

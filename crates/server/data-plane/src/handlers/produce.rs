@@ -870,10 +870,10 @@ fn validate(version: i16, records: &[u8]) -> Result<BatchView<'_>, ProduceError>
         return Err(ErrorCode::UnsupportedCompressionType.into());
     }
 
-    if batches
+    let has_second_batch = batches
         .next()
-        .is_some_and(|next| !matches!(next, Err(BatchError::Truncated { .. })))
-    {
+        .is_some_and(|next| !matches!(next, Err(BatchError::Truncated { .. })));
+    if has_second_batch {
         return invalid("The request has more than one record batch for the partition.");
     }
 

@@ -63,6 +63,7 @@ async fn handle(
     };
 
     let renews = ctx.api_version >= 2 && request.is_renew_ack;
+    // A request that renews locks fetches nothing, so all its limits must be 0.
     if renews
         && (
             request.max_bytes,
@@ -169,7 +170,8 @@ async fn handle(
 
     if ctx.account.is_some() {
         let bytes = fetched.iter().map(|result| result.records.len()).sum();
-        if broker.quotas.charge_fetch(ctx, bytes) > 0 {
+        let throttle_ms = broker.quotas.charge_fetch(ctx, bytes);
+        if throttle_ms > 0 {
             release_acquired(broker, &key, &fetched);
             fetched.clear();
         }
@@ -208,6 +210,7 @@ fn release_acquired(broker: &Broker, key: &SessionKey, fetched: &[FetchedPartiti
     }
 }
 
+/// Acquires records from the session's partitions. Unknown and denied partitions get an error.
 async fn fetch(
     broker: &Broker,
     ctx: &RequestContext,

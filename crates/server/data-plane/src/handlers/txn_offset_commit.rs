@@ -130,6 +130,8 @@ async fn handle(
     }
 }
 
+/// Verifies that the group's `__consumer_offsets` partition is in the transaction, or adds it, and
+/// then commits the offsets.
 async fn commit(
     broker: &Arc<Broker>,
     ctx: &RequestContext,
@@ -143,13 +145,8 @@ async fn commit(
         topic_name::CONSUMER_OFFSETS,
         broker.groups.partition_for(&request.group_id),
     );
-    let ProducerIdAndEpoch {
-        producer_id,
-        producer_epoch,
-    } = ProducerIdAndEpoch {
-        producer_id: request.producer_id,
-        producer_epoch: request.producer_epoch,
-    };
+    let producer_id = request.producer_id;
+    let producer_epoch = request.producer_epoch;
 
     let verified = transaction_verification::verify(
         broker,

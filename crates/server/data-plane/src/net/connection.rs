@@ -174,7 +174,8 @@ async fn serve_requests(
                                      current metadata");
         }
 
-        // A user who removes herself still gets the response.
+        // A user who removes herself still gets the response. While `postponed_close` is set, her
+        // removal only turns it to true, and the connection is closed below.
         let alters_users = api_key == Some(Api::AlterUserScramCredentials);
         if alters_users {
             peer.connection.postponed_close.lock().get_or_insert(false);

@@ -46,6 +46,8 @@ pub(super) async fn authenticate(
     Ok((socket, session.map(Box::new)))
 }
 
+/// Runs the TLS handshake, if the listener has TLS. Without SASL, it also sets the peer's
+/// principal.
 async fn accept_tls(
     security: &ListenerSecurity,
     stream: TcpStream,

@@ -200,6 +200,7 @@ async fn accept_loop(
                         info!("closing the connection from {address}: its address has {limit} \
                                connections already (max.connections.per.ip)");
                     }
+                    // `admit` never returns these as errors.
                     Err(Admission::Admitted | Admission::Full) => {}
                 }
             }

@@ -238,9 +238,12 @@ impl<'a> Login<'a> {
         Ok(request)
     }
 
+    /// Runs the SASL exchange that starts with the SaslHandshake request `handshake`. Returns the
+    /// login and the time at which its session expires.
     async fn run(&mut self, handshake: Bytes) -> Result<AuthenticatedLogin, AuthFailure> {
         let (header, request) = self.decode::<SaslHandshakeRequest>(handshake)?;
         let mut exchange = self.choose_mechanism(&header, &request.mechanism).await?;
+        // After SaslHandshake version 0, tokens are not wrapped in SaslAuthenticate requests.
         let is_bare = header.request_api_version == 0;
         let node = self.dispatcher.role.node();
         loop {

@@ -232,6 +232,7 @@ impl RemoteReads {
         Some((job, true))
     }
 
+    /// Runs a job's read, and keeps the outcome until a request collects it or it expires.
     async fn run(self: Arc<Self>, partition: Arc<Partition>, job: Arc<ReadJob>) {
         let isolation = if job.place.is_committed {
             FetchIsolation::TransactionCommitted
@@ -268,11 +269,12 @@ impl RemoteReads {
                 && reads.upgrade().is_some_and(|reads| reads.has_room())
         };
 
-        while timeout(FAILURE_TTL, job.collected.notified())
-            .await
-            .is_err()
-            && is_kept()
-        {}
+        loop {
+            let is_collected = timeout(FAILURE_TTL, job.collected.notified()).await.is_ok();
+            if is_collected || !is_kept() {
+                break;
+            }
+        }
 
         if let Some(reads) = reads.upgrade() {
             reads.jobs.lock().remove(&job.place);
@@ -297,6 +299,7 @@ impl RemoteReads {
         tiers.skips_cache = skips_cache;
         self.resize_read_permits();
 
+        // What the read is waiting for, for the message after a timeout.
         let mut awaited = "a read permit and memory, which other reads and their consumers hold";
         let reading = async {
             let _turn = self.permits.acquire().await;

@@ -170,6 +170,8 @@ impl ValidatedTopic {
         outcome
     }
 
+    /// Checks a batch, first briefly on this thread, and as heavy work if that takes too long. The
+    /// check is repeated after each wait for the registry.
     async fn validate_batch(
         &self,
         produced: &ProducedBatch<'_>,

@@ -112,6 +112,8 @@ impl SharePartitions {
 }
 
 impl PendingFetch<'_> {
+    /// Reads and acquires until a partition has records or an error to report, or the wait times
+    /// out.
     async fn run(&self) -> Vec<FetchedPartition> {
         let deadline = tokio::time::Instant::now() + Duration::from_millis(self.fetch.max_wait_ms);
         let waiter = Waiter::new();
@@ -128,9 +130,9 @@ impl PendingFetch<'_> {
         let _of_logs: Vec<_> = loaded()
             .map(|share| share.partition.register(&waiter))
             .collect();
-        let mut is_late = self.fetch.max_wait_ms == 0;
-        let mut round = None;
-        let mut awaited = Vec::new();
+        let mut is_timed_out = self.fetch.max_wait_ms == 0;
+        let mut remote_reads = None;
+        let mut disk_waits = Vec::new();
 
         loop {
             let mut failed = self.failed();
@@ -139,62 +141,57 @@ impl PendingFetch<'_> {
             }
 
             let mut cold = ColdReads::new(self.fetch.min_bytes);
-            let candidates = self.candidates(&waiter, &mut round, &mut cold);
+            let candidates = self.candidates(&waiter, &mut remote_reads, &mut cold);
             let bytes: usize = candidates
                 .iter()
                 .filter_map(|candidate| candidate.read.as_ref().ok())
                 .map(|read| read.records.len())
                 .sum();
 
-            if !cold.is_empty()
-                && awaited.len()
-                    < if bytes < self.fetch.min_bytes.max(1) {
-                        MAX_DISK_WAITS
-                    } else {
-                        1
-                    }
-            {
+            // Wait for records that are not in the page cache, but only once if there are enough.
+            let max_disk_waits = if bytes < self.fetch.min_bytes.max(1) {
+                MAX_DISK_WAITS
+            } else {
+                1
+            };
+            if !cold.is_empty() && disk_waits.len() < max_disk_waits {
                 Box::pin(cold.wait()).await;
-                awaited.push(cold);
+                disk_waits.push(cold);
                 continue;
             }
 
             // A failed remote read does not complete the fetch, because the member would retry in a
             // loop.
-            let is_due = |candidate: &Candidate| {
-                candidate
-                    .read
-                    .as_ref()
-                    .map_or(!candidate.is_remote, |read| {
-                        candidate.is_remote && !read.records.is_empty()
-                    })
+            let is_due = |candidate: &Candidate| match &candidate.read {
+                Ok(read) => candidate.is_remote && !read.records.is_empty(),
+                Err(_) => !candidate.is_remote,
             };
             let has_min_bytes = !candidates.is_empty() && bytes >= self.fetch.min_bytes;
 
-            if is_late
+            if is_timed_out
                 || has_min_bytes
                 || candidates
                     .iter()
                     .any(|candidate| is_due(candidate) || self.has_backlog(candidate))
             {
-                let (fetched, again) = self.acquire(candidates);
+                let (fetched, should_retry) = self.acquire(candidates);
                 let has_changes = fetched
                     .iter()
                     .any(|result| result.error.is_some() || !result.acquired.is_empty());
-                if again && !has_changes && tokio::time::Instant::now() < deadline {
+                if should_retry && !has_changes && tokio::time::Instant::now() < deadline {
                     // A long run of batches without records takes many reads.
-                    awaited.clear();
+                    disk_waits.clear();
                     tokio::task::yield_now().await;
                     continue;
                 }
 
-                if is_late || has_changes {
+                if is_timed_out || has_changes {
                     failed.extend(fetched);
                     return failed;
                 }
             }
 
-            is_late = tokio::time::timeout_at(deadline, waiter.woken())
+            is_timed_out = tokio::time::timeout_at(deadline, waiter.woken())
                 .await
                 .is_err();
         }
@@ -227,7 +224,7 @@ impl PendingFetch<'_> {
     fn candidates(
         &self,
         waiter: &Arc<Waiter>,
-        round: &mut Option<Box<RequestReads>>,
+        remote_reads: &mut Option<Box<RequestReads>>,
         cold: &mut ColdReads,
     ) -> Vec<Candidate> {
         let settings = self.shares.settings(&self.fetch.group_id);
@@ -238,6 +235,7 @@ impl PendingFetch<'_> {
             if let State::Active(partition) = &inner.state
                 && partition.can_acquire(&settings)
             {
+                // Estimate how many offsets hold `max_records`, as the log may be sparse.
                 let span = self
                     .fetch
                     .max_records
@@ -277,10 +275,10 @@ impl PendingFetch<'_> {
             let is_remote = matches!(read, Err(ErrorCode::OffsetMovedToTieredStorage));
 
             if is_remote && let Some(reads) = &self.shares.remote_reads {
-                let round = round.get_or_insert_with(|| {
+                let remote_reads = remote_reads.get_or_insert_with(|| {
                     Box::new(RequestReads::new(reads, waiter, self.fetch.max_bytes))
                 });
-                read = round.fetch(
+                read = remote_reads.fetch(
                     at,
                     &loaded.partition,
                     &FetchParams {
@@ -352,6 +350,7 @@ impl PendingFetch<'_> {
         (fetched, again)
     }
 
+    /// Acquires up to `max_records` of the records that were read at `fetch_offset`.
     fn acquire_from(
         &self,
         loaded: &Arc<LoadedShare>,

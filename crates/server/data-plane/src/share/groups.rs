@@ -375,23 +375,26 @@ pub async fn delete_offsets(
         ..Default::default()
     };
 
-    let (left, gone): (Vec<Uuid>, Vec<Uuid>) = deletion
+    let (failed_ids, deleted_ids): (Vec<Uuid>, Vec<Uuid>) = deletion
         .partitions
         .keys()
         .partition(|id| failed.contains_key(id));
-    if !gone.is_empty() {
+    if !deleted_ids.is_empty() {
         let completed = broker
             .groups
-            .complete_share_offset_deletion(deletion.group_id, gone.iter().copied().collect())
+            .complete_share_offset_deletion(
+                deletion.group_id,
+                deleted_ids.iter().copied().collect(),
+            )
             .await;
         completed.map_err(group_error)?;
     }
 
-    let answered = gone.into_iter().map(|id| answer(id, None));
-    let unanswered = left
+    let successes = deleted_ids.into_iter().map(|id| answer(id, None));
+    let failures = failed_ids
         .into_iter()
         .map(|id| answer(id, failed.get(&id).map(|error| error.code)));
-    Ok(answered.chain(errors).chain(unanswered).collect())
+    Ok(successes.chain(errors).chain(failures).collect())
 }
 
 /// Deletes a share group's state from the share coordinator. Call before deleting any group.

@@ -286,16 +286,22 @@ impl SharePartition {
         let mut acquired = Vec::new();
         let mut count = 0;
         for (first, last) in self.in_flight.batches_between(first_offset, last_offset) {
-            let range = (first.max(params.fetch_offset), last.min(last_offset));
-            let throttled = self.is_throttled(settings, range.0, range.1);
+            let (from, to) = (first.max(params.fetch_offset), last.min(last_offset));
+            let throttled = self.is_throttled(settings, from, to);
             if throttled && count > 0 {
                 // Isolate failing records, so that others do not fail with them.
                 return acquired;
             }
 
             let limit = is_exact.then_some(max_records - count);
-            count +=
-                self.acquire_in_flight(settings, &lock, (first, last), range, limit, &mut acquired);
+            count += self.acquire_in_flight(
+                settings,
+                &lock,
+                (first, last),
+                (from, to),
+                limit,
+                &mut acquired,
+            );
             if count >= max_records || (throttled && count > 0) {
                 return acquired;
             }
@@ -355,17 +361,20 @@ impl SharePartition {
         {
             let begin = begin.max(first);
             let end = run.last_offset.min(last);
+            // A record on its last attempt is acquired without the rest of its batch.
             let is_last_attempt =
                 max_delivery_count > 2 && run.delivery_count == max_delivery_count - 1;
             if is_last_attempt && count > 0 {
                 break;
             }
 
+            // From `throttle_at` on, each delivery halves how much of the batch is acquired.
             if run.delivery_count >= throttle_at && throttle_limit.is_none() {
                 let halvings = u32::try_from(run.delivery_count - throttle_at + 1)
                     .unwrap_or(0)
                     .min(62);
-                throttle_limit = Some(((batch.1 - batch.0 + 1) >> halvings).max(1));
+                let (batch_first, batch_last) = batch;
+                throttle_limit = Some(((batch_last - batch_first + 1) >> halvings).max(1));
             }
 
             let mut take = end - begin + 1;
@@ -494,6 +503,7 @@ impl SharePartition {
         }))
     }
 
+    /// Checks that `member_id` holds all records of `batch`, and applies its acknowledge types.
     fn acknowledge_batch(
         &mut self,
         now_ms: u64,
@@ -516,6 +526,7 @@ impl SharePartition {
             return Ok(());
         }
 
+        // The acknowledged offsets must lie within the batches in flight.
         let floor = self.in_flight.floor_batch(batch.first_offset);
         let floor = floor.or_else(|| {
             (batch.first_offset < self.start_offset)

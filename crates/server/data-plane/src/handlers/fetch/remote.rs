@@ -51,9 +51,8 @@ pub(super) async fn complete_fetch(
     reads.skips_cache = limits.is_peer;
     let deadline = Instant::now() + reads.max_wait;
 
-    if add_remote_records(&mut reads, context, partitions, limits, pass)
-        && reads.wait_deadline().is_none()
-    {
+    let should_respond = add_remote_records(&mut reads, context, partitions, limits, pass);
+    if should_respond && reads.wait_deadline().is_none() {
         return yield_to_other_requests(&reads, ctx).await;
     }
 
@@ -72,6 +71,7 @@ pub(super) async fn complete_fetch(
 
         *pass = read_partitions(broker, context, partitions, limits, false, 0);
         let should_respond = add_remote_records(&mut reads, context, partitions, limits, pass);
+        // A response that is ready still waits for a read that earlier responses skipped.
         let wait_deadline = reads.wait_deadline().filter(|_| should_respond);
         if (should_respond && wait_deadline.is_none()) || is_timed_out {
             return yield_to_other_requests(&reads, ctx).await;

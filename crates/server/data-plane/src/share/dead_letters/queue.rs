@@ -44,6 +44,8 @@ pub(super) struct Queue<'a> {
 }
 
 impl<'a> Queue<'a> {
+    /// Checks that the topic `name` is a dead letter queue, creating it if allowed, and picks the
+    /// partition for the records of `source_partition`.
     pub(super) async fn open(
         broker: &Arc<Broker>,
         name: &'a str,

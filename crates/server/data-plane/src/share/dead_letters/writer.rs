@@ -288,9 +288,9 @@ impl Writer {
     ) -> Result<(), String> {
         let group_id = &loaded.key.group_id;
         let source = loaded.partition.topic_partition();
-        let mut at_once = letters.len();
+        let mut max_letters = letters.len();
         while !letters.is_empty() && matches!(loaded.lock().state, State::Active(_)) {
-            let first = &letters[..at_once.min(letters.len())];
+            let first = &letters[..max_letters.min(letters.len())];
             let now_ms = self.broker.clock.now_ms();
             let (batch, count) =
                 letter::build_batch(first, group_id, source, now_ms, queue.max_message_bytes)
@@ -300,7 +300,7 @@ impl Writer {
             let Err(error) = queue.append(&self.broker, batch).await else {
                 self.written(loaded, group, &letters[..count]).await?;
                 letters = &mut letters[count..];
-                at_once = at_once.saturating_mul(2);
+                max_letters = max_letters.saturating_mul(2);
                 continue;
             };
 
@@ -312,9 +312,9 @@ impl Writer {
                     | ErrorCode::InvalidRecord
             );
 
-            if !is_refusal
-                || (count == 1 && !matches!(letters[0].content, CopiedContent::Copied { .. }))
-            {
+            let cannot_shrink =
+                count == 1 && !matches!(letters[0].content, CopiedContent::Copied { .. });
+            if !is_refusal || cannot_shrink {
                 return Err(format!(
                     "writing to topic {} fails with {}: {error}",
                     queue.name,
@@ -328,7 +328,7 @@ impl Writer {
                     error.code.name()
                 ));
             }
-            at_once = count.div_ceil(2);
+            max_letters = count.div_ceil(2);
         }
 
         Ok(())
