@@ -128,7 +128,7 @@ impl RunningServices {
         // Start them in order, because each learns the URLs of the earlier ones.
         for (service, context_sender, bound, ready_line) in waiting {
             let name = service.colocated.name;
-            let (listen, taken) = service.free_address(shared.in_container);
+            let (listen, taken_port) = service.free_address(shared.in_container);
             let mut context = ServiceContext {
                 listen,
                 properties: service.properties.clone(),
@@ -143,7 +143,7 @@ impl RunningServices {
                 .context("the service supervisor thread exited")?
                 .map_err(|problem| anyhow!("{name}: {problem}"))?;
 
-            let note = taken
+            let note = taken_port
                 .map(|port| format!(" (a free port, because {port} is taken)"))
                 .unwrap_or_default();
             self.ready_lines.push((ready_line, note));
@@ -166,6 +166,7 @@ impl RunningServices {
             }
         }
 
+        // Under `--secure`, write the services' HTTPS URLs to each user's `client.properties`.
         if let Some(directory) = host.certificates {
             // Clients reach a service that listens on all addresses under the broker's name.
             for url in shared.siblings.values_mut() {
