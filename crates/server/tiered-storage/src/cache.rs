@@ -203,6 +203,8 @@ impl Cache {
         }
     }
 
+    /// Adds an entry for `key` and spawns its download. `unread` is `size` for a prefetch, and 0 if
+    /// a reader is waiting.
     fn start<T: Send + Sync + 'static>(
         self: &Arc<Self>,
         mut state: MutexGuard<'_, State>,

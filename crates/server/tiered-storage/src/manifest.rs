@@ -84,6 +84,7 @@ impl Manifest {
     }
 
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
+        // Indexes are numbered in the order of `IndexType`, so 4 is the transaction index.
         let place = |index: usize| json::IndexLocation {
             position: self.index_range(index).start,
             size: self.index_sizes[index],
@@ -139,6 +140,7 @@ impl Manifest {
         };
 
         let mut bytes = serde_json::to_vec(&manifest).expect("numbers and texts are valid JSON");
+        // Replace the closing braces with a last field that has the CRC of all bytes before it.
         if self.additions.is_some() {
             bytes.truncate(bytes.len() - "}}".len());
             let ending = crc_trailer(&bytes);
@@ -205,6 +207,7 @@ impl Manifest {
             leader_epochs: described.segment_leader_epochs.into_iter().collect(),
             size_bytes: chunks.file_size,
             custom_metadata: None,
+            // The transaction index is the last in the order of `IndexType`.
             txn_index_empty: index_sizes[4] == 0,
         };
 

@@ -226,6 +226,7 @@ impl Event {
         };
 
         let body = body.map_err(|error| error.to_string())?;
+        // The header is the frame version, the record type (1 for an update) and its version.
         Ok(
             [&[FRAME_VERSION, u8::from(self.is_update), 0][..], &body[..]]
                 .concat()

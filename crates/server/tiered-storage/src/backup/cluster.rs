@@ -99,6 +99,7 @@ impl MetadataBackup {
             .collect();
 
         for record in snapshot::records(image) {
+            // Describes the record if it is a secret that must be left out.
             let secret = match &record.record {
                 _ if store.is_encrypted() => None,
                 // A restored cluster imports unchanged generated passwords again. The other markers
@@ -397,6 +398,8 @@ impl Checkpoint {
         }
     }
 
+    /// Saves this checkpoint and deletes expired ones. Replicas that were in the previous
+    /// checkpoint but are not in this one stay listed as gone for `grace_ms`.
     pub async fn save(
         mut self,
         store: &Store,
@@ -464,6 +467,7 @@ impl Backup {
         retry_if_replaced(|| Backup::read(store, cluster_id)).await
     }
 
+    /// Reads a cluster's newest metadata backup, and merges the checkpoints of its brokers.
     async fn read(store: &Store, cluster_id: &str) -> Result<Backup> {
         let mut warnings = Vec::new();
         let versions = store.list(&metadata_folder(cluster_id)).await?;
@@ -487,6 +491,7 @@ impl Backup {
             .list(&format!("clusters/{cluster_id}/positions/"))
             .await?
         {
+            // The object's folder is named after the broker id.
             by_broker
                 .entry(name.rsplit('/').nth(1).unwrap_or_default().to_owned())
                 .or_default()
@@ -501,6 +506,7 @@ impl Backup {
                 .into_result(&mut backup.warnings)?
                 .unwrap_or_default();
 
+            // A broker stopped cleanly if its shutdown marker has the time of its last checkpoint.
             match store
                 .get::<i64>(&shutdown_marker_name(cluster_id, &broker))
                 .await

@@ -95,6 +95,8 @@ pub(super) async fn read_entries(
     run_concurrently(16, parts).await
 }
 
+/// Returns the current offset commits and share group records of one partition, as of the given
+/// times.
 async fn read_partition_entries(
     store: &Store,
     log: &RestoredPartition,
@@ -212,7 +214,7 @@ impl GroupAdjuster<'_> {
     }
 
     /// Adjusts a `__consumer_offsets` entry. Returns false to drop it.
-    fn group(&mut self, entry: &mut CoordinatorEntry) -> Result<bool> {
+    fn adjust_group_entry(&mut self, entry: &mut CoordinatorEntry) -> Result<bool> {
         if entry.kind == SHARE_GROUP_PARTITIONS {
             // Group and share state are backed up separately. The group reinitializes missing
             // state.
@@ -264,10 +266,11 @@ pub(super) async fn adjust_group_state(
     partitions: &[RestoredPartition],
     now_ms: i64,
 ) -> Result<Vec<(String, Vec<String>)>> {
+    // Adjust `__share_group_state` first, because the group entries are checked against it.
     logs.shared_sort_by_key(|log| log.topic != SHARE_GROUP_STATE);
     let entries = read_entries(store, logs, i64::MAX, i64::MAX).await?;
 
-    let mut fitting = GroupAdjuster {
+    let mut adjuster = GroupAdjuster {
         by_name: partitions
             .iter()
             .map(|partition| ((partition.topic.as_str(), partition.partition), partition))
@@ -285,9 +288,9 @@ pub(super) async fn adjust_group_state(
         let mut kept = Vec::new();
         for mut entry in entries {
             let stays = if log.topic == SHARE_GROUP_STATE {
-                fitting.adjust_share_state(&mut entry)?
+                adjuster.adjust_share_state(&mut entry)?
             } else {
-                fitting.group(&mut entry)?
+                adjuster.adjust_group_entry(&mut entry)?
             };
             kept.extend(stays.then_some(entry));
         }
@@ -318,7 +321,7 @@ pub(super) async fn adjust_group_state(
             .transpose()?;
     }
 
-    Ok(fitting
+    Ok(adjuster
         .groups
         .into_iter()
         .map(|(group, moved)| (group, moved.into_iter().collect()))

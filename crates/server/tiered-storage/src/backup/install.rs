@@ -82,6 +82,8 @@ impl Node {
         Ok(())
     }
 
+    /// Formats the node's directories. Unless it is an observer, also writes the restored metadata
+    /// and `users` as its first snapshot.
     fn format(&self, plan: &RestorePlan, users: &[VersionedRecord]) -> Result<()> {
         let voters = if let QuorumRole::Dynamic(voters) = &self.quorum {
             Some(voters.clone())
@@ -161,7 +163,7 @@ pub async fn restore(
         }
     }
 
-    let (running, present) = match is_copy {
+    let (running, live_image) = match is_copy {
         true => (Some(LiveCluster::OldCluster), None),
         false if has_cluster_run(store, &plan.cluster_id).await? => (
             Some(LiveCluster::NewCluster),
@@ -182,9 +184,9 @@ pub async fn restore(
 
     // Skip topics deleted since, whose backups are removed after the grace period.
     partitions.retain(|partition| {
-        present
+        live_image
             .as_ref()
-            .is_none_or(|present| present.topics.topic_by_id(partition.topic_id).is_some())
+            .is_none_or(|live_image| live_image.topics.topic_by_id(partition.topic_id).is_some())
     });
 
     // Read source offsets first, because a newer backup of them would be unusable.

@@ -113,17 +113,17 @@ impl LogTail {
         let end_offset = log.last_stable_offset();
         let is_encrypted = self.index.is_encrypted;
 
-        let mut continues = self.index.fits(log);
-        let mut growing = if continues {
+        let mut extends_previous = self.index.fits(log);
+        let mut builder = if extends_previous {
             IndexBuilder::from(self.index.clone())
         } else {
             IndexBuilder::starting_at(log_start_offset)
         };
-        while growing.next_offset < end_offset && growing.tail.len() < max_bytes {
-            growing.read(log, end_offset)?;
-            if continues && growing.has_gap {
-                continues = false;
-                growing = IndexBuilder::starting_at(log_start_offset);
+        while builder.next_offset < end_offset && builder.tail.len() < max_bytes {
+            builder.read(log, end_offset)?;
+            if extends_previous && builder.has_gap {
+                extends_previous = false;
+                builder = IndexBuilder::starting_at(log_start_offset);
             }
         }
 
@@ -131,11 +131,11 @@ impl LogTail {
             time_ms,
             is_encrypted,
             log_start_offset,
-            ..growing.into_index()
+            ..builder.into_index()
         };
         let is_small = index.tail.len() < max_bytes;
         Ok(is_small.then_some(LogTail {
-            is_whole_log: self.is_whole_log || !continues,
+            is_whole_log: self.is_whole_log || !extends_previous,
             index,
             ..self
         }))
@@ -182,11 +182,11 @@ impl BackupIndex {
     }
 
     pub(super) fn from_inline_batches(batches: &[Bytes]) -> Result<BackupIndex> {
-        let mut growing = IndexBuilder::from(BackupIndex::default());
+        let mut builder = IndexBuilder::from(BackupIndex::default());
         for batch in batches {
-            growing.add(&BatchView::parse(batch).map_err(backup_error)?);
+            builder.add(&BatchView::parse(batch).map_err(backup_error)?);
         }
-        Ok(growing.into_index())
+        Ok(builder.into_index())
     }
 
     /// Loads the newest version whose pieces all exist, or else the batches before the first
@@ -237,7 +237,7 @@ impl BackupIndex {
             return Ok(None);
         };
 
-        let mut growing = IndexBuilder::starting_at(index.log_start_offset);
+        let mut builder = IndexBuilder::starting_at(index.log_start_offset);
         for piece in index
             .pieces
             .iter()
@@ -245,15 +245,15 @@ impl BackupIndex {
         {
             let part: Bytes = store.get(piece).await?;
             Batches::new(&part)
-                .try_for_each(|batch| batch.map(|batch| growing.add(&batch)))
+                .try_for_each(|batch| batch.map(|batch| builder.add(&batch)))
                 .map_err(backup_error)?;
-            growing.tail.clear();
-            growing.index.pieces.push(piece.clone());
+            builder.tail.clear();
+            builder.index.pieces.push(piece.clone());
         }
 
         Ok(Some(BackupIndex {
             log_start_offset: index.log_start_offset,
-            ..growing.into_index()
+            ..builder.into_index()
         }))
     }
 
@@ -612,6 +612,7 @@ pub(super) async fn back_up(
     let key = (topic_id, log.topic_partition().partition);
     let folder = folder(topic_id, key.1);
     let (names, mut times) = store.list_with_times(&folder).await?;
+    // Object names start with the leader epoch of their writer.
     if names
         .last()
         .is_some_and(|last| *last >= format!("{folder}{:010}", i64::from(leader_epoch) + 1))
@@ -648,38 +649,38 @@ pub(super) async fn back_up(
 
     // Rewrite the backup after a key rotation. Unlike segments, its objects never expire, and a
     // retired key would go unnoticed until a restore.
-    let mut continues =
+    let mut extends_previous =
         is_usable && previous.fits(log) && !store.uses_old_encryption_key(&previous_name).await?;
 
     // A new leader may not know yet how much is committed, and must not write a shorter backup.
     if end_offset < previous.end_offset.min(log.log_end_offset()) {
         return Ok(None);
     }
-    if continues && end_offset == previous.end_offset && known.is_none() {
+    if extends_previous && end_offset == previous.end_offset && known.is_none() {
         delete_superseded(store, times, &previous_name, false, now_ms).await?;
         return Ok(Some(LogTail::after(key, previous_name, previous)));
     }
 
-    let mut growing = if continues {
+    let mut builder = if extends_previous {
         IndexBuilder::from(previous)
     } else {
         IndexBuilder::starting_at(log_start_offset)
     };
 
-    while growing.next_offset < end_offset && is_leader() {
+    while builder.next_offset < end_offset && is_leader() {
         let log = Arc::clone(log);
-        growing = run_blocking(move || growing.read(&log, end_offset).map(|()| growing)).await?;
-        if continues && growing.has_gap {
+        builder = run_blocking(move || builder.read(&log, end_offset).map(|()| builder)).await?;
+        if extends_previous && builder.has_gap {
             // The gap may have held a tombstone for a record that the backup still has.
-            continues = false;
-            growing = IndexBuilder::starting_at(log_start_offset);
-        } else if growing.tail.len() >= TARGET_OBJECT_BYTES {
-            growing.store_tail(store, &folder, leader_epoch).await?;
+            extends_previous = false;
+            builder = IndexBuilder::starting_at(log_start_offset);
+        } else if builder.tail.len() >= TARGET_OBJECT_BYTES {
+            builder.store_tail(store, &folder, leader_epoch).await?;
         }
     }
 
-    if growing.tail.len() >= MAX_INLINE_TAIL_BYTES && is_leader() {
-        growing.store_tail(store, &folder, leader_epoch).await?;
+    if builder.tail.len() >= MAX_INLINE_TAIL_BYTES && is_leader() {
+        builder.store_tail(store, &folder, leader_epoch).await?;
     }
 
     if !is_leader() {
@@ -690,12 +691,12 @@ pub(super) async fn back_up(
         time_ms: now_ms,
         is_encrypted,
         log_start_offset,
-        ..growing.into_index()
+        ..builder.into_index()
     };
     let name = index_name(&folder, leader_epoch, next_version_number(&indexes, now_ms));
     store.put(&name, &index).await?;
     times.insert(name.clone(), now_ms);
-    delete_superseded(store, times, &previous_name, !continues, now_ms).await?;
+    delete_superseded(store, times, &previous_name, !extends_previous, now_ms).await?;
     Ok(Some(LogTail::after(key, name, index)))
 }
 

@@ -63,7 +63,8 @@ async fn read_txn_state(store: &Store, index: &BackupIndex) -> Result<TxnsByProd
     Ok(known)
 }
 
-/// `states` are the partitions of `__transaction_state`.
+/// Returns the producers whose last transaction may be incomplete in `partitions`. `states` are the
+/// partitions of `__transaction_state`.
 pub(super) async fn find_partial_txns(
     store: &Store,
     partitions: &[RestoredPartition],
@@ -85,6 +86,7 @@ pub(super) async fn find_partial_txns(
         .map(|(at, partition)| ((partition.topic.as_str(), partition.partition), at))
         .collect_map();
 
+    // Each producer's state in each partition, by the position in `partitions`.
     let mut producers: BTreeMap<i64, BTreeMap<usize, TxnProducerState>> = BTreeMap::new();
     for (at, partition) in partitions.iter().enumerate() {
         for producer in &partition.producers {
@@ -119,16 +121,13 @@ pub(super) async fn find_partial_txns(
 
         for (at, producer) in seen {
             let name = partitions[at].name().to_string();
+            let complete_until_ms = partitions[at]
+                .complete_until_ms
+                .max(producer.last_timestamp);
             match (producer.open_since, producer.is_aborted) {
                 (Some(offset), Some(false)) => torn.cut.push((name, offset)),
                 (Some(offset), None) => torn.undecided.push((name, offset)),
-                _ if partitions[at]
-                    .complete_until_ms
-                    .max(producer.last_timestamp)
-                    < last_write_ms =>
-                {
-                    torn.behind.push(name)
-                }
+                _ if complete_until_ms < last_write_ms => torn.behind.push(name),
                 _ => {}
             }
         }

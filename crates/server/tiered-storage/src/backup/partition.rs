@@ -109,6 +109,7 @@ pub async fn check_backups(store: &Store, partitions: &[RestoredPartition]) -> R
     run_concurrently(8, parts).await.map(drop)
 }
 
+/// Determines what a partition is restored from, where it starts and ends, and what it has lost.
 async fn plan_partition(
     store: &Store,
     backup: &Backup,
@@ -197,6 +198,7 @@ async fn plan_partition(
         backup_error(format!("{} has used up its leader epochs", restored.name()))
     })?;
 
+    // If this is a schema registry's topic, skip the ids that lost records may have used.
     if partition == 0 && restored.complete_until_ms < i64::MAX {
         let topic = &wanted.name.topic;
         let index = restored.index.clone().unwrap_or_default();
@@ -439,6 +441,8 @@ impl RestoredPartition {
         self.index = Some(index);
     }
 
+    /// Sets the partition's offsets, leader epoch and transactional producers from its remote
+    /// segments.
     async fn use_remote_segments(
         &mut self,
         store: &Store,

@@ -340,8 +340,8 @@ impl RestorePlan {
 
         let rack = |id: i32| old.broker(id).and_then(|broker| broker.rack.clone());
         for &id in &self.brokers {
-            let like = old.broker(id).or(old.brokers.values().next());
-            let supported_features = like
+            let template = old.broker(id).or(old.brokers.values().next());
+            let supported_features = template
                 .map(|broker| broker.supported_features.clone())
                 .unwrap_or_default();
             let broker = BrokerRegistration {
@@ -370,6 +370,7 @@ impl RestorePlan {
             .collect_map();
         let mut records = snapshot::records(&image);
 
+        // Keep only the restored topics, under their planned ids. Their partitions are added below.
         records.retain_mut(|record| match &mut record.record {
             MetadataRecord::Topic(topic) => ids
                 .get(topic.name.as_str())

@@ -38,6 +38,8 @@ pub async fn create_logs(
     filled.map_err(|error| backup_error(format!("cannot restore {}: {error}", partition.name())))
 }
 
+/// Creates a log in each of `dirs` and downloads the partition into them. If a `running` cluster
+/// replaces the backup meanwhile, starts again with the newer one.
 async fn fill_logs(
     store: &Store,
     dirs: Vec<Arc<LogDirs>>,

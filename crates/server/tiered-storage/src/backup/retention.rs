@@ -259,6 +259,7 @@ pub(super) fn restore_configs(
             .filter(|(_, value)| value.is_none())
             .map(|(id, _)| *id)
             .collect();
+        // If an old broker's value is unknown, use one that keeps the restored records.
         let protection = protections
             .get(name)
             .filter(|_| !unknown.is_empty())
@@ -293,7 +294,8 @@ pub(super) fn restore_configs(
                 .push(format!("{name} of {whose} from {value} to {old}"));
         }
 
-        if !dynamic.contains(&None) {
+        let all_have_dynamic_value = !dynamic.contains(&None);
+        if all_have_dynamic_value {
             continue;
         }
 
@@ -307,11 +309,10 @@ pub(super) fn restore_configs(
         if is_protection || (is_needed && !has_properties && setting.is_dynamic()) {
             records.push(config_record(&ConfigResource::broker_default(), name, &old));
             if is_protection {
-                &mut notes.protected
+                notes.protected.push(pair);
             } else {
-                &mut notes.restored
+                notes.restored.push(pair);
             }
-            .push(pair);
             continue;
         }
 

@@ -192,11 +192,11 @@ async fn read_offsets(
         index
             .for_each_record(store, &mut |record| {
                 let key = record.key.unwrap_or_default();
-                if keys
+                let is_first_in_partition = keys
                     .get(&key)
                     .and_then(|places| places.last())
-                    .is_none_or(|(place, _)| *place != at)
-                {
+                    .is_none_or(|(place, _)| *place != at);
+                if is_first_in_partition {
                     let Some((connector, partition)) = parse_key(&key) else {
                         has_other_keys = true;
                         return Ok(());
@@ -374,7 +374,7 @@ pub(super) async fn rewind_source_offsets(
         lacks_a_name: unknown.iter().any(|topic| topic.name.is_none()),
         ..OutputTopics::default()
     };
-    let mut of_offsets = Vec::new();
+    let mut offsets_topics = Vec::new();
 
     for (topic, key) in topics.iter_mut().zip(&keys) {
         outputs.complete_until_ms.insert(
@@ -384,13 +384,14 @@ pub(super) async fn rewind_source_offsets(
                 .map(|partition| partition.complete_until_ms)
                 .collect(),
         );
+        // These keys identify a topic with Connect's status records.
         if ["status-", "ledger-[", "snapshot-["]
             .iter()
             .any(|start| key.starts_with(start.as_bytes()))
         {
             outputs.read_status(store, topic).await?;
         } else if parse_key(key).is_some() {
-            of_offsets.push(topic);
+            offsets_topics.push(topic);
         }
     }
 
@@ -403,7 +404,7 @@ pub(super) async fn rewind_source_offsets(
     let mut connectors = Vec::new();
 
     // Without Connect status records, an offsets topic is recognized only by its name.
-    for topic in of_offsets
+    for topic in offsets_topics
         .into_iter()
         .filter(|topic| !outputs.tracked.is_empty() || has_offsets_topic_name(topic))
     {

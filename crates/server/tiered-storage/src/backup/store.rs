@@ -183,6 +183,7 @@ impl Store {
         Ok((times.keys().cloned().collect(), times))
     }
 
+    /// Downloads, verifies, decrypts and decodes an object.
     pub(super) async fn get<T: BackupCodec>(&self, name: &str) -> Result<T> {
         let bytes = match self
             .storage
@@ -199,6 +200,7 @@ impl Store {
             bytes => bytes?,
         };
 
+        // The flag from `unframe` says whether the body is encrypted.
         let body = match (
             format::unframe(name, &bytes),
             self.storage.decryption_keys(),

@@ -117,6 +117,8 @@ impl TopicPlan {
         retry_if_replaced(|| TopicPlan::read(store, backup, topic)).await
     }
 
+    /// Plans a deleted topic's partitions, and finds the offsets that groups had committed for them
+    /// when it was deleted.
     async fn read(store: &Store, backup: &Backup, topic: &DeletedTopic) -> Result<TopicPlan> {
         let indexes = Vec::from_iter(0..partition_count(store, backup, topic).await?);
         let partitions = plan_deleted_partitions(store, backup, topic, &indexes).await?;

@@ -269,6 +269,8 @@ fn partition_record(topic_id: Uuid, partition_id: i32, replicas: Vec<i32>) -> Me
     record.into()
 }
 
+/// Returns the metadata records that add an unknown topic to `image`, in place of any other topic
+/// with its name.
 fn records_to_add_topic(
     image: &MetadataImage,
     topic: &UnknownTopic,

@@ -77,6 +77,8 @@ impl RemoteStorage {
             .collect())
     }
 
+    /// Groups the objects whose keys begin with `start` into segments, optionally of only one
+    /// topic.
     async fn list_from(
         &self,
         start: &str,
@@ -139,17 +141,13 @@ impl RemoteStorage {
                 });
                 listed.missing_objects -= usize::from(is_required(suffix));
 
+                // The object with the first suffix is uploaded last.
                 listed.is_whole |= suffix == layout.suffixes()[0];
                 listed.stored_bytes = listed.stored_bytes.saturating_add(object.size);
 
-                listed.data_bytes =
-                    listed
-                        .data_bytes
-                        .saturating_add(if suffix == MANIFEST_SUFFIX {
-                            0
-                        } else {
-                            object.size
-                        });
+                if suffix != MANIFEST_SUFFIX {
+                    listed.data_bytes = listed.data_bytes.saturating_add(object.size);
+                }
                 listed.modified_ms = listed.modified_ms.max(object.modified_ms);
             }
 
@@ -234,6 +232,7 @@ impl RemoteStorage {
         segment.max_timestamp_ms =
             indexes::time_entry_before(&times, start, i64::MAX).map_or(-1, |entry| entry.timestamp);
 
+        // Read from the last index entry on, to find the end offset and any later timestamp.
         let mut offset =
             indexes::position_before(&offsets, start, i64::MAX).map_or(start, |entry| entry.offset);
         let mut end = start;
@@ -248,9 +247,10 @@ impl RemoteStorage {
 
         segment.end_offset = end;
         let epochs = self.leader_epochs(&segment).await?;
-        let within = &epochs[epochs
+        let epoch_at_start = epochs
             .partition_point(|(_, offset)| *offset <= start)
-            .saturating_sub(1)..];
+            .saturating_sub(1);
+        let within = &epochs[epoch_at_start..];
         segment.leader_epochs = within
             .iter()
             .filter(|(_, offset)| *offset <= end)
@@ -409,6 +409,7 @@ impl RemoteStorage {
             let index = &index[..index.partition_point(|txn| txn.last_offset < end)];
             found.extend_from_slice(index);
 
+            // Stop once every transaction that began before `wanted.end` has ended.
             if index
                 .last()
                 .is_some_and(|txn| txn.last_stable_offset >= wanted.end)

@@ -263,6 +263,7 @@ impl RemoteStorage {
         }))
     }
 
+    /// Returns a segment's parsed index from the cache, and downloads it if it is missing.
     async fn cached_index<T: Clone + Send + Sync + 'static>(
         &self,
         segment: &SegmentMetadata,
@@ -371,6 +372,8 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
+    /// Reads verified batches from `offset` on, below `upper_offset`, and reads ahead for
+    /// sequential readers. Returns `None` if no batch ends at or after `offset`.
     async fn read(
         &mut self,
         offset: i64,
@@ -410,17 +413,16 @@ impl Reader<'_> {
             }));
         }
 
-        let in_a_row =
+        let sequential_bytes =
             track_sequential_read(&self.opened, offset, end.next_offset, records.len() as u64)
                 .unwrap_or(0);
-        let ahead = end.position
-            ..end.position
-                + self
-                    .storage
-                    .0
-                    .config
-                    .read_ahead
-                    .min(READ_AHEAD_FACTOR * in_a_row);
+        let ahead_bytes = self
+            .storage
+            .0
+            .config
+            .read_ahead
+            .min(READ_AHEAD_FACTOR * sequential_bytes);
+        let ahead = end.position..end.position + ahead_bytes;
 
         let is_near_end = ahead.end >= self.segment.size_bytes;
         self.storage.read_ahead(&self.opened, ahead);

@@ -215,6 +215,7 @@ impl Encoder {
             ));
         }
 
+        // Keep the transactions that are aborted after the segment. Its own index has the others.
         data.aborted.retain(|txn| {
             txn.first_offset <= segment.end_offset && txn.last_offset > segment.end_offset
         });
@@ -334,6 +335,7 @@ impl Encoder {
         Ok(stored.freeze())
     }
 
+    /// Returns the manifest, and the index files as they are stored, in the order of `IndexType`.
     fn finish(self) -> Result<(Manifest, [Bytes; 5]), RemoteError> {
         let Encoder {
             segment,
