@@ -64,6 +64,7 @@ async fn run_cleanup_round(
     tiering: &Tiering,
     swept: &mut BTreeSet<Uuid>,
 ) -> Result<Option<i64>, TieringError> {
+    // The name and partitions of each topic that has a segment list but is not in the metadata.
     let mut listed: BTreeMap<Uuid, (String, Vec<Key>)> = BTreeMap::new();
     let image = tiering.replicas.image();
     tiering.tier.lists.each(&mut |key, list| {
@@ -94,7 +95,7 @@ async fn run_cleanup_round(
             .saturating_mul(INTERVALS_FOR_LEADER)
     };
 
-    let mut times = Vec::<i64>::new();
+    let mut next_due_times = Vec::<i64>::new();
     let mut outcome = Ok(());
     for (&topic_id, topic) in &noted {
         let due_ms = topic
@@ -103,23 +104,25 @@ async fn run_cleanup_round(
             .saturating_add(delay_ms);
 
         // Schedule a second sweep, because an in-flight upload can complete after the first.
-        let last_ms = due_ms.saturating_add(config.long("remote.log.sweep.interval.ms"));
+        let final_sweep_ms = due_ms.saturating_add(config.long("remote.log.sweep.interval.ms"));
         let now_ms = tiering.clock.now_ms();
-        times.extend([due_ms, last_ms].into_iter().find(|&ms| ms > now_ms));
-        if now_ms < due_ms || (now_ms < last_ms && swept.contains(&topic_id)) {
+        next_due_times.extend([due_ms, final_sweep_ms].into_iter().find(|&ms| ms > now_ms));
+        if now_ms < due_ms || (now_ms < final_sweep_ms && swept.contains(&topic_id)) {
             continue;
         }
 
         let partitions = listed.remove(&topic_id).unwrap_or_default().1;
         match delete(tiering, topic_id, &topic.name, &partitions).await {
-            Ok(()) if now_ms >= last_ms => tiering.record_deleted_topic(topic_id, None).await?,
+            Ok(()) if now_ms >= final_sweep_ms => {
+                tiering.record_deleted_topic(topic_id, None).await?
+            }
             Ok(()) => drop(swept.insert(topic_id)),
             failed => outcome = failed,
         }
     }
 
     tiering.tier.forget_counters(&tiering.replicas.image());
-    outcome.map(|()| times.into_iter().min())
+    outcome.map(|()| next_due_times.into_iter().min())
 }
 
 /// Records deleted topics in `__remote_log_owner`, removes restored ones, and returns the entries.
@@ -175,6 +178,8 @@ fn exists(tiering: &Tiering, topic_id: Uuid) -> bool {
         .is_some()
 }
 
+/// Deletes a topic's listed segments, its other objects and its log starts, as long as the topic
+/// stays deleted.
 async fn delete(
     tiering: &Tiering,
     topic_id: Uuid,

@@ -433,6 +433,8 @@ impl InternalTopics {
         Ok(results.collect())
     }
 
+    /// Fetches from another broker, and returns a result for each cursor. All cursors must have the
+    /// same leader, because a single request goes to the leader of the first.
     async fn fetch_remote(
         &self,
         topic: &TopicImage,
@@ -474,11 +476,10 @@ impl InternalTopics {
                 .find(|partition| partition.partition_index == cursor.partition);
             let data = data.ok_or(ErrorCode::ThrottlingQuotaExceeded)?;
 
+            let has_diverged = data.diverging_epoch.end_offset >= 0;
+            let has_log_start_advanced = data.log_start_offset > cursor.start_offset;
             match ErrorCode::from_code(data.error_code) {
-                ErrorCode::None
-                    if data.diverging_epoch.end_offset >= 0
-                        || data.log_start_offset > cursor.start_offset =>
-                {
+                ErrorCode::None if has_diverged || has_log_start_advanced => {
                     Ok(FetchResult::Truncated)
                 }
                 ErrorCode::None => {
@@ -489,9 +490,10 @@ impl InternalTopics {
                         .cloned()
                         .unwrap_or_default();
 
-                    // With several partitions, the others may have filled the response.
+                    // No records below the high watermark means a slow disk, not the end of the
+                    // log. With several partitions, the others may have filled the response.
                     if !waits && cursors.len() == 1 {
-                        check_not_withheld(&bytes, cursor, data.high_watermark)?;
+                        fail_if_empty_before_end(&bytes, cursor, data.high_watermark)?;
                     }
 
                     Ok(FetchResult::Records {
@@ -508,7 +510,11 @@ impl InternalTopics {
 }
 
 /// Fails for the empty response of a slow or stalled disk, which looks like the end of the log.
-fn check_not_withheld(bytes: &[u8], cursor: &Cursor, high_watermark: i64) -> Result<(), ErrorCode> {
+fn fail_if_empty_before_end(
+    bytes: &[u8],
+    cursor: &Cursor,
+    high_watermark: i64,
+) -> Result<(), ErrorCode> {
     if bytes.is_empty() && cursor.next_offset < high_watermark {
         Err(ErrorCode::RequestTimedOut)
     } else {
@@ -629,7 +635,8 @@ mod tests {
 
     #[test]
     fn an_empty_response_is_the_end_only_at_the_high_watermark() {
-        let check = |bytes: &[u8], offset| check_not_withheld(bytes, &Cursor::new(0, offset), 5);
+        let check =
+            |bytes: &[u8], offset| fail_if_empty_before_end(bytes, &Cursor::new(0, offset), 5);
         assert_eq!(
             [check(b"", 4), check(b"", 5), check(b"batch", 4)],
             [Err(ErrorCode::RequestTimedOut), Ok(()), Ok(())]

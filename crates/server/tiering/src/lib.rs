@@ -197,7 +197,8 @@ impl Tiering {
         tasks.spawn(boxed(ownership::renew_while_idle(Arc::clone(&self))));
 
         let mut next_round = Instant::now() + self.interval();
-        let mut late = BTreeSet::new();
+        // The partitions whose replica lags behind the metadata. The next round tries them again.
+        let mut unsettled = BTreeSet::new();
         self.tier.updates.wake_all();
 
         loop {
@@ -219,11 +220,11 @@ impl Tiering {
                     .lock()
                     .values()
                     .for_each(|(replica, _)| replica.wake_if_changed());
-                names.append(&mut late);
+                names.append(&mut unsettled);
                 next_round = Instant::now() + self.interval();
             }
 
-            late.extend(
+            unsettled.extend(
                 names
                     .into_iter()
                     .filter(|name| !self.reconcile_task(name, &mut tasks)),

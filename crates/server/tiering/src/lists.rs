@@ -217,6 +217,8 @@ impl Shard {
         lists.clear();
     }
 
+    /// Applies fetched batches to the shard's lists. Once the shard is ready, wakes the tasks of
+    /// the partitions whose lists have changed.
     fn apply(
         &self,
         tiering: &Tiering,
@@ -359,11 +361,11 @@ pub(super) async fn follow_metadata_topic(tiering: Arc<Tiering>) {
         readers.shutdown().await;
 
         let mut shards = lists.shards.borrow().clone();
-        if shards.first().map(|shard| (shard.topic_id, shards.len()))
-            != topic
-                .as_ref()
-                .map(|topic| (topic.id, topic.partition_count()))
-        {
+        let followed = shards.first().map(|shard| (shard.topic_id, shards.len()));
+        let current = topic
+            .as_ref()
+            .map(|topic| (topic.id, topic.partition_count()));
+        if followed != current {
             if !shards.is_empty() {
                 tracing::warn!(
                     "{METADATA_TOPIC} was deleted or has more partitions; leaders will list their \
@@ -478,6 +480,8 @@ async fn read(tiering: Arc<Tiering>, topic: Arc<TopicImage>, shards: Vec<Arc<Sha
     }
 }
 
+/// Fetches once for `shards`, which have the same leader. Applies all results, and returns the
+/// first error.
 async fn read_once(
     tiering: &Tiering,
     topics: &InternalTopics,

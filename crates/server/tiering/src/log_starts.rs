@@ -98,9 +98,12 @@ impl Tiering {
         let mut stored = queue.stored.lock().await;
         queue.waiting.lock().remove(&key);
 
+        // Another partition's batch may have stored this log start during the wait for the lock.
         if stored
             .get(&key)
-            .is_some_and(|known| known.0 >= epoch && known.1 >= offset)
+            .is_some_and(|&(stored_epoch, stored_offset)| {
+                stored_epoch >= epoch && stored_offset >= offset
+            })
         {
             return Ok(());
         }

@@ -38,6 +38,8 @@ pub(super) async fn run(tiering: Arc<Tiering>) {
     }
 }
 
+/// Deletes the obsolete prefix of partition `index`, if this broker leads it and the prefix is long
+/// enough.
 async fn delete_obsolete_records(tiering: &Arc<Tiering>, index: i32) -> Result<(), TieringError> {
     let Some(partition) = tiering
         .replicas
@@ -68,11 +70,11 @@ async fn delete_obsolete_records(tiering: &Arc<Tiering>, index: i32) -> Result<(
         .limits
         .on_disk(move || find_obsolete_records(&this, &log, end))
         .await?;
-    let states = [CopyStarted, CopyFinished, DeleteStarted, DeleteFinished];
 
-    if first_needed - start - ((states.len() * last_deleted.len()) as i64)
-        < min_obsolete.max((end - start) / 3)
-    {
+    // Each of `last_deleted` is written again below, with one record per state.
+    let states = [CopyStarted, CopyFinished, DeleteStarted, DeleteFinished];
+    let rewritten = (states.len() * last_deleted.len()) as i64;
+    if first_needed - start - rewritten < min_obsolete.max((end - start) / 3) {
         return Ok(());
     }
 

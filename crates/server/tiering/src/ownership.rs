@@ -261,6 +261,8 @@ impl Tiering {
         result
     }
 
+    /// Fails if the store's marker is another cluster's, unless a takeover is requested. With
+    /// `claims`, also writes or renews the marker. After each write the loop reads it again.
     async fn check_marker(&self, state: &mut State, claims: bool) -> Result<(), TieringError> {
         let ownership = &self.ownership;
         if state.notes.store_id.is_none() {
@@ -315,6 +317,7 @@ impl Tiering {
                     self.note(state, OwnerRecord::from_store_id(marker.store_id, new_id()))
                         .await?
                 }
+                // A broker of this cluster has written the marker since the first read.
                 (OwnerStatus::Ours, _) if has_changed => {
                     state.unwritten = None;
                     state.renewed_at = Some(Instant::now());
@@ -327,6 +330,7 @@ impl Tiering {
                 {
                     return Ok(());
                 }
+                // An earlier write that seemed to fail has succeeded.
                 (OwnerStatus::Ours, MarkerState::Marker(marker))
                     if state.unwritten == Some(marker.token) =>
                 {

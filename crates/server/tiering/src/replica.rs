@@ -166,12 +166,14 @@ impl Role {
     }
 }
 
+/// Runs a replica's tiering rounds. A change of its role cancels the current round.
 pub(super) async fn run(tiering: Arc<Tiering>, replica: Arc<Replica>) {
     let mut memory = TaskState::default();
     let partition = &*replica.partition;
     loop {
         let role = Role::from_metadata(&tiering, partition);
-        if memory.role.replace(role) != Some(role) {
+        let previous_role = memory.role.replace(role);
+        if previous_role != Some(role) {
             memory.failures = BTreeMap::new();
             memory.unannounced = None;
             memory.missing = Vec::new();
@@ -232,6 +234,8 @@ async fn wait_for_stable_offset(partition: &Partition, offset: Option<i64>) {
     }
 }
 
+/// Runs the steps of the replica's role once. A leader that still awaits its remote state runs only
+/// `Step::Inherit`.
 async fn run_round(tiering: &Tiering, replica: &Replica, role: Role, memory: &mut TaskState) {
     let partition = &replica.partition;
     let inherits = !partition.is_stalled() && partition.awaits_remote_state();
@@ -381,6 +385,8 @@ impl TieringRound<'_> {
         self.memory.unswept_since_ms = self.memory.unswept_since_ms.or(Some(self.now_ms()));
     }
 
+    /// Runs a step unless it is backing off after a failure, and updates the replica's reported
+    /// problem.
     async fn take(&mut self, step: Step) {
         let (count, retry_ms) = self
             .memory

@@ -106,10 +106,11 @@ impl Tiering {
                     .offset(topic, listed.partition, EARLIEST_TIMESTAMP)
             };
 
-            if segment
+            let has_later_epoch = segment
                 .leader_epochs
                 .last()
-                .is_some_and(|&(epoch, _)| epoch > leader_epoch)
+                .is_some_and(|&(epoch, _)| epoch > leader_epoch);
+            if has_later_epoch
                 || (!has_lost_notes
                     && own_start().await.map_err(waiting_error)? <= segment.end_offset)
             {
@@ -136,11 +137,11 @@ impl Tiering {
         let store = Store::new(self.storage().clone());
         let tails = cluster::tails_of_all_clusters(&store).await?;
         for (topic_id, partition) in logs::backed_up_partitions(&store).await? {
-            let counts = |name: &str| {
+            let is_checked = |name: &str| {
                 !is_tiered(image, name) && (has_lost_notes || !topic_name::is_internal(name))
             };
-            let known =
-                partition_in(image, topic_id, partition).filter(|(topic, _)| counts(&topic.name));
+            let known = partition_in(image, topic_id, partition)
+                .filter(|(topic, _)| is_checked(&topic.name));
             let Some((topic, leader_epoch)) = known else {
                 continue;
             };

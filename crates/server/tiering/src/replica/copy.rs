@@ -57,9 +57,10 @@ impl TieringRound<'_> {
             .history
             .local_log_start_offset
             .max(self.highest_remote_offset + 1);
-        let pending = &self.local[self
+        let first_pending = self
             .local
-            .partition_point(|segment| segment.next_offset <= first_offset)..];
+            .partition_point(|segment| segment.next_offset <= first_offset);
+        let pending = &self.local[first_pending..];
         let closed = || {
             pending
                 .iter()
@@ -180,12 +181,11 @@ impl TieringRound<'_> {
             ..
         } = segment;
 
-        if end_offset
-            >= self
-                .history
-                .local_log_start_offset
-                .max(self.highest_remote_offset + 1)
-        {
+        let next_upload_offset = self
+            .history
+            .local_log_start_offset
+            .max(self.highest_remote_offset + 1);
+        if end_offset >= next_upload_offset {
             return Err(format!(
                 "upload {id} of offsets {start_offset} to {end_offset} was not added to the remote \
                  segment list"
@@ -281,11 +281,11 @@ impl TieringRound<'_> {
         let spans = self
             .trusted(|view| view.spans_covering(offsets))?
             .unwrap_or_default();
-        let (found, outcome) = tiering.confirm(&spans).await;
+        let (confirmed_count, outcome) = tiering.confirm(&spans).await;
 
         // New replicas rebuild from the remote segment just before the local log, so it must be
         // complete.
-        if let Some(last) = spans[..found]
+        if let Some(last) = spans[..confirmed_count]
             .iter()
             .rfind(|span| span.end_offset == span.segment.end_offset)
         {
@@ -309,7 +309,7 @@ impl TieringRound<'_> {
                 "{}: {error}; its records are uploaded again",
                 self.replica.partition.topic_partition()
             );
-            self.memory.missing.push(spans[found].segment.id);
+            self.memory.missing.push(spans[confirmed_count].segment.id);
         }
 
         self.look()?;

@@ -30,6 +30,8 @@ fn with_repair_hint(error: impl Into<TieringError>) -> TieringError {
 }
 
 impl TieringRound<'_> {
+    /// Lets a new leader start serving. If its log may lack records that were uploaded, it
+    /// continues after those in the store.
     pub(super) async fn inherit(&mut self) -> Result<(), TieringError> {
         // The published image lags the partition. Its update will wake this task.
         let Some(leader_epoch) = self.role.leader_epoch else {
@@ -39,7 +41,8 @@ impl TieringRound<'_> {
         let tiering = self.tiering;
         let partition = Arc::clone(&self.replica.partition);
         let may_lack_log_tail = if partition.may_lack_log_tail() {
-            self.read_list().await.map(|()| true)?
+            self.read_list().await?;
+            true
         } else {
             self.check_end(leader_epoch).await?
         };
@@ -143,11 +146,12 @@ impl TieringRound<'_> {
                 view.list.deletion_end_offset(),
             )
         })?;
-        let goes_on = |last: &SegmentMetadata| {
+        let continues_log = |last: &SegmentMetadata| {
             last.end_offset >= end
                 && last.leader_epochs.last().map(|&(epoch, _)| epoch) >= own_epoch
         };
-        let is_short = deletion_end_offset > end || last.is_some_and(|(_, last)| goes_on(&last));
+        let is_short =
+            deletion_end_offset > end || last.is_some_and(|(_, last)| continues_log(&last));
 
         if is_short {
             let log = Arc::clone(&self.log);
@@ -214,6 +218,8 @@ impl TieringRound<'_> {
         unreadable.map_or(Ok((unlisted, starts)), |error| Err(with_repair_hint(error)))
     }
 
+    /// Returns where a leader that may have lost records continues, according to the segment list,
+    /// the `unlisted` segments in the store, and the stored log starts.
     async fn remote_log_state(
         &self,
         leader_epoch: i32,
@@ -393,11 +399,7 @@ impl TieringRound<'_> {
         };
 
         let spans = view.spans_covering(first..end).ok_or_else(lack)?;
-        self.tiering
-            .confirm(&spans)
-            .await
-            .1
-            .map_err(TieringError::from)
-            .map(|()| true)
+        let (_, outcome) = self.tiering.confirm(&spans).await;
+        outcome.map_err(TieringError::from).map(|()| true)
     }
 }

@@ -149,13 +149,13 @@ impl TieringRound<'_> {
         }
 
         let start = self.history.log_start_offset;
-        let passed = segments.partition_point(|segment| segment.end_offset < start);
-        if passed > 0 && self.role.is_tiered {
+        let below_start = segments.partition_point(|segment| segment.end_offset < start);
+        if below_start > 0 && self.role.is_tiered {
             // Store the log start offset first. Once the segments are deleted, nothing else records
             // it.
             self.store_log_start(start).await?;
-        } else if passed > 0 {
-            segments.truncate(passed);
+        } else if below_start > 0 {
+            segments.truncate(below_start);
         } else {
             self.check_no_replica_is_draining().await?;
         }
@@ -328,11 +328,11 @@ impl TieringRound<'_> {
             .now_ms()
             .saturating_sub_unsigned(tiering.setting("remote.log.delete.delay.ms"));
         let mut leftovers = Vec::new();
-        let mut some_wait = false;
+        let mut needs_another_sweep = false;
 
         for listed in unlisted {
             if has_holes || listed.modified_ms > oldest_kept_ms {
-                some_wait = true;
+                needs_another_sweep = true;
                 continue;
             }
 
@@ -357,7 +357,7 @@ impl TieringRound<'_> {
                 Some(Err(_)) => listed.start_offset < self.history.log_start_offset,
                 None => true,
             };
-            some_wait |= !is_leftover;
+            needs_another_sweep |= !is_leftover;
             leftovers.extend(is_leftover.then_some(listed));
         }
 
@@ -370,9 +370,9 @@ impl TieringRound<'_> {
             .await?;
 
         // The last upload may have been abandoned just now, so sweep once more.
-        some_wait |= std::mem::replace(&mut self.memory.swept_uploads, abandoned_uploads)
-            != abandoned_uploads;
-        self.memory.unswept_since_ms = some_wait.then(|| self.now_ms());
+        needs_another_sweep |= self.memory.swept_uploads != abandoned_uploads;
+        self.memory.swept_uploads = abandoned_uploads;
+        self.memory.unswept_since_ms = needs_another_sweep.then(|| self.now_ms());
         self.memory.swept_as = Some(self.role);
         self.schedule_round_in(0);
         Ok(())

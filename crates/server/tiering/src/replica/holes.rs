@@ -13,6 +13,7 @@ use super::{MAX_SEARCHES, TieringRound};
 use crate::{MAX_SEGMENTS_PER_BATCH, TieringError};
 
 impl TieringRound<'_> {
+    /// Fills the holes in the segment list with segments from the store. Fails if a hole remains.
     pub(super) async fn repair_list(&mut self) -> Result<(), TieringError> {
         if self.trusted(|view| view.holes().is_empty())? {
             return self.check_local_gaps().await;
