@@ -65,12 +65,12 @@ pub(crate) fn recover_and_verify(world: &mut World<'_>) -> Result<()> {
             return Err(Violation { invariant, detail }.into());
         }
 
-        let is_idle = world.tools.values().all(|(end, _)| end.is_some());
+        let have_tools_ended = world.tools.values().all(|(end, _)| end.is_some());
         let image = world.checker.image();
         if let Some(topic) = TOPICS
             .iter()
             .find(|topic| image.topics.topic(topic.name).is_none())
-            && is_idle
+            && have_tools_ended
             && active_machines(world)
                 .iter()
                 .all(|&index| world.machines[index].is_ready())
@@ -78,7 +78,7 @@ pub(crate) fn recover_and_verify(world: &mut World<'_>) -> Result<()> {
             world.create(topic)?;
         }
 
-        if is_idle
+        if have_tools_ended
             && active_machines(world)
                 .iter()
                 .all(|&index| world.machines[index].is_ready())
@@ -171,6 +171,7 @@ fn retire_duplicate_nodes(world: &mut World<'_>) {
     }
 }
 
+/// Returns the first reason why the cluster has not converged, or `None` if it has.
 pub(crate) fn why_not_converged(world: &World<'_>) -> Option<String> {
     let image = world.checker.image();
     for machine in world.machines.iter().filter(|machine| !machine.is_retired) {
@@ -215,7 +216,7 @@ pub(crate) fn why_not_converged(world: &World<'_>) -> Option<String> {
         return Some(format!("a tool has not ended: {output}"));
     }
 
-    let is_written = world
+    let has_writer = world
         .clients
         .iter()
         .any(|client| client.role == Role::Writer);
@@ -223,7 +224,7 @@ pub(crate) fn why_not_converged(world: &World<'_>) -> Option<String> {
         if image.topics.topic(topic.name).is_none() {
             return Some(format!("the topic {} cannot be created", topic.name));
         }
-        if is_written
+        if has_writer
             && is_written_by_writer(topic.name)
             && !world.checker.has_acknowledged(topic.name)
         {
@@ -231,10 +232,10 @@ pub(crate) fn why_not_converged(world: &World<'_>) -> Option<String> {
         }
     }
 
-    let is_shared = world
+    let has_sharer = world
         .clients
         .iter()
         .any(|client| client.role == Role::Sharer);
-    (is_shared && !world.checker.has_share_progress())
+    (has_sharer && !world.checker.has_share_progress())
         .then(|| "the share group accepts nothing".to_owned())
 }

@@ -70,7 +70,7 @@ impl World<'_> {
             return Ok(false);
         };
 
-        let with = |extension| {
+        let files_with = |extension| {
             list_dir(&directory)
                 .into_iter()
                 .filter(move |path| has_extension(path, &[extension]))
@@ -81,7 +81,7 @@ impl World<'_> {
             _ if part.is_segment() && self.damaged_segment(key).is_some() => Vec::new(),
             // Recovery reads the newest segments.
             _ if part.is_segment() && is_unreadable && machine.life.is_none() => {
-                with("log").rev().take(2).collect()
+                files_with("log").rev().take(2).collect()
             }
             FileKind::Segment | FileKind::CoordinatorSegment => {
                 closed_segment_files(&directory, &["log"])
@@ -89,7 +89,7 @@ impl World<'_> {
             FileKind::Index => {
                 closed_segment_files(&directory, &["index", "timeindex", "txnindex"])
             }
-            FileKind::ProducerSnapshot => with("snapshot").next_back().into_iter().collect(),
+            FileKind::ProducerSnapshot => files_with("snapshot").next_back().into_iter().collect(),
             FileKind::Checkpoint => {
                 let all = list_dir(&directory)
                     .into_iter()
@@ -100,7 +100,7 @@ impl World<'_> {
             FileKind::Metadata => closed_segment_files(&directory, &["log"])
                 .pop()
                 .into_iter()
-                .chain(with("checkpoint").next_back())
+                .chain(files_with("checkpoint").next_back())
                 .collect(),
         };
 
@@ -109,10 +109,11 @@ impl World<'_> {
                 && machine.damage.iter().all(|damage| damage.path != *path)
         });
 
-        let log: Vec<u8> = with("log")
+        let log: Vec<u8> = files_with("log")
             .flat_map(|path| std::fs::read(path).unwrap_or_default())
             .collect();
-        for _ in 0..if files.is_empty() { 0 } else { ATTEMPTS } {
+        let attempts = if files.is_empty() { 0 } else { ATTEMPTS };
+        for _ in 0..attempts {
             let path = pick(&mut self.random, &files);
             let damage = if is_unreadable {
                 self.add_bad_block(part, key, path)?

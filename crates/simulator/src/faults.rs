@@ -269,6 +269,7 @@ impl FaultRound {
             .unwrap_or_else(|| pick(&mut world.random, &all))
     }
 
+    /// Injects a fault, usually at the round's victim.
     pub(crate) fn inject(&mut self, world: &mut World<'_>, fault: Fault) -> Result<()> {
         let mut index = if world.random.one_in(4) {
             self.pick_machine(world)
@@ -306,6 +307,7 @@ impl FaultRound {
             ),
         );
 
+        // The active machines in random order, with the target last.
         let mut everybody = active_machines(world);
         world.random.shuffle(&mut everybody);
         everybody.shared_sort_by_key(|&other| other == index);
@@ -333,6 +335,7 @@ impl FaultRound {
                     .try_for_each(|other| self.bring_down(world, Fault::Stop, other))?;
             }
             Fault::StopAll => {
+                // Stop the brokers before the nodes that are only controllers.
                 everybody.shared_sort_by_key(|&other| {
                     !world.plan.brokers.contains(&world.machines[other].node_id)
                 });
@@ -707,13 +710,13 @@ impl FaultRound {
 
         let machine_of = |id: &i32| find_registered_machine(&world.machines, &image, *id);
         let leader = machine_of(&state.leader);
-        let heir = state
+        let next_leader = state
             .replicas
             .iter()
             .find(|id| **id != state.leader && state.isr.contains(id))
             .and_then(machine_of);
         let hands_over = part != FileKind::Metadata && world.random.one_in(2);
-        let mut candidates: Vec<usize> = heir
+        let mut candidates: Vec<usize> = next_leader
             .filter(|_| hands_over)
             .into_iter()
             .chain([index])
@@ -953,7 +956,8 @@ impl FaultRound {
         let machine = &world.machines[index];
         let disk = machine.disks[place];
         let id = machine.id();
-        let is_whole = (1..machine.disks.len()).all(|place| machine.data_disks.contains(&place));
+        let lists_all_disks =
+            (1..machine.disks.len()).all(|place| machine.data_disks.contains(&place));
 
         // Raft cannot tolerate a voter losing its state, so only `replace_voter` may wipe one.
         let has_votes = place == 0 && world.plan.controllers.contains(&machine.node_id);
@@ -963,7 +967,7 @@ impl FaultRound {
             Fault::OldDisk => !has_votes && disk < self.old_disks.len(),
             _ => true,
         };
-        if !is_possible || !is_whole || !world.bad_disks(index).is_empty() {
+        if !is_possible || !lists_all_disks || !world.bad_disks(index).is_empty() {
             return Ok(());
         }
 
@@ -1044,6 +1048,8 @@ impl FaultRound {
         self.reverts.push(RevertAction::Connect(host, pairs));
     }
 
+    /// Stalls random connections of `host` or `client`: for good if they go silent, and otherwise
+    /// for up to 12 seconds.
     fn stall(&mut self, world: &mut World<'_>, fault: Fault, host: Host, client: usize) {
         let sender = if world.random.one_in(2) {
             host

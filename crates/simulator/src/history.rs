@@ -46,7 +46,7 @@ pub(crate) fn run_simulation(
 ) -> Result<()> {
     bootstrap(world)?;
     let mut old_disks = copy_disks(world)?;
-    let habits: Vec<_> = (0..world.random.below(4))
+    let background_faults: Vec<_> = (0..world.random.below(4))
         .map(|_| pick(&mut world.random, BACKGROUND_FAULTS))
         .collect();
     let answers_late = world.random.one_in(3);
@@ -106,9 +106,9 @@ pub(crate) fn run_simulation(
                 _ => {}
             }
 
-            for &habit in &habits {
+            for &background_fault in &background_faults {
                 if world.random.one_in(2) {
-                    round.inject(world, habit)?;
+                    round.inject(world, background_fault)?;
                     let pause_ns = world.random.below(SECOND);
                     world.run_for(pause_ns)?;
                 }
@@ -168,6 +168,7 @@ fn copy_disks(world: &World<'_>) -> Result<Vec<DiskImage>> {
         .collect()
 }
 
+/// Starts the planned cluster and its clients, and waits until it has converged.
 fn bootstrap(world: &mut World<'_>) -> Result<()> {
     world.log_event("plan", &format!("{:?}", world.plan));
     let mut hosts = [world.plan.brokers.clone(), world.plan.controllers.clone()].concat();

@@ -354,7 +354,7 @@ impl ClusterPlan {
                 "process.roles={}",
                 roles
                     .iter()
-                    .map(|role| role.1)
+                    .map(|&(_, role, ..)| role)
                     .collect::<Vec<_>>()
                     .join(",")
             ),

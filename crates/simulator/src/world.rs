@@ -588,6 +588,8 @@ impl<'a> World<'a> {
         })
     }
 
+    /// Runs at most one due action: a trigger, the start of a node or client, a store request, or
+    /// the end of a pause.
     fn run_due_actions(&mut self) -> Result<()> {
         let now_ns = self.kernel.now_ns;
         let is_due = |at_ns: Option<u64>| at_ns.is_some_and(|at_ns| at_ns <= now_ns);
@@ -739,13 +741,11 @@ impl<'a> World<'a> {
             } => {
                 let index = self.machine_of(process);
                 let node = index.and_then(|index| self.machines[index].node());
-                if self
-                    .checker
-                    .sent(node.as_ref(), connection, is_server, &bytes)?
-                {
-                    index.into_iter().for_each(|index| {
-                        self.on_activity_start(index, NodeActivity::Installation)
-                    });
+                let wants_snapshot =
+                    self.checker
+                        .sent(node.as_ref(), connection, is_server, &bytes)?;
+                if wants_snapshot && let Some(index) = index {
+                    self.on_activity_start(index, NodeActivity::Installation);
                 }
 
                 let machines = &self.machines;
@@ -879,10 +879,11 @@ impl<'a> World<'a> {
             "{}: {line}",
             who.unwrap_or_default()
         );
-        index
-            .filter(|_| line.contains(REBUILD_LOG_MESSAGE))
-            .into_iter()
-            .for_each(|index| self.on_activity_start(index, NodeActivity::Rebuild));
+        if let Some(index) = index
+            && line.contains(REBUILD_LOG_MESSAGE)
+        {
+            self.on_activity_start(index, NodeActivity::Rebuild);
+        }
 
         if line.contains("another cluster with the same id") {
             self.takeover = line
@@ -909,6 +910,8 @@ impl<'a> World<'a> {
         Ok(())
     }
 
+    /// Records an exit and schedules any restart. A node must have been asked to stop, or its last
+    /// line must name a cause that really applies.
     fn on_process_exit(&mut self, process: ProcessId, end: ProcessExit) -> Result<()> {
         require!(
             end != ProcessExit::Signal(Signal::SIGXCPU),
@@ -916,7 +919,7 @@ impl<'a> World<'a> {
             "a program loops without a system call"
         );
 
-        let again_ns = Some(self.kernel.now_ns + SECOND);
+        let restart_at_ns = Some(self.kernel.now_ns + SECOND);
         if let Some((tool, _)) = self.tools.get_mut(&process) {
             *tool = Some(end);
         } else if let Some(client) = self
@@ -925,7 +928,7 @@ impl<'a> World<'a> {
             .find(|client| client.process == Some(process))
         {
             client.process = None;
-            client.starts_at_ns = again_ns.filter(|_| end != ProcessExit::Exit(0));
+            client.starts_at_ns = restart_at_ns.filter(|_| end != ProcessExit::Exit(0));
         } else if let Some(index) = self.machine_of(process) {
             let has_twin = self
                 .machines
@@ -948,7 +951,7 @@ impl<'a> World<'a> {
             let needs_space = |&place: &usize| {
                 !life.is_ready || (place == 0 && self.plan.controllers.contains(&machine.node_id))
             };
-            let is_true = |cause: ExitCause| match cause {
+            let applies = |cause: ExitCause| match cause {
                 ExitCause::DiskFault => {
                     !life.failed_disks.is_empty() || life.filled_disks.iter().any(needs_space)
                 }
@@ -965,15 +968,15 @@ impl<'a> World<'a> {
                 ExitCause::WrongFormat => machine.is_misformatted,
             };
 
-            let is_named = EXIT_MESSAGES.iter().any(|&(words, cause)| {
-                is_true(cause)
+            let names_cause = EXIT_MESSAGES.iter().any(|&(words, cause)| {
+                applies(cause)
                     && life
                         .last_error
                         .to_lowercase()
                         .contains(&words.to_lowercase())
             });
 
-            let is_named = is_named
+            let names_cause = names_cause
                 || life
                     .damaged_metadata()
                     .any(|file| life.last_error.contains(file));
@@ -983,13 +986,13 @@ impl<'a> World<'a> {
                     ProcessExit::Exit(0) | ProcessExit::Signal(Signal::SIGTERM)
                 );
             require!(
-                was_asked || (end == ProcessExit::Exit(1) && is_named),
+                was_asked || (end == ProcessExit::Exit(1) && names_cause),
                 "nodes_end_for_a_named_cause",
                 "node {host}, {end:?}: {}",
                 life.last_error
             );
 
-            machine.starts_at_ns = again_ns.filter(|_| !life.is_stopping);
+            machine.starts_at_ns = restart_at_ns.filter(|_| !life.is_stopping);
             if !life.bad_disks.is_empty()
                 || life.had_damaged_metadata()
                 || has_twin

@@ -486,6 +486,7 @@ impl InvariantChecker {
                         key.1 == partition && (key.0 == topic_id || is_held(key, ledger))
                     });
 
+                    // Skip the batch unless exactly one partition matches.
                     if let [key] = named.map(|(key, _)| *key).collect::<Vec<_>>()[..] {
                         match base_offset {
                             Some(offset) => self.acknowledged(node, key, offset, &batch),
@@ -499,6 +500,7 @@ impl InvariantChecker {
         Ok(wants_snapshot)
     }
 
+    /// Checks that `node` had a valid reason to leave records out of a fetch response.
     fn check_fetch_omission(
         &mut self,
         node: &Node,
@@ -515,6 +517,7 @@ impl InvariantChecker {
             return Ok(());
         };
 
+        // Against an empty replica, `find_mismatch` finds a record that must exist in the range.
         match omission {
             FetchOmission::Skipped(offsets) => {
                 if let Some((offset, ..)) =
@@ -588,11 +591,13 @@ impl InvariantChecker {
         self.reports.add(role, report)
     }
 
+    /// Applies the metadata that `node` has reported as committed, and checks each partition
+    /// change.
     fn replay(&mut self, node: &Node, from: i64, high_watermark: i64) -> Result<()> {
         for (before, after) in self.metadata.committed(node, from, high_watermark)? {
             self.track_topic_configs(&after, false);
             self.elections.track_brokers(&before, &after);
-            let is_new = |id: &i32| {
+            let has_new_epoch = |id: &i32| {
                 after.cluster.broker(*id).map(|broker| broker.epoch)
                     != before.cluster.broker(*id).map(|broker| broker.epoch)
             };
@@ -602,7 +607,7 @@ impl InvariantChecker {
             let has_all_disks = |id: &i32| !self.unlisted.contains(id);
             let returned: Vec<i32> = self
                 .stopped_cleanly
-                .extract_if(.., is_new)
+                .extract_if(.., has_new_epoch)
                 .filter(has_all_disks)
                 .collect();
             if is_step_of_handover(&before, &after) {

@@ -36,10 +36,12 @@ fn text(bytes: Option<&bytes::Bytes>) -> String {
 }
 
 impl ClientReports {
+    /// Records a client's report for the later checks. Acknowledgement order is checked at once.
     pub(super) fn add(&mut self, role: Role, report: Report) -> Result<()> {
         match report {
             Report::Acknowledged { place, value } => {
                 self.served.insert((place.topic.clone(), place.partition));
+                // A writer's values have the form `NAME-NUMBER`, with ascending numbers.
                 if let Some((writer, number)) = value
                     .rsplit_once('-')
                     .filter(|_| place.topic == INPUT_TOPIC)
@@ -111,19 +113,20 @@ impl ClientReports {
     /// topics.
     pub(super) fn check_records(&mut self, ledgers: &[&ReferenceLog]) -> Result<()> {
         for (place, value, invariant) in std::mem::take(&mut self.unchecked) {
-            let has_it = |ledger: &&ReferenceLog| {
-                let is_it = |offset: i64, record: &Record| {
+            // A negative offset means that the broker no longer knew it, so any offset matches.
+            let has_record = |ledger: &&ReferenceLog| {
+                let is_reported = |offset: i64, record: &Record| {
                     (offset == place.offset || place.offset < 0)
                         && text(record.value.as_ref()) == value
                 };
                 ledger
                     .records
                     .range(place.offset..)
-                    .any(|(&offset, record)| is_it(offset, record))
+                    .any(|(&offset, record)| is_reported(offset, record))
                     || ledger
                         .lost
                         .iter()
-                        .any(|(offset, record)| is_it(*offset, record))
+                        .any(|(offset, record)| is_reported(*offset, record))
             };
 
             if !ledgers
@@ -131,7 +134,7 @@ impl ClientReports {
                 .filter(|ledger| {
                     (&ledger.topic, ledger.partition) == (&place.topic, place.partition)
                 })
-                .any(has_it)
+                .any(has_record)
             {
                 return Err(crate::violation::Violation {
                     invariant,
@@ -159,24 +162,25 @@ impl ClientReports {
 
     /// Checks the invariants that span partitions: transactions and group offsets.
     pub(super) fn check_groups(&self, ledgers: &[&ReferenceLog]) -> Result<()> {
-        let again = self
+        let read_again = self
             .read_again
             .iter()
             .find(|place| [INPUT_TOPIC, OUTPUT_TOPIC].contains(&&*place.topic));
         require!(
-            again.is_none(),
+            read_again.is_none(),
             "committed_offsets_stay",
-            "the readers got {again:?} again"
+            "the readers got {read_again:?} again"
         );
 
-        let again = self.shares.acquired_again;
+        let acquired_again = self.shares.acquired_again;
         require!(
-            again.is_none(),
+            acquired_again.is_none(),
             "accepted_records_stay_accepted",
-            "the share group gets {again:?} of {INPUT_TOPIC} again"
+            "the share group gets {acquired_again:?} of {INPUT_TOPIC} again"
         );
 
-        let mut shown: BTreeMap<String, usize> = BTreeMap::new();
+        // A transaction's records have its name as their key, so these are also its record counts.
+        let mut visible_by_key: BTreeMap<String, usize> = BTreeMap::new();
         for ledger in ledgers
             .iter()
             .filter(|ledger| [INPUT_TOPIC, OUTPUT_TOPIC].contains(&&*ledger.topic))
@@ -211,17 +215,19 @@ impl ClientReports {
                 "exactly_once",
                 "{topic}-{partition} has the record at {duplicate:?} twice"
             );
-            visible
-                .values()
-                .for_each(|record| *shown.entry(text(record.key.as_ref())).or_default() += 1);
+
+            for record in visible.values() {
+                *visible_by_key.entry(text(record.key.as_ref())).or_default() += 1;
+            }
         }
 
-        for (name, &records) in &self.transactions {
-            let shown = shown.get(name).copied().unwrap_or(0);
+        // A committed transaction must show all its records, and an aborted one none.
+        for (name, &expected) in &self.transactions {
+            let shown = visible_by_key.get(name).copied().unwrap_or(0);
             require!(
-                shown == records,
+                shown == expected,
                 "transactions_are_atomic",
-                "{name} shows {shown} records, not {records}"
+                "{name} shows {shown} records, not {expected}"
             );
         }
 

@@ -38,6 +38,7 @@ pub(super) struct Session {
 }
 
 impl Session {
+    /// Applies a fetch and its response to the session, and returns what the response left out.
     pub(super) fn follow(
         &mut self,
         request: &FetchRequest,
@@ -45,9 +46,8 @@ impl Session {
         is_on_hung_disk: impl Fn((Uuid, i32)) -> bool,
     ) -> Vec<((Uuid, i32), FetchOmission)> {
         let is_full = FULL_FETCH_EPOCHS.contains(&request.session_epoch);
-        if response.error_code != 0
-            || !(is_full || self.next == Some((request.session_id, request.session_epoch)))
-        {
+        let is_tracked = is_full || self.next == Some((request.session_id, request.session_epoch));
+        if response.error_code != 0 || !is_tracked {
             *self = Session::default();
             return Vec::new();
         }

@@ -95,6 +95,7 @@ pub(super) struct TrafficDecoder {
 }
 
 impl TrafficDecoder {
+    /// Buffers the bytes that one side of a connection has sent, and decodes each complete frame.
     pub(super) fn sent(
         &mut self,
         id: SocketId,

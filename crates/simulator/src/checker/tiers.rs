@@ -536,13 +536,13 @@ impl InvariantChecker {
                 )));
             }
 
-            let copies = image
+            let is_copy_enabled = image
                 .configs
                 .value(&ConfigResource::topic(&**topic), "remote.log.copy.disable")
                 != Some("true");
             let leader = nodes
                 .iter()
-                .find(|node| node.id == partition.leader && copies);
+                .find(|node| node.id == partition.leader && is_copy_enabled);
 
             if let Some(offset) = leader.and_then(|leader| {
                 ledger.first_missing_remote_offset(0..self.base_offsets(leader, key).pop()?)

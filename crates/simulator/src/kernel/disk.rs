@@ -389,9 +389,10 @@ impl Disk {
         self.persist_dir_changes(|_| random.below(4) < names_kept_of_4);
 
         let mut image = DiskImage::default();
-        let mut open = vec![(PathBuf::new(), 0)];
+        // Walk the tree from the root, which is inode 0.
+        let mut to_visit = vec![(PathBuf::new(), 0)];
         let mut bad_blocks = Vec::new();
-        while let Some((path, inode)) = open.pop() {
+        while let Some((path, inode)) = to_visit.pop() {
             bad_blocks.extend(
                 self.bad_blocks_of(inode)
                     .map(|block| (self.root.join(&path), Rc::clone(block))),
@@ -399,7 +400,7 @@ impl Disk {
 
             let content = match &self.nodes[inode].content {
                 Content::Directory(names) => {
-                    open.extend(names.iter().map(|(name, &inode)| (path.join(name), inode)));
+                    to_visit.extend(names.iter().map(|(name, &inode)| (path.join(name), inode)));
                     None
                 }
                 Content::File {

@@ -42,6 +42,7 @@ pub(super) async fn copy(task: &ClientTask, number: u8) -> Result<()> {
         let name = format!("{}-{attempt}", task.name);
         producer.begin_transaction()?;
 
+        // `Ok(false)` is a deliberate abort.
         let outcome = match write(&producer, &consumer, &records, &name).await? {
             Ok(()) if random.one_in(8) => Ok(false),
             Ok(()) => producer.commit_transaction().await.map(|()| true),

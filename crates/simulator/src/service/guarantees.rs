@@ -115,6 +115,7 @@ impl<'a> ClusterHealth<'a> {
         }
     }
 
+    /// Returns the operations to probe now, of those that pass `is_due`.
     pub(super) fn due_probe_targets(
         &self,
         remote_reads: &BTreeMap<PartitionKey, Range<i64>>,
@@ -188,6 +189,7 @@ impl<'a> ClusterHealth<'a> {
         due_probe_targets
     }
 
+    /// Decides which of a partition's `duties` are probed, and which of those must succeed.
     fn targets_of(
         &self,
         name: &str,
@@ -210,33 +212,34 @@ impl<'a> ClusterHealth<'a> {
         // A replica outside the ISR may need the store to catch up, and so may a repair.
         let lacks_store =
             self.world.checker.was_tiered(key) && !self.is_store_available(has_quorum);
-        let able = if lacks_store {
+        let eligible_replicas = if lacks_store {
             &partition.isr[..]
         } else {
             &partition.replicas[..]
         };
-        let has_enough = able.iter().filter(|id| is_healthy(id)).count()
+        let has_enough = eligible_replicas.iter().filter(|id| is_healthy(id)).count()
             >= MIN_INSYNC_REPLICAS.min(partition.replicas.len());
 
-        let is_whole = self
-            .world
-            .damaged_segment(key)
-            .is_none_or(|(index, damage)| {
-                let is_source =
-                    |other: usize| self.is_healthy_for(&self.world.machines[other], name);
-                !lacks_store
-                    && self.world.can_repair(index, damage, |other| {
-                        is_source(other) && partition.isr.contains(&self.world.machines[other].id())
-                    })
-            });
+        let is_intact_or_repairable =
+            self.world
+                .damaged_segment(key)
+                .is_none_or(|(index, damage)| {
+                    let is_source =
+                        |other: usize| self.is_healthy_for(&self.world.machines[other], name);
+                    !lacks_store
+                        && self.world.can_repair(index, damage, |other| {
+                            is_source(other)
+                                && partition.isr.contains(&self.world.machines[other].id())
+                        })
+                });
 
-        let serves = has_quorum && finds_leader && has_enough && is_whole;
+        let serves = has_quorum && finds_leader && has_enough && is_intact_or_repairable;
 
         // A coordinator that has loaded its groups can serve reads without any other node.
         let life = leader
             .and_then(|machine| machine.life.as_ref())
             .filter(|_| leads_soundly);
-        let then = life.and_then(|life| {
+        let at_convergence = life.and_then(|life| {
             life.converged_image
                 .as_ref()?
                 .topics
@@ -244,9 +247,9 @@ impl<'a> ClusterHealth<'a> {
                 .partition(key.1)
         });
 
-        let has_loaded =
-            is_whole && then.is_some_and(|then| then.leader_epoch == partition.leader_epoch);
-        let debt = |duty: Guarantee| {
+        let has_loaded = is_intact_or_repairable
+            && at_convergence.is_some_and(|earlier| earlier.leader_epoch == partition.leader_epoch);
+        let to_target = |duty: Guarantee| {
             let must_succeed = serves
                 || (has_loaded
                     && matches!(
@@ -263,7 +266,7 @@ impl<'a> ClusterHealth<'a> {
             })
         };
 
-        duties.into_iter().filter_map(debt).collect()
+        duties.into_iter().filter_map(to_target).collect()
     }
 
     /// Returns whether the object store is healthy and owned, and its metadata topics must be

@@ -57,20 +57,19 @@ pub(crate) fn probe_availability(
             ClusterHealth::new(world, suspects).due_probe_targets(&remote_reads, is_due);
         let owed: BTreeSet<&Guarantee> = due_probe_targets
             .iter()
-            .filter(|debt| debt.must_succeed)
-            .map(|debt| &debt.duty)
+            .filter(|target| target.must_succeed)
+            .map(|target| &target.duty)
             .collect_set();
         owed_since.retain(|duty, _| owed.contains(duty));
 
         for duty in owed {
             let waited_ns = now_ns - *owed_since.entry(duty.clone()).or_insert(now_ns);
-            if waited_ns
-                > if matches!(duty, Guarantee::Answer(..)) {
-                    RESPONSE_TIMEOUT_NS
-                } else {
-                    AVAILABILITY_TIMEOUT_NS
-                }
-            {
+            let timeout_ns = if matches!(duty, Guarantee::Answer(..)) {
+                RESPONSE_TIMEOUT_NS
+            } else {
+                AVAILABILITY_TIMEOUT_NS
+            };
+            if waited_ns > timeout_ns {
                 // Report data loss first, since it is the likelier root cause.
                 world.checker.check_suspected_violations()?;
                 let detail = format!(
@@ -96,10 +95,11 @@ pub(crate) fn probe_availability(
         probes.send(world, &due_probe_targets)?;
         world.run_for(100 * MILLISECOND)?;
 
+        // An operation that may fail is done after one attempt.
         let tried = due_probe_targets
             .iter()
-            .filter(|debt| !debt.must_succeed && probes.has_failed(&debt.duty))
-            .map(|debt| debt.duty.clone());
+            .filter(|target| !target.must_succeed && probes.has_failed(&target.duty))
+            .map(|target| target.duty.clone());
         for duty in tried
             .collect::<Vec<_>>()
             .into_iter()

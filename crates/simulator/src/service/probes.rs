@@ -90,7 +90,7 @@ impl Probes {
             duty, target_node, ..
         } in due_probe_targets
             .iter()
-            .filter(|debt| !asked.contains(&debt.duty))
+            .filter(|target| !asked.contains(&target.duty))
         {
             let has_rested = self
                 .failures

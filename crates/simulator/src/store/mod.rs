@@ -146,7 +146,7 @@ impl Store {
             let store_fault = possible
                 .find(|illness| self.random.one_in(illness.one_in))
                 .map(|illness| illness.store_fault);
-            let most_ns = if store_fault == Some(StoreFault::Slow) {
+            let max_delay_ns = if store_fault == Some(StoreFault::Slow) {
                 pick(&mut self.random, &[1, 4, 20]) * SECOND
             } else {
                 self.max_latency_ns
@@ -160,7 +160,7 @@ impl Store {
             };
 
             self.pending.push(PendingRequest {
-                due_ns: now_ns + self.random.below(most_ns),
+                due_ns: now_ns + self.random.below(max_delay_ns),
                 socket,
                 request,
                 exchange,

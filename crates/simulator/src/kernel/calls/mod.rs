@@ -61,6 +61,7 @@ struct Syscall<'a> {
 }
 
 impl Kernel {
+    /// Runs or continues the system call of thread `index`, and sets what the thread does next.
     pub(super) fn handle_call(
         &mut self,
         id: ProcessId,
@@ -168,6 +169,7 @@ impl Syscall<'_> {
             libc::SYS_recvfrom => self.receive(d as i32 & libc::MSG_PEEK != 0),
             libc::SYS_sendfile => self.send_file(),
             libc::SYS_sendmsg => {
+                // `msg_iov` and `msg_iovlen` are at byte 16 of `struct msghdr`.
                 let (address, count) = self.tracee.read_pair(b + 16)?;
                 self.write(&self.tracee.read_iovecs(address, count)?, None)
             }
