@@ -100,6 +100,7 @@ impl Case {
             .map_err(|reason| format!("the case '{name}': {reason}"))
     }
 
+    /// Parses a test, and returns one case for each combination of its `format` and `config` lists.
     fn expand_variants(name: String, json: &Json) -> Result<Vec<Case>, String> {
         let mut base = Case {
             name,
@@ -127,6 +128,7 @@ impl Case {
             return Err("the field 'statements' is missing".to_owned());
         }
 
+        // Only check that the field is a boolean.
         json.flag("enabled")?;
         base.reads_doubles = base
             .properties

@@ -149,6 +149,8 @@ fn matches_expected(expected: &Json, actual: &Value) -> bool {
     matches_at_depth(expected, actual, 0)
 }
 
+/// Compares a value with its expected JSON. `depth` is 1 only for the members of the outermost
+/// object, which is why an array adds 2.
 fn matches_at_depth(expected: &Json, actual: &Value, depth: usize) -> bool {
     match (expected, actual) {
         (Json::Null, Value::Null) => true,

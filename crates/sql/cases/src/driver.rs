@@ -82,16 +82,14 @@ impl Driver {
         for topic in self.driver.topics() {
             let records = self.driver.records(topic);
             let seen = self.seen.entry(topic.to_owned()).or_default();
+            let already_seen = std::mem::replace(seen, records.len());
             for RawRecord {
                 key,
                 value,
                 timestamp,
                 headers,
                 ..
-            } in records
-                .iter()
-                .skip(std::mem::replace(seen, records.len()))
-                .cloned()
+            } in records.iter().skip(already_seen).cloned()
             {
                 written.push((
                     topic.to_owned(),

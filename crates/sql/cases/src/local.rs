@@ -156,6 +156,8 @@ impl LocalCaseRun<'_> {
         Ok(())
     }
 
+    /// Runs each query on the case's inputs, and then on what was written earlier to its other
+    /// sources.
     fn queries(&mut self) -> Result<(), CaseError> {
         let mut inputs = Vec::new();
         for record in &self.case.inputs {

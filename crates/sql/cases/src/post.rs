@@ -52,6 +52,7 @@ pub(crate) fn check_post_conditions(
 
     for expected in post.list("topics")? {
         let name = expected.required("name")?;
+        // Numbers in a name are ignored, so several topics may match. One of them must pass.
         let namesakes = topics.iter().filter(|topic| {
             split_ignoring_numbers(&topic.layout.name) == split_ignoring_numbers(name)
         });

@@ -91,6 +91,7 @@ impl TestEnv {
                 .map(|record| record.topic.as_str())
         };
 
+        // A scratch engine that only learns the custom types, which later statements need to parse.
         let mut types = TestEnv::new()?;
         for piece in split(&case.statements.join("\n")) {
             // An invalid statement is reported later, when it is executed.

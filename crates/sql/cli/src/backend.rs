@@ -43,17 +43,17 @@ impl Backend {
         let is_of_file = service
             .as_ref()
             .is_some_and(|service| service.profile.is_none());
-        let of_profile = service.map(|service| service.url);
+        let profile_url = service.map(|service| service.url);
         let is_given = |flag: &str| match flag {
-            "profile" if of_profile.is_some() => false,
+            "profile" if profile_url.is_some() => false,
             "command-config" if is_of_file && url.is_some() => false,
             _ => options.has(flag),
         };
-        let [remote, direct] =
+        let [remote_flag, direct_flag] =
             [REMOTE_FLAGS, DIRECT_FLAGS].map(|flags| flags.iter().find(|flag| is_given(flag)));
-        let wants_server = url.is_some() || remote.is_some();
+        let wants_server = url.is_some() || remote_flag.is_some();
 
-        if let Some(flag) = direct.filter(|_| wants_server) {
+        if let Some(flag) = direct_flag.filter(|_| wants_server) {
             return Err(Usage(format!(
                 "--{flag} is for queries without a server; a server has its own brokers and \
                  registry"
@@ -67,10 +67,10 @@ impl Backend {
                 .filter(|url| !url.is_empty() && !options.has("profile")))
             .map(str::to_owned);
 
-        if direct.is_none()
-            && (url.is_some() || wants_server || of_profile.is_some() || !names_brokers)
+        if direct_flag.is_none()
+            && (url.is_some() || wants_server || profile_url.is_some() || !names_brokers)
         {
-            let default_url = of_profile.unwrap_or_else(|| format!("localhost:{DEFAULT_PORT}"));
+            let default_url = profile_url.unwrap_or_else(|| format!("localhost:{DEFAULT_PORT}"));
             let mut server =
                 RemoteBackend::new(session, options, url.as_deref().unwrap_or(&default_url))?;
             let is_named = url.is_some() || wants_server;

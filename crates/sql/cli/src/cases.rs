@@ -19,6 +19,7 @@ pub(crate) fn run(
     options.conflict("outputs", &["filter"])?;
 
     let is_ksql = options.has("as-ksql");
+    // The first error in writing to stdout. Nothing more is printed after it.
     let mut written = Ok(());
     let has_failed = if let Some(outputs) = options.value("outputs")? {
         let [statements] = paths else {

@@ -154,7 +154,8 @@ fn print_one(screen: &mut Screen, entity: &Value) -> io::Result<()> {
             print_table(screen, &sort_by_fields(&entity[kind], &["name"]), &columns)
         }
         kind @ ("kafka_topics" | "kafka_topics_extended") => {
-            print_topics(screen, entity, if kind == "kafka_topics" { 3 } else { 5 })
+            let column_count = if kind == "kafka_topics" { 3 } else { 5 };
+            print_topics(screen, entity, column_count)
         }
         "queries" => {
             let sink = [
@@ -488,10 +489,10 @@ fn print_query(screen: &mut Screen, query: &Value) -> io::Result<()> {
         ("SQL", "statementText"),
         ("Host Query Status", "ksqlHostQueryStatus"),
     ] {
-        Some(text(&query[member]))
-            .filter(|value| !value.is_empty())
-            .iter()
-            .try_for_each(|value| print_labeled(screen, label, value))?;
+        let value = text(&query[member]);
+        if !value.is_empty() {
+            print_labeled(screen, label, &value)?;
+        }
     }
 
     screen.line("")?;
@@ -547,10 +548,9 @@ fn print_connector(screen: &mut Screen, entity: &Value) -> io::Result<()> {
         ("WorkerId", &connector["worker_id"]),
         ("Trace", &connector["trace"]),
     ]) {
-        value
-            .as_str()
-            .into_iter()
-            .try_for_each(|value| print_labeled(screen, label, value))?;
+        if let Some(value) = value.as_str() {
+            print_labeled(screen, label, value)?;
+        }
     }
 
     let tasks = [

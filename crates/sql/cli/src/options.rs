@@ -178,7 +178,7 @@ pub fn command() -> Command {
 /// Returns the requested action. Rejects flags that belong to another action.
 pub(crate) fn parse_action(options: &Options) -> Result<Action<'_>, Usage> {
     let words = options.stray();
-    let (action, what, own) = match (
+    let (action, what, allowed_flags) = match (
         words.first().map(String::as_str),
         words.get(1..).unwrap_or_default(),
     ) {
@@ -212,7 +212,7 @@ pub(crate) fn parse_action(options: &Options) -> Result<Action<'_>, Usage> {
 
     match all
         .into_iter()
-        .find(|flag| !own.contains(flag) && options.has(flag))
+        .find(|flag| !allowed_flags.contains(flag) && options.has(flag))
     {
         Some(flag) => Err(Usage(format!(
             "{what} does not take --{}",

@@ -70,19 +70,19 @@ pub(crate) fn completions(
     position: usize,
     sources: &[(String, Vec<String>)],
 ) -> (usize, Vec<String>) {
-    let before_word = |also: &str| {
+    let word_start = |extra_chars: &str| {
         line[..position]
-            .trim_end_matches(|last: char| last.is_alphanumeric() || also.contains(last))
+            .trim_end_matches(|last: char| last.is_alphanumeric() || extra_chars.contains(last))
             .len()
     };
-    let follows = |start: usize| {
+    let token_before = |start: usize| {
         tokens(&line[..start])
             .filter(|token| !token.is_trivia())
             .last()
     };
-    let wants_source = follows(before_word("_`.-"))
+    let wants_source = token_before(word_start("_`.-"))
         .is_some_and(|last| KEYWORDS_BEFORE_SOURCE.iter().any(|word| last.is(word)));
-    let start = before_word(if wants_source { "_`.-" } else { "_`" });
+    let start = word_start(if wants_source { "_`.-" } else { "_`" });
     let typed = line[start..position].trim_start_matches('`');
 
     let names: Vec<String> = if wants_source {
@@ -90,10 +90,10 @@ pub(crate) fn completions(
     } else {
         let upper = line.to_uppercase();
         let is_named = |name: &str| upper.contains(&name.trim_matches('`').to_uppercase());
-        let has_any = sources.iter().any(|(name, _)| is_named(name));
+        let names_a_source = sources.iter().any(|(name, _)| is_named(name));
         let columns = sources
             .iter()
-            .filter(|(name, _)| !has_any || is_named(name))
+            .filter(|(name, _)| !names_a_source || is_named(name))
             .flat_map(|(_, columns)| columns);
         let functions = ottla_sql_functions::functions()
             .iter()

@@ -365,6 +365,7 @@ impl RemoteBackend {
             ))?);
         }
 
+        // A statement that may change something must pass the profile's guards.
         if self.is_of_profile
             && !["SHOW", "LIST", "DESCRIBE", "EXPLAIN", "ASSERT", "WITH"]
                 .into_iter()
@@ -400,6 +401,7 @@ impl RemoteBackend {
         Ok(())
     }
 
+    /// Runs a `SELECT` or `PRINT` on the server, and prints the response as it arrives.
     async fn query(
         &self,
         screen: &mut Screen<'_>,
@@ -460,6 +462,7 @@ impl RemoteBackend {
             let frame = frame.transpose().map_err(lost)?;
             let is_last = frame.is_none();
 
+            // At the end of the body, a newline completes the last line.
             let data = frame.map_or(Bytes::from_static(b"\n"), |frame| {
                 frame.into_data().unwrap_or_default()
             });

@@ -37,6 +37,7 @@ pub(crate) fn run(
     result.map(|()| Exit::SUCCESS)
 }
 
+/// Merges the server's properties from the file, the environment and the command line.
 fn properties(
     session: &mut Session,
     options: &Options,

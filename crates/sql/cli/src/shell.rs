@@ -194,6 +194,8 @@ impl<'a> Shell<'a> {
         self.execute(backend, shown, &mut interrupt).await
     }
 
+    /// Runs a statement on the backend until it ends, `--query-timeout` passes, or the user
+    /// interrupts it.
     async fn execute(
         &mut self,
         backend: &mut Backend,
@@ -246,6 +248,7 @@ impl<'a> Shell<'a> {
         Ok(done)
     }
 
+    /// Runs `SET`, `UNSET`, `DEFINE`, `UNDEFINE` or `SHOW VARIABLES`.
     async fn run_session_statement(
         &mut self,
         backend: &Backend,
@@ -268,14 +271,12 @@ impl<'a> Shell<'a> {
                     .map(|old| format!(" from '{}'", shown(&name, old)))
                     .unwrap_or_default();
 
-                let (to, revert) = (
-                    shown(&name, &value),
-                    if from.is_empty() {
-                        " Use the UNSET command to revert your change."
-                    } else {
-                        ""
-                    },
-                );
+                let to = shown(&name, &value);
+                let revert = if from.is_empty() {
+                    " Use the UNSET command to revert your change."
+                } else {
+                    ""
+                };
 
                 self.screen.print_status(&format!(
                     "Successfully changed local property '{name}'{from} to '{to}'.{revert}"
@@ -302,10 +303,14 @@ impl<'a> Shell<'a> {
                 ))?;
             }
             Statement::Define { name, value } => self.variables.define(name, value),
-            Statement::Undefine { name } if !self.variables.undefine(&name) => self
-                .screen
-                .warn(&format!("the variable {name} was not defined"))?,
-            Statement::Undefine { .. } => {}
+            Statement::Undefine { name } => {
+                let was_defined = self.variables.undefine(&name);
+                if !was_defined {
+                    self.screen
+                        .warn(&format!("the variable {name} was not defined"))?;
+                }
+            }
+            // `SHOW VARIABLES` or `LIST VARIABLES`.
             _ => {
                 let variables: Vec<_> = self
                     .variables

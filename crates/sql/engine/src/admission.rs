@@ -141,6 +141,8 @@ fn fetch_schemas(statement: &Statement, situation: StatementEnv<'_>) -> SqlResul
     Ok(schemas)
 }
 
+/// Infers the key or value columns from the Schema Registry, or returns `None` if they do not come
+/// from there. Only `DESCRIBE` output may have both columns and a schema id, which must then agree.
 fn columns_from_registry(
     create: &CreateSource,
     part: Part,
@@ -159,7 +161,7 @@ fn columns_from_registry(
         .into_iter()
         .filter(|column| column.namespace == namespace)
         .collect();
-    let has_both = !stated.is_empty() && spec.schema_id().is_some();
+    let has_columns_and_id = !stated.is_empty() && spec.schema_id().is_some();
     let refuse_both = || {
         let name = prefixed_property(part, "SCHEMA_ID");
         reject_at(
@@ -167,11 +169,12 @@ fn columns_from_registry(
             format!("Table elements and {name} cannot both exist for create statement."),
         )
     };
-    if has_both && !with.is_describe_output() {
+    if has_columns_and_id && !with.is_describe_output() {
         return refuse_both();
     }
 
-    if !(stated.is_empty() || has_both) || !spec.format.uses_registry() {
+    let needs_inference = stated.is_empty() || has_columns_and_id;
+    if !needs_inference || !spec.format.uses_registry() {
         return Ok(None);
     }
 
@@ -188,7 +191,7 @@ fn columns_from_registry(
     )?;
     let outline = |column: &Column| (column.name.clone(), column.sql_type.clone());
 
-    if has_both
+    if has_columns_and_id
         && !stated
             .iter()
             .map(outline)

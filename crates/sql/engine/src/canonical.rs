@@ -38,7 +38,7 @@ impl Engine {
 
             let mut aliases =
                 Aliases::excluding_columns(sources.iter().flat_map(|(_, schema)| &schema.columns));
-            let mut open: Vec<&mut Expr> = Vec::new();
+            let mut to_qualify: Vec<&mut Expr> = Vec::new();
             for item in &mut query.select {
                 let SelectItem::Single { expression, alias } = item else {
                     continue;
@@ -51,10 +51,10 @@ impl Engine {
                     ExprKind::Column { name, .. } => Identifier::new(name.clone()),
                     _ => Identifier::new(aliases.of(expression)),
                 });
-                open.push(expression);
+                to_qualify.push(expression);
             }
 
-            open.extend(
+            to_qualify.extend(
                 query
                     .joins
                     .iter_mut()
@@ -63,8 +63,8 @@ impl Engine {
                     .chain(&mut query.having),
             );
 
-            open.extend(query.group_by.iter_mut().chain(&mut query.partition_by));
-            while let Some(expression) = open.pop() {
+            to_qualify.extend(query.group_by.iter_mut().chain(&mut query.partition_by));
+            while let Some(expression) = to_qualify.pop() {
                 if let ExprKind::Column {
                     source: source @ None,
                     name,
@@ -73,7 +73,7 @@ impl Engine {
                 {
                     *source = Some(owner.name.clone());
                 }
-                open.extend(expression.children_mut());
+                to_qualify.extend(expression.children_mut());
             }
             query.emit.get_or_insert(Emit::Changes);
         }

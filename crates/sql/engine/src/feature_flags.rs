@@ -17,6 +17,7 @@ pub(crate) fn check_statement(
     catalog: &Catalog,
 ) -> SqlResult<()> {
     let exists = |name: &str| catalog.metastore.sources.contains_key(name);
+    // The source that `OR REPLACE` names, and the query with a flag for whether it is new.
     let (replaced, query) = match statement {
         Statement::CreateSource(create) => {
             if create.is_source && !settings.is_on(SOURCE_TABLES) {

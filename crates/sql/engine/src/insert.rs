@@ -155,6 +155,7 @@ impl Inserter {
             .map_err(|error| insert_error(error, &insert.target))
     }
 
+    /// Builds the record for the statement's values. A `ROWTIME` column overrides `timestamp`.
     fn row(
         &self,
         insert: &InsertValues,

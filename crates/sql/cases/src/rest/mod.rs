@@ -168,6 +168,8 @@ struct RestCaseRun<'a> {
 }
 
 impl RestCaseRun<'_> {
+    /// Sends the inputs, the `others` statements and the `queries`, and checks the responses and
+    /// the output topics.
     fn requests(
         &self,
         others: &[String],
@@ -210,13 +212,13 @@ impl RestCaseRun<'_> {
             self.wait_for_queries()?;
         }
 
-        let again = queries
+        let protobuf_queries = queries
             .iter()
             .filter(|_| case.json.flag("testPullWithProtoFormat") == Ok(Some(true)));
         for (index, (query, accept)) in queries
             .iter()
             .map(|query| (query, JSON))
-            .chain(again.map(|query| (query, PROTOBUF)))
+            .chain(protobuf_queries.map(|query| (query, PROTOBUF)))
             .enumerate()
         {
             self.query(
@@ -339,7 +341,7 @@ impl RestCaseRun<'_> {
         };
 
         let in_order = self.case.json["outputConditions"].flag("verifyOrder")? == Some(true);
-        let settled = Instant::now() + RETRY_PERIOD;
+        let retry_deadline = Instant::now() + RETRY_PERIOD;
         loop {
             let mut response = self.sql.send("POST", path, accept, &body.to_string())?;
             if writes_inputs && response.status == 200 {
@@ -366,7 +368,7 @@ impl RestCaseRun<'_> {
                         failed.map_or(checked.map_err(CaseError::Failure), |error| {
                             Err(format!("the query failed: {error}").into())
                         }),
-                        settled,
+                        retry_deadline,
                     )
                 }
                 // Retry on 503: the server is still starting the query.
@@ -396,6 +398,7 @@ impl RestCaseRun<'_> {
             registry: &self.registry,
             reads_doubles: self.case.reads_doubles,
         };
+        // Each partition's records in reverse, so that `pop` returns the next one.
         let mut partitions: Vec<Vec<DecodedRecord>> = Vec::new();
         for records in self.cluster.read(topic)?.into_values() {
             partitions.push(
@@ -415,6 +418,7 @@ impl RestCaseRun<'_> {
             .collect();
         let mut actual = Vec::new();
 
+        // Interleave the partitions in the expected order, as far as they match it.
         for record in &expected {
             let is_next = |rest: &&mut Vec<DecodedRecord>| {
                 rest.last()

@@ -52,6 +52,8 @@ pub(super) fn check_admin(expected: &Json, entity: &Json, statement: &str) -> Re
     }
 }
 
+/// Compares a query's response entries with the expected ones. Unless `in_order` is set, rows may
+/// come in any order.
 pub(super) fn check_query(
     expected: &Json,
     entries: &[Json],
@@ -86,8 +88,11 @@ pub(super) fn check_query(
         ));
     }
 
-    let is_row = |entry: &Json| !entry["row"].is_null() && !in_order;
-    let mut rows: Vec<&Json> = entries.iter().filter(|entry| is_row(entry)).collect();
+    let is_unordered_row = |entry: &Json| !entry["row"].is_null() && !in_order;
+    let mut rows: Vec<&Json> = entries
+        .iter()
+        .filter(|entry| is_unordered_row(entry))
+        .collect();
 
     // Match the most specific expected rows first.
     let mut pairs: Vec<(&Json, &Json)> = wanted.iter().zip(&entries).collect();
@@ -96,7 +101,7 @@ pub(super) fn check_query(
     });
 
     for (wanted, entry) in pairs {
-        let is_found = match is_row(wanted) && is_row(entry) {
+        let is_found = match is_unordered_row(wanted) && is_unordered_row(entry) {
             true => rows
                 .iter()
                 .position(|row| matches_subset(wanted, row, statement))

@@ -91,9 +91,9 @@ pub(super) fn assert_next_record(
             &mut Meter::default(),
         );
 
-        if expected.map_err(|error| error.message)? != *actual
-            && (raw.value.is_some() || column.namespace == Namespace::Key)
-        {
+        // A tombstone has no value columns to compare.
+        let is_present = raw.value.is_some() || column.namespace == Namespace::Key;
+        if expected.map_err(|error| error.message)? != *actual && is_present {
             differences.push(format!(
                 "{name} is {}, not {expression}",
                 show(actual, &column.sql_type)

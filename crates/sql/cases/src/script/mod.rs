@@ -28,7 +28,7 @@ pub(crate) fn parse_tests(stem: &str, text: &str, file: &Path) -> Result<Vec<Job
     let pieces = split(text);
     if !pieces
         .iter()
-        .flat_map(|run_statement_text| &run_statement_text.directives)
+        .flat_map(|piece| &piece.directives)
         .any(|directive| directive.name == "test")
     {
         return Ok(Vec::new());
@@ -42,8 +42,8 @@ pub(crate) fn parse_tests(stem: &str, text: &str, file: &Path) -> Result<Vec<Job
             .ok_or_else(|| format!("line {line} stands before the first --@test:"))
     };
 
-    for run_statement_text in pieces {
-        for directive in run_statement_text.directives {
+    for piece in pieces {
+        for directive in piece.directives {
             let line = directive.place.line;
             match directive.name.as_str() {
                 "test" => tests.push((format!("{stem} - {}", directive.value), Vec::new())),
@@ -58,14 +58,11 @@ pub(crate) fn parse_tests(stem: &str, text: &str, file: &Path) -> Result<Vec<Job
             }
         }
 
-        if !run_statement_text.text.is_empty() {
+        if !piece.text.is_empty() {
             add(
                 &mut tests,
-                Step::Statement(
-                    run_statement_text.text.to_owned(),
-                    run_statement_text.place.line,
-                ),
-                run_statement_text.place.line,
+                Step::Statement(piece.text.to_owned(), piece.place.line),
+                piece.place.line,
             )?;
         }
     }
@@ -129,21 +126,18 @@ struct Test {
 impl Test {
     fn statement(&mut self, text: &str, grammar: Grammar) -> Result<(), String> {
         let text = substitute(text, &self.variables).map_err(|error| error.message)?;
-        for run_statement_text in split(&text)
-            .iter()
-            .filter(|run_statement_text| !run_statement_text.text.is_empty())
-        {
-            self.run_statement_text(run_statement_text, grammar)?;
+        for piece in split(&text).iter().filter(|piece| !piece.text.is_empty()) {
+            self.run_statement_text(piece, grammar)?;
         }
         Ok(())
     }
 
     fn run_statement_text(
         &mut self,
-        run_statement_text: &StatementText<'_>,
+        piece: &StatementText<'_>,
         grammar: Grammar,
     ) -> Result<(), String> {
-        match run_statement_text
+        match piece
             .parse(&self.world.engine, grammar)
             .map_err(|error| error.message)?
         {
@@ -158,11 +152,9 @@ impl Test {
                 let beside = Some(self.folder.join(&path)).filter(|_| !Path::new(&path).exists());
                 let script = read_text(beside.as_deref().unwrap_or(Path::new(&path)))
                     .map_err(|reason| format!("Could not read {path}: {reason}"))?;
-                for run_statement_text in split(&script) {
-                    self.statement(run_statement_text.text, Grammar::Server)
-                        .map_err(|error| {
-                            format!("{path}:{}: {error}", run_statement_text.place.line)
-                        })?;
+                for piece in split(&script) {
+                    self.statement(piece.text, Grammar::Server)
+                        .map_err(|error| format!("{path}:{}: {error}", piece.place.line))?;
                 }
             }
             Statement::InsertValues(insert) => {
@@ -194,7 +186,7 @@ impl Test {
                 }
                 self.pipeline.apply(
                     self.world
-                        .execute(&statement, run_statement_text.text, &self.session)
+                        .execute(&statement, piece.text, &self.session)
                         .map_err(|error| error.message)?,
                 )?;
             }

@@ -119,6 +119,8 @@ impl DirectBackend {
         )
     }
 
+    /// Returns the declared sources and the topics, each with its columns, for completion. A
+    /// topic's columns are looked up only if `typed` names it.
     pub(crate) async fn sources(&self, typed: &str) -> anyhow::Result<Vec<(String, Vec<String>)>> {
         let columns = |source: &Source| {
             source

@@ -58,6 +58,7 @@ pub(crate) fn plan(
             format!("Duplicate GROUP BY expression: {twice}"),
         );
     }
+    // Without GROUP BY, a constant puts all rows into one group.
     if groups.is_empty() {
         groups.push(Expr::literal(Value::Bytes(vec![1].into())));
     }
@@ -123,6 +124,7 @@ pub(crate) fn plan(
 }
 
 impl AggregateUsage<'_> {
+    /// Collects the aggregate calls, and rejects columns that are neither aggregated nor grouped.
     fn check(
         &mut self,
         selects: &[Select],
@@ -195,6 +197,7 @@ impl AggregateUsage<'_> {
     }
 
     /// Collects aggregate calls, and returns the columns that are neither aggregated nor grouped.
+    /// `call` is the enclosing aggregate function, if any.
     fn visit<'e>(
         &mut self,
         expression: &'e Expr,
@@ -419,6 +422,8 @@ fn prune_input_columns(
     )
 }
 
+/// Plans the aggregation step with its repartition topic and store. Its columns are the key, the
+/// kept columns, the aggregate results, the columns copied from the key, and any window bounds.
 fn aggregate(
     input: Step,
     uses: &AggregateUsage<'_>,
@@ -430,13 +435,13 @@ fn aggregate(
     let key = key_columns(&compiler, &input.schema, uses.groups)?;
 
     // After an outer join, the join column can be NULL even though the record key is set.
-    let doubts_key = context.purpose == QueryKind::OneOff
+    let key_may_differ = context.purpose == QueryKind::OneOff
         && analysis
             .joins
             .iter()
             .any(|join| join.kind != JoinKind::Inner);
     let regroups = is_table
-        || doubts_key
+        || key_may_differ
         || input.key.window.is_some()
         || changes_key(&input.key_columns(), uses.groups);
     let spec = if input.key.spec.format == Format::None {
@@ -478,14 +483,14 @@ fn aggregate(
         .iter()
         .map(compile)
         .collect::<SqlResult<Vec<_>>>()?;
-    let one_way: Vec<_> = calls
+    let without_undo: Vec<_> = calls
         .iter()
         .filter(|(_, aggregate)| is_table && !aggregate.can_undo())
         .map(|(call, _)| call)
         .collect();
 
-    if let Some(first) = one_way.first() {
-        let names: IndexSet<_> = one_way
+    if let Some(first) = without_undo.first() {
+        let names: IndexSet<_> = without_undo
             .iter()
             .filter_map(|call| {
                 if let ExprKind::Call { name, .. } = &call.kind {
@@ -517,7 +522,7 @@ fn aggregate(
         .iter()
         .filter_map(|name| input.schema.find_value(name))
         .collect();
-    let start = || {
+    let leading_columns = || {
         key.iter()
             .chain(kept.iter().map(|(_, column)| *column))
             .cloned()
@@ -529,7 +534,7 @@ fn aggregate(
     let store = context
         .internal(
             "Aggregate-Aggregate-Materialize",
-            &start().chain(states).collect(),
+            &leading_columns().chain(states).collect(),
             &format,
             &values,
         )
@@ -565,7 +570,7 @@ fn aggregate(
         )
     });
 
-    let schema: LogicalSchema = start()
+    let schema: LogicalSchema = leading_columns()
         .chain(results)
         .chain(copies)
         .chain(window.iter().flat_map(|_| window_bounds()))
@@ -610,6 +615,8 @@ fn window_info(window: &Window) -> WindowInfo {
     }
 }
 
+/// Validates a window and fills in its default grace period. A session window's `size` is its gap,
+/// and it has no `advance`.
 fn plan_windowing(window: &Window, is_final: bool, purpose: QueryKind) -> SqlResult<Windowing> {
     let (size, advance) = match window.kind {
         WindowKind::Tumbling { size } => (size.millis(), Some(size.millis())),

@@ -55,6 +55,7 @@ pub(crate) struct JoinPlan {
 pub(crate) fn plan(analysis: &Analysis, context: &Context<'_>) -> SqlResult<JoinPlan> {
     let keyed = plan_join_keys(analysis, context)?;
     let sources = &analysis.scope.sources;
+    // A join is the left input of the next one, so its names get one `L_` for each later join.
     let prefix = |index: usize| "L_".repeat(keyed.len() - 1 - index);
     let step = plan_join_side(
         context,
@@ -127,12 +128,12 @@ pub(crate) fn plan(analysis: &Analysis, context: &Context<'_>) -> SqlResult<Join
             joined.warnings.push(OUTER_JOIN_WARNING.to_owned());
         }
 
-        let is_delayed = keyed.sides[1]
+        let is_right_reserialized = keyed.sides[1]
             .as_ref()
             .is_some_and(|keying| keying.format.is_some());
         let is_lookup = left.kind == SourceKind::Stream && right.kind == SourceKind::Table;
         if is_lookup
-            && is_delayed
+            && is_right_reserialized
             && context.purpose == QueryKind::Persistent
             && !context.settings.waits_for_inputs()
         {
@@ -221,6 +222,7 @@ fn plan_join_side(
     Ok(step.then(format!("PrependAlias{name}"), Op::Rename, schema))
 }
 
+/// Gives one side of a join the key and key format that `keying` asks for, if it lacks them.
 fn rekey(
     context: &Context<'_>,
     step: Step,
@@ -319,6 +321,7 @@ impl JoinPlanner<'_> {
             .cloned()
             .collect();
 
+        // A synthetic key is the first column, and is copied to a value column.
         let copies_key_to = matches!(self.keyed.key, JoinKey::Synthetic).then(|| {
             // Replace an earlier join's key column of the same name.
             let copy = to_value_column(&self.keyed.columns[0]);
