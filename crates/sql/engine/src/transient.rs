@@ -158,6 +158,7 @@ impl TransientQuery {
                     window,
                 }),
                 None if is_table => {
+                    // A tombstone keeps the columns that copy the key. All others are NULL.
                     let field = |field: &Option<KeyField>| match field {
                         Some(KeyField::Column(index)) => {
                             key.get(*index).cloned().unwrap_or_default()

@@ -174,16 +174,19 @@ impl InferredType {
             (Declared(SqlType::Boolean), Boolean) => Boolean,
             (own, other) if is_time(&own) && is_time(&other) => Times,
             (own, other) => match (number_digits(&own), number_digits(&other)) {
-                (Some(first), Some(second)) => Declared(match (own.sql_type(), other.sql_type()) {
-                    (SqlType::Double, _) | (_, SqlType::Double) => SqlType::Double,
-                    (SqlType::Integer | SqlType::BigInt, SqlType::Integer | SqlType::BigInt) => {
-                        SqlType::BigInt
-                    }
-                    _ => SqlType::Decimal {
-                        precision: first.0.max(second.0) + first.1.max(second.1),
-                        scale: first.1.max(second.1),
-                    },
-                }),
+                (Some((own_whole, own_scale)), Some((other_whole, other_scale))) => {
+                    Declared(match (own.sql_type(), other.sql_type()) {
+                        (SqlType::Double, _) | (_, SqlType::Double) => SqlType::Double,
+                        (
+                            SqlType::Integer | SqlType::BigInt,
+                            SqlType::Integer | SqlType::BigInt,
+                        ) => SqlType::BigInt,
+                        _ => SqlType::Decimal {
+                            precision: own_whole.max(other_whole) + own_scale.max(other_scale),
+                            scale: own_scale.max(other_scale),
+                        },
+                    })
+                }
                 (None, None) if ![&own, &other].contains(&&Text(StringContent::Numbers)) => {
                     let has_times = [&own, &other]
                         .into_iter()

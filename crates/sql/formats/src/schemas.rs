@@ -252,27 +252,27 @@ fn sql_type(schema: &Schema, keeps_case: bool) -> SqlResult<Option<SqlType>> {
         (Type::Bytes, _) => SqlType::Bytes,
         (Type::Array(items), _) => return Ok(sql_type(items, keeps_case)?.map(SqlType::array)),
         (Type::Map(key, value), _) => {
-            let has_text = matches!(
+            let key_converts_to_string = matches!(
                 key.ty,
                 Type::Int8 | Type::Int16 | Type::Int32 | Type::Int64 | Type::Boolean | Type::String
             );
             return Ok(sql_type(value, keeps_case)?
-                .filter(|_| has_text)
+                .filter(|_| key_converts_to_string)
                 .map(|value| SqlType::map(SqlType::String, value)));
         }
         (Type::Struct(fields), _) => {
-            let mut known = Vec::new();
+            let mut supported = Vec::new();
             for field in fields {
                 let name = if keeps_case {
                     field.name.clone()
                 } else {
                     field.name.to_uppercase()
                 };
-                known.extend(
+                supported.extend(
                     sql_type(&field.schema, keeps_case)?.map(|sql_type| Field::new(name, sql_type)),
                 );
             }
-            SqlType::structure(known)?
+            SqlType::structure(supported)?
         }
     }))
 }
@@ -287,6 +287,7 @@ pub(crate) fn spec_for_insert(
     spec: &FormatSpec,
     columns: &[Column],
 ) -> SqlResult<FormatSpec> {
+    // Of values, only Protobuf without a stated id is pinned.
     if part == Part::Value && (spec.format != Format::Protobuf || spec.schema_id().is_some()) {
         return Ok(spec.clone());
     }
@@ -318,6 +319,7 @@ pub(crate) fn spec_for_insert(
         let mut existing = columns_of(&latest, part, spec, false)?;
 
         if existing != columns_of(&own, part, spec, false)? {
+            // Only for the message, which then shows these columns without KEY.
             existing
                 .iter_mut()
                 .for_each(|column| column.namespace = Namespace::Value);

@@ -200,6 +200,8 @@ impl Serde {
     }
 }
 
+/// Checks that the format supports `columns`, and returns its codec. `None` if the format is NONE
+/// or KAFKA and there are no columns.
 fn layout(
     spec: &FormatSpec,
     part: Part,
@@ -220,11 +222,11 @@ fn layout(
         )));
     }
 
-    let is_odd_map =
+    let has_non_string_key =
         |inner: &SqlType| matches!(inner, SqlType::Map(key, _) if **key != SqlType::String);
     if columns
         .iter()
-        .any(|column| column.sql_type.contains(&is_odd_map))
+        .any(|column| column.sql_type.contains(&has_non_string_key))
     {
         let refusal = match spec.format {
             Format::Json | Format::JsonSr => Some("JSON only supports MAP types with STRING keys"),
@@ -234,7 +236,9 @@ fn layout(
             }
             _ => None,
         };
-        refusal.map_or(Ok(()), |refusal| Err(SqlError::new(refusal)))?;
+        if let Some(refusal) = refusal {
+            return Err(SqlError::new(refusal));
+        }
     }
 
     Ok(Some(match spec.format {

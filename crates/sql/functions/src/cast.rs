@@ -90,6 +90,7 @@ pub(crate) fn convert(value: &Value, from: &SqlType, to: &SqlType, mode: Mode) -
                 ))
             });
             let map = Value::Map(Arc::new(entries.collect::<Outcome<_>>()?));
+            // `part` has checked the size of the values only. This includes the keys.
             add_size(&map, &mut 0)?;
             map
         }
@@ -227,7 +228,7 @@ pub(crate) fn implicit_common_type(
                     .map(|common| Field::new(field.name.clone(), common)),
                 None => Some(field.clone()),
             };
-            let only_there = to_fields
+            let only_in_target = to_fields
                 .iter()
                 .filter(|field| from.field(&field.name).is_none())
                 .cloned()
@@ -235,7 +236,7 @@ pub(crate) fn implicit_common_type(
             return from_fields
                 .iter()
                 .map(common)
-                .chain(only_there)
+                .chain(only_in_target)
                 .collect::<Option<_>>()
                 .map(Struct);
         }

@@ -100,6 +100,8 @@ fn write(value: &Value, sql_type: &SqlType, out: &mut String) -> Outcome<()> {
             let text = format_timestamp(*ms).replace('T', " ");
             push_bounded(
                 out,
+                // Like Java's `Timestamp`, drop the trailing zeros of the milliseconds, but keep
+                // one digit.
                 text.strip_suffix("00")
                     .or(text.strip_suffix('0'))
                     .unwrap_or(&text),

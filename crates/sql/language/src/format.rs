@@ -531,8 +531,8 @@ impl Display for Statement {
             id.as_ref()
                 .map_or_else(|| "ALL".to_owned(), Identifier::to_string)
         };
-        let unless_there = |flag: &bool| text_if(*flag, "IF NOT EXISTS ");
-        let if_there = |flag: &bool| text_if(*flag, "IF EXISTS ");
+        let if_not_exists_text = |flag: &bool| text_if(*flag, "IF NOT EXISTS ");
+        let if_exists_text = |flag: &bool| text_if(*flag, "IF EXISTS ");
 
         match self {
             Self::Query(query) => query.fmt(f),
@@ -558,7 +558,7 @@ impl Display for Statement {
                     f,
                     "CREATE {replace}{} {}{name}{properties} AS {query}",
                     kind.keyword(),
-                    unless_there(if_not_exists)
+                    if_not_exists_text(if_not_exists)
                 )
             }
             Self::InsertInto(insert) => write!(
@@ -577,7 +577,7 @@ impl Display for Statement {
                     f,
                     "DROP {} {}{name}{}",
                     kind.keyword(),
-                    if_there(if_exists),
+                    if_exists_text(if_exists),
                     text_if(*delete_topic, " DELETE TOPIC")
                 )
             }
@@ -598,12 +598,12 @@ impl Display for Statement {
                 write!(
                     f,
                     "CREATE TYPE {}{name} AS {}",
-                    unless_there(if_not_exists),
+                    if_not_exists_text(if_not_exists),
                     sql_type.to_sql(Quoting::IfNeeded)
                 )
             }
             Self::DropType { name, if_exists } => {
-                write!(f, "DROP TYPE {}{name}", if_there(if_exists))
+                write!(f, "DROP TYPE {}{name}", if_exists_text(if_exists))
             }
             Self::CreateConnector {
                 kind,
@@ -624,12 +624,12 @@ impl Display for Statement {
                     f,
                     "CREATE {} CONNECTOR {}{name} WITH ({})",
                     connector_kind(*kind),
-                    unless_there(if_not_exists),
+                    if_not_exists_text(if_not_exists),
                     commas(entries)
                 )
             }
             Self::DropConnector { name, if_exists } => {
-                write!(f, "DROP CONNECTOR {}{name}", if_there(if_exists))
+                write!(f, "DROP CONNECTOR {}{name}", if_exists_text(if_exists))
             }
             Self::Terminate(query) => write!(f, "TERMINATE {}", id(query)),
             Self::Pause(query) => write!(f, "PAUSE {}", id(query)),

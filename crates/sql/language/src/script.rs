@@ -47,6 +47,7 @@ impl StatementText<'_> {
 pub fn split(script: &str) -> Vec<StatementText<'_>> {
     let mut pieces = Vec::new();
     let mut directives = Vec::new();
+    // The extent so far of the statement that has not reached its semicolon.
     let mut open = None::<Span>;
     let text_of = |place: Span| {
         script
@@ -56,9 +57,8 @@ pub fn split(script: &str) -> Vec<StatementText<'_>> {
 
     for token in tokens(script) {
         if token.kind == TokenKind::Directive {
-            let (name, value) = token.text[3..]
-                .split_once(':')
-                .unwrap_or((&token.text[3..], ""));
+            let body = &token.text["--@".len()..];
+            let (name, value) = body.split_once(':').unwrap_or((body, ""));
             directives.push(Directive {
                 name: name.trim().to_lowercase(),
                 value: value.trim().to_owned(),
@@ -78,6 +78,7 @@ pub fn split(script: &str) -> Vec<StatementText<'_>> {
         }
     }
 
+    // Directives after the last statement get a piece with empty text.
     if let Some(place) = open.or_else(|| {
         directives.last().map(|last| Span {
             start: last.place.end,

@@ -57,6 +57,7 @@ pub(crate) async fn assert_topic(
         ));
     }
 
+    // Returns why the assertion does not hold yet, or `None` if it holds.
     let objection = || async {
         let found = match node
             .kafka

@@ -52,7 +52,7 @@ fn properties(
         ),
     ]);
 
-    let mut lent = InheritedSecurity {
+    let mut inherited = InheritedSecurity {
         users: context.users()?,
         ..InheritedSecurity::default()
     };
@@ -84,18 +84,18 @@ fn properties(
                 REGISTRY_USER.to_owned(),
                 format!("{}:{}", security.user, security.password.expose()),
             );
-            lent.has_registry_login = !given.contains_key(REGISTRY_USER);
+            inherited.has_registry_login = !given.contains_key(REGISTRY_USER);
         }
 
-        lent.has_own_connect = !given.contains_key(CONNECT_URL);
-        if lent.has_own_connect {
+        inherited.has_own_connect = !given.contains_key(CONNECT_URL);
+        if inherited.has_own_connect {
             all.extend(prefixed("ksql.connect.", trust));
         }
-        lent.kept_topics = context.sibling_topics.keys().cloned().collect();
+        inherited.kept_topics = context.sibling_topics.keys().cloned().collect();
     }
 
     overlay(&mut all, given)?;
-    Ok((all, lent))
+    Ok((all, inherited))
 }
 
 async fn start(context: ServiceContext) -> Result<RunningService, String> {

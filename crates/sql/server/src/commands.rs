@@ -236,7 +236,7 @@ impl CommandTopic {
                 Some(problem) if is_broken => error!(
                     "{problem}. Queries keep running, but this server accepts no more changes"
                 ),
-                // Warn on the second failure: the first is often just a leader change.
+                // Warn on the third failure in a row: the first is often just a leader change.
                 Some(problem) if failures == 2 && !self.ledger().is_terminated => {
                     warn!("{problem}")
                 }
@@ -380,6 +380,7 @@ impl CommandTopic {
             Err(error) => self.catch_up().await.and(Err(unwritten(error))),
         };
 
+        // Even a failed send may have been written, so only the ledger knows the outcome.
         self.ledger().outcome_of(&token).ok_or_else(|| {
             let cause = read.err().map_or_else(
                 || "Failed to read the statement back from the command topic".to_owned(),

@@ -128,10 +128,10 @@ pub(crate) struct InheritedSecurity {
 impl Config {
     pub(crate) fn read(
         mut given: Properties,
-        lent: &InheritedSecurity,
+        inherited: &InheritedSecurity,
         warnings: &mut Vec<String>,
     ) -> anyhow::Result<(Config, ListenerConfig)> {
-        let shown = given.clone();
+        let unresolved = given.clone();
         warnings.extend(config_providers::resolve_strictly(&mut given, |_| true)?);
         given.retain(|key, _| !key.starts_with("config.providers"));
 
@@ -169,17 +169,17 @@ impl Config {
         .find_map(|key| keys.0.get(*key));
         let brokers_have_tls =
             protocol.is_some_and(|protocol| protocol.to_ascii_uppercase().contains("SSL"));
-        let ports = read_listeners(keys, lent, brokers_have_tls, warnings)?;
+        let ports = read_listeners(keys, inherited, brokers_have_tls, warnings)?;
 
         let hidden = keys
             .list("ksql.hidden.topics")
             .unwrap_or_else(|| SYSTEM_TOPICS.split(',').map(str::to_owned).collect());
         let mut config = Config {
-            given: shown,
+            given: unresolved,
             registry: prefixed(REGISTRY, keys.take(&|key| key.strip_prefix(REGISTRY))),
             connect: read_connect_config(
                 keys,
-                lent.has_own_connect
+                inherited.has_own_connect
                     || !ports
                         .options
                         .logins
@@ -223,19 +223,19 @@ impl Config {
             service_id,
         };
 
-        let idle = keys.take(&|key| IGNORED_KEYS.contains(&key).then_some(key));
-        if !idle.is_empty() {
+        let ignored = keys.take(&|key| IGNORED_KEYS.contains(&key).then_some(key));
+        if !ignored.is_empty() {
             warnings.push(format!(
                 "these properties have no effect: {}",
-                idle.into_keys().collect::<Vec<_>>().join(", ")
+                ignored.into_keys().collect::<Vec<_>>().join(", ")
             ));
         }
 
-        let own = keys.take(&|key| key.strip_prefix(STREAMS_PREFIX));
+        let prefixed_streams = keys.take(&|key| key.strip_prefix(STREAMS_PREFIX));
         config.streams.extend(
             keys.take(&|key| (!key.starts_with("ksql.")).then_some(key))
                 .into_iter()
-                .chain(own),
+                .chain(prefixed_streams),
         );
         config.streams.retain(|_, value| !value.trim().is_empty());
         config
@@ -253,6 +253,7 @@ impl Config {
             );
         }
 
+        // Reading a key removes it, so any that remains is unknown.
         if let Some((key, _)) = keys.0.iter().find(|(_, value)| !value.trim().is_empty()) {
             let hint =
                 suggest::closest(key, default_properties().into_iter().map(|(name, _)| name));
@@ -309,10 +310,11 @@ fn is_client_tls(key: &str) -> bool {
 
 fn read_listeners(
     keys: &mut Keys,
-    lent: &InheritedSecurity,
+    inherited: &InheritedSecurity,
     brokers_have_tls: bool,
     warnings: &mut Vec<String>,
 ) -> anyhow::Result<ListenerConfig> {
+    // Without an HTTPS listener, the client TLS keys are meant only for the brokers.
     if brokers_have_tls
         && !keys
             .0
@@ -325,12 +327,12 @@ fn read_listeners(
     const ADVERTISED: &str = "ksql.advertised.listener";
 
     let advertised = keys.text(ADVERTISED).map(|text| {
-        let is_whole = |url: &Uri| {
+        let is_valid = |url: &Uri| {
             matches!(url.scheme_str(), Some("http" | "https"))
                 && url.port_u16().is_some()
                 && !text.contains('@')
         };
-        text.parse().ok().filter(is_whole).with_context(|| {
+        text.parse().ok().filter(is_valid).with_context(|| {
             format!("{ADVERTISED} must be a URL such as http://sql-1:{DEFAULT_PORT}")
         })
     });
@@ -340,12 +342,12 @@ fn read_listeners(
         .number("ksql.idle.connection.timeout.seconds")?
         .map_or(limits.read_timeout, Duration::from_secs);
 
-    let mut logins = access::logins(keys, lent.users.clone(), "ksql", JAVA_OPTIONS)?;
+    let mut logins = access::logins(keys, inherited.users.clone(), "ksql", JAVA_OPTIONS)?;
     if let Some(logins) = logins
         .as_mut()
         .filter(|logins| !logins.uses_cluster_users())
     {
-        logins.kept_topics = lent.kept_topics.as_slice().into();
+        logins.kept_topics = inherited.kept_topics.as_slice().into();
     }
 
     let advertised: Option<Uri> = advertised.transpose()?;
@@ -389,6 +391,7 @@ fn read_connect_config(
     const SOURCE: &str = "ksql.connect.basic.auth.credentials.source";
     const FILE: &str = "ksql.connect.basic.auth.credentials.file";
 
+    // An empty value turns Connect off. Only an absent key gets the default.
     let url = if keys.0.contains_key(CONNECT_URL) {
         keys.text(CONNECT_URL)
     } else {

@@ -147,7 +147,7 @@ pub(crate) async fn list(node: &Node, listing: Listing, session: &Session) -> Re
 }
 
 fn properties(node: &Node, overrides: &Properties) -> Value {
-    let long = |name: &str| {
+    let qualified = |name: &str| {
         if name.starts_with("ksql.") {
             name.to_owned()
         } else {
@@ -168,7 +168,7 @@ fn properties(node: &Node, overrides: &Properties) -> Value {
     let given = node.config.given.iter().map(|(name, value)| {
         (
             if node.config.streams.contains_key(name) {
-                long(name)
+                qualified(name)
             } else {
                 name.clone()
             },
@@ -178,7 +178,11 @@ fn properties(node: &Node, overrides: &Properties) -> Value {
 
     all.extend(
         given
-            .chain(overrides.iter().map(|(name, value)| (long(name), value)))
+            .chain(
+                overrides
+                    .iter()
+                    .map(|(name, value)| (qualified(name), value)),
+            )
             .map(|(name, value)| (name, Some(value.as_str()))),
     );
 
@@ -194,7 +198,7 @@ fn properties(node: &Node, overrides: &Properties) -> Value {
             "level": null,
         })
     };
-    let overwritten: Value = overrides.keys().map(|name| long(name)).collect();
+    let overwritten: Value = overrides.keys().map(|name| qualified(name)).collect();
     json!({
         "@type": "properties",
         "properties": all.iter().map(property).collect::<Value>(),
@@ -457,16 +461,16 @@ async fn source(
             .iter()
             .chain(readers.iter().filter(|query| query.sink.is_none()))
         {
-            let seen = node.persistent.seen(&query.id);
-            let lag = lag(&node.kafka, query, &seen).await;
-            statistics += &format!("{}: {}\n", query.id, format_progress(&seen, lag));
-            warnings.extend(seen.stall().map(|stall| {
+            let status = node.persistent.seen(&query.id);
+            let lag = lag(&node.kafka, query, &status).await;
+            statistics += &format!("{}: {}\n", query.id, format_progress(&status, lag));
+            warnings.extend(status.stall().map(|stall| {
                 json!({
                     "message": format!("The query {} makes no progress: {stall}", query.id),
                 })
             }));
 
-            if let Some(streams) = seen.streams.clone() {
+            if let Some(streams) = status.streams.clone() {
                 let own = Arc::clone(query);
                 let windows = blocking(move || Ok(windows::describe(&own, &streams))).await;
                 statistics.extend(
@@ -477,9 +481,10 @@ async fn source(
                 );
             }
 
-            errors += &format!("{}: {}\n", query.id, format_dropped_records(&seen));
+            errors += &format!("{}: {}\n", query.id, format_dropped_records(&status));
             warnings.extend(
-                seen.streams
+                status
+                    .streams
                     .iter()
                     .flat_map(|streams| streams.tasks())
                     .flat_map(|task| task.warnings)
@@ -489,7 +494,7 @@ async fn source(
         }
     }
 
-    let is_seen = |name: &str| {
+    let can_see_source = |name: &str| {
         engine
             .source(name)
             .is_none_or(|other| can_see_topic(caller, &other.topic))
@@ -530,7 +535,7 @@ async fn source(
             .dependents(&source.name)
             .iter()
             .map(|name| &**name)
-            .filter(|name| is_seen(name))
+            .filter(|name| can_see_source(name))
             .collect::<Value>(),
         "clusterStatistics": [],
         "clusterErrorStats": [],
@@ -651,7 +656,7 @@ fn push_query(node: &Node, transient: &Transient) -> Option<Value> {
 }
 
 fn persistent_query(node: &Node, query: &PersistentQuery) -> Value {
-    let seen = node.persistent.seen(&query.id);
+    let status = node.persistent.seen(&query.id);
     let error = |(time, error): &(i64, StreamsError)| {
         let kind = if matches!(error, StreamsError::Unavailable(_) | StreamsError::State(_)) {
             "SYSTEM"
@@ -661,13 +666,13 @@ fn persistent_query(node: &Node, query: &PersistentQuery) -> Value {
         json!({ "timestamp": time, "errorMessage": error.to_string(), "type": kind })
     };
 
-    let stall = seen
+    let stall = status
         .stall()
         .map(|stall| (node.kafka.clock.now_ms(), StreamsError::Unavailable(stall)));
-    let denial = seen.denial.iter().map(|reason| {
+    let denial = status.denial.iter().map(|reason| {
         json!({ "timestamp": node.kafka.clock.now_ms(), "errorMessage": reason, "type": "USER" })
     });
-    let tasks = seen
+    let tasks = status
         .streams
         .iter()
         .flat_map(|streams| streams.tasks())
@@ -696,14 +701,15 @@ fn persistent_query(node: &Node, query: &PersistentQuery) -> Value {
     );
 
     for (name, value) in [
-        ("state", seen.state().into()),
+        ("state", status.state().into()),
         (
             "ksqlHostQueryStatus",
-            json!({ &node.address: seen.state() }),
+            json!({ &node.address: status.state() }),
         ),
         (
             "queryErrors",
-            seen.errors
+            status
+                .errors
                 .iter()
                 .chain(&stall)
                 .map(error)
@@ -719,11 +725,11 @@ fn persistent_query(node: &Node, query: &PersistentQuery) -> Value {
                 .remove("processing.guarantee")
                 .into(),
         ),
-        ("streamTime", stream_time(&seen).into()),
-        ("processedRecords", seen.counters().processed.into()),
+        ("streamTime", stream_time(&status).into()),
+        ("processedRecords", status.counters().processed.into()),
         (
             "droppedRecords",
-            dropped_by_reason(seen.counters()).into_iter().collect(),
+            dropped_by_reason(status.counters()).into_iter().collect(),
         ),
     ] {
         description[name] = value;

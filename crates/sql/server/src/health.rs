@@ -97,6 +97,8 @@ pub(crate) async fn cluster_status(node: &Node) -> Value {
         .queries()
         .map(|query| (query.application_id.clone(), query.id.clone()))
         .collect_map();
+    // By server and query id: what its active and its standby tasks hold. Each entry is
+    // `(is_store, store or topic name, partition)`.
     let mut servers = BTreeMap::from([(
         node.address.clone(),
         BTreeMap::<&String, [BTreeSet<(bool, String, i32)>; 2]>::new(),
@@ -110,15 +112,13 @@ pub(crate) async fn cluster_status(node: &Node) -> Value {
         .into_values()
         .flatten()
     {
-        let (Some(id), subtopologies) = (
-            queries.get(&group.group_id),
-            group
-                .topology
-                .and_then(|topology| topology.subtopologies)
-                .unwrap_or_default(),
-        ) else {
+        let Some(id) = queries.get(&group.group_id) else {
             continue;
         };
+        let subtopologies = group
+            .topology
+            .and_then(|topology| topology.subtopologies)
+            .unwrap_or_default();
 
         for member in group.members {
             let Some((host, port)) = member.user_endpoint else {
@@ -190,14 +190,14 @@ pub(crate) async fn cluster_status(node: &Node) -> Value {
     let now = node.kafka.clock.now_ms();
     let stores = |held: &BTreeSet<(bool, String, i32)>| {
         held.iter()
-            .filter(|holding| holding.0)
-            .map(|holding| holding.1.as_str())
+            .filter(|(is_store, ..)| *is_store)
+            .map(|(_, store, _)| store.as_str())
             .collect::<Value>()
     };
     let partitions = |held: &BTreeSet<(bool, String, i32)>| {
         held.iter()
-            .filter(|holding| !holding.0)
-            .map(|holding| json!({ "topic": holding.1, "partition": holding.2 }))
+            .filter(|(is_store, ..)| !is_store)
+            .map(|(_, topic, partition)| json!({ "topic": topic, "partition": partition }))
             .collect::<Value>()
     };
 

@@ -159,6 +159,8 @@ impl Lines {
     }
 }
 
+/// Handles `/inserts-stream`. The first line of the body holds the arguments, and each later line a
+/// row. A spawned task inserts the rows and streams the acknowledgements.
 pub(crate) async fn stream(
     node: &Arc<Node>,
     request: &mut Request<Bytes>,
@@ -308,7 +310,7 @@ async fn insert_streamed_rows(
 ) -> Result<()> {
     let mut stopping = node.stopping.subscribe();
     let topics = [inserter.source().topic.clone()];
-    let mut lost = pin!(
+    let mut access_revoked = pin!(
         session
             .caller
             .wait_until_revoked(AclOperation::Write, &topics)
@@ -335,30 +337,31 @@ async fn insert_streamed_rows(
 
         let inserter = Arc::clone(&inserter);
         let now = node.kafka.clock.now_ms();
-        let (records, readable) = blocking(move || {
+        let (records, parse_outcome) = blocking(move || {
             let mut records = Vec::new();
             let mut lines = rows
                 .split(|byte| *byte == b'\n')
                 .map(<[u8]>::trim_ascii)
                 .filter(|line| !line.is_empty());
-            let readable = lines.try_for_each(|line| {
+            let parse_outcome = lines.try_for_each(|line| {
                 record(&inserter, line, now).map(|record| records.push(record))
             });
-            Ok((records, readable))
+            Ok((records, parse_outcome))
         })
         .await?;
 
         let (written, outcome) = write(node, &records).await;
         acks.written += written;
-        outcome.and(readable)?;
+        outcome.and(parse_outcome)?;
 
+        // Send acknowledgements while waiting for more rows.
         rows = loop {
             tokio::select! {
                 biased;
                 _ = stopping.wait_for(|stopping| *stopping) => {
                     return Err(ApiError::new(SHUTTING_DOWN, "The server is shutting down."))
                 }
-                denied = &mut lost => return Err(denied.into()),
+                denied = &mut access_revoked => return Err(denied.into()),
                 sent = acks.send(), if acks.sent < acks.written => if sent.is_none() {
                     return Ok(());
                 },
@@ -371,6 +374,7 @@ async fn insert_streamed_rows(
     }
 }
 
+/// Converts one JSON line to a record. Its timestamp is the ROWTIME member, or else `now`.
 fn record(inserter: &Inserter, line: &[u8], now: i64) -> Result<NewRecord> {
     let refuse = |message: String| ApiError::new(BAD_REQUEST, message);
     let schema = &inserter.source().schema;
@@ -380,20 +384,25 @@ fn record(inserter: &Inserter, line: &[u8], now: i64) -> Result<NewRecord> {
         .and_then(|line| read_object(line, sql_name, &is_column));
     let mut given = given.ok_or_else(|| refuse("Invalid JSON in inserts stream".to_owned()))?;
 
-    let mut take = |Column {
-                        name,
-                        sql_type,
-                        namespace,
-                    }: &Column| match given
-        .remove(&**name)
-        .map(|json| read_value(json, sql_type, ValueOrigin::Client))
-    {
-        None | Some(Some(Value::Null)) if *namespace == Namespace::Key => {
-            Err(refuse(format!("Key field must be specified: {name}")))
+    // The outer `None` is an absent member, and the inner one a value of the wrong type.
+    let mut take = |column: &Column| {
+        let Column {
+            name,
+            sql_type,
+            namespace,
+        } = column;
+        match given
+            .remove(&**name)
+            .map(|json| read_value(json, sql_type, ValueOrigin::Client))
+        {
+            None | Some(Some(Value::Null)) if *namespace == Namespace::Key => {
+                Err(refuse(format!("Key field must be specified: {name}")))
+            }
+            None => Ok(Value::Null),
+            Some(value) => value.ok_or_else(|| {
+                refuse(format!("Can't coerce a field into type {sql_type}: {name}"))
+            }),
         }
-        None => Ok(Value::Null),
-        Some(value) => value
-            .ok_or_else(|| refuse(format!("Can't coerce a field into type {sql_type}: {name}"))),
     };
 
     let key: Vec<_> = schema.key().map(&mut take).collect::<Result<_>>()?;

@@ -64,6 +64,7 @@ fn write_value(out: &mut Vec<u8>, value: &Value, sql_type: &SqlType) {
             write_list(out, b"{}", entries.iter(), |out, (key, value)| {
                 let start = out.len();
                 write_value(out, key, keys);
+                // JSON keys must be strings, so quote any other key.
                 if out[start] != b'"' {
                     let text = out.split_off(start);
                     write_string(out, &String::from_utf8_lossy(&text));
@@ -164,6 +165,7 @@ pub(crate) fn read_value(
                 .map(Value::Array)
         }
         SqlType::Map(keys, values) => {
+            // Try the key as a JSON string, then as the JSON that it contains, such as a number.
             let read_key = |key: &str| {
                 let as_json =
                     |json: String| read_value(&RawValue::from_string(json).ok()?, keys, sender);

@@ -93,6 +93,7 @@ impl Ledger {
             return Ok(());
         };
 
+        // Both count accepted entries: `follows` when the entry was planned, and `counted` now.
         if entry.follows > self.counted {
             return Err(format!(
                 "has lost statements before offset {offset}; restore it from a backup, or choose \
@@ -100,7 +101,7 @@ impl Ledger {
             ));
         }
 
-        let outcome_of = match entry.action {
+        let outcome = match entry.action {
             _ if entry.follows < self.counted || self.is_terminated => EntryOutcome::Lost,
             Action::Command(command) => {
                 let refused = |error| {
@@ -127,13 +128,15 @@ impl Ledger {
                 }
             }
         };
-        self.counted += u64::from(matches!(outcome_of, EntryOutcome::Accepted { .. }));
+        if matches!(outcome, EntryOutcome::Accepted { .. }) {
+            self.counted += 1;
+        }
 
         if self.outcomes.len() == MAX_OUTCOMES {
             self.outcomes.pop_front();
         }
 
-        self.outcomes.push_back((entry.token, outcome_of));
+        self.outcomes.push_back((entry.token, outcome));
         Ok(())
     }
 

@@ -43,6 +43,7 @@ pub(crate) async fn remove(
     );
 }
 
+/// Deletes the group `application` with its internal topics, except those in `declared`.
 async fn try_to_remove(
     kafka: &Kafka,
     registry: &Option<Arc<dyn SchemaRegistry>>,
@@ -108,8 +109,8 @@ async fn try_to_remove(
         .flatten()
         .flatten();
 
-    let own = configs.filter(|entry| entry.source == ConfigSource::DynamicGroupConfig);
-    let deletions: Vec<_> = own
+    let group_overrides = configs.filter(|entry| entry.source == ConfigSource::DynamicGroupConfig);
+    let deletions: Vec<_> = group_overrides
         .map(|entry| AlterConfigOp {
             name: entry.name,
             type_: AlterConfigOpType::Delete,

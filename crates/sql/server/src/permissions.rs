@@ -146,21 +146,22 @@ pub(crate) fn check_plan(caller: &Caller, before: &Engine, plan: &Plan) -> Resul
 
     let mut after = before.clone();
     let applied = after.apply(&plan.command)?;
-    let differs = |from: &Engine, source: &Arc<Source>| {
+    let is_absent_or_changed_in = |from: &Engine, source: &Arc<Source>| {
         from.source(&source.name)
             .is_none_or(|other| !Arc::ptr_eq(other, source))
     };
+    // A dropped or replaced source needs `Write`, and a newly declared one `Read`.
     let mut needs: Vec<(AclOperation, &str)> = Vec::new();
     needs.extend(
         before
             .sources()
-            .filter(|source| differs(&after, source))
+            .filter(|source| is_absent_or_changed_in(&after, source))
             .map(|source| (Write, &*source.topic)),
     );
     needs.extend(
         after
             .sources()
-            .filter(|source| differs(before, source) && !source.is_derived)
+            .filter(|source| is_absent_or_changed_in(before, source) && !source.is_derived)
             .map(|source| (Read, &*source.topic)),
     );
 
@@ -189,11 +190,11 @@ pub(crate) fn check_plan(caller: &Caller, before: &Engine, plan: &Plan) -> Resul
     needs.extend(plan.new_topic().map(|topic| (Create, topic)));
 
     // As in Kafka, `Create` on the cluster allows creating any topic.
-    let creates_all = |topic| {
+    let may_create_by_cluster_acl = |topic| {
         caller.may(Create, Resource::CLUSTER)
             && (caller.uses_cluster_acls() || caller.may(Create, Resource::topic(topic)))
     };
-    needs.retain(|(operation, topic)| *operation != Create || !creates_all(topic));
+    needs.retain(|(operation, topic)| *operation != Create || !may_create_by_cluster_acl(topic));
     needs
         .into_iter()
         .try_for_each(|(operation, topic)| authorize_topic(caller, operation, topic))

@@ -287,6 +287,7 @@ impl QuerySupervisor {
         declared: &Arc<BTreeSet<String>>,
     ) {
         let (mut runs, mut tasks) = (self.runs.lock(), self.tasks.lock());
+        // Reap the finished supervisors.
         while tasks.try_join_next().is_some() {}
         runs.retain(|_, run| !run.seen.borrow().has_ended);
         let ids: BTreeSet<_> = desired_queries
@@ -308,12 +309,12 @@ impl QuerySupervisor {
             };
             let Some(run) = runs.get_mut(&query.id) else {
                 let (desired, desired_rx) = watch::channel(desired);
-                let (seeing, seen) = watch::channel(QueryStatus::default());
+                let (status_sender, seen) = watch::channel(QueryStatus::default());
                 tasks.spawn(supervise(
                     Arc::clone(&self.query_env),
                     query.application_id.clone(),
                     desired_rx,
-                    seeing,
+                    status_sender,
                 ));
 
                 runs.insert(
@@ -335,8 +336,8 @@ impl QuerySupervisor {
             let is_unchanged = || match &*run.desired.borrow() {
                 DesiredState::Run {
                     query: known,
-                    is_paused: was,
-                } => Arc::ptr_eq(known, query) && was == is_paused,
+                    is_paused: was_paused,
+                } => Arc::ptr_eq(known, query) && was_paused == is_paused,
                 _ => false,
             };
             if is_resumed || !is_unchanged() {
@@ -442,6 +443,7 @@ impl QuerySupervisor {
     }
 }
 
+/// Runs a query in its desired state, and restarts it with a backoff after failures.
 async fn supervise(
     query_env: Arc<QueryEnv>,
     application: String,
@@ -450,7 +452,7 @@ async fn supervise(
 ) {
     let mut files = FilePermits::default();
     let config = &query_env.config;
-    let pauses = Backoff::new(config.first_retry, config.longest_retry);
+    let backoff = Backoff::new(config.first_retry, config.longest_retry);
     let mut failures = 0;
     let mut retries = RestartPolicy::default();
 
@@ -488,8 +490,9 @@ async fn supervise(
         job.stopped();
         seen.send_modify(|seen| {
             seen.denial = None;
-            (seen.earlier, seen.streams, seen.has_failed) =
-                (seen.counters(), None, outcome.is_err())
+            seen.earlier = seen.counters();
+            seen.streams = None;
+            seen.has_failed = outcome.is_err();
         });
 
         let Err(failure) = outcome else { continue };
@@ -497,12 +500,12 @@ async fn supervise(
             failures = 0;
         }
 
-        let pause = (!retries.should_stop_restarting(
+        let stops_restarting = retries.should_stop_restarting(
             &failure,
             began.elapsed(),
             confinement.restart_would_duplicate(),
-        ))
-        .then(|| pauses.exact(failures));
+        );
+        let pause = (!stops_restarting).then(|| backoff.exact(failures));
 
         let failure = match pause {
             Some(pause) => {
@@ -611,9 +614,9 @@ async fn run_query_once(
     loop {
         let is_paused = match &*desired_rx.borrow_and_update() {
             DesiredState::Run {
-                query: desired_queries,
+                query: desired_query,
                 is_paused,
-            } if Arc::ptr_eq(desired_queries, query) => *is_paused,
+            } if Arc::ptr_eq(desired_query, query) => *is_paused,
             _ => break,
         };
 
@@ -629,13 +632,12 @@ async fn run_query_once(
 
         seen.send_modify(|seen| {
             seen.denial.clone_from(&denial);
-            (seen.streams, seen.started, seen.is_paused) = (
-                Some(Arc::clone(&streams)),
-                Some(Arc::clone(query)),
-                is_paused,
-            )
+            seen.streams = Some(Arc::clone(&streams));
+            seen.started = Some(Arc::clone(query));
+            seen.is_paused = is_paused;
         });
 
+        // Clears the failure once the application runs. It never completes.
         let recovers = async {
             if streams.running().await.is_ok() {
                 seen.send_modify(|seen| seen.has_failed = false);

@@ -61,7 +61,7 @@ pub(crate) async fn start(
             .unwrap_or_default()
             .into_iter();
 
-        let alike: String = topics
+        let suggestions: String = topics
             .filter(|topic| {
                 topic.name.eq_ignore_ascii_case(&print.topic) && can_see_topic(caller, &topic.name)
             })
@@ -71,7 +71,10 @@ pub(crate) async fn start(
                     case-sensitive.";
         return Err(ApiError::new(
             BAD_STATEMENT,
-            format!("Could not find topic '{}', {rule}{alike}", print.topic),
+            format!(
+                "Could not find topic '{}', {rule}{suggestions}",
+                print.topic
+            ),
         ));
     };
 
@@ -117,6 +120,7 @@ pub(crate) async fn start(
         consumer.seek_to_end(&partitions)
     }
     .map_err(to_api_error)?;
+    // Resolve the positions before responding, so that no later record is missed.
     for partition in &partitions {
         consumer.position(partition).await.map_err(to_api_error)?;
     }
@@ -136,7 +140,7 @@ pub(crate) async fn start(
     let caller = caller.clone();
     let kafka = node.kafka.clone();
 
-    let mut sides =
+    let mut formatters =
         [(Part::Key, window), (Part::Value, None)].map(|(part, window)| PartFormatter {
             window,
             registry: registry.clone().map(|registry| {
@@ -161,7 +165,7 @@ pub(crate) async fn start(
             ) => Err(denied.into()),
             ended = follow_partitions(&kafka, &consumer, &print.topic) => ended,
             ended = poll_blocking(
-                run(&consumer, &print, hides_secrets, &mut sides, &outbox),
+                run(&consumer, &print, hides_secrets, &mut formatters, &outbox),
             ) => ended,
         };
         drop((consumer, files));
@@ -200,22 +204,22 @@ async fn run(
     [key, value]: &mut [PartFormatter; 2],
     outbox: &Outbox,
 ) -> Result<()> {
-    let mut left = print.limit.map_or(u64::MAX, u64::from);
+    let mut remaining = print.limit.map_or(u64::MAX, u64::from);
     let mut seen = 0_u64;
     let mut announced = [String::new(), String::new()];
-    while left > 0 {
+    while remaining > 0 {
         for record in consumer
             .poll(Duration::from_secs(60))
             .await
             .map_err(to_api_error)?
         {
             seen += 1;
-            if left == 0 || !(seen - 1).is_multiple_of(u64::from(print.interval)) {
+            if remaining == 0 || !(seen - 1).is_multiple_of(u64::from(print.interval)) {
                 continue;
             }
 
-            left -= 1;
-            let hidden = record
+            remaining -= 1;
+            let redacted_value = record
                 .key
                 .as_deref()
                 .filter(|_| hides_secrets)
@@ -227,7 +231,10 @@ async fn run(
             let texts = [
                 key.text(&record, record.key.as_deref()).await,
                 value
-                    .text(&record, hidden.as_deref().or(record.value.as_deref()))
+                    .text(
+                        &record,
+                        redacted_value.as_deref().or(record.value.as_deref()),
+                    )
                     .await,
             ];
 
@@ -311,6 +318,7 @@ impl PartFormatter {
         format!("[{text}@{bounds}]")
     }
 
+    /// Decodes bytes that reference a registered schema. Returns the format's name and the JSON.
     async fn registered(
         &mut self,
         record: &ConsumerRecord,

@@ -104,14 +104,15 @@ async fn write(
     counts: Arc<Counts>,
 ) {
     let mut second = 0;
-    let mut lines = 0;
+    let mut lines_this_second = 0;
     while let Some((time, incident)) = incidents.recv().await {
-        (second, lines) = (
-            time / 1000,
-            if time / 1000 == second { lines + 1 } else { 1 },
-        );
+        if time / 1000 != second {
+            second = time / 1000;
+            lines_this_second = 0;
+        }
+        lines_this_second += 1;
 
-        if lines <= MAX_LINES_PER_SECOND {
+        if lines_this_second <= MAX_LINES_PER_SECOND {
             let record = incident
                 .record
                 .as_ref()
@@ -131,7 +132,7 @@ async fn write(
         };
 
         let value = entry(time, incident).to_string();
-        let of_delivery = Arc::clone(&counts);
+        let delivery_counts = Arc::clone(&counts);
         let record = ProducerRecord {
             topic,
             timestamp: Some(time),
@@ -141,7 +142,7 @@ async fn write(
 
         match producer.send(record).await {
             Ok(delivery) => drop(tokio::spawn(async move {
-                of_delivery
+                delivery_counts
                     .dropped
                     .fetch_add(delivery.wait().await.is_err().into(), Ordering::Relaxed)
             })),

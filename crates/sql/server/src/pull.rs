@@ -85,10 +85,12 @@ fn acquire_permit(node: &Node, caller: &Caller) -> Result<shares::Share> {
 }
 
 /// Runs a pull query. Forwarded requests carry the caller's credentials.
+///
+/// With `forwarded`, it reads only the partitions named there, and forwards nothing.
 pub(crate) async fn run(
     node: &Node,
     pull: &Arc<PullPlan>,
-    share: Option<ForwardedPart>,
+    forwarded: Option<ForwardedPart>,
     caller: &Caller,
 ) -> Result<QueryResponse> {
     let number = node.counts.pull_queries.fetch_add(1, Ordering::Relaxed);
@@ -109,14 +111,14 @@ pub(crate) async fn run(
         ))
     })?;
 
-    let is_for_server = share
+    let is_for_server = forwarded
         .as_ref()
-        .is_some_and(|share| share.application.is_some());
+        .is_some_and(|forwarded| forwarded.application.is_some());
 
     let mut remote = BTreeMap::<String, Vec<i32>>::new();
-    let local = match share {
-        Some(share)
-            if share
+    let local = match forwarded {
+        Some(forwarded)
+            if forwarded
                 .application
                 .as_ref()
                 .is_some_and(|wanted| *wanted != application(node, pull)) =>
@@ -125,7 +127,7 @@ pub(crate) async fn run(
                 "the table is materialized by a different query on this server",
             ));
         }
-        Some(share) => share.partitions,
+        Some(forwarded) => forwarded.partitions,
         None => {
             let mut owners = streams.owners(&query.store).map_err(to_api_error)?;
             if let Some(keys) = query.keys() {
@@ -157,7 +159,7 @@ pub(crate) async fn run(
         }
     };
 
-    let own = query.rows(
+    let local_rows = query.rows(
         streams
             .store_in(query.typed_store(), &local)
             .map_err(to_api_error)?,
@@ -177,7 +179,7 @@ pub(crate) async fn run(
         config: Arc::clone(&node.config),
         schema: Arc::clone(&query.schema),
         remote_rows,
-        own,
+        own: local_rows,
         left: query.limit.map_or(usize::MAX, |limit| limit as usize),
         is_plain: query.is_plain,
         is_for_server,
@@ -187,6 +189,7 @@ pub(crate) async fn run(
 
     let head = Some((format!("query_{number}"), Arc::clone(&query.schema)));
     let is_complete = |ready: &[Event]| matches!(ready.last(), Some(Event::End(_)));
+    // Only a short lookup with cheap expressions may run on the request thread.
     let mut ready = if is_short && query.is_plain {
         look_up.first_rows(|| true)?
     } else {
@@ -201,13 +204,11 @@ pub(crate) async fn run(
         });
     }
 
-    let (mut permit, (outbox, more)) = (
-        acquire_permit(node, caller)?,
-        Outbox::new(
-            &node.config,
-            caller.holder(),
-            Some(Arc::clone(&query.schema)),
-        ),
+    let mut permit = acquire_permit(node, caller)?;
+    let (outbox, more) = Outbox::new(
+        &node.config,
+        caller.holder(),
+        Some(Arc::clone(&query.schema)),
     );
 
     if is_short && !query.is_plain {
@@ -250,12 +251,15 @@ async fn forward_to_owners(
             .map(i32::to_string)
             .collect::<Vec<_>>()
             .join(",");
-        let share = json!({
+        let request_properties = json!({
             PARTITIONS_PROPERTY: partitions,
             APPLICATION_PROPERTY: application(node, pull),
         });
-        let body =
-            json!({ "sql": pull.text, "properties": pull.properties, "requestProperties": share });
+        let body = json!({
+            "sql": pull.text,
+            "properties": pull.properties,
+            "requestProperties": request_properties,
+        });
         let request = Request::post(format!("{}://{server}/query-stream", node.scheme))
             .header(ACCEPT, DELIMITED)
             .header(CONTENT_TYPE, "application/json");

@@ -180,17 +180,17 @@ pub(crate) async fn start(
     let schema = Arc::new(query.schema.clone());
     let (outbox, more) = Outbox::new(&node.config, caller.holder(), Some(Arc::clone(&schema)));
     let left = AtomicU64::new(query.limit.map_or(u64::MAX, u64::from));
-    let outlet = Arc::new(RowSink {
+    let sink = Arc::new(RowSink {
         outbox,
         left,
         end: OnceLock::new(),
         ended: Notify::new(),
     });
     if query.limit == Some(0) {
-        outlet.close(Ok(()));
+        sink.close(Ok(()));
     }
 
-    let rows = Arc::clone(&outlet);
+    let rows = Arc::clone(&sink);
     let confinement = QueryGuard::new(&node.config, text, None);
     let id = format!(
         "_confluent-ksql-{}{}",
@@ -240,25 +240,25 @@ pub(crate) async fn start(
 
     tokio::spawn(async move {
         let ended = tokio::select! {
-            () = outlet.outbox.events.closed() => Ok(()),
-            () = outlet.ended.notified() => Ok(()),
+            () = sink.outbox.events.closed() => Ok(()),
+            () = sink.ended.notified() => Ok(()),
             ended = streams.ended() => ended.map_err(to_api_error),
             ended = slot.transient.await_end_request() => ended,
             denied = caller.wait_until_revoked(AclOperation::Read, &topics) => Err(denied.into()),
             gone = await_topic_deletion(&kafka, &sources) => Err(gone),
         };
 
-        outlet.left.store(0, Ordering::Relaxed);
+        sink.left.store(0, Ordering::Relaxed);
         confinement.give_up();
         drop((streams, files));
 
         // A query that is blocked on its client still counts towards the push query limit.
-        let Ok(room) = outlet.outbox.events.reserve().await else {
+        let Ok(room) = sink.outbox.events.reserve().await else {
             return;
         };
 
         drop(slot);
-        let last = outlet.end.get().map_or_else(
+        let last = sink.end.get().map_or_else(
             || ended.map(|()| COMPLETED),
             |end| end.clone().map(|()| LIMIT_REACHED),
         );

@@ -138,6 +138,7 @@ struct BodyWriter {
 }
 
 impl BodyWriter {
+    /// Starts a body with `head`, the query's id and schema. Without one, it is plain lines.
     fn new(media: MediaType, head: Option<(String, Arc<LogicalSchema>)>) -> Result<BodyWriter> {
         let mut writer = BodyWriter {
             media,
@@ -156,9 +157,9 @@ impl BodyWriter {
             });
         };
 
-        writer
-            .out
-            .extend((media != MediaType::Delimited).then_some(b'['));
+        if media != MediaType::Delimited {
+            writer.out.push(b'[');
+        }
 
         match media {
             MediaType::Delimited | MediaType::Array => {
@@ -251,8 +252,9 @@ impl BodyWriter {
 
         if is_last {
             self.is_ended = true;
-            self.out
-                .extend((self.media != MediaType::Delimited).then_some(b']'));
+            if self.media != MediaType::Delimited {
+                self.out.push(b']');
+            }
         }
     }
 

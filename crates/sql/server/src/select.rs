@@ -87,6 +87,7 @@ async fn start(node: &Arc<Node>, body: &[u8], caller: &Caller) -> Result<(QueryR
     }
 }
 
+/// Plans and starts a query. Returns the response, and whether it will end with a final message.
 async fn plan_and_start(
     node: &Arc<Node>,
     body: &[u8],
@@ -95,7 +96,7 @@ async fn plan_and_start(
     let arguments: Arguments = read_body(body)?;
     let session = Session::from_request(&arguments, &node.config, caller.clone())?;
     let script = arguments.sql.as_deref().unwrap_or_default();
-    let share = ForwardedPart::from_arguments(&arguments)?;
+    let forwarded = ForwardedPart::from_arguments(&arguments)?;
     if let Some(offset) = arguments.command_sequence_number {
         node.commands.await_offset(offset).await?;
     }
@@ -105,7 +106,7 @@ async fn plan_and_start(
         .plans
         .find_by_statement(script.trim_ascii(), &session.properties)
     {
-        return pull::run(node, &pull, share, caller)
+        return pull::run(node, &pull, forwarded, caller)
             .await
             .map(|answer| (answer, false))
             .map_err(|refusal| refusal.about(&pull.text));
@@ -129,7 +130,9 @@ async fn plan_and_start(
     permissions::check_statement(caller, &node.view().engine, &statement)?;
 
     let started = match statement {
-        Statement::Query(query) => select(node, body, share, session, query.into(), &text).await,
+        Statement::Query(query) => {
+            select(node, body, forwarded, session, query.into(), &text).await
+        }
         Statement::Print(print) => print::start(node, &session, print, &text)
             .await
             .map(|answer| (answer, false)),
@@ -162,10 +165,11 @@ fn has_calls(query: &Query) -> bool {
         .any(|part| matches!(part.kind, ExprKind::Call { .. }))
 }
 
+/// Starts a SELECT. Returns the response, and whether it will end with a final message.
 async fn select(
     node: &Arc<Node>,
     body: &[u8],
-    share: Option<ForwardedPart>,
+    forwarded: Option<ForwardedPart>,
     session: Session,
     statement: Arc<Query>,
     text: &str,
@@ -215,9 +219,12 @@ async fn select(
         text: text.to_owned(),
         properties,
     });
-    view.plans
-        .keep(Some(body).filter(|_| share.is_none()), &statement, &pull);
-    pull::run(node, &pull, share, caller)
+    view.plans.keep(
+        Some(body).filter(|_| forwarded.is_none()),
+        &statement,
+        &pull,
+    );
+    pull::run(node, &pull, forwarded, caller)
         .await
         .map(|answer| (answer, false))
 }

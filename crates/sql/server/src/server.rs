@@ -66,11 +66,11 @@ impl Server {
     #[inline(never)]
     pub(crate) fn start_with(
         properties: Properties,
-        lent: InheritedSecurity,
+        inherited: InheritedSecurity,
     ) -> Pending<'static, Result<Server, StartError>> {
         Box::pin(async {
             // Tools that launch ksqlDB wait for this exact log line.
-            start(properties, lent)
+            start(properties, inherited)
                 .await
                 .inspect(|_| info!("Server up and running"))
                 .map_err(|error| {
@@ -186,15 +186,18 @@ async fn bind(ports: &mut ListenerConfig, config: &Config) -> anyhow::Result<Bou
         });
     }
 
-    let wanted = ports.advertised.as_ref().and_then(|url| url.scheme_str());
-    let own = ports
+    let advertised_scheme = ports.advertised.as_ref().and_then(|url| url.scheme_str());
+    let main_listener = ports
         .listeners
         .iter()
-        .find(|endpoint| Some(endpoint.scheme()) == wanted)
+        .find(|endpoint| Some(endpoint.scheme()) == advertised_scheme)
         .unwrap_or(&ports.listeners[0]);
-    let machine = || {
+    let machine_name = || {
         ports.host_name.clone().unwrap_or_else(|| {
-            advertised_host(own.tls.is_some(), &config.streams["bootstrap.servers"])
+            advertised_host(
+                main_listener.tls.is_some(),
+                &config.streams["bootstrap.servers"],
+            )
         })
     };
 
@@ -204,15 +207,15 @@ async fn bind(ports: &mut ListenerConfig, config: &Config) -> anyhow::Result<Bou
                 .unwrap_or_default()
                 .trim_matches(['[', ']'])
                 .to_owned(),
-            url.port_u16().unwrap_or(own.port),
+            url.port_u16().unwrap_or(main_listener.port),
         ),
         None => (
-            if own.is_on_all_addresses() {
-                machine()
+            if main_listener.is_on_all_addresses() {
+                machine_name()
             } else {
-                own.host.clone()
+                main_listener.host.clone()
             },
-            own.port,
+            main_listener.port,
         ),
     };
 
@@ -236,7 +239,7 @@ async fn bind(ports: &mut ListenerConfig, config: &Config) -> anyhow::Result<Bou
             .iter()
             .map(|endpoint| endpoint.url())
             .collect(),
-        scheme: if wanted.unwrap_or(own.scheme()) == "https" {
+        scheme: if advertised_scheme.unwrap_or(main_listener.scheme()) == "https" {
             "https"
         } else {
             "http"
@@ -246,17 +249,17 @@ async fn bind(ports: &mut ListenerConfig, config: &Config) -> anyhow::Result<Bou
         } else {
             format!("{host}:{port}")
         },
-        peers: HttpClient::new(own.client_tls()?, limits),
+        peers: HttpClient::new(main_listener.client_tls()?, limits),
     })
 }
 
-async fn start(properties: Properties, lent: InheritedSecurity) -> anyhow::Result<Server> {
+async fn start(properties: Properties, inherited: InheritedSecurity) -> anyhow::Result<Server> {
     let mut warnings = Vec::new();
-    let (mut config, mut ports) = Config::read(properties, &lent, &mut warnings)?;
+    let (mut config, mut ports) = Config::read(properties, &inherited, &mut warnings)?;
     warnings.iter().for_each(|warning| warn!("{warning}"));
     let connectors = Connectors::new(config.connect.take());
     let config = Arc::new(config);
-    let registries = Registries::new(&config.registry, lent.has_registry_login)?;
+    let registries = Registries::new(&config.registry, inherited.has_registry_login)?;
     let registry = registries
         .own
         .clone()
@@ -265,6 +268,7 @@ async fn start(properties: Properties, lent: InheritedSecurity) -> anyhow::Resul
         config.budgets.client_rows.clone(),
         config.budgets.persistent_rows.clone(),
     );
+    // With a queries file the server is headless: it has no ports and no command topic.
     let bound = if config.queries_file.is_none() {
         Some(bind(&mut ports, &config).await?)
     } else {

@@ -375,7 +375,7 @@ fn plan_and_provision(
 
     if !plan.is_empty() {
         // Test that the command applies, because every server will have to apply it.
-        let known = engine.clone();
+        let before = engine.clone();
         let applied = engine.apply(&plan.command)?;
         check_id(node, &applied, &[])?;
 
@@ -383,7 +383,7 @@ fn plan_and_provision(
         if let Some(query) = applied
             .started
             .as_ref()
-            .filter(|query| known.query(&query.id).is_none())
+            .filter(|query| before.query(&query.id).is_none())
         {
             Handle::current().block_on(
                 node.persistent
@@ -399,7 +399,7 @@ fn plan_and_provision(
                 caller,
                 &mut plan,
                 query,
-                known.query(&query.id).map(|old| &**old),
+                before.query(&query.id).map(|old| &**old),
             ))?;
         }
 
@@ -448,7 +448,7 @@ async fn record_start(
 }
 
 async fn command(node: &Arc<Node>, text: &str, session: &Session) -> Result<Value> {
-    let turn = node.commands.writing.lock().await;
+    let write_lock = node.commands.writing.lock().await;
     let mut performed = Vec::new();
     let (plan, offset, applied) = match append_command(node, text, session, &mut performed).await {
         Ok(StoreOutcome::NoOp(plan)) => return Ok(warning(plan.warnings.join(" "))),
@@ -458,6 +458,7 @@ async fn command(node: &Arc<Node>, text: &str, session: &Session) -> Result<Valu
             applied,
         }) => (plan, offset, applied),
         Err(refusal) => {
+            // After a timeout the statement may still take effect, so keep what it created.
             if refusal.code != CATCH_UP_TIMEOUT {
                 roll_back(node, performed).await;
             }
@@ -479,7 +480,7 @@ async fn command(node: &Arc<Node>, text: &str, session: &Session) -> Result<Valu
             .map_err(|error| error.prefixed("The source was dropped. "))?)
     })
     .await?;
-    drop(turn);
+    drop(write_lock);
 
     for (queries, is_paused) in [(&applied.paused, true), (&applied.resumed, false)] {
         for query in queries {

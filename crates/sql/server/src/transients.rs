@@ -83,6 +83,8 @@ impl Transients {
             all.values()
                 .for_each(|query| *counts.entry(&query.owner).or_default() += 1);
 
+            // Evict from the client with the most queries, but only if it has more than `owner`
+            // would have with the new one.
             let newest = all
                 .values()
                 .max_by_key(|query| (counts[&query.owner], query.number));

@@ -14,6 +14,7 @@ pub(crate) fn describe(query: &PersistentQuery, streams: &RunningStreams) -> Opt
     let count = || -> Result<String, StreamsError> {
         let mut read = 0;
         let mut open = 0;
+        // The earliest closing time, with its partition and the stream time there.
         let mut next = None::<(i64, i32, i64)>;
         for owner in streams
             .owners(store.name())?
@@ -21,14 +22,14 @@ pub(crate) fn describe(query: &PersistentQuery, streams: &RunningStreams) -> Opt
             .filter(|owner| owner.is_local)
         {
             // Windows have their own stream time, which filtered-out records do not advance.
-            let mut time = i64::MIN;
+            let mut stream_time = i64::MIN;
             let mut closings = BTreeMap::<i64, usize>::new();
             for entry in streams
                 .store_in(store.clone(), &[owner.partition])?
                 .all_windows(..)?
             {
                 let entry = entry?;
-                time = time.max(entry.timestamp);
+                stream_time = stream_time.max(entry.timestamp);
                 *closings
                     .entry(entry.key.end.saturating_add(delay))
                     .or_default() += 1;
@@ -38,7 +39,7 @@ pub(crate) fn describe(query: &PersistentQuery, streams: &RunningStreams) -> Opt
                 }
             }
 
-            closings.retain(|closing, _| *closing > time);
+            closings.retain(|closing, _| *closing > stream_time);
             open += closings.values().sum::<usize>();
 
             next = next
@@ -47,16 +48,16 @@ pub(crate) fn describe(query: &PersistentQuery, streams: &RunningStreams) -> Opt
                     closings
                         .keys()
                         .next()
-                        .map(|closing| (*closing, owner.partition, time)),
+                        .map(|closing| (*closing, owner.partition, stream_time)),
                 )
                 .min();
         }
 
-        let next = next.map(|(closing, partition, time)| {
-            let [closing, time] = [closing, time].map(format_timestamp);
+        let next = next.map(|(closing, partition, stream_time)| {
+            let [closing, stream_time] = [closing, stream_time].map(format_timestamp);
             format!(
                 ", next-close: when partition {partition} gets a row of {closing} or later (its \
-                 newest is of {time})"
+                 newest is of {stream_time})"
             )
         });
         Ok(format!("{open}{}", next.unwrap_or_default()))

@@ -92,8 +92,9 @@ pub(crate) fn run_ad_hoc_query(
         }
 
         // Print warnings before the rows, because the user may not wait for the end.
-        let told = mixed_type_warnings(&attempt, &mentions);
-        told.iter()
+        let early_warnings = mixed_type_warnings(&attempt, &mentions);
+        early_warnings
+            .iter()
             .try_for_each(|warning| attempt.output.warn(warning.clone()))?;
 
         let outcome = planned.run(&mut attempt, &limits);
@@ -111,7 +112,7 @@ pub(crate) fn run_ad_hoc_query(
         }
 
         let mut warnings = mixed_type_warnings(&attempt, &mentions);
-        warnings.retain(|warning| !told.contains(warning));
+        warnings.retain(|warning| !early_warnings.contains(warning));
         warnings
             .into_iter()
             .try_for_each(|warning| attempt.output.warn(warning))?;

@@ -208,10 +208,10 @@ impl<'a, 't> Attempt<'a, 't> {
         let watch = &mut self.watches[*table];
         let table = &mut self.tables[*table];
         let run = self.run;
-        let is_told = watch.has_warned_of_loss
+        let is_known_loss = watch.has_warned_of_loss
             && unknown.loss().is_some()
             && !matches!(verdict, DecodeOutcome::Unreadable(_));
-        let is_wider = !is_told && table.widen(unknown.parts, &record, run);
+        let is_wider = !is_known_loss && table.widen(unknown.parts, &record, run);
         let is_scanned = |name: &str| {
             self.tasks
                 .iter()
@@ -221,6 +221,7 @@ impl<'a, 't> Attempt<'a, 't> {
         let is_used =
             |name: &str| self.interest.has_star || self.interest.names(name) || is_scanned(name);
 
+        // While the output is held, no row has been shown, so the query can start over.
         if is_wider && output.is_held() && !table.layout().reads_like(&watch.layout, is_used) {
             // Scale the look-ahead with the wasted work, to keep restarts few.
             let until =

@@ -141,6 +141,7 @@ impl Decoder {
         run: &QueryContext<'_>,
     ) -> anyhow::Result<Decoder> {
         let source = &layout.source;
+        // The start and end of a window count as key columns.
         let key_count = source.schema.key().count() + if source.window.is_some() { 2 } else { 0 };
         let picks = column_origins(layout, key_count, columns);
         let mut used_keys = vec![false; key_count];
@@ -235,8 +236,8 @@ impl Decoder {
         row: &mut Row,
     ) -> anyhow::Result<DecodeOutcome> {
         let value = record.value;
-        let needed = if self.is_table { record.key } else { value };
-        if needed.is_none() && self.declared.is_some() || self.blanks.skips(record) {
+        let required_part = if self.is_table { record.key } else { value };
+        if required_part.is_none() && self.declared.is_some() || self.blanks.skips(record) {
             return Ok(DecodeOutcome::Empty);
         }
 

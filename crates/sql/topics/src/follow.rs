@@ -94,6 +94,7 @@ pub(crate) fn follow(run: &QueryContext<'_>, text: &str, explains: bool) -> anyh
             .any(|words| error.message.contains(words))
     };
 
+    // Sample further while the query names a column or field that has not been seen yet.
     for index in 0..tables.len() {
         while plan(run, &query, &tables).is_err_and(lacks_name)
             && tables[index].search(&interest, run)?
@@ -256,6 +257,7 @@ impl<'a> LiveQuery<'a> {
     fn run(&mut self) -> anyhow::Result<()> {
         let run = self.run;
         let mut all = OffsetRanges::new();
+        // Read the existing records first, tables before streams. Then follow all partitions.
         for kind in [SourceKind::Table, SourceKind::Stream] {
             let mut spans = OffsetRanges::new();
             self.tables
@@ -410,10 +412,10 @@ impl<'a> LiveQuery<'a> {
             return Err(RestartQuery.into());
         }
 
-        if let Some(loss) = unknown
-            .loss()
-            .filter(|_| !std::mem::replace(has_warned_of_loss, true))
+        if let Some(loss) = unknown.loss()
+            && !*has_warned_of_loss
         {
+            *has_warned_of_loss = true;
             self.output.warn_of_loss(&record, &loss)?;
         }
 

@@ -42,13 +42,14 @@ pub(crate) struct InferredTopic {
 }
 
 impl InferredTopic {
+    /// Infers a topic's columns from both ends of each partition, and if needed from the middle.
     pub(crate) fn sample(
         run: &QueryContext<'_>,
         name: Name,
         topic: &str,
         spans: &OffsetRanges,
     ) -> anyhow::Result<InferredTopic> {
-        let each = (SAMPLE_RECORDS
+        let per_end = (SAMPLE_RECORDS
             / spans
                 .values()
                 .filter(|span| !span.is_empty())
@@ -63,20 +64,21 @@ impl InferredTopic {
         ];
 
         for (partition, span) in spans {
-            let middle_start = span.end.min(span.start + each);
-            let middle_end = middle_start.max(span.end - each);
+            let middle_start = span.end.min(span.start + per_end);
+            let middle_end = middle_start.max(span.end - per_end);
             first.insert(partition.clone(), span.start..middle_start);
             middle.insert(partition.clone(), middle_start..middle_end);
             last.insert(partition.clone(), middle_end..span.end);
         }
 
         let mut samples = PARTS.map(|part| Sample::new(part, is_time_text));
-        let has_ends = sample_records(run, &first, SAMPLE_BYTES, &mut samples)?
+        // `&` does not short-circuit, so both ends are sampled. `samples` is `[keys, values]`.
+        let read_whole_ends = sample_records(run, &first, SAMPLE_BYTES, &mut samples)?
             & sample_records(run, &last, SAMPLE_BYTES, &mut samples)?;
 
         // The head and tail may hold only aborted records or tombstones.
         let is_small = count_offsets(spans) <= SMALL_TOPIC_RECORDS;
-        let has_middle = match () {
+        let read_whole_middle = match () {
             () if samples[1].is_empty() || is_small => {
                 sample_records(run, &middle, SMALL_TOPIC_BYTES, &mut samples)?
             }
@@ -95,7 +97,7 @@ impl InferredTopic {
         Ok(InferredTopic {
             source,
             guesses,
-            is_whole: has_ends && has_middle,
+            is_whole: read_whole_ends && read_whole_middle,
             samples,
             has_grown: [false; 2],
             own_key: key,

@@ -120,6 +120,7 @@ fn key_condition(source: &Source, condition: &Expr) -> Option<String> {
                     .iter()
                     .filter_map(|part| key_condition(source, part)),
             );
+            // Dropping a part of an AND only widens the result, but an OR needs all its parts.
             let (word, needed) = match operator {
                 LogicalOperator::And => (" AND ", 1),
                 LogicalOperator::Or => (" OR ", operands.len()),

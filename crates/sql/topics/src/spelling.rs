@@ -17,6 +17,7 @@ pub(crate) fn with_original_case(
 ) -> LogicalSchema {
     let words: Vec<Token<'_>> = tokens(query).filter(|token| !token.is_trivia()).collect();
     let mut spellings = Spellings::default();
+    // In reverse, so that the first spelling of a name overwrites the later ones.
     for pair in words
         .windows(2)
         .rev()

@@ -164,6 +164,8 @@ fn own_type_sql(sql_type: &SqlType) -> String {
     }
 }
 
+/// Builds a CREATE statement from a server's DESCRIBE response. `None` if that lacks details that
+/// are needed to read the topic.
 pub(crate) fn declaration(description: &Json<'_>) -> Option<String> {
     let statement = text(&description["statement"]);
     match parse_statement(&statement, &NoTypes).ok()? {

@@ -195,6 +195,7 @@ impl Table {
     ) -> anyhow::Result<bool> {
         let mut has_changed = false;
         let mut row = Vec::new();
+        // Rebuilt whenever the inferred schema changes.
         let mut decoder = None;
         loop {
             let mut current = match decoder.take() {
@@ -230,8 +231,12 @@ impl Table {
             while reading.advance() {
                 let record = reading.current();
                 current.read(&record, &mut row)?;
-                let parts = current.take_unknown_data().parts;
-                add_to_sample(offer, [parts[0], parts[1] || takes_all], &record);
+                let [key_is_unknown, value_is_unknown] = current.take_unknown_data().parts;
+                add_to_sample(
+                    offer,
+                    [key_is_unknown, value_is_unknown || takes_all],
+                    &record,
+                );
             }
 
             match offer.reinfer_schema(run)? {

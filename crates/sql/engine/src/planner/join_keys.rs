@@ -78,6 +78,7 @@ struct KeyPlanner<'a> {
 }
 
 impl KeyPlanner<'_> {
+    /// Plans the key of the join that follows those in `self.joins`.
     fn next(&self, info: &JoinInfo) -> SqlResult<KeyedJoin> {
         let scope = &self.analysis.scope;
         let first = scope.first();
@@ -116,9 +117,9 @@ impl KeyPlanner<'_> {
 
         // An outer join's key is set even where its missing side is NULL. ksqlDB reuses it in the
         // next join, which would yield false matches in a one-off query.
-        let is_optional =
+        let left_may_be_missing =
             self.context.purpose == QueryKind::OneOff && self.may_be_missing(info.left_source);
-        if is_optional
+        if left_may_be_missing
             && scope.sources[..=self.joins.len()]
                 .iter()
                 .all(|aliased| aliased.source.kind == SourceKind::Table)
@@ -134,31 +135,34 @@ impl KeyPlanner<'_> {
             );
         }
 
-        let continues =
-            previous.filter(|previous| !is_optional && previous.equal.contains(&info.left));
+        // The previous join, if its result is already keyed by this join's left expression.
+        let same_key_join =
+            previous.filter(|previous| !left_may_be_missing && previous.equal.contains(&info.left));
         let left_side = match previous {
             None => Some(keying(&own_key(first), strip_qualifiers(&info.left)?)),
-            Some(_) if continues.is_some() => None,
-            Some(_) if is_optional => Some(keying(&[], scope.flatten(&info.left)?)),
+            Some(_) if same_key_join.is_some() => None,
+            Some(_) if left_may_be_missing => Some(keying(&[], scope.flatten(&info.left)?)),
             Some(previous) => Some(keying(&previous.columns, scope.flatten(&info.left)?)),
         };
-        let mut equal = continues
+        let mut equal = same_key_join
             .map(|previous| previous.equal.clone())
             .unwrap_or_default();
-        equal.extend(pair.into_iter().skip(usize::from(continues.is_some())));
+        let has_left = same_key_join.is_some();
+        equal.extend(pair.into_iter().skip(usize::from(has_left)));
         if info.kind == JoinKind::Outer {
+            // Either side can be NULL, so neither always equals the key.
             equal.clear();
         }
 
-        let viable: Vec<_> = equal
+        let equal_columns: Vec<_> = equal
             .iter()
             .filter(|expression| column_name(expression).is_some())
             .cloned()
             .collect();
-        let chosen = viable
+        let chosen = equal_columns
             .iter()
             .find(|column| self.is_selected(column))
-            .or(viable.first());
+            .or(equal_columns.first());
 
         let (name, key) = match chosen.map(|column| &column.kind) {
             Some(ExprKind::Column {
@@ -166,7 +170,7 @@ impl KeyPlanner<'_> {
                 name,
             }) => (
                 join_column_name(source, name),
-                JoinKey::Columns(viable.clone()),
+                JoinKey::Columns(equal_columns.clone()),
             ),
             _ => {
                 let columns = scope.sources[..self.joins.len() + 2]

@@ -98,7 +98,7 @@ pub(crate) fn plan(
         .key()
         .filter(|_| matches!(join_key, Some(JoinKey::Synthetic)))
         .map(|column| column.name.clone());
-    let mut all: Vec<Name> = synthetic
+    let mut star_columns: Vec<Name> = synthetic
         .chain((0..scope.sources.len()).flat_map(|position| expand_source_star(analysis, position)))
         .collect();
 
@@ -121,10 +121,11 @@ pub(crate) fn plan(
 
     if !partition_by.is_empty() {
         step = plan_partition_by(step, &partition_by, context)?;
-        all = expand_star(&step.schema);
+        star_columns = expand_star(&step.schema);
     }
 
-    let mut selects = projection::resolve_selects(analysis, &all, &context.compiler(&step.schema))?;
+    let mut selects =
+        projection::resolve_selects(analysis, &star_columns, &context.compiler(&step.schema))?;
     check_synthetic_keys(&selects, &step.schema, analysis)?;
 
     let key_names: Vec<_> = step
@@ -162,6 +163,7 @@ pub(crate) fn plan(
             );
         }
 
+        // A selected PARTITION BY expression reads the key column that it became.
         for (_, expression) in &mut selects {
             if let Some((_, name)) = partition_by
                 .iter()
@@ -313,6 +315,7 @@ fn explode(step: Step, selects: &mut [Select], context: &Context<'_>) -> SqlResu
     })
 }
 
+/// Plans the SELECT list of a query without aggregation. Only persistent queries have a `target`.
 fn project(
     mut step: Step,
     mut selects: Vec<Select>,
@@ -325,7 +328,7 @@ fn project(
         step = keep_selected_key_columns(step, &selects, context)?;
     }
 
-    let (key, missing) = if target.is_some() {
+    let (key, unselected_keys) = if target.is_some() {
         take_key(&mut selects, &step.schema)?
     } else {
         (step.key_columns(), Vec::new())
@@ -342,22 +345,23 @@ fn project(
     let step = context.project(step, "Project", key, &selects)?;
     check_distinct(
         &step.schema,
-        target.is_some() && missing.is_empty(),
+        target.is_some() && unselected_keys.is_empty(),
         analysis.place,
     )?;
     if selects.is_empty() {
         return reject_at(analysis.place, NO_VALUE_COLUMNS_ERROR);
     }
 
+    // Only validates the TIMESTAMP column.
     target
         .and_then(|target| target.timestamp)
         .map(|timestamp| time_column(&step.schema, timestamp))
         .transpose()?;
 
     match target {
-        Some(target) if !missing.is_empty() => {
+        Some(target) if !unselected_keys.is_empty() => {
             Err(
-                missing_key_error(target.name, &missing, &own_key, analysis, join_key)
+                missing_key_error(target.name, &unselected_keys, &own_key, analysis, join_key)
                     .at(analysis.place),
             )
         }

@@ -76,8 +76,9 @@ impl AccessPlanner<'_> {
         for conjunction in &alternatives {
             match self.constraint(conjunction)? {
                 KeyConstraint::Key(key, (first, last)) => {
-                    let starts = keys.entry(key).or_insert((first, last));
-                    *starts = (starts.0.min(first), starts.1.max(last));
+                    let (earliest, latest) = keys.entry(key).or_insert((first, last));
+                    *earliest = (*earliest).min(first);
+                    *latest = (*latest).max(last);
                 }
                 KeyConstraint::Range(operator, value)
                     if alternatives.len() == 1
@@ -141,7 +142,7 @@ impl AccessPlanner<'_> {
         let schema = &self.source.schema;
         let is_strict = !self.context.settings.is_on(TABLE_SCANS);
         let key_text = || join_commas(schema.key());
-        let mut seen = Vec::new();
+        let mut compared_keys = Vec::new();
         for term in conjunction {
             let problem = match (&term.kind, as_column_comparison(term)) {
                 (_, Some((name, operator, _))) => match schema.find_key(name) {
@@ -149,13 +150,15 @@ impl AccessPlanner<'_> {
                         "Bound on key columns '[{}]' must currently be '='",
                         key_text()
                     ),
-                    Some(_) if is_strict && seen.contains(&name) => {
+                    Some(_) if is_strict && compared_keys.contains(&name) => {
                         "A comparison condition on the key column cannot be combined with other \
                          comparisons such as an IN predicate"
                             .to_owned()
                     }
                     Some(_) => {
-                        seen.extend((!seen.contains(&name)).then_some(name));
+                        if !compared_keys.contains(&name) {
+                            compared_keys.push(name);
+                        }
                         continue;
                     }
                     None => continue,
@@ -179,7 +182,7 @@ impl AccessPlanner<'_> {
         }
 
         let place = conjunction.first().map_or(self.place, |term| term.place);
-        if seen.is_empty() {
+        if compared_keys.is_empty() {
             let text = conjunction
                 .iter()
                 .map(Expr::to_string)
@@ -191,8 +194,8 @@ impl AccessPlanner<'_> {
             ));
         }
 
-        (seen.len() < schema.key().count()).then(|| {
-            let specified = join_commas(seen.iter().map(|name| quoted(name)));
+        (compared_keys.len() < schema.key().count()).then(|| {
+            let specified = join_commas(compared_keys.iter().map(|name| quoted(name)));
             (
                 place,
                 format!(
@@ -395,11 +398,12 @@ fn to_disjunctive_form(condition: &Expr) -> Option<Vec<Conjunction>> {
                     .sum::<usize>()
             };
 
-            if nodes(&left)
+            // AND pairs every left alternative with every right one. A simple comparison has three
+            // nodes: the operator and its operands.
+            let product_nodes = nodes(&left)
                 .saturating_mul(right.len())
-                .saturating_add(nodes(&right).saturating_mul(left.len()))
-                > 3 * MAX_COMPARISONS
-            {
+                .saturating_add(nodes(&right).saturating_mul(left.len()));
+            if product_nodes > 3 * MAX_COMPARISONS {
                 return None;
             }
 

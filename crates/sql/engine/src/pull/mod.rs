@@ -126,13 +126,11 @@ impl PullQuery {
             .map(|condition| compile_term(&compiler, &condition, "Predicate"))
             .transpose()?;
 
-        let (schema, selected) = match analysis.items.iter().find_map(|item| {
-            if let SelectEntry::All(_, place) = item {
-                Some(*place)
-            } else {
-                None
-            }
-        }) {
+        let star_place = analysis.items.iter().find_map(|item| match item {
+            SelectEntry::All(_, place) => Some(*place),
+            _ => None,
+        });
+        let (schema, selected) = match star_place {
             Some(place) if analysis.items.len() > 1 => {
                 return reject_at(
                     place,
@@ -202,13 +200,13 @@ impl PullQuery {
 
         // Byte order matches SQL order only for ASCII strings in the KAFKA format. SQL compares
         // BYTES as signed, a store as unsigned.
-        let is_plain = |bound: &Bound<Value>| match bound {
+        let is_ascii = |bound: &Bound<Value>| match bound {
             Bound::Included(value) => value.as_str().is_some_and(str::is_ascii),
             _ => true,
         };
         let is_misordered = match &access {
             Access::Range(from, to) => {
-                store.layout.key_format.format != Format::Kafka || !is_plain(from) || !is_plain(to)
+                store.layout.key_format.format != Format::Kafka || !is_ascii(from) || !is_ascii(to)
             }
             _ => false,
         };

@@ -46,18 +46,18 @@ pub(crate) fn check(query: &Query, analysis: &Analysis, settings: &Settings) -> 
         ("SELECT", selected),
         ("WHERE", analysis.filter.iter().collect()),
     ] {
-        let is_unknown = |node: &&Expr| {
+        let is_unsupported = |node: &&Expr| {
             column_name(node).is_some_and(|name| matches!(&**name, ROWPARTITION | ROWOFFSET))
         };
-        let unknown: Vec<_> = expressions
+        let unsupported: Vec<_> = expressions
             .into_iter()
             .flat_map(Expr::walk)
-            .filter(is_unknown)
+            .filter(is_unsupported)
             .collect();
 
-        if let Some(first) = unknown.first() {
+        if let Some(first) = unsupported.first() {
             let names = join_commas(
-                unknown
+                unsupported
                     .iter()
                     .copied()
                     .filter_map(column_name)

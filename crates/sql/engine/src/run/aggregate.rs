@@ -64,7 +64,7 @@ impl StateUpdater {
 pub(super) fn add_aggregation(
     input: Flow,
     aggregation: &Arc<Aggregation>,
-    room: Option<Arc<StateLimit>>,
+    state_limit: Option<Arc<StateLimit>>,
     log: Logger,
 ) -> Flow {
     let mut store = records::nullable_store(&aggregation.store, &log);
@@ -77,15 +77,15 @@ pub(super) fn add_aggregation(
         store = store.value_format(records::large_state_format(&aggregation.store, &log));
     }
 
-    let folder = StateUpdater {
+    let updater = StateUpdater {
         aggregation: aggregation.clone(),
-        room: room.filter(|_| may_be_large),
+        room: state_limit.filter(|_| may_be_large),
         log: log.clone(),
     };
     let update = |adds: bool| {
-        let folder = folder.clone();
+        let updater = updater.clone();
         move |key: &Option<Key>, state: &mut Values, row: &Values| {
-            folder.update(key.as_ref(), state, row, adds)
+            updater.update(key.as_ref(), state, row, adds)
         }
     };
     let this = aggregation.clone();
@@ -139,13 +139,14 @@ pub(super) fn add_aggregation(
     let size = duration(window.size);
     let grace = duration(window.grace);
     let states = match window.advance {
+        // A tumbling window advances by its size. Only sessions have no advance.
         Some(advance) => groups
             .window(Hopping::of(size, duration(advance)).grace(grace))
             .try_fold(store, empty, add),
         None => groups
             .sessions(Sessions::with_gap(size).grace(grace))
             .try_fold(store, empty, add, move |key, state, other| {
-                folder.merge(key.as_ref(), state, &other)
+                updater.merge(key.as_ref(), state, &other)
             }),
     };
 

@@ -40,6 +40,7 @@ pub(super) fn add_join(
     let name = &step.name;
     let widths = ColumnCounts(step.inputs[0].width(), step.inputs[1].width());
     let is_inner = joining.kind == JoinKind::Inner;
+    // The planner turns RIGHT into LEFT, so `_` among the join kinds means LEFT.
     let joined = match (&joining.how, left, right) {
         (JoinStrategy::ForeignKey(key), Flow::Table(left), Flow::Table(right)) => {
             let key = key.clone();

@@ -121,6 +121,7 @@ impl Builder<'_> {
                     selects.iter().map(|(_, term)| term.code.columns()),
                 );
                 if is_only_filtered(&step.inputs[0]) {
+                    // Drop the trailing unused columns, so that the source need not append them.
                     used.truncate(
                         used.iter()
                             .rposition(|is_used| *is_used)

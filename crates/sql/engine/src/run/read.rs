@@ -11,13 +11,13 @@ use super::rows::ColumnAppender;
 use crate::processing_log::Logger;
 use crate::step::{SourceStep, TimeColumn};
 
-/// Builds a source stream. With `stops`, a missing timestamp fails the query. With `comes_first`,
-/// the table is loaded before the other sources.
+/// Builds a source stream. With `stops_without_time`, a missing timestamp fails the query. With
+/// `comes_first`, the table is loaded before the other sources.
 pub(super) fn source_stream(
     app: &Topology,
     reading: &SourceStep,
     used: &[bool],
-    stops: bool,
+    stops_without_time: bool,
     comes_first: bool,
     log: &Logger,
 ) -> Rows {
@@ -44,35 +44,35 @@ pub(super) fn source_stream(
         id_header(Part::Value, source.value_format.format),
     ]);
 
-    let clock = reading.time.clone().map(|column| TimestampExtractor {
+    let extractor = reading.time.clone().map(|column| TimestampExtractor {
         column,
         is_table: source.kind == SourceKind::Table,
     });
-    let reads_time = used.get(decoded.len() + source.schema.headers().count()) == Some(&true);
+    let rowtime_index = decoded.len() + source.schema.headers().count();
+    let reads_time = used.get(rowtime_index) == Some(&true);
     if comes_first && !reads_time {
         // Tasks process the oldest record first, so timestamp 0 loads the whole table before the
         // first stream row.
         topic = topic
             .timestamps(|_, _, _| Ok(0))
             .preview_timestamps(|_, _, _| 0);
-    } else if let Some(clock) = clock.clone() {
+    } else if let Some(extractor) = extractor.clone() {
         let log = log.clone();
-        topic =
-            topic
-                .preview_timestamps(clock.preview(reading))
-                .timestamps(move |key, row, record| {
-                    let row = row.and_then(Option::as_ref);
-                    match clock.read(key.as_ref(), row, record) {
-                        Ok(time) => Ok(time),
-                        // An error here would only skip the record, so the next operator raises it.
-                        Err(_) if stops => Ok(record.timestamp().max(0)),
-                        Err(cause) => Err(log_missing_timestamp(&cause, row, &log).into()),
-                    }
-                });
+        topic = topic
+            .preview_timestamps(extractor.preview(reading))
+            .timestamps(move |key, row, record| {
+                let row = row.and_then(Option::as_ref);
+                match extractor.read(key.as_ref(), row, record) {
+                    Ok(time) => Ok(time),
+                    // An error here would only skip the record, so the next operator raises it.
+                    Err(_) if stops_without_time => Ok(record.timestamp().max(0)),
+                    Err(cause) => Err(log_missing_timestamp(&cause, row, &log).into()),
+                }
+            });
     }
 
-    let widening = ColumnAppender::new(source, used);
-    let required = clock.filter(|_| stops);
+    let appender = ColumnAppender::new(source, used);
+    let required_time = extractor.filter(|_| stops_without_time);
     let log = log.clone();
     let records = app.stream(topic);
     let records = if reading.needs_key {
@@ -86,13 +86,13 @@ pub(super) fn source_stream(
         records
     };
     // Fast path: if only value columns are used, forward the decoded rows unchanged.
-    if used.len() <= decoded.len() && required.is_none() {
+    if used.len() <= decoded.len() && required_time.is_none() {
         return records;
     }
     records.map_with_context(move |key, row, record| {
-        if let Some(Err(cause)) = required
+        if let Some(Err(cause)) = required_time
             .as_ref()
-            .map(|clock| clock.read(key.as_ref(), row.as_ref(), record))
+            .map(|extractor| extractor.read(key.as_ref(), row.as_ref(), record))
         {
             log_missing_timestamp(&cause, row.as_ref(), &log);
             return Err(format!(
@@ -103,7 +103,7 @@ pub(super) fn source_stream(
         let Some(Values(mut row)) = row else {
             return Ok(None);
         };
-        widening.apply(key.as_ref(), &mut row, record);
+        appender.apply(key.as_ref(), &mut row, record);
         Ok(Some(Values(row)))
     })
 }

@@ -96,13 +96,14 @@ impl JsonFastPath {
         }
 
         let width = reading.source.schema.value().count();
-        let copy_of = |term: &CompiledTerm| as_column_index(term).filter(|column| *column < width);
+        let copied_column =
+            |term: &CompiledTerm| as_column_index(term).filter(|column| *column < width);
         let computed = selects
             .iter()
             .map(|(_, term)| term)
-            .filter(|term| copy_of(term).is_none());
+            .filter(|term| copied_column(term).is_none());
 
-        let mut looked_at = mark_used(
+        let mut decoded_columns = mark_used(
             vec![false; width],
             conditions
                 .iter()
@@ -112,12 +113,15 @@ impl JsonFastPath {
         );
 
         if let Some(time) = reading.time.as_ref().filter(|time| !time.in_key) {
-            looked_at[time.index] = true;
+            decoded_columns[time.index] = true;
         }
 
-        let widening =
-            (looked_at.len() > width).then(|| ColumnAppender::new(&reading.source, &looked_at));
-        let copies: Vec<_> = selects.iter().map(|(_, term)| copy_of(term)).collect();
+        let widening = (decoded_columns.len() > width)
+            .then(|| ColumnAppender::new(&reading.source, &decoded_columns));
+        let copies: Vec<_> = selects
+            .iter()
+            .map(|(_, term)| copied_column(term))
+            .collect();
         Some(JsonFastPath {
             topic: reading.source.topic.clone(),
             keys: Keys {
@@ -127,7 +131,9 @@ impl JsonFastPath {
                 needs_decoding: widening.is_some()
                     || reading.time.as_ref().is_some_and(|time| time.in_key),
             },
-            values: from.value.transcript(&to.value, &copies, &looked_at)?,
+            values: from
+                .value
+                .transcript(&to.value, &copies, &decoded_columns)?,
             width,
             time: reading.time.clone(),
             widening,
@@ -158,6 +164,7 @@ impl JsonFastPath {
         });
     }
 
+    /// Filters, projects and writes one record. A record that is filtered out also returns `Ok`.
     #[inline]
     fn take(
         &self,

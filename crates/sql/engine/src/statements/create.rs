@@ -24,14 +24,14 @@ pub(crate) fn plan_create(
     create: &CreateSource,
     situation: StatementEnv<'_>,
 ) -> SqlResult<CatalogChange> {
-    if let Some(needless) = check_name(
+    if let Some(no_op) = check_name(
         &create.name,
         create.kind,
         create.or_replace,
         create.if_not_exists,
         situation,
     )? {
-        return Ok(needless);
+        return Ok(no_op);
     }
 
     if create.or_replace && create.is_source {
@@ -58,6 +58,7 @@ pub(crate) fn plan_create(
         }
     }
 
+    // A SOURCE table gets a query without a sink, which materializes it for pull queries.
     if create.is_source && create.kind == SourceKind::Table {
         let context = Context::new(
             situation.settings,
@@ -338,6 +339,7 @@ fn build_source(create: &CreateSource, situation: StatementEnv<'_>) -> SqlResult
         is_source: create.is_source,
         is_derived: false,
     };
+    // Only checks that the formats support the columns.
     new_channel(source.layout(), situation.registry)?;
 
     if keys == 0 && window.is_some() {

@@ -31,14 +31,14 @@ pub(crate) fn create(
     let name = &create.name.name;
     let catalog = situation.catalog;
 
-    if let Some(needless) = check_name(
+    if let Some(no_op) = check_name(
         &create.name,
         create.kind,
         create.or_replace,
         create.if_not_exists,
         situation,
     )? {
-        return Ok(needless);
+        return Ok(no_op);
     }
 
     let with = WithClause::from_create(&create.properties, false)?;
@@ -96,6 +96,7 @@ pub(crate) fn create(
         time,
     };
 
+    // The sink already has writers only if the statement replaces it.
     let writers: Vec<_> = catalog.writers(name).collect();
     if writers.iter().any(|writer| writer.is_insert) {
         let ids = join_commas(writers.iter().map(|writer| &writer.id));
@@ -227,6 +228,7 @@ pub(crate) fn insert(insert: &InsertInto, situation: StatementEnv<'_>) -> SqlRes
     })
 }
 
+/// Plans a query that writes to `target`. `statement` names the kind of statement in errors.
 fn plan(
     query: &Query,
     target: SinkTarget<'_>,
@@ -242,7 +244,8 @@ fn plan(
 
     let analysis =
         Analysis::from_query(query, QueryKind::Persistent, &situation.catalog.metastore)?;
-    if target.existing.is_none()
+    let creates_target = target.existing.is_none();
+    if creates_target
         && analysis
             .scope
             .sources
@@ -259,7 +262,7 @@ fn plan(
     }
 
     let is_dependent = |name: &&Name| {
-        target.existing.is_none()
+        creates_target
             && situation
                 .catalog
                 .metastore
@@ -288,7 +291,7 @@ fn plan(
     let replaced = situation
         .catalog
         .creating_query(target.name)
-        .filter(|_| target.existing.is_none());
+        .filter(|_| creates_target);
     context.stored_before = replaced.and_then(|query| upgrade::stored_columns(&query.step));
     planner::plan(&analysis, &context, Some(target))
 }

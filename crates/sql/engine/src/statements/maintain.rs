@@ -61,7 +61,7 @@ pub(crate) fn drop_source(
         );
     }
 
-    let sharing = join_commas(
+    let sources_on_topic = join_commas(
         metastore
             .sources
             .values()
@@ -69,17 +69,18 @@ pub(crate) fn drop_source(
             .map(|other| &other.name),
     );
 
-    if delete_topic && !sharing.is_empty() {
+    if delete_topic && !sources_on_topic.is_empty() {
         return reject_at(
             place,
             format!(
-                "Refusing to delete topic. Found other data sources ({sharing}) using topic {}",
+                "Refusing to delete topic. Found other data sources ({sources_on_topic}) using \
+                 topic {}",
                 source.topic
             ),
         );
     }
 
-    let inserts = |test: &dyn Fn(&PersistentQuery) -> bool| {
+    let insert_query_ids = |test: &dyn Fn(&PersistentQuery) -> bool| {
         let mut ids: Vec<_> = catalog
             .queries
             .values()
@@ -90,8 +91,9 @@ pub(crate) fn drop_source(
         join_commas(ids)
     };
 
-    let readers = inserts(&|query| query.sources.iter().any(|read| read.name == *name));
-    let writers = inserts(&|query| query.sink.as_ref().is_some_and(|sink| sink.name == *name));
+    let readers = insert_query_ids(&|query| query.sources.iter().any(|read| read.name == *name));
+    let writers =
+        insert_query_ids(&|query| query.sink.as_ref().is_some_and(|sink| sink.name == *name));
     if !readers.is_empty() || !writers.is_empty() {
         return reject_at(
             place,

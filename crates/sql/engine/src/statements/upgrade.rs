@@ -57,23 +57,24 @@ pub(crate) fn check_source(old: &Source, new: &Source) -> SqlResult<()> {
         .map(|(what, old, new)| issue(what, old, new))
         .collect();
 
-    let keys = mismatched_columns(old.schema.key(), new.schema.key());
-    let others = [
+    let changed_keys = mismatched_columns(old.schema.key(), new.schema.key());
+    let changed_others = [
         mismatched_columns(old.schema.value(), new.schema.value()),
         mismatched_columns(old.schema.headers(), new.schema.headers()),
     ]
     .concat();
-    let reason = if !keys.is_empty() || old.schema.key().count() != new.schema.key().count() {
+    let reason = if !changed_keys.is_empty() || old.schema.key().count() != new.schema.key().count()
+    {
         Some(format!(
             "Key columns must be identical. The following key columns are changed, missing or \
              reordered: [{}]",
-            join_commas(keys)
+            join_commas(changed_keys)
         ))
     } else {
-        (!others.is_empty()).then(|| {
+        (!changed_others.is_empty()).then(|| {
             format!(
                 "The following columns are changed, missing or reordered: [{}]",
-                join_commas(others)
+                join_commas(changed_others)
             )
         })
     };

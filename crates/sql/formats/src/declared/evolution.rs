@@ -89,9 +89,10 @@ fn matching_branch<'a>(
         .or_else(|| branches.position(fits))
 }
 
+/// Renames the writer's fields to the reader's, and adds the missing ones that have a default.
 fn resolve_fields(writer: &mut Record, reader: &Record) {
     // Names take precedence over numbers, because Connect and ksqlDB renumber the fields.
-    let keys = |field: &Field| {
+    let match_keys = |field: &Field| {
         let names = [&field.name]
             .into_iter()
             .chain(&field.other_names)
@@ -104,33 +105,33 @@ fn resolve_fields(writer: &mut Record, reader: &Record) {
         .iter()
         .enumerate()
         .filter(|(_, (name, _))| !reader.fields.contains_key(*name));
-    let renamed: HashMap<String, usize> = unmatched
-        .flat_map(|(index, (_, field))| keys(field).into_iter().map(move |key| (key, index)))
+    let unmatched_by_key: HashMap<String, usize> = unmatched
+        .flat_map(|(index, (_, field))| match_keys(field).into_iter().map(move |key| (key, index)))
         .collect();
     let mut taken = HashSet::new();
 
-    for (name, newer) in &reader.fields {
-        let former = || {
-            keys(newer)
+    for (name, reader_field) in &reader.fields {
+        let claim_renamed = || {
+            match_keys(reader_field)
                 .iter()
-                .filter_map(|key| renamed.get(key).copied())
+                .filter_map(|key| unmatched_by_key.get(key).copied())
                 .find(|index| taken.insert(*index))
         };
 
-        match writer.fields.get_index_of(name).or_else(former) {
+        match writer.fields.get_index_of(name).or_else(claim_renamed) {
             Some(index) => {
                 let own = &mut writer.fields[index];
-                own.name = newer.name.clone();
-                own.oneof = newer.oneof.clone();
-                own.other_names.extend_from_slice(&newer.other_names);
-                resolve(&mut own.node, &newer.node);
+                own.name = reader_field.name.clone();
+                own.oneof = reader_field.oneof.clone();
+                own.other_names.extend_from_slice(&reader_field.other_names);
+                resolve(&mut own.node, &reader_field.node);
             }
-            None if newer.default.is_some() => {
+            None if reader_field.default.is_some() => {
                 _ = writer.fields.insert(
                     name.clone(),
                     Field {
                         may_be_absent: true,
-                        ..newer.clone()
+                        ..reader_field.clone()
                     },
                 )
             }

@@ -12,6 +12,7 @@ pub(super) fn describe(types: &Types) -> Node {
     item(types, Kind::Message(0), &[], &mut Expansion::default())
 }
 
+/// Describes one value of type `kind`. `params` holds a decimal's precision and scale.
 fn item(types: &Types, kind: Kind, params: &[(String, String)], expansion: &mut Expansion) -> Node {
     let index = match kind {
         Kind::Message(index) => index,
@@ -39,6 +40,7 @@ fn item(types: &Types, kind: Kind, params: &[(String, String)], expansion: &mut 
                 "google.protobuf.Struct" | "google.protobuf.Value" | "google.protobuf.ListValue",
                 _,
             ) => Node::Open,
+            // A wrapper such as `Int32Value` stands for its only field.
             (name, [wrapped])
                 if name.starts_with("google.protobuf.") && name.ends_with("Value") =>
             {

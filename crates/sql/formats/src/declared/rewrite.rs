@@ -80,9 +80,10 @@ pub(super) fn write(node: &Node, value: &Json<'_>, out: &mut Vec<u8>) {
                 .members()
                 .into_iter()
                 .flatten();
-            for (name, value) in others.filter(|(name, _)| {
+            let undeclared = others.filter(|(name, _)| {
                 !(record.fields.contains_key(&**name) || is_any && name.starts_with('@'))
-            }) {
+            });
+            for (name, value) in undeclared {
                 member(name, &Node::Open, value, out);
             }
             fields(record, &|index| value_of(record, index, value), out);
@@ -203,6 +204,7 @@ fn convert(value: &Json<'_>, sql_type: &SqlType) -> Option<Json<'static>> {
             String::from_utf8_lossy(&STANDARD.decode(value.as_str()?).ok()?).into_owned()
         }
         _ => {
+            // A `confluent.type.Decimal`, whose `value` holds the bytes of the unscaled integer.
             let Value::Decimal(unscaled) = declared_value(
                 &value["value"],
                 &SqlType::Decimal {

@@ -214,12 +214,17 @@ impl TopicSchemas {
 
     /// Resolves all writers. Returns the newest one's format, and a type that holds all records.
     pub(crate) fn resolve(&mut self) -> Option<(SchemaType, InferredType)> {
-        let mut order = Vec::from_iter(0..self.writers.len());
-        order.shared_sort_by_key(|index| Reverse(self.writers[*index].written.schema.stored.id));
+        let mut newest_first = Vec::from_iter(0..self.writers.len());
+        newest_first
+            .shared_sort_by_key(|index| Reverse(self.writers[*index].written.schema.stored.id));
         let latest = self.latest_types();
         self.readers = latest
             .iter()
-            .chain(order.iter().map(|index| &self.writers[*index].written))
+            .chain(
+                newest_first
+                    .iter()
+                    .map(|index| &self.writers[*index].written),
+            )
             .cloned()
             .collect();
 
@@ -236,15 +241,13 @@ impl TopicSchemas {
             .iter()
             .map(|own| self.resolved(own).0.to_type())
             .collect();
-        for index in order {
+        for index in newest_first {
             let resolved = self.resolved(&self.writers[index].written);
             kinds.push(resolved.0.to_type());
-            self.revision += usize::from(
-                self.writers[index]
-                    .resolved
-                    .replace(resolved.clone())
-                    .is_some_and(|before| before != resolved),
-            );
+            let before = self.writers[index].resolved.replace(resolved.clone());
+            if before.is_some_and(|before| before != resolved) {
+                self.revision += 1;
+            }
         }
 
         // A stray scalar must not turn the columns of the other records into one string.
@@ -322,11 +325,12 @@ impl TopicSchemas {
             .schema
             .reader
             .framed(frame, &self.notices, out);
+        let decoded = decoded
+            .map_err(|error| RecordError::bad_record(format!("schema {}: {error}", frame.id)))?;
         if let Decoded::Json {
             unknown_fields: 1..,
             ..
         } = decoded
-            .map_err(|error| RecordError::bad_record(format!("schema {}: {error}", frame.id)))?
         {
             self.notices.warn(&unknown_fields_notice(self.part));
         }
@@ -340,7 +344,9 @@ impl TopicSchemas {
             self.writers[index].resolved = Some(self.resolved(&self.writers[index].written));
         }
 
-        if let Some((node, true)) = &self.writers[index].resolved {
+        if let Some((node, needs_rewrite)) = &self.writers[index].resolved
+            && *needs_rewrite
+        {
             let text = str::from_utf8(out)
                 .map_err(RecordError::bad_record)?
                 .to_owned();

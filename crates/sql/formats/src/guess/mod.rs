@@ -130,9 +130,10 @@ pub fn guess(
     let counts = &sample.counts;
 
     // The integer 0x0000_0001_0000_0000 also starts like the Confluent wire format.
-    match advice.filter(|_| {
+    let needs_registry = || {
         sample.is_framed() && counts.of_eight_bytes < counts.all && counts.documents < counts.framed
-    }) {
+    };
+    match advice.filter(|_| needs_registry()) {
         Some(next) => Err(SqlError::new(format!(
             "The {}s of the topic {topic} reference schemas of a Schema Registry: {next}",
             part.name()

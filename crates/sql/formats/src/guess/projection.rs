@@ -295,14 +295,14 @@ impl Fields {
         values: &mut [Value],
         context: &mut Context,
     ) -> Option<()> {
-        let mut is_closed = cursor.sign(b'}');
-        let mut expected = 0;
-        while !is_closed {
+        let mut at_object_end = cursor.sign(b'}');
+        let mut expected_place = 0;
+        while !at_object_end {
             let name = cursor.name()?;
 
             // Try the expected position before hashing: field order rarely varies between records.
-            let place = match self.list.get(expected) {
-                Some((spelling, _)) if **spelling == *name => Some(expected),
+            let place = match self.list.get(expected_place) {
+                Some((spelling, _)) if **spelling == *name => Some(expected_place),
                 _ => self
                     .places
                     .get(&*name)
@@ -316,7 +316,7 @@ impl Fields {
 
             match place {
                 Some(place) => {
-                    expected = place + 1;
+                    expected_place = place + 1;
                     match &mut self.list[place].1 {
                         Some(node) => {
                             values[place] = node.read(cursor, depth + 1, &name, context)?
@@ -337,7 +337,7 @@ impl Fields {
                 }
             }
 
-            is_closed = closes(cursor, b'}')?;
+            at_object_end = closes(cursor, b'}')?;
         }
 
         Some(())
@@ -385,23 +385,23 @@ impl Node {
             (Node::Array(item), Some(b'[')) => {
                 cursor.sign(b'[');
                 let mut items = Vec::new();
-                let mut is_closed = cursor.sign(b']');
-                while !is_closed {
+                let mut at_end = cursor.sign(b']');
+                while !at_end {
                     items.push(item.read(cursor, depth + 1, name, context)?);
-                    is_closed = closes(cursor, b']')?;
+                    at_end = closes(cursor, b']')?;
                 }
                 Some(Value::Array(items.into()))
             }
             (Node::Map(value), Some(b'{')) => {
                 cursor.sign(b'{');
                 let mut entries = Entries::new();
-                let mut is_closed = cursor.sign(b'}');
-                while !is_closed {
+                let mut at_end = cursor.sign(b'}');
+                while !at_end {
                     entries.insert(
                         Value::from(&*cursor.name()?),
                         value.read(cursor, depth + 1, name, context)?,
                     );
-                    is_closed = closes(cursor, b'}')?;
+                    at_end = closes(cursor, b'}')?;
                 }
                 Some(java_map(entries, !context.has_schemas))
             }

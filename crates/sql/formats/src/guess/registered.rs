@@ -40,15 +40,16 @@ pub(super) fn guess(
     registry: &Arc<dyn SchemaRegistry>,
 ) -> Result<Outcome, RecordError> {
     let part = sample.part;
-    let is_first = sample.schemas.is_none();
+    let is_first_guess = sample.schemas.is_none();
     let mut schemas = sample
         .schemas
         .clone()
         .map_or_else(|| TopicSchemas::new(Arc::clone(registry), topic, part), Ok)?;
 
     // Values that decode are no coincidence. With a subject per event type, the topic has none.
-    let is_doubtful = is_first && registry.is_discovered() && !schemas.has_subject();
-    if is_doubtful && (part == Part::Key || sample.counts.of_eight_bytes == sample.counts.all) {
+    let may_be_unrelated = is_first_guess && registry.is_discovered() && !schemas.has_subject();
+    if may_be_unrelated && (part == Part::Key || sample.counts.of_eight_bytes == sample.counts.all)
+    {
         return Ok(Outcome::Unrelated);
     }
 
@@ -70,7 +71,7 @@ pub(super) fn guess(
         .then(|| schemas.resolve())
         .flatten()
     else {
-        return Ok(if is_doubtful {
+        return Ok(if may_be_unrelated {
             Outcome::Unrelated
         } else {
             Outcome::UnknownIds
@@ -78,7 +79,7 @@ pub(super) fn guess(
     };
 
     let mut json = Vec::new();
-    let mut has_decoded = !is_first || sample.is_empty();
+    let mut has_decoded = !is_first_guess || sample.is_empty();
     let has_columns = part == Part::Value || schema_type == SchemaType::Protobuf;
     for frame in frames() {
         let Some(value) = schemas
@@ -101,8 +102,8 @@ pub(super) fn guess(
         }
     }
 
-    if !has_decoded && (is_doubtful || part == Part::Key) {
-        return Ok(if is_doubtful {
+    if !has_decoded && (may_be_unrelated || part == Part::Key) {
+        return Ok(if may_be_unrelated {
             Outcome::Unrelated
         } else {
             Outcome::Undecodable

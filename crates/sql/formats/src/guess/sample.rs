@@ -185,6 +185,7 @@ impl Sample {
 
         if counts.documents == counts.all {
             let kind = self.shape.kind(0);
+            // A key cannot contain a map.
             if is_value
                 || !kind
                     .sql_type()
@@ -207,12 +208,12 @@ impl Sample {
             () => SqlType::Bytes,
         };
 
-        let mixture = if counts.numbers * 2 > counts.all {
+        let content = if counts.numbers * 2 > counts.all {
             StringContent::Numbers
         } else {
             StringContent::Plain
         };
-        let mut guess = self.bare(Format::Kafka, InferredType::Text(mixture));
+        let mut guess = self.bare(Format::Kafka, InferredType::Text(content));
 
         if sql_type != SqlType::String {
             guess.members.clear();

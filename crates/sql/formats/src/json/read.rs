@@ -242,17 +242,17 @@ impl Reader {
         uses: &dyn Fn(usize) -> bool,
     ) -> Result<Vec<Value>, TypeMismatch> {
         // Inferred schemas have one field per spelling, so such names must match exactly.
-        let spelled: Vec<&str> = fields
+        let exact_names: Vec<&str> = fields
             .iter()
             .map(|field| &*field.name)
             .filter(|name| self.is_strict && upper(name) != *name)
             .collect();
-        let is_free = |own: &str| !spelled.contains(&own);
+        let may_uppercase = |own: &str| !exact_names.contains(&own);
 
         let index = (members.len().saturating_mul(fields.len()) > MAX_LINEAR_PAIRS).then(|| {
             let upper = members
                 .iter()
-                .filter(|(name, _)| is_free(name))
+                .filter(|(name, _)| may_uppercase(name))
                 .map(|(name, node)| (upper(name), node));
             upper
                 .chain(
@@ -266,7 +266,7 @@ impl Reader {
         let is_ascii = index.is_none() && members.iter().all(|(name, _)| name.is_ascii());
         let mut values = Vec::with_capacity(fields.len());
         for (place, Field { name, sql_type }) in fields.iter().enumerate() {
-            let is_upper = |own: &str| match is_ascii {
+            let matches_uppercased = |own: &str| match is_ascii {
                 true => {
                     own.len() == name.len()
                         && own
@@ -285,7 +285,7 @@ impl Reader {
                         .or_else(|| {
                             members
                                 .iter()
-                                .rfind(|(own, _)| is_upper(own) && is_free(own))
+                                .rfind(|(own, _)| matches_uppercased(own) && may_uppercase(own))
                         })
                         .map(|(_, node)| node)
                 }

@@ -50,6 +50,8 @@ impl WritePlan {
                 let indexes: HashMap<String, usize> = upper
                     .chain(members.iter().map(|member| member.name.clone()).zip(0..))
                     .collect();
+                // For each member of the schema: the index of the SQL field that fills it, and its
+                // plan.
                 let mut filled = Vec::from_iter(members.iter().map(|_| None));
 
                 for (place, field) in fields.iter().enumerate() {

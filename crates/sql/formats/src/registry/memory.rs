@@ -46,6 +46,8 @@ impl MemoryRegistry {
 }
 
 impl State {
+    /// Registers a schema and returns its id: `wanted`, else that of an equal schema, else a new
+    /// one.
     fn add(
         &mut self,
         subject: &str,
@@ -66,26 +68,26 @@ impl State {
             text: parsed.canonical().into(),
             ..schema.clone()
         };
-        let own = self
+        let in_subject = self
             .subjects
             .get(subject)
             .into_iter()
             .flatten()
             .filter_map(|id| self.schemas.get(id));
-        let known = own
+        let existing_id = in_subject
             .chain(self.schemas.values())
             .find(|stored| stored.schema == schema)
             .map(|stored| stored.id);
 
-        let next = || {
+        let allocate_id = || {
             self.last_id = (self.last_id..i32::MAX)
                 .map(|id| id + 1)
                 .find(|id| !self.schemas.contains_key(id))?;
             Some(self.last_id)
         };
         let id = wanted
-            .or(known)
-            .or_else(next)
+            .or(existing_id)
+            .or_else(allocate_id)
             .ok_or_else(|| RegistryError::Refused("schema ids are exhausted".to_owned()))?;
 
         if self

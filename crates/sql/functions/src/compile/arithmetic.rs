@@ -17,7 +17,8 @@ pub(super) fn compile_binary<'e>(
 ) -> SqlResult<Node<'e>> {
     let sql_type = result_type(operator, left.sql_type.as_ref(), right.sql_type.as_ref())
         .map_err(|error| error.prefixed(format_args!("Error processing expression: {expr}. ")))?;
-    let scale = decimal::digit_counts(&sql_type).1;
+    let (_, scale) = decimal::digit_counts(&sql_type);
+    // For a decimal result, each operand becomes a decimal of its own precision and scale.
     let operand = |node: &Node| match (&sql_type, &node.sql_type) {
         (SqlType::Decimal { .. }, Some(own)) => node
             .cast(&decimal::widen(own, own)?, Mode::Explicit)

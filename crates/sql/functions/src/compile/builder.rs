@@ -41,6 +41,7 @@ pub(super) struct Builder<'a> {
 
 impl Builder<'_> {
     pub(super) fn node<'e>(&mut self, expr: &'e Expr) -> SqlResult<Node<'e>> {
+        // The parent sets the flag for this node only, so reset it before compiling the children.
         let keeps_scales = std::mem::take(&mut self.keeps_scales);
         let node = match &expr.kind {
             ExprKind::Literal(value) => literal(expr, value),
@@ -115,6 +116,7 @@ impl Builder<'_> {
                 .next()
                 .ok_or_else(|| SqlError::new(format!("Unknown column {expr}.")))
         };
+        // A qualified column is the only expression that gets here without operands.
         let first = next()?;
 
         match &expr.kind {
@@ -146,6 +148,7 @@ impl Builder<'_> {
             ExprKind::Logical { operator, .. } => {
                 let left = condition(first)?;
                 let right = condition(next()?)?;
+                // The left value that decides the result on its own: true for OR, false for AND.
                 let decisive = *operator == LogicalOperator::Or;
                 let code = move |context: &mut Context| {
                     Ok(if eval_bool(&left, context)? == decisive {
@@ -162,11 +165,12 @@ impl Builder<'_> {
                     Ok((!eval_bool(&code, context)?).into())
                 })
             }),
+            // IS NULL or IS NOT NULL.
             kind => {
                 let code = first.code;
-                let wanted = matches!(kind, ExprKind::IsNull(_));
+                let wants_null = matches!(kind, ExprKind::IsNull(_));
                 Ok(Node::new(expr, SqlType::Boolean, move |context| {
-                    Ok((code(context)?.is_null() == wanted).into())
+                    Ok((code(context)?.is_null() == wants_null).into())
                 }))
             }
         }
@@ -291,6 +295,7 @@ impl Builder<'_> {
                     let Some(index) = key(context)?.as_i64() else {
                         fail!("The index is NULL")
                     };
+                    // Indexes start at 1, and negative ones count from the end.
                     let index = if index < 0 {
                         items.len() as i64 + index
                     } else {
@@ -481,6 +486,7 @@ fn eval_bool(code: &Code, context: &mut Context) -> Outcome<bool> {
 }
 
 /// `parts` holds alternating `WHEN` and `THEN` nodes, followed by the optional `ELSE`.
+/// The `operand` is evaluated once, and each `WHEN` reads it from the variable at index `slot`.
 fn compile_case<'e>(
     expr: &'e Expr,
     operand: Option<Node<'e>>,

@@ -100,6 +100,8 @@ impl Builder<'_> {
         self.bind(function, nodes, &actuals)
     }
 
+    /// Picks the overload for the argument types `actuals`, and casts each argument to its
+    /// parameter.
     fn bind(
         &mut self,
         function: &'static Function,
@@ -163,11 +165,9 @@ impl Builder<'_> {
                         _ => node,
                     };
 
-                    required.extend(
-                        formal
-                            .rejects_null
-                            .then(|| (values.len(), formal.name.clone())),
-                    );
+                    if formal.rejects_null {
+                        required.push((values.len(), formal.name.clone()));
+                    }
                     values.push(node.code);
                     types.push(wanted);
                 }
@@ -188,6 +188,7 @@ impl Builder<'_> {
         })
     }
 
+    /// Compiles the body of a lambda, and binds the generics of its declared result type.
     fn lambda(
         &mut self,
         declared: &ParamType,
@@ -321,8 +322,8 @@ fn compile_scalar_call(expr: &Expr, call: ResolvedCall) -> Node<'_> {
                 (_, Some(body)) => body(arguments),
                 _ => fail!("{} is not a scalar function", function.name),
             };
-            let charge_result = outcome.and_then(|value| context.charge_result(before, value));
-            charge_result.map_err(|failure| {
+            let charged = outcome.and_then(|value| context.charge_result(before, value));
+            charged.map_err(|failure| {
                 failure.within(format_args!("Failed to invoke function {}", function.name))
             })
         })

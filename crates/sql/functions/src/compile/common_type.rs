@@ -51,6 +51,7 @@ fn fold_common_type(items: &[Node], start: Option<SqlType>) -> Result<Option<Sql
         })
 }
 
+/// Widens `common`, the type of the items so far, to also hold `item`, whose type is `own`.
 fn widen_to_include(item: &Node, own: &SqlType, common: &SqlType) -> Result<SqlType, Mismatch> {
     let mismatch = || {
         let message = format!(

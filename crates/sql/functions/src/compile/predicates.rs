@@ -88,18 +88,20 @@ impl Comparand {
             )));
         };
 
-        let is_alike = left_type.base_name() == right_type.base_name();
+        let same_base_type = left_type.base_name() == right_type.base_name();
         let is_valid = match (left_type, right_type) {
             (Boolean | Array(_) | Map(..) | Struct(_), _) => {
-                is_alike
+                same_base_type
                     && matches!(
                         operator,
                         Equal | NotEqual | IsDistinctFrom | IsNotDistinctFrom
                     )
             }
             (Date | Timestamp, Date | Timestamp) => true,
-            (SqlType::String, other) | (other, SqlType::String) => is_alike || other.is_time(),
-            _ => is_alike || left_type.is_number() && right_type.is_number(),
+            (SqlType::String, other) | (other, SqlType::String) => {
+                same_base_type || other.is_time()
+            }
+            _ => same_base_type || left_type.is_number() && right_type.is_number(),
         };
 
         if !is_valid {
@@ -121,7 +123,7 @@ impl Comparand {
         }
 
         // Convert a constant at compile time when that cannot affect the result.
-        let is_printed_double = |value: &Value| {
+        let round_trips_as_double = |value: &Value| {
             double(value).and_then(|near| {
                 Ok(decimal::from_value(&near.into())? == decimal::from_value(value)?)
             }) == Ok(true)
@@ -129,7 +131,7 @@ impl Comparand {
         let converts = match &right.constant {
             Some(Value::String(_)) => left_type.is_time(),
             Some(value @ Value::Decimal(_)) => {
-                *left_type == SqlType::Double && is_printed_double(value)
+                *left_type == SqlType::Double && round_trips_as_double(value)
             }
             _ => false,
         };

@@ -109,6 +109,7 @@ fn contains(arguments: Arguments) -> Outcome {
     Ok(items.iter().any(is_wanted).into())
 }
 
+/// Merges objects if all arguments are objects, and otherwise concatenates them as arrays.
 fn concat(arguments: Arguments) -> Outcome {
     check_bytes(
         arguments

@@ -269,7 +269,8 @@ fn pad(arguments: Arguments, on_left: bool) -> Outcome {
     })
 }
 
-/// `part` maps the count argument and the string length to the range to mask.
+/// `part` maps the count argument and the string length to the range to mask. The arguments from
+/// index `first_mask` on replace the default masks.
 ///
 /// Unlike in ksqlDB, a surrogate pair is masked as a single character.
 fn mask(
@@ -284,6 +285,7 @@ fn mask(
             .collect()
     });
 
+    // For upper case, lower case, digits and all others. `None` leaves the class unmasked.
     let mut masks = [Some('X'), Some('x'), Some('n'), Some('-')];
     for (mask, given) in masks.iter_mut().zip(arguments.0.iter().skip(first_mask)) {
         let invalid = |given| {
@@ -297,15 +299,15 @@ fn mask(
             .transpose()?;
     }
 
-    let Ok(some) = usize::try_from(arguments.integer_or(1, 0)) else {
+    let Ok(count) = usize::try_from(arguments.integer_or(1, 0)) else {
         fail!("The number of characters must not be negative")
     };
 
     let Some(text) = arguments.get(0).as_str() else {
         return Ok(Value::Null);
     };
-    let all = text.chars().count();
-    let (start, end) = part(some.min(all), all);
+    let length = text.chars().count();
+    let (start, end) = part(count.min(length), length);
 
     let class = |character: char| match character {
         'A'..='Z' => 0,

@@ -78,6 +78,7 @@ pub(super) fn query(parser: &mut Parser<'_>, is_persistent: bool) -> SqlResult<B
     let relations: Vec<_> = std::iter::once(&from)
         .chain(joins.iter().take(MAX_JOINS).map(|join| &join.relation))
         .collect();
+    // Keep only the qualifiers that name no source or alias of this query.
     parser.qualifiers.retain(|qualifier| {
         !relations
             .iter()
@@ -236,12 +237,13 @@ pub(super) fn parse_interval(parser: &mut Parser<'_>) -> SqlResult<Interval> {
 }
 
 pub(crate) fn parse_window(parser: &mut Parser<'_>) -> SqlResult<Window> {
+    // The window may have a name, as in `WINDOW w TUMBLING (...)`.
     let name = (parser.is_identifier(0) && parser.ahead(2).is("("))
         .then(|| parser.identifier())
         .transpose()?;
     let start = parser.peek().place;
 
-    let sized = |parser: &mut Parser<'_>, words: &[&str]| {
+    let interval_after = |parser: &mut Parser<'_>, words: &[&str]| {
         words
             .iter()
             .try_for_each(|word| parser.expect(word))
@@ -249,14 +251,14 @@ pub(crate) fn parse_window(parser: &mut Parser<'_>) -> SqlResult<Window> {
     };
     let kind = match () {
         () if parser.eat("TUMBLING") => WindowKind::Tumbling {
-            size: sized(parser, &["(", "SIZE"])?,
+            size: interval_after(parser, &["(", "SIZE"])?,
         },
         () if parser.eat("HOPPING") => WindowKind::Hopping {
-            size: sized(parser, &["(", "SIZE"])?,
-            advance: sized(parser, &[",", "ADVANCE", "BY"])?,
+            size: interval_after(parser, &["(", "SIZE"])?,
+            advance: interval_after(parser, &[",", "ADVANCE", "BY"])?,
         },
         () if parser.eat("SESSION") => WindowKind::Session {
-            gap: sized(parser, &["("])?,
+            gap: interval_after(parser, &["("])?,
         },
         () => return Err(parser.expected("TUMBLING, HOPPING or SESSION")),
     };

@@ -394,6 +394,7 @@ fn parse_create(parser: &mut Parser<'_>) -> SqlResult<Statement> {
     if let Some(kind) = connector_kind(parser, "CONNECTOR") {
         let if_not_exists = if_not_exists(parser);
         let name = parser.identifier()?;
+        // The clause is required here, but `parse_with_clause` consumes the keyword itself.
         if !parser.peek().is("WITH") {
             parser.expect("WITH")?;
         }
@@ -547,7 +548,7 @@ fn check_elements(parser: &mut Parser<'_>, kind: SourceKind, elements: &[TableEl
         );
     }
 
-    let (wrong, advice) = match kind {
+    let (wrong_key, advice) = match kind {
         SourceKind::Stream => (
             Constraint::PrimaryKey,
             "is a 'PRIMARY KEY' column: please use 'KEY' for streams.",
@@ -567,7 +568,7 @@ fn check_elements(parser: &mut Parser<'_>, kind: SourceKind, elements: &[TableEl
     } in elements
     {
         match constraint {
-            Some(constraint) if *constraint == wrong => {
+            Some(constraint) if *constraint == wrong_key => {
                 let tables = "Tables have PRIMARY KEYs, which are unique and NON NULL.";
                 let streams =
                     "Streams have KEYs, which have no uniqueness or NON NULL constraints.";

@@ -305,11 +305,11 @@ fn interpolate(from: &Value, to: &Value, ty: &Type, parts: i64) -> Outcome {
         .unwrap_or(from)
     };
 
-    let share = || BigDecimal::new(BigInt::from(parts), FRACTION_PLACES.into());
+    let fraction = || BigDecimal::new(BigInt::from(parts), FRACTION_PLACES.into());
     Ok(match (from, to) {
-        (Value::Decimal(from), Value::Decimal(to)) => {
-            (&**from + (&**to - &**from) * share()).normalized().into()
-        }
+        (Value::Decimal(from), Value::Decimal(to)) => (&**from + (&**to - &**from) * fraction())
+            .normalized()
+            .into(),
         _ if matches!(ty, Type::Time | Type::Timestamp) => {
             from_ordinal(between(microseconds(from), microseconds(to)), ty)
         }
@@ -326,14 +326,14 @@ fn interpolate(from: &Value, to: &Value, ty: &Type, parts: i64) -> Outcome {
         }
         _ if from == to => Value::Double(double_of(from)),
         _ => {
-            let share = parts as f64 / FRACTION_DENOMINATOR as f64;
+            let fraction = parts as f64 / FRACTION_DENOMINATOR as f64;
             let distance = difference(to, from);
             let from = double_of(from);
             let to = double_of(to);
             Value::Double(if distance.is_finite() {
-                from + distance * share
+                from + distance * fraction
             } else {
-                from * (1.0 - share) + to * share
+                from * (1.0 - fraction) + to * fraction
             })
         }
     })

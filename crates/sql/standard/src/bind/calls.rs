@@ -42,6 +42,7 @@ const TIME_FUNCTIONS: [&str; 14] = [
 ];
 
 impl Binder<'_> {
+    /// Binds a call of any kind: window, aggregate, lambda, scalar or table function.
     pub(super) fn call(&mut self, call: &Call, place: Span) -> SqlResult<Expr> {
         let name = &*call.name.name;
         if let Some(over) = &call.over {
@@ -82,10 +83,11 @@ impl Binder<'_> {
         }
 
         reject_aggregate_clauses(call, place)?;
+        // Tell `division` that the fraction is discarded, so it warns only for negative operands.
         if let ("FLOOR" | "TRUNC", [only]) = (name, &call.arguments[..])
             && let ExprKind::Arithmetic { right, .. } = &only.kind
         {
-            self.level.floored_divisor = Some(right.place);
+            self.level.floored_divisor_place = Some(right.place);
         }
 
         let mut arguments = call
@@ -94,6 +96,7 @@ impl Binder<'_> {
             .map(|argument| self.expression(argument))
             .collect::<SqlResult<Vec<_>>>()?;
 
+        // These functions take the time last. ROWTIME or a window bound becomes a TIMESTAMP.
         if let Some((text, value)) = call
             .arguments
             .last()
@@ -103,13 +106,16 @@ impl Binder<'_> {
             *value = self.as_timestamp(text, value.clone())?;
         }
 
+        const MILLISECOND_DIGITS: u8 = 3;
         match (name, &mut arguments[..]) {
             ("GREATEST" | "LEAST", values) => self.check_text_order(values),
             // The schema's unit applies, not the function's.
             ("FROM_UNIXTIME" | "TO_TIMESTAMP", [time]) if epoch_digits(&time.ty).is_some() => {
                 return Ok(to_timestamp(time.clone(), name)?.with_origin(Origin::Plain));
             }
-            ("TIMESTAMPTOSTRING", [time, ..]) if epoch_digits(&time.ty) == Some(3) => {
+            ("TIMESTAMPTOSTRING", [time, ..])
+                if epoch_digits(&time.ty) == Some(MILLISECOND_DIGITS) =>
+            {
                 *time = as_epoch_count(time.clone())
             }
             _ => {}
@@ -125,6 +131,7 @@ impl Binder<'_> {
             });
         }
 
+        // The error reads "A table function is not allowed in another."
         arguments.iter().try_for_each(|value| {
             self.level
                 .calls
@@ -132,7 +139,7 @@ impl Binder<'_> {
         })?;
 
         let array = table_function(name, arguments, &self.context)?;
-        self.count_constant(&array, place)?;
+        self.charge_constant_bytes(&array, place)?;
         let id = self.element_column(&array);
         self.level.calls.tables.push((id, array));
         Ok(self.column(id))
@@ -192,8 +199,8 @@ impl Binder<'_> {
         }
 
         let mut name = &*call.name.name;
-        let joins_texts = matches!(name, "STRING_AGG" | "LISTAGG" | "ARRAY_AGG");
-        let order = if joins_texts && order.is_empty() {
+        let concatenates = matches!(name, "STRING_AGG" | "LISTAGG" | "ARRAY_AGG");
+        let order = if concatenates && order.is_empty() {
             std::mem::take(&mut within)
         } else {
             order
@@ -278,6 +285,7 @@ impl Binder<'_> {
     }
 
     fn aggregate_call(&mut self, call: &Call, place: Span) -> SqlResult<Expr> {
+        // The arguments see the columns from before grouping.
         let grouped = self.level.grouped.take();
         let pending = self.pending(call, Stage::Aggregate, place);
         self.level.grouped = grouped;
@@ -341,10 +349,9 @@ impl Binder<'_> {
             self.stream_columns.insert(id);
         }
 
-        self.level
-            .calls
-            .aggregates
-            .extend(known.is_none().then_some((id, pending)));
+        if known.is_none() {
+            self.level.calls.aggregates.push((id, pending));
+        }
         Ok(self.column(id))
     }
 
@@ -364,6 +371,7 @@ impl Binder<'_> {
             .iter()
             .flat_map(|(_, call)| guarded(call).into_iter().chain(call.filter.clone()))
             .collect();
+        // The columns are in the order of `inputs`: each call's arguments, then its filter.
         let mut columns = self.columns_for(rows, inputs).into_iter();
         let mut calls = Vec::new();
 

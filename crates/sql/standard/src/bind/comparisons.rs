@@ -79,7 +79,7 @@ impl Binder<'_> {
         lefts: &[syntax::Expr],
         rights: &[syntax::Expr],
     ) -> SqlResult<Expr> {
-        let mut each = || {
+        let mut compare_pairs = || {
             lefts
                 .iter()
                 .zip(rights)
@@ -89,10 +89,10 @@ impl Binder<'_> {
 
         let strict = match operator {
             ComparisonOperator::Equal | ComparisonOperator::IsNotDistinctFrom => {
-                return Ok(Expr::predicate(Kind::And, each()?));
+                return Ok(Expr::predicate(Kind::And, compare_pairs()?));
             }
             ComparisonOperator::NotEqual | ComparisonOperator::IsDistinctFrom => {
-                return Ok(Expr::predicate(Kind::Or, each()?));
+                return Ok(Expr::predicate(Kind::Or, compare_pairs()?));
             }
             ComparisonOperator::LessThan | ComparisonOperator::LessThanOrEqual => {
                 ComparisonOperator::LessThan
@@ -103,7 +103,7 @@ impl Binder<'_> {
         };
 
         // Rows compare lexicographically.
-        let mut ways = Vec::new();
+        let mut alternatives = Vec::new();
         for (index, (left, right)) in lefts.iter().zip(rights).enumerate() {
             let before = lefts.iter().zip(rights).take(index);
             let mut tests = before
@@ -118,10 +118,10 @@ impl Binder<'_> {
                 left,
                 right,
             )?);
-            ways.push(Expr::predicate(Kind::And, tests));
+            alternatives.push(Expr::predicate(Kind::And, tests));
         }
 
-        Ok(Expr::predicate(Kind::Or, ways))
+        Ok(Expr::predicate(Kind::Or, alternatives))
     }
 
     /// Converts the operand compared with ROWTIME, which stays a bare column for pushdown.

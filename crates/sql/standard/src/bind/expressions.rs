@@ -89,11 +89,12 @@ impl Binder<'_> {
             );
         }
 
-        self.count_constant(&value, expression.place)
+        self.charge_constant_bytes(&value, expression.place)
             .map(|()| value)
     }
 
-    pub(super) fn count_constant(&mut self, value: &Expr, place: Span) -> SqlResult<()> {
+    /// If `value` is a constant, adds its size to the query's total, and fails beyond the limit.
+    pub(super) fn charge_constant_bytes(&mut self, value: &Expr, place: Span) -> SqlResult<()> {
         self.constant_bytes += value.as_constant().map_or(0, bytes_of);
         if self.constant_bytes > MAX_CONSTANT_BYTES {
             let limit = MAX_CONSTANT_BYTES >> 20;
@@ -191,10 +192,12 @@ impl Binder<'_> {
                 let value = self.expression(value)?;
                 let list = self.all(list)?;
                 list.iter().for_each(|item| self.check_base64(&value, item));
+                // Such a list may become one comparison per item, each with a copy of `value`.
                 if list.len() <= 8 || list.iter().any(|item| item.as_constant().is_none()) {
                     self.parts += value.walk().count().saturating_mul(list.len());
                 }
                 if self.parts > MAX_EXPR_NODES {
+                    // Skip the expansion: the caller rejects the expression as too large.
                     Ok(value)
                 } else {
                     operators::in_list(value, list)

@@ -78,6 +78,8 @@ impl Binder<'_> {
         // Map duplicate keys to their first occurrence.
         let first_like = |key: &Expr| keys.iter().position(|other| other == key).unwrap_or(0);
         let firsts: Vec<usize> = keys.iter().map(first_like).collect();
+        // One row per set: its number, whether it is empty, whether it has each key, and the result
+        // of each GROUPING call.
         let mut table = Vec::new();
         for (set, number) in sets.iter().zip(0_i64..) {
             let mut is_in_set = vec![false; keys.len()];

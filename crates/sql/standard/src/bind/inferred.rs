@@ -15,12 +15,13 @@ use crate::operators::written_arithmetic;
 use crate::types::Type;
 
 impl Binder<'_> {
+    /// Binds `left / right`, with a warning at run time if the result may be unexpected.
     pub(super) fn division(
         &mut self,
         left: &syntax::Expr,
         right: &syntax::Expr,
     ) -> SqlResult<Expr> {
-        let is_floored = self.level.floored_divisor == Some(right.place);
+        let is_floored = self.level.floored_divisor_place == Some(right.place);
         let sides = [self.expression(left)?, self.expression(right)?];
         let quotient = written_arithmetic(Divide, sides[0].clone(), sides[1].clone())?;
         let is_rounding = |side: &syntax::Expr| match &side.kind {
@@ -51,6 +52,7 @@ impl Binder<'_> {
         let message = format!(
             "{problem}; cast the operands to DOUBLE for the fraction, or to BIGINT to truncate"
         );
+        // Under FLOOR or TRUNC the fraction is unwanted, so only negative operands warn.
         let applies = move |values: &[Value]| {
             (!is_floored || values.iter().any(|value| double(value) < 0.0)) && has_remainder(values)
         };

@@ -117,18 +117,19 @@ impl Binder<'_> {
     ) -> Item {
         let place = expression.place;
         let columns = &self.level.columns;
-        let last = match &expression.kind {
+        let last_name = match &expression.kind {
             ExprKind::Path(path) => path.last(),
             ExprKind::Field { field, .. } => Some(field),
             _ => None,
         };
         let is_named = |column: &&ScopeColumn| {
             Some(column.id) == value.as_column()
-                && last.is_some_and(|last| equals_ignoring_case(&last.name, &column.name))
+                && last_name
+                    .is_some_and(|last_name| equals_ignoring_case(&last_name.name, &column.name))
         };
 
         if let Some(column) = columns.iter().find(is_named) {
-            let is_shared = is_pseudo_column(&column.name)
+            let is_ambiguous = is_pseudo_column(&column.name)
                 || columns
                     .iter()
                     .filter(|other| {
@@ -140,7 +141,7 @@ impl Binder<'_> {
             let source = column
                 .source
                 .as_ref()
-                .filter(|_| is_shared && self.is_join());
+                .filter(|_| is_ambiguous && self.is_join());
             let heading = source.map_or_else(
                 || column.name.clone(),
                 |source| join_column_name(source, &column.name),
@@ -151,8 +152,8 @@ impl Binder<'_> {
             };
         }
 
-        let heading = aliases.alias_for_field(last.map(|last| &*last.name));
-        let name = last.map_or_else(|| heading.clone(), |last| last.name.clone());
+        let heading = aliases.alias_for_field(last_name.map(|last_name| &*last_name.name));
+        let name = last_name.map_or_else(|| heading.clone(), |last_name| last_name.name.clone());
         let function = if let ExprKind::Call(call) = &expression.kind {
             Some(call.name.name.clone())
         } else {
@@ -169,6 +170,7 @@ impl Binder<'_> {
         }
     }
 
+    /// Expands `*`, or `source.*` of a table or a struct, without the columns in `except`.
     fn star(
         &mut self,
         source: &[Identifier],

@@ -39,7 +39,7 @@ impl Binder<'_> {
             self.relation(&join.right)
         }?;
 
-        if let Some(twice) = right
+        if let Some(repeated) = right
             .columns
             .iter()
             .filter_map(|column| column.source.as_ref())
@@ -47,7 +47,7 @@ impl Binder<'_> {
         {
             return reject_at(
                 join.place,
-                format!("Two tables are called {twice}. Give each its own alias."),
+                format!("Two tables are called {repeated}. Give each its own alias."),
             );
         }
 
@@ -69,7 +69,7 @@ impl Binder<'_> {
             merged.push((name, sides));
         }
 
-        let windows = if is_ksql_join(join) {
+        let same_window = if is_ksql_join(join) {
             self.same_window_conditions(&left, &right)?
         } else {
             Vec::new()
@@ -80,10 +80,10 @@ impl Binder<'_> {
         if let JoinCondition::On(condition) = &join.condition {
             conditions
                 .push(self.within(&columns, |binder| binder.scalar_condition(condition, "ON"))?);
-            let is_of_bounds = columns.iter().any(|column| {
+            let compares_bounds = columns.iter().any(|column| {
                 is_window_bound(&column.name) && conditions[0].columns().contains(&column.id)
             });
-            conditions.extend(windows.into_iter().filter(|_| !is_of_bounds));
+            conditions.extend(same_window.into_iter().filter(|_| !compares_bounds));
         }
 
         if let Some(within) = join.within {
@@ -93,13 +93,13 @@ impl Binder<'_> {
             )?);
         }
 
-        let mut rows = if is_lateral
+        let is_correlated = is_lateral
             && !right
                 .rows
                 .plan
                 .outer()
-                .is_disjoint(&left.rows.plan.output_columns())
-        {
+                .is_disjoint(&left.rows.plan.output_columns());
+        let mut rows = if is_correlated {
             let right = Source {
                 rows: right.rows,
                 columns: columns.split_off(left_width),
@@ -114,14 +114,15 @@ impl Binder<'_> {
             self.joined(join.kind, left.rows, right.rows, conditions)?
         };
 
-        let mut first = Vec::from_iter(self.synthetic_key(join, &columns, &mut rows));
+        // The synthetic key and the merged columns of USING or NATURAL come first.
+        let mut output = Vec::from_iter(self.synthetic_key(join, &columns, &mut rows));
         for (name, [left, right]) in merged {
             let value = match join.kind {
                 JoinKind::Inner | JoinKind::Left => left,
                 JoinKind::Right => right,
                 JoinKind::Full => with_span(name.place, coalesce_pair(left, right))?,
             };
-            first.push(ScopeColumn::new(
+            output.push(ScopeColumn::new(
                 None,
                 name.name,
                 self.column_for(&mut rows, value),
@@ -129,10 +130,10 @@ impl Binder<'_> {
             ));
         }
 
-        first.append(&mut columns);
+        output.append(&mut columns);
         Ok(Source {
             rows,
-            columns: first,
+            columns: output,
         })
     }
 

@@ -44,7 +44,7 @@ impl Binder<'_> {
             }
         };
 
-        let seen = if is_map {
+        let parameters = if is_map {
             vec![
                 field(self.column(item), "KEY")?,
                 field(self.column(item), "VALUE")?,
@@ -62,18 +62,20 @@ impl Binder<'_> {
         };
 
         let result = match (name, rest) {
-            ("TRANSFORM", [lambda]) if !is_map => transformed(array, self.lambda(lambda, &seen)?),
+            ("TRANSFORM", [lambda]) if !is_map => {
+                transformed(array, self.lambda(lambda, &parameters)?)
+            }
             ("TRANSFORM", [of_key, of_value]) if is_map => {
                 let entry = vec![
-                    ("KEY".into(), self.lambda(of_key, &seen)?),
-                    ("VALUE".into(), self.lambda(of_value, &seen)?),
+                    ("KEY".into(), self.lambda(of_key, &parameters)?),
+                    ("VALUE".into(), self.lambda(of_value, &parameters)?),
                 ];
                 transformed(array, structure(entry)?)
             }
             ("FILTER", [lambda]) => {
                 let body = with_span(
                     lambda.place,
-                    coerce(self.lambda(lambda, &seen)?, &Type::Boolean),
+                    coerce(self.lambda(lambda, &parameters)?, &Type::Boolean),
                 )?;
                 Expr::new(
                     Kind::Lambda(Iteration::Filter { item }),
@@ -86,13 +88,14 @@ impl Binder<'_> {
                 // 0.
                 let start = self.expression(start)?;
                 let narrow = self.new_column(start.ty.clone());
-                let trial = self.lambda(lambda, &[&[self.column(narrow)], &seen[..]].concat())?;
-                let (ty, mut both) = with_span(lambda.place, unify(vec![start, trial]))?;
+                let trial =
+                    self.lambda(lambda, &[&[self.column(narrow)], &parameters[..]].concat())?;
+                let (ty, mut unified) = with_span(lambda.place, unify(vec![start, trial]))?;
                 let state = self.new_column(ty.clone());
                 let body = with_span(
                     lambda.place,
                     coerce(
-                        self.lambda(lambda, &[&[self.column(state)], &seen[..]].concat())?,
+                        self.lambda(lambda, &[&[self.column(state)], &parameters[..]].concat())?,
                         &ty,
                     ),
                 )?;
@@ -100,7 +103,7 @@ impl Binder<'_> {
                 return Ok(Some(Expr::new(
                     Kind::Lambda(Iteration::Reduce { item, state }),
                     ty,
-                    vec![array, both.remove(0), body],
+                    vec![array, unified.remove(0), body],
                 )));
             }
             _ => {

@@ -97,10 +97,9 @@ impl Binder<'_> {
             .map(|known| known.id);
 
         let id = known.unwrap_or(window.id);
-        self.level
-            .calls
-            .windows
-            .extend(known.is_none().then_some(window));
+        if known.is_none() {
+            self.level.calls.windows.push(window);
+        }
         Ok(self.column(id))
     }
 
@@ -119,11 +118,14 @@ impl Binder<'_> {
             FrameBound::Following(_) => 3,
             FrameBound::UnboundedFollowing => 4,
         };
-        if rank(&frame.start) > rank(&frame.end) || rank(&frame.start) == 4 || rank(&frame.end) == 0
+        if rank(&frame.start) > rank(&frame.end)
+            || matches!(frame.start, FrameBound::UnboundedFollowing)
+            || matches!(frame.end, FrameBound::UnboundedPreceding)
         {
             return reject_at(place, "The frame of the window ends before it starts.");
         }
 
+        // Each offset converts the sort key in place, so both start from this copy.
         let typed_key = order.first().map(|key| key.value.clone());
         let mut offset = |text: &syntax::Expr| {
             let value = self.expression(text)?;
@@ -198,6 +200,7 @@ impl Binder<'_> {
             inputs.extend(window.inputs().map(|value| value.clone()));
         }
 
+        // The columns are in the order of `inputs`, and each call takes its own in turn.
         let mut columns = self.columns_for(rows, inputs).into_iter();
         let mut calls = Vec::new();
         for PendingWindow {

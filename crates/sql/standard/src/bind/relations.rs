@@ -138,6 +138,8 @@ impl Binder<'_> {
             return Ok(Source { rows, columns });
         }
 
+        // A table has the latest record of each key, unless that is a tombstone. Its rows are in
+        // the order in which the keys first appeared.
         let keys: Vec<ColumnId> = columns
             .iter()
             .filter(|column| column.role == Role::Key)
@@ -201,7 +203,7 @@ impl Binder<'_> {
             name.place,
             table_function(&name.name, arguments, &self.context),
         )?;
-        self.count_constant(&array, name.place)?;
+        self.charge_constant_bytes(&array, name.place)?;
 
         let (item, ordinal) = self.add_unnest(&mut left.rows, array, keeps_empty);
         let own_name = alias.as_ref().map_or(&name.name, |alias| &alias.name.name);

@@ -62,8 +62,8 @@ pub(super) struct SelectScope {
     pub(super) is_trial: bool,
     /// Whether GENERATE_SERIES gives rows here, not an array.
     pub(super) expands_series: bool,
-    /// The divisor of the division that is the argument of FLOOR or TRUNC.
-    pub(super) floored_divisor: Option<ottla_sql_language::Span>,
+    /// The position of the divisor, if a division is the argument of FLOOR or TRUNC.
+    pub(super) floored_divisor_place: Option<ottla_sql_language::Span>,
     /// The parameters of the enclosing lambdas.
     pub(super) parameters: Vec<(Name, Expr)>,
     pub(super) calls: PendingCalls,
@@ -225,6 +225,7 @@ impl Binder<'_> {
     }
 
     /// Resolves the start of a path in one scope, and returns the remaining field names.
+    /// `is_own` is false for the scope of an enclosing query, whose aliases are not visible.
     fn resolve_path_head<'p>(
         &self,
         path: &'p [Identifier],
@@ -234,12 +235,12 @@ impl Binder<'_> {
         let [first, rest @ ..] = path else {
             return Ok(None);
         };
-        let last_called = |names: &[(Name, Expr)]| {
+        let last_named = |names: &[(Name, Expr)]| {
             find_by_name(names.iter(), &first.name, |(name, _)| name)
                 .pop()
                 .map(|(_, value)| value.clone())
         };
-        if let Some(parameter) = last_called(&level.parameters) {
+        if let Some(parameter) = last_named(&level.parameters) {
             return Ok(Some((parameter, rest)));
         }
 
@@ -264,14 +265,14 @@ impl Binder<'_> {
         }
 
         let column = resolve_unqualified(&level.columns, first)?.map(|column| column.id);
-        let is_gone = |id: ColumnId| {
+        let is_grouped_away = |id: ColumnId| {
             level
                 .grouped
                 .as_ref()
                 .is_some_and(|keys| !keys.contains(&id))
         };
-        let alias = if is_own && column.is_none_or(is_gone) {
-            last_called(&level.aliases)
+        let alias = if is_own && column.is_none_or(is_grouped_away) {
+            last_named(&level.aliases)
         } else {
             None
         };

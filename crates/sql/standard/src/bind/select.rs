@@ -99,7 +99,7 @@ impl Binder<'_> {
                 .collect();
         }
 
-        let mut bind_after_grouping = self.bind_after_grouping(select, items, order_by)?;
+        let mut clauses = self.bind_after_grouping(select, items, order_by)?;
         let mut calls = std::mem::take(&mut self.level.calls);
 
         // Filters run before windowing, unless they reference the window bounds.
@@ -109,36 +109,30 @@ impl Binder<'_> {
                 .flatten()
                 .any(|bound| filter.columns().contains(&bound))
         };
-        let (after, before) = filter
+        let (after_windowing, before_windowing) = filter
             .map(crate::rewrite::conjuncts)
             .unwrap_or_default()
             .into_iter()
             .partition(uses_bounds);
-        rows.plan.filter(before);
+        rows.plan.filter(before_windowing);
 
         if let Some((window, bounds)) = select.window.as_ref().zip(bounds) {
             self.add_bounds(&mut rows, window, &keys, bounds)?;
             keys.extend(bounds.map(|bound| self.column(bound)));
         }
 
-        rows.plan.filter(after);
+        rows.plan.filter(after_windowing);
         if has_groups || calls.has_aggregates() {
-            self.aggregate(
-                &mut rows,
-                keys,
-                &mut calls,
-                &mut bind_after_grouping,
-                select,
-            )?;
+            self.aggregate(&mut rows, keys, &mut calls, &mut clauses, select)?;
         }
 
         rows.plan
-            .filter(bind_after_grouping.having.take().into_iter().collect());
+            .filter(clauses.having.take().into_iter().collect());
         self.add_windows(&mut rows, calls.windows);
         rows.plan
-            .filter(bind_after_grouping.qualify.take().into_iter().collect());
+            .filter(clauses.qualify.take().into_iter().collect());
         self.add_table_functions(&mut rows, calls.tables)?;
-        self.project(rows, bind_after_grouping, &select.distinct, select.place)
+        self.project(rows, clauses, &select.distinct, select.place)
     }
 
     /// Binds ORDER BY after UNION, VALUES or parentheses, with only output columns in scope.
@@ -382,12 +376,13 @@ impl Binder<'_> {
         Keys::new(rows, values.into_iter().zip(ids).collect())
     }
 
+    /// Groups `rows` by `keys`, and rewrites the later clauses to use the grouped columns.
     fn aggregate(
         &mut self,
         rows: &mut Rows,
         keys: Vec<Expr>,
         calls: &mut PendingCalls,
-        bind_after_grouping: &mut AfterGrouping,
+        clauses: &mut AfterGrouping,
         select: &Select,
     ) -> SqlResult<()> {
         let place = select.place;
@@ -431,22 +426,17 @@ impl Binder<'_> {
             None => self.keys(rows, keys),
         };
 
-        let items = bind_after_grouping
+        let items = clauses
             .items
             .iter_mut()
             .map(|item| (&mut item.value, item.place));
 
-        let others = (bind_after_grouping
+        let others = (clauses
             .having
             .iter_mut()
-            .chain(&mut bind_after_grouping.qualify)
-            .chain(&mut bind_after_grouping.distinct_on))
-        .chain(
-            bind_after_grouping
-                .order
-                .iter_mut()
-                .map(|key| &mut key.value),
-        )
+            .chain(&mut clauses.qualify)
+            .chain(&mut clauses.distinct_on))
+        .chain(clauses.order.iter_mut().map(|key| &mut key.value))
         .chain(calls.windows.iter_mut().flat_map(|window| window.inputs()))
         .chain(calls.tables.iter_mut().map(|(_, array)| array));
 
@@ -503,13 +493,13 @@ impl Binder<'_> {
     fn project(
         &mut self,
         mut rows: Rows,
-        mut bind_after_grouping: AfterGrouping,
+        mut clauses: AfterGrouping,
         distinct: &Distinct,
         place: Span,
     ) -> SqlResult<Relation> {
         let shown = self.keys(
             &mut rows,
-            bind_after_grouping
+            clauses
                 .items
                 .iter()
                 .map(|item| item.value.clone())
@@ -518,7 +508,7 @@ impl Binder<'_> {
 
         let ids: Vec<ColumnId> = shown.columns.iter().map(|(_, id)| *id).collect();
         let is_distinct = matches!(distinct, Distinct::Rows);
-        for key in &mut bind_after_grouping.order {
+        for key in &mut clauses.order {
             if let Some(position) = key.item {
                 key.value = self.column(ids[position]);
             } else if let Err(gone) = shown
@@ -539,15 +529,15 @@ impl Binder<'_> {
             self.group(&mut rows, ids.clone(), Vec::new())?;
         }
 
-        let order = self.sort_keys(&mut rows, bind_after_grouping.order);
-        if !bind_after_grouping.distinct_on.is_empty() {
-            let partition = self.columns_for(&mut rows, bind_after_grouping.distinct_on);
+        let order = self.sort_keys(&mut rows, clauses.order);
+        if !clauses.distinct_on.is_empty() {
+            let partition = self.columns_for(&mut rows, clauses.distinct_on);
             let order = append_tiebreakers(order.clone(), &rows.order);
             self.keep_first(&mut rows, &partition, order);
         }
 
         rows.sort(order);
-        let outputs = bind_after_grouping
+        let outputs = clauses
             .items
             .into_iter()
             .zip(ids)

@@ -161,6 +161,7 @@ impl Binder<'_> {
             let outcomes =
                 [least, greatest].map(|extreme| apply_comparison(operator, &values[0], extreme));
             let is_found = outcomes.contains(&Some(true));
+            // Without a match, a NULL on either side makes the result NULL.
             Ok((is_found || !has_null && !outcomes.contains(&None))
                 .then_some(is_found)
                 .into())

@@ -145,6 +145,8 @@ impl Binder<'_> {
             order.clone(),
         );
 
+        // The row's time if it begins a session, else NULL. The running MAX of that is the start of
+        // each row's session.
         let begins = Function::new(format!("SESSION {gap}"), move |times| {
             let continues = times[0]
                 .as_i64()

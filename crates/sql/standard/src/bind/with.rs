@@ -83,8 +83,8 @@ impl Binder<'_> {
             );
         }
 
-        let mut first = self.body(left, &[])?;
-        rename(&mut first.outputs, table)?;
+        let mut anchor = self.body(left, &[])?;
+        rename(&mut anchor.outputs, table)?;
 
         // Widen INT to BIGINT, so that a literal in the anchor does not limit the recursion.
         let wide = |ty: &Type| {
@@ -95,12 +95,12 @@ impl Binder<'_> {
             }
         };
 
-        let types: Vec<Type> = first
+        let types: Vec<Type> = anchor
             .outputs
             .iter()
             .map(|output| wide(&self.types[output.id.0]))
             .collect();
-        let working = self.outputs_like(&first.outputs, &types);
+        let working = self.outputs_like(&anchor.outputs, &types);
         let ids = |outputs: &[Output]| outputs.iter().map(|output| output.id).collect::<Vec<_>>();
         self.common.push(CommonTable {
             name: table.name.name.clone(),
@@ -112,12 +112,12 @@ impl Binder<'_> {
 
         let mut step = self.body(right, &[])?;
         self.common.pop();
-        with_span(*place, super::sets::check_widths(&first, &step))?;
+        with_span(*place, super::sets::check_widths(&anchor, &step))?;
         let parts = [
-            with_span(*place, self.converted(&mut first, &types))?,
+            with_span(*place, self.converted(&mut anchor, &types))?,
             with_span(*place, self.converted(&mut step, &types))?,
         ];
-        let outputs = self.outputs_like(&first.outputs, &types);
+        let outputs = self.outputs_like(&anchor.outputs, &types);
         let set = Set {
             operator: SetOperator::Union,
             is_all: *is_all,
@@ -128,7 +128,7 @@ impl Binder<'_> {
 
         let plan = Plan {
             op: Op::Set(set),
-            inputs: vec![first.rows.plan, step.rows.plan],
+            inputs: vec![anchor.rows.plan, step.rows.plan],
         };
         if !(plan.outer().is_empty() && plan.inputs[1].reads_working_table()) {
             let rule = "name itself after FROM or JOIN of its step, and use no column of a query \
@@ -187,12 +187,13 @@ impl Binder<'_> {
             return Ok(None);
         };
 
-        let is_first = !std::mem::replace(&mut table.is_used, true);
+        let is_first_use = !std::mem::replace(&mut table.is_used, true);
         let mut outputs = table.outputs.clone();
         let mut order = table.order.clone();
 
+        // A CTE has no index while its own recursive query is being bound.
         let Some(index) = table.index else {
-            if !is_first {
+            if !is_first_use {
                 return reject_at(
                     name.place,
                     "A recursive CTE can reference itself only once.",
@@ -212,7 +213,7 @@ impl Binder<'_> {
         };
 
         let outer = Vec::from_iter(self.shared[index].outer());
-        if !is_first && !outer.is_empty() {
+        if !is_first_use && !outer.is_empty() {
             return reject_at(
                 name.place,
                 format!(
@@ -231,7 +232,7 @@ impl Binder<'_> {
         {
             if columns.iter().all(|(_, shared)| shared != id) {
                 columns.push((
-                    if is_first {
+                    if is_first_use {
                         *id
                     } else {
                         self.new_column_with(self.origins[id.0], self.types[id.0].clone())

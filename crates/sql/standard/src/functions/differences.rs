@@ -62,6 +62,7 @@ pub(crate) fn checked_call(
     Ok(check.on_call(super::call(name, arguments.clone(), context)?, &arguments))
 }
 
+/// Returns how the function differs from PostgreSQL's, and a test for the affected values.
 fn difference(name: &str, arguments: &[Expr]) -> Option<(&'static str, Test)> {
     let when = |difference: &'static str, test: Test| Some((difference, test));
     match (name, arguments) {
@@ -136,9 +137,14 @@ fn difference(name: &str, arguments: &[Expr]) -> Option<(&'static str, Test)> {
             "replaces every match, and reads $1 as a group; add the flags 'g' or '' for \
              PostgreSQL's function",
             |values, pattern| {
-                let alike = usize::from(!text(&values[2]).contains(['$', '\\']));
-                pattern
-                    .is_none_or(|pattern| pattern.find_iter(text(&values[0])).nth(alike).is_some())
+                // With a plain replacement, the results differ only from the second match on.
+                let harmless_matches = usize::from(!text(&values[2]).contains(['$', '\\']));
+                pattern.is_none_or(|pattern| {
+                    pattern
+                        .find_iter(text(&values[0]))
+                        .nth(harmless_matches)
+                        .is_some()
+                })
             },
         ),
         ("REGEXP_SPLIT_TO_ARRAY", [_, _]) => when(

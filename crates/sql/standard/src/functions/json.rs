@@ -73,6 +73,7 @@ fn with_brackets(path: &str) -> String {
     })
 }
 
+/// Follows a path of keys: through typed values as far as they go, then through JSON text.
 fn by_keys(mut call: Call, output: Output) -> SqlResult<Expr> {
     let mut value = call.arguments.remove(0);
     let mut keys = call

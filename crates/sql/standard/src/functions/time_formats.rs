@@ -140,7 +140,9 @@ fn from_template(template: &str) -> Result<Vec<FormatSegment>, String> {
             ..piece(&next.format)
         });
         pieces.extend([next].into_iter().chain(suffix));
-        rest = if is_ordinal { &rest[2..] } else { rest };
+        if is_ordinal {
+            rest = &rest["TH".len()..];
+        }
     }
 
     Ok(pieces)

@@ -292,6 +292,7 @@ pub(crate) fn in_array(value: Expr, array: Expr) -> SqlResult<Expr> {
     }
 }
 
+/// Builds `value = ANY(array)`.
 fn search(value: Expr, array: Expr) -> SqlResult<Expr> {
     let item = match &array.ty {
         Type::Array(item) => Type::clone(item),

@@ -29,13 +29,14 @@ pub(super) fn arithmetic(operator: ArithmeticOperator, left: Expr, right: Expr) 
         )
     };
     let is_count = |ty: &Type| ty.is_integer() || matches!(ty, Type::Decimal { scale: 0, .. });
+    // Order commutative operands one way, so that each case below needs only one arm.
     let is_swapped = match operator {
         Add => is_moment(&right.ty) || right.ty == Type::Time && left.ty == Type::Interval,
         Multiply => right.ty == Type::Interval,
         _ => false,
     };
 
-    let types = (left.ty.clone(), right.ty.clone());
+    let (written_left, written_right) = (left.ty.clone(), right.ty.clone());
     let (left, right) = if is_swapped {
         (right, left)
     } else {
@@ -145,9 +146,9 @@ pub(super) fn arithmetic(operator: ArithmeticOperator, left: Expr, right: Expr) 
         ),
         _ => Err(unsupported(
             operator,
-            &types.0,
-            &types.1,
-            error_hint(&types.0, &types.1),
+            &written_left,
+            &written_right,
+            error_hint(&written_left, &written_right),
         )),
     }
 }

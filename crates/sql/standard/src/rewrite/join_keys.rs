@@ -41,6 +41,8 @@ pub(super) fn compute_keys(plan: &mut Plan, types: &mut Vec<Type>) {
         };
         let owners: Vec<Option<usize>> = condition.arguments.iter().map(owner).collect();
 
+        // `owners` has the input that supplies each side. A key relates different inputs, or an
+        // input and an outer query.
         if owners[0] == owners[1]
             || condition
                 .arguments

@@ -62,7 +62,7 @@ impl<'a> HashJoin<'a> {
             (left, right)
         };
 
-        let pair = |condition: &Expr| {
+        let key_pair = |condition: &Expr| {
             let (Kind::Compare(ComparisonOperator::Equal), [one, other]) =
                 (&condition.kind, &condition.arguments[..])
             else {
@@ -79,16 +79,16 @@ impl<'a> HashJoin<'a> {
 
         let Some((probe_keys, build_keys)) = conditions
             .iter()
-            .map(pair)
+            .map(key_pair)
             .collect::<Option<(Vec<_>, Vec<_>)>>()
         else {
             return Ok(None);
         };
 
-        let share = reader.share();
+        let memory_budget = reader.share();
         let min_row_bytes = ENTRY_BYTES + build.outputs.len() * size_of::<Value>();
         if probe_keys.is_empty()
-            || reader.host.max_records(&build.scan) > (share / min_row_bytes) as u64
+            || reader.host.max_records(&build.scan) > (memory_budget / min_row_bytes) as u64
         {
             return Ok(None);
         }
@@ -99,6 +99,7 @@ impl<'a> HashJoin<'a> {
         let mut key = Vec::new();
         let mut bytes = 0;
 
+        // The callback returns whether to keep reading. A NULL key matches nothing.
         reader.each(build, &mut |frame, _| {
             if build_keys.iter().any(|id| frame.get(*id).is_null()) {
                 return Ok(true);
@@ -110,7 +111,9 @@ impl<'a> HashJoin<'a> {
 
             match ends.entry(Key::new(&key)) {
                 Entry::Occupied(known) => {
-                    next[std::mem::replace(&mut known.into_mut().1, row)] = row
+                    let (_, last) = known.into_mut();
+                    next[*last] = row;
+                    *last = row;
                 }
                 Entry::Vacant(new) => _ = new.insert((row, row)),
             }
@@ -124,10 +127,10 @@ impl<'a> HashJoin<'a> {
                     .sum::<usize>();
 
             values.extend(build.outputs.iter().map(|id| frame.get(*id).clone()));
-            Ok(bytes <= share)
+            Ok(bytes <= memory_budget)
         })?;
 
-        Ok((bytes <= share).then_some(HashJoin {
+        Ok((bytes <= memory_budget).then_some(HashJoin {
             probe,
             build,
             probe_keys,

@@ -45,14 +45,18 @@ impl SqliteGenerator<'_> {
             return Ok(subquery);
         }
 
-        let count = keys.len();
+        let key_count = keys.len();
         let max_bytes = self.database.max_bytes / 16 / all.len();
         let [knows, recall, keep] = [(); 3].map(|()| self.new_name());
         let values = Arc::new(Mutex::new(MemoTable::default()));
         let define = |name: &str, body: Body| {
             let values = values.clone();
             self.database.define_scalar(name, false, move |context, _| {
-                Ok(body(&mut values.lock(), key_of(context, count), context))
+                Ok(body(
+                    &mut values.lock(),
+                    key_of(context, key_count),
+                    context,
+                ))
             })
         };
         define(
@@ -67,7 +71,11 @@ impl SqliteGenerator<'_> {
         define(
             &keep,
             Box::new(move |values, key, context| {
-                values.keep(key, context.get(count).unwrap_or(Stored::Null), max_bytes)
+                values.keep(
+                    key,
+                    context.get(key_count).unwrap_or(Stored::Null),
+                    max_bytes,
+                )
             }),
         )?;
 

@@ -30,7 +30,7 @@ impl Reader<'_> {
             .map(drop)
     }
 
-    /// Stores at least the first `count` rows in this order.
+    /// Stores at least the first `count` rows by `order`, and possibly more. They are not sorted.
     pub(super) fn store_top_n(
         &mut self,
         input: &Pipeline<'_>,
@@ -38,16 +38,19 @@ impl Reader<'_> {
         store: Store<'_>,
     ) -> anyhow::Result<()> {
         let keys = positions_of(order, input);
-        let mut is_full = false;
+        let mut has_cutoff = false;
         let by_keys = |left: &Row, right: &Row| compare_rows(&keys, |index, _| &left[index], right);
         let mut kept = Vec::<Row>::new();
         let mut bytes = 0;
-        let share = self.share();
+        let memory_budget = self.share();
         let size = |row: &Row| row.iter().map(bytes_of).sum::<usize>();
 
+        // The callback returns whether to keep reading, which it always does.
         input.each(self, &mut |frame, _| {
-            // After a selection, the row at `count` is the best of those that are not needed.
-            if is_full && compare_rows(&keys, |_, key| frame.get(key.column), &kept[count]).is_ge()
+            // With `has_cutoff`, `count` kept rows sort no later than `kept[count]`, so a row that
+            // does not sort before it is not needed.
+            if has_cutoff
+                && compare_rows(&keys, |_, key| frame.get(key.column), &kept[count]).is_ge()
             {
                 return Ok(true);
             }
@@ -60,16 +63,18 @@ impl Reader<'_> {
             bytes += size(&row);
             kept.push(row);
 
+            // Discard in batches, to amortize the cost of the selection.
             if kept.len() > count.saturating_mul(2).max(1_000) {
                 kept.select_nth_unstable_by(count, by_keys);
                 kept.truncate(count + 1);
-                is_full = true;
+                has_cutoff = true;
                 bytes = kept.iter().map(size).sum();
             }
 
-            if bytes > share {
+            // Over budget: store all candidates, and start again.
+            if bytes > memory_budget {
                 bytes = 0;
-                is_full = false;
+                has_cutoff = false;
                 kept.drain(..).try_for_each(|row| store(&mut row.iter()))?;
             }
 
@@ -79,8 +84,8 @@ impl Reader<'_> {
         kept.iter().try_for_each(|row| store(&mut row.iter()))
     }
 
-    /// Stores at least the first row of each of the window's partitions. Returns whether only
-    /// those.
+    /// Stores at least the first row of each of the window's partitions. Returns whether it stored
+    /// no others, which holds unless the rows exceeded the memory budget.
     pub(super) fn store_firsts(
         &mut self,
         input: &Pipeline<'_>,
@@ -89,7 +94,7 @@ impl Reader<'_> {
     ) -> anyhow::Result<bool> {
         let keys = positions_of(&window.order, input);
         let width = input.outputs.len();
-        let share = self.share();
+        let memory_budget = self.share();
         let mut starts = HashMap::<Key, usize>::new();
         let mut values = Vec::<Value>::new();
         let mut key = Vec::new();
@@ -127,7 +132,7 @@ impl Reader<'_> {
                 }
             }
 
-            if bytes > share {
+            if bytes > memory_budget {
                 std::mem::take(&mut values)
                     .chunks(width)
                     .try_for_each(|row| store(&mut row.iter()))?;
@@ -153,11 +158,11 @@ impl Reader<'_> {
         store: Store<'_>,
     ) -> anyhow::Result<bool> {
         let mut groups = Groups::new(grouping);
-        let share = self.share();
+        let memory_budget = self.share();
         let count = input.each(self, &mut |frame, _| {
-            groups.add(frame).map(|()| groups.bytes <= share)
+            groups.add(frame).map(|()| groups.bytes <= memory_budget)
         })?;
-        if groups.bytes > share {
+        if groups.bytes > memory_budget {
             self.reported = count;
             return Ok(false);
         }

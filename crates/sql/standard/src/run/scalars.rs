@@ -113,6 +113,7 @@ impl SqliteGenerator<'_> {
             plan,
             outputs,
         } = &program.subqueries[index];
+        // A subquery's SQL is generated once, but every use counts its nested subqueries again.
         let before = self.mentions;
 
         if !self.subqueries.contains_key(&index) {

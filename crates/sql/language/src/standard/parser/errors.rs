@@ -350,6 +350,7 @@ fn unpaired_bracket(parser: &Parser<'_>) -> Option<String> {
     }
 }
 
+/// Returns a hint on why the next token is not `what`, the expected syntax.
 fn misplaced_token(parser: &Parser<'_>, what: &str) -> Option<String> {
     let token = parser.peek();
     let previous = parser.tokens[..parser.position].last()?;

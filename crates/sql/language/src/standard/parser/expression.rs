@@ -317,6 +317,7 @@ fn comparison(parser: &mut Parser<'_>, left: Box<Expr>, start: Span) -> ExprResu
     )
 }
 
+/// Parses a quantifier such as ANY or ALL, and its subquery or array, after `value operator`.
 fn parse_quantified(
     parser: &mut Parser<'_>,
     operator: ComparisonOperator,
@@ -339,13 +340,13 @@ fn parse_quantified(
         );
     }
 
-    if operator
-        != if is_all {
-            ComparisonOperator::NotEqual
-        } else {
-            ComparisonOperator::Equal
-        }
-    {
+    // An array supports only `= ANY`, and `<> ALL` as its negation.
+    let supported = if is_all {
+        ComparisonOperator::NotEqual
+    } else {
+        ComparisonOperator::Equal
+    };
+    if operator != supported {
         let name = "ANY or ALL of an array with this operator";
         return Err(unsupported(
             quantifier.place,

@@ -269,17 +269,18 @@ fn topic(parser: &mut Parser<'_>) -> SqlResult<Identifier> {
     };
     let typed = &rest[..rest.bytes().enumerate().take_while(is_in_name).count()];
     let end = first.place.start as usize + typed.len();
-    let count = parser.tokens[parser.position..]
+    let token_count = parser.tokens[parser.position..]
         .iter()
         .take_while(|token| token.place.end as usize <= end)
         .count();
     let keeps_case = typed.contains(['.', '-']);
     let is_keyword = first.kind == TokenKind::Word && !keeps_case && !parser.is_name(0);
-    if count == 0 || is_keyword || parser.ahead(count - 1).place.end as usize != end {
+    // The name must end exactly where a token ends.
+    if token_count == 0 || is_keyword || parser.ahead(token_count - 1).place.end as usize != end {
         return Err(parser.expected(RELATION));
     }
 
-    parser.position += count;
+    parser.position += token_count;
     let place = parser.since(first.place);
     if typed.ends_with('.')
         && parser.peek().kind == TokenKind::QuotedName

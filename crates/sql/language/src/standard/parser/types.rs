@@ -93,6 +93,7 @@ pub(super) fn cast_to(
     };
 
     let place = parser.advance().place;
+    // Skip the rest of the type name, and `(n)`.
     parser.position += words + 2;
 
     let text = node(
