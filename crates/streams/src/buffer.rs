@@ -310,6 +310,8 @@ impl State {
         .map(|(_, at)| &slots[*at])
         .peekable();
 
+        // Merge the buffered writes into the committed rows. A write replaces the row of its key,
+        // and a write without a value deletes it.
         let entry = |slot: &Slot| Some((slot.key.clone(), slot.value.clone()?));
         self.committed.scan(
             store,

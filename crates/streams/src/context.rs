@@ -372,12 +372,10 @@ impl Cx {
         row: Option<(&[u8], Option<&[u8]>)>,
         work: impl FnOnce(&mut Cx) -> Flow,
     ) -> Result<(), StreamsError> {
-        let mark = (
-            self.state.mark(),
-            self.outputs.len(),
-            self.deferred.len(),
-            self.calls.len(),
-        );
+        let state_mark = self.state.mark();
+        let outputs_len = self.outputs.len();
+        let deferred_len = self.deferred.len();
+        let calls_len = self.calls.len();
         let timestamp = self.record.timestamp;
         let headers = self.record.headers.clone();
 
@@ -400,10 +398,10 @@ impl Cx {
             return Err(fatal.clone());
         }
 
-        self.state.undo(mark.0);
-        self.outputs.truncate(mark.1);
-        self.deferred.truncate(mark.2);
-        self.calls.truncate(mark.3);
+        self.state.undo(state_mark);
+        self.outputs.truncate(outputs_len);
+        self.deferred.truncate(deferred_len);
+        self.calls.truncate(calls_len);
         self.record.timestamp = timestamp;
         self.record.headers = headers;
 

@@ -516,6 +516,7 @@ impl TestDriver {
         task
     }
 
+    /// Creates a task for each partition of each subtopology, and a queue for each of its inputs.
     fn start(&mut self) -> Result<(), StreamsError> {
         let description = self.plan.description.clone();
         self.widen_patterns()?;
@@ -524,13 +525,13 @@ impl TestDriver {
 
         for (id, subtopology) in description.subtopologies.iter().enumerate() {
             let first = self.slots.len();
-            for partition in 0..subtopology
+            let task_count = subtopology
                 .inputs
                 .iter()
                 .map(|topic| self.partitions_in(&topic.name))
                 .max()
-                .unwrap_or(0) as i32
-            {
+                .unwrap_or(0);
+            for partition in 0..task_count as i32 {
                 let store = if subtopology.global {
                     self.global.clone()
                 } else {
@@ -568,6 +569,8 @@ impl TestDriver {
         (0..self.slots.len()).try_for_each(|task| self.run(task))
     }
 
+    /// Discards uncommitted work, restores the stores from their changelogs, and resumes at the
+    /// committed offsets.
     fn restart(&mut self) -> Result<(), StreamsError> {
         let description = self.plan.description.clone();
         self.uncommitted.clear();

@@ -135,10 +135,8 @@ impl<K: Data, V: Data> StoreReader<K, V> {
         let reader = self.clone();
         Ok(Box::new(scans.into_iter().flat_map(
             move |((partition, part), ScanRange { span, reverse })| {
-                let (reader, mut rows) = (
-                    reader.clone(),
-                    scan(part, reader.store, span, reverse).peekable(),
-                );
+                let reader = reader.clone();
+                let mut rows = scan(part, reader.store, span, reverse).peekable();
                 let mut previous = None;
                 let next = move || {
                     Some(rows.next()?.and_then(|(key, stored)| {
@@ -147,6 +145,8 @@ impl<K: Data, V: Data> StoreReader<K, V> {
                         }
                         let key = TimedKey::parse(&key)?.key;
                         let prefix = row_prefix(&key);
+                        // Only a key's latest version counts: its last row going forward, and its
+                        // first in reverse.
                         let replaced = match reverse {
                             false => matches!(
                                 rows.peek(),
@@ -204,6 +204,7 @@ impl<K: Data, V: Data> StoreReader<K, V> {
         self.read_windows(prefix_range(vec![ROW]), first, last)
     }
 
+    /// Reads the unexpired windows in `span` that start between `first` and `last`, inclusive.
     fn read_windows(
         &self,
         span: KeyRange,
@@ -236,6 +237,7 @@ impl<K: Data, V: Data> StoreReader<K, V> {
             let reader = self.clone();
             let read = move |(key, stored): (Blob, Blob)| {
                 let TimedKey { key, time, extra } = TimedKey::parse(&key)?;
+                // A session's key has its end as `time`, and a window's key its start.
                 let (start, end) =
                     size_ms.map_or((extra, time), |size| (time, time.saturating_add(size)));
                 if time <= expired || !(first..=last).contains(&start) {

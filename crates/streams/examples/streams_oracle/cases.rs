@@ -86,9 +86,8 @@ pub(crate) fn generate(seed: u64) -> Case {
             .filter(|operator| operator.name == "process" && operator.flag)
             .count();
 
-        if !has_copies
-            && timers <= usize::from(!description.to_string().contains("Sub-topology: 1"))
-        {
+        let is_single_subtopology = || !description.to_string().contains("Sub-topology: 1");
+        if !has_copies && timers <= usize::from(is_single_subtopology()) {
             break operators;
         }
     };

@@ -276,6 +276,7 @@ impl<K: Data, V: Data, F: Data, W: Data, R: Data> Join<K, V, F, W, R> {
 
         let left = (self.left_rows)(cx, &key, LATEST)?.map(|row| row.0);
         let current = self.hash(left.as_ref())?;
+        // The left row has changed since it subscribed, so this response is stale.
         if hash != current {
             // In an inner join, the newer subscription gets no response if its right row is also
             // missing. Java then keeps the stale result forever.

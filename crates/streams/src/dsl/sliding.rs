@@ -69,6 +69,8 @@ impl<K: Data, V: Data, A: Data> WindowScan<'_, K, V, A> {
         Ok(Some((start, split_timestamp(&stored)?.0, stored)))
     }
 
+    /// Adds the record to the existing windows that contain it, newest first, and creates the
+    /// missing ones.
     fn process_in_reverse(mut self, cx: &mut Cx, mut cursor: Cursor) -> Flow {
         let time = self.record.timestamp;
         let left_start = self.record.timestamp - self.size;
@@ -94,14 +96,16 @@ impl<K: Data, V: Data, A: Data> WindowScan<'_, K, V, A> {
             }
         }
 
+        // Create the previous record's right window, if it contains this record.
         if let Some(previous) = self
             .previous
             .filter(|previous| previous + 1 >= left_start && !self.starts.contains(&(previous + 1)))
         {
             self.add(cx, previous + 1, None, None)?;
             // Unlike Java, avoid creating this window twice when it is also the left window.
-            self.starts
-                .extend(Some(previous + 1).filter(|_| !cx.settings.compat));
+            if !cx.settings.compat {
+                self.starts.push(previous + 1);
+            }
         }
 
         if !self.starts.contains(&left_start) {

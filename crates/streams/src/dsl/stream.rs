@@ -136,6 +136,7 @@ impl Topology {
         }
     }
 
+    /// Adds a reader of `input`. `present` maps a decoded value, or returns `None` to drop it.
     fn read<K: Data, V: Data, W: Clone + 'static>(
         &self,
         input: usize,
@@ -175,7 +176,8 @@ impl Topology {
         if by_content && input.source.time.is_none() {
             let decode = decode.clone();
             input.source.time = Some(Box::new(move |record, key, value| {
-                Ok(decode(record, key, value)?.2.unwrap_or(-1))
+                let (_, _, timestamp) = decode(record, key, value)?;
+                Ok(timestamp.unwrap_or(-1))
             }));
         }
 

@@ -142,6 +142,7 @@ impl<K: Data, V: Data> Suppression<K, V> {
             };
 
             let time = leading_time(&index)?;
+            // The key follows the one-byte INDEX prefix and the 8-byte time.
             let key = &index[9..];
             cx.state.set(oldest, time);
 
@@ -213,6 +214,8 @@ impl<K: Data, V: Data> Table<K, V> {
         self.suppression(name, buffer, (millis(wait), 0), None)
     }
 
+    /// Holds each row for `wait_ms` after the window end that `end` returns, or without `end`,
+    /// after the timestamp of its record.
     fn suppression(
         &self,
         name: &str,
@@ -328,6 +331,7 @@ struct Sorter<K, V> {
 }
 
 impl<K: Data, V: Data> Sorter<K, V> {
+    /// Buffers a record until its grace period ends. A late or null one is emitted at once.
     fn hold(self: &Arc<Self>, cx: &mut Cx, key: K, value: V) -> Flow {
         let timestamp = cx.record.timestamp;
         let store = self.rows.store;
@@ -344,6 +348,7 @@ impl<K: Data, V: Data> Sorter<K, V> {
             return self.out.emit(cx, key, value);
         };
 
+        // Probe for a sequence number that no stored row has.
         let row = loop {
             let sequence = cx
                 .state

@@ -73,7 +73,9 @@ pub(super) struct TableStore<K, V> {
     pub rows: TypedStore<K, V>,
     pub out: Outlet<K, Change<V>>,
     pub sends_old: Flag,
-    used: Flag,
+    /// Whether rows are written to the store. An `if_needed` store starts without this, until a
+    /// downstream operator needs lookups or old values.
+    is_materialized: Flag,
     keeps_rows: bool,
 }
 
@@ -92,12 +94,12 @@ impl<K: Data, V: Data> TableStore<K, V> {
         let history_ms = store.options.history_ms.unwrap_or(0);
         let keeps_rows = store.options.keeps_rows;
         let rows = TypedStore::new(&mut builder, changes.node, store, kind, history_ms);
-        let used = Flag::new(true);
+        let is_materialized = Flag::new(true);
         let this = Arc::new(TableStore {
             rows,
             out: changes.out.clone(),
             sends_old: Flag::default(),
-            used: used.clone(),
+            is_materialized: is_materialized.clone(),
             keeps_rows,
         });
 
@@ -105,8 +107,9 @@ impl<K: Data, V: Data> TableStore<K, V> {
         let flushed = this.clone();
         let looked_up = this.rows.clone();
         let sends_old = this.sends_old.clone();
-        spec.used = used.clone();
+        spec.used = is_materialized.clone();
 
+        // Emits a change when the cache flushes a row.
         spec.hooks.forward = Some(Box::new(move |cx, key, old, new| {
             let TableStore {
                 rows,
@@ -116,10 +119,12 @@ impl<K: Data, V: Data> TableStore<K, V> {
             } = &*flushed;
             let old = rows.read(old.filter(|_| sends_old.is_set()))?;
             let new = rows.read(new)?;
-            let timestamp = new.as_ref().map_or(cx.record.timestamp, |row| row.1);
+            let timestamp = new
+                .as_ref()
+                .map_or(cx.record.timestamp, |(_, timestamp)| *timestamp);
             let change = Change {
-                new: new.map(|row| row.0),
-                old: old.map(|row| row.0),
+                new: new.map(|(value, _)| value),
+                old: old.map(|(value, _)| value),
                 latest: true,
             };
             cx.at(timestamp, |cx| out.emit(cx, rows.read_key(key)?, change))
@@ -138,12 +143,16 @@ impl<K: Data, V: Data> TableStore<K, V> {
             looked_up.read(stored.as_deref())
         };
 
-        let demand = move |demand| {
-            if demand != UpstreamRequirement::OldIfStored {
-                used.set();
-            }
-            if demand != UpstreamRequirement::Lookup && used.is_set() {
-                sends_old.set();
+        // Downstream operators call this at build time. It returns whether changes have old values.
+        let demand = move |requirement: UpstreamRequirement| {
+            match requirement {
+                UpstreamRequirement::Lookup => is_materialized.set(),
+                UpstreamRequirement::Old => {
+                    is_materialized.set();
+                    sends_old.set();
+                }
+                UpstreamRequirement::OldIfStored if is_materialized.is_set() => sends_old.set(),
+                UpstreamRequirement::OldIfStored => {}
             }
             sends_old.is_set()
         };
@@ -198,7 +207,7 @@ impl<K: Data, V: Data> TableStore<K, V> {
         let rows = &self.rows;
         let store = self.rows.store;
 
-        if !self.used.is_set() {
+        if !self.is_materialized.is_set() {
             return if key.is_null() {
                 cx.drop_null()
             } else {
@@ -286,7 +295,7 @@ impl<K: Data, V: Clone + 'static> Stream<K, V> {
             },
         );
         if if_needed {
-            this.used.clear();
+            this.is_materialized.clear();
         }
         let rows = this.rows.clone();
         self.out.attach(move |cx, key, value| {

@@ -62,12 +62,12 @@ impl<K: Data, V: Data> Table<K, V> {
         self.join_tables(name, other, [true, true], Arc::new(join))
     }
 
-    /// `alone` says for each side whether its unmatched rows are emitted.
+    /// Joins two tables on their keys. The flags say whether a side's unmatched rows are emitted.
     fn join_tables<W: Data, R: Data>(
         &self,
         name: &str,
         other: &Table<K, W>,
-        alone: [bool; 2],
+        [keeps_left, keeps_right]: [bool; 2],
         join: Join<V, W, R>,
     ) -> Table<K, R> {
         // Detect self-joins, where each side would see the other's update too early.
@@ -87,11 +87,11 @@ impl<K: Data, V: Data> Table<K, V> {
             (self.clone(), other.clone())
         };
 
-        if alone[0] {
+        if keeps_left {
             (left.demand)(UpstreamRequirement::Old);
         }
 
-        if alone[1] {
+        if keeps_right {
             (right.demand)(UpstreamRequirement::Old);
         }
 
@@ -116,7 +116,7 @@ impl<K: Data, V: Data> Table<K, V> {
         let backwards = join.clone();
         left.changes.out.attach(join_side_operator(
             right_rows.clone(),
-            alone[0],
+            keeps_left,
             sends_old.clone(),
             changes.out.clone(),
             forwards,
@@ -125,7 +125,7 @@ impl<K: Data, V: Data> Table<K, V> {
         let backwards = Arc::new(move |right: Option<&W>, left: Option<&V>| backwards(left, right));
         right.changes.out.attach(join_side_operator(
             left_rows.clone(),
-            alone[1],
+            keeps_right,
             sends_old.clone(),
             changes.out.clone(),
             backwards,

@@ -198,6 +198,8 @@ impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
         let mut sum = self.aggregator.initial.clone();
         let mut merged = Vec::new();
 
+        // Merge the sessions within `gap` of the record. In their keys, `extra` is the start and
+        // `time` the end.
         while let Some((row, stored)) = cursor.next(cx)? {
             let row = TimedKey::parse(&row)?;
             if row.extra > time.saturating_add(gap) {
@@ -233,6 +235,7 @@ impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
             return Ok(false);
         }
 
+        // A session of just this timestamp keeps its key, so update it instead of deleting it.
         let (was, old) = if (start, end) == (time, time) {
             merged.pop().map(|(_, was, old)| (was, old)).unzip()
         } else {

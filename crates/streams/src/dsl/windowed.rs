@@ -467,7 +467,7 @@ impl<K: Data, V: Data> PendingAggregation<K, V> {
                 close: this.close_time(cx),
             };
 
-            let taken = match (kind, &merge) {
+            let is_accepted = match (kind, &merge) {
                 (Kind::Hopping { size, advance }, _) => {
                     this.add_to_hopping(cx, &record, size, advance)?
                 }
@@ -480,14 +480,14 @@ impl<K: Data, V: Data> PendingAggregation<K, V> {
                 _ => false,
             };
 
-            if !taken {
+            if !is_accepted {
                 cx.drop_late(this.rows.store);
                 late.emit(cx, key, value)?;
             }
 
             // For sliding windows, Java skips emitting final results after an early or late record.
             let skips = cx.settings.compat
-                && matches!(kind, Kind::Sliding { size } if timestamp < size || !taken);
+                && matches!(kind, Kind::Sliding { size } if timestamp < size || !is_accepted);
             if skips { Ok(()) } else { this.close(cx) }
         });
 

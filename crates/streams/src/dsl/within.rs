@@ -123,6 +123,7 @@ struct Join<K, V, W, R> {
 }
 
 impl<K: Data, V: Data, W: Data, R: Clone + 'static> Join<K, V, W, R> {
+    /// Joins a record of the side `this` with the stored records of `other`, then stores it.
     fn arrive<A: Data, B: Data>(
         self: &Arc<Self>,
         cx: &mut Cx,
@@ -132,7 +133,7 @@ impl<K: Data, V: Data, W: Data, R: Clone + 'static> Join<K, V, W, R> {
         join: impl Fn(&A, Option<&B>) -> Option<R>,
     ) -> Flow {
         let timestamp = cx.record.timestamp;
-        let time = cx.state.raise(self.time, timestamp);
+        let stream_time = cx.state.raise(self.time, timestamp);
         let emit = |cx: &mut Cx, partner: Option<&B>| {
             join(&value, partner).map_or(Ok(()), |result| self.out.emit(cx, key.clone(), result))
         };
@@ -148,7 +149,7 @@ impl<K: Data, V: Data, W: Data, R: Clone + 'static> Join<K, V, W, R> {
             (None, Some(_)) if this.alone => emit(cx, None)?,
             (None, _) | (_, None) => cx.drop_null()?,
             (Some(bytes), Some(stored)) => {
-                if cx.settings.compat && timestamp == time {
+                if cx.settings.compat && timestamp == stream_time {
                     self.release_as_java(cx, this.ahead_ms)?;
                 }
 
@@ -175,7 +176,12 @@ impl<K: Data, V: Data, W: Data, R: Clone + 'static> Join<K, V, W, R> {
                     cx.at(timestamp.max(at), |cx| emit(cx, Some(&partner)))?;
                 }
 
-                match self.unmatched.filter(|_| self.until_end || last >= time) {
+                // An unmatched record waits in the store, if there is one and a partner can still
+                // arrive. Otherwise it is emitted now.
+                match self
+                    .unmatched
+                    .filter(|_| self.until_end || last >= stream_time)
+                {
                     _ if matched || !this.alone => {}
                     None => emit(cx, None)?,
                     Some(store) => {
@@ -462,12 +468,13 @@ impl<K: Data, V: Data> Stream<K, V> {
         )
     }
 
+    /// Joins two streams. The flags say whether a side's unmatched records are emitted.
     fn join_streams<W: Data, R: Clone + 'static>(
         &self,
         name: &str,
         other: &Stream<K, W>,
         within: Within,
-        alone: [bool; 2],
+        [keeps_left, keeps_right]: [bool; 2],
         join: Joiner<V, W, R>,
     ) -> Stream<K, R> {
         let Within {
@@ -494,10 +501,10 @@ impl<K: Data, V: Data> Stream<K, V> {
 
         let [left_name, right_name, unmatched_name] = store_names.unwrap_or_else(|| {
             let outer = |is_outer| if is_outer { "outer-" } else { "" };
-            let kind = if alone[1] { "outer" } else { "left" };
+            let kind = if keeps_right { "outer" } else { "left" };
             [
-                format!("{}this", outer(alone[1])),
-                format!("{}other", outer(alone[0])),
+                format!("{}this", outer(keeps_right)),
+                format!("{}other", outer(keeps_left)),
                 format!("{kind}-shared"),
             ]
             .map(|part| format!("{name}-{part}-join-store"))
@@ -506,7 +513,7 @@ impl<K: Data, V: Data> Stream<K, V> {
         let mut builder = self.app.builder();
         builder.copartition(left.node, right.node);
         let node = builder.node(&[left.node, right.node]);
-        if alone[0] {
+        if keeps_left {
             builder.keep_null_keys(node);
         }
 
@@ -554,7 +561,7 @@ impl<K: Data, V: Data> Stream<K, V> {
             left: Side {
                 rows: left_rows,
                 is_left: true,
-                alone: alone[0],
+                alone: keeps_left,
                 ahead_ms: after_ms,
                 sequence: left_sequence,
                 oldest: left_oldest,
@@ -562,7 +569,7 @@ impl<K: Data, V: Data> Stream<K, V> {
             right: Side {
                 rows: right_rows,
                 is_left: false,
-                alone: alone[1],
+                alone: keeps_right,
                 ahead_ms: before_ms,
                 sequence: right_sequence,
                 oldest: right_oldest,
@@ -570,7 +577,7 @@ impl<K: Data, V: Data> Stream<K, V> {
             join,
             grace_ms,
             until_end,
-            unmatched: (alone[0] && !eager)
+            unmatched: (keeps_left && !eager)
                 .then(|| builder.store(node, &unmatched_name, StoreKind::Unmatched, 0)),
             time: builder.durable_register(&left_name, "time", -1),
             java_oldest: builder.volatile_register(i64::MAX),

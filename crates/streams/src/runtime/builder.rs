@@ -259,9 +259,8 @@ impl Streams {
 
         // Allow for earlier records' uncommitted changes, up to a quarter of the state memory.
         settings.max_held_bytes = host.as_ref().map_or(usize::MAX, |host| {
-            host.memory_limit()
-                .1
-                .saturating_add(config.memory_bytes / 4)
+            let (_, limit_bytes) = host.memory_limit();
+            limit_bytes.saturating_add(config.memory_bytes / 4)
         });
         settings.host = host;
 
@@ -362,16 +361,16 @@ impl Streams {
             pool,
         });
 
-        let mut beside = JoinSet::new();
-        beside.spawn_on(watch_inputs(Arc::clone(&app)), app.pool.io());
+        let mut background_tasks = JoinSet::new();
+        background_tasks.spawn_on(watch_inputs(Arc::clone(&app)), app.pool.io());
 
         #[cfg(feature = "metrics")]
         if let Some(port) = metrics_port {
-            beside.spawn_on(port.serve(Arc::clone(&app)), app.pool.io());
+            background_tasks.spawn_on(port.serve(Arc::clone(&app)), app.pool.io());
         }
 
         app.pool
-            .spawn_work(None, supervise(Arc::clone(&app), workers, beside));
+            .spawn_work(None, supervise(Arc::clone(&app), workers, background_tasks));
         Ok(RunningStreams(app))
     }
 

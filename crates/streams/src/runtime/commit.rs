@@ -100,6 +100,7 @@ impl ThreadTasks {
     pub(super) fn update_local_lags(&mut self) -> bool {
         let app = Arc::clone(&self.app);
         let subtopologies = &app.description().subtopologies;
+        // Each is `(writing subtopology, reading subtopology, input of the reader)`.
         let mut queues: Vec<(usize, usize, usize)> = Vec::new();
         for (writer, subtopology) in subtopologies.iter().enumerate() {
             let readers = subtopology
@@ -111,7 +112,8 @@ impl ThreadTasks {
 
         let mut has_changed = false;
         for &(_, reader, input) in &queues {
-            let mut before: BTreeSet<usize> = queues
+            // The subtopologies that feed this input, directly or through others.
+            let mut upstream: BTreeSet<usize> = queues
                 .iter()
                 .filter(|&&(_, to, at)| (to, at) == (reader, input))
                 .map(|&(from, ..)| from)
@@ -119,23 +121,23 @@ impl ThreadTasks {
 
             while let Some(&(from, ..)) = queues
                 .iter()
-                .find(|(from, to, _)| before.contains(to) && !before.contains(from))
+                .find(|(from, to, _)| upstream.contains(to) && !upstream.contains(from))
             {
-                before.insert(from);
+                upstream.insert(from);
             }
 
             // Skip cycles, such as foreign-key joins, where the tasks would deadlock.
-            if before.contains(&reader) {
+            if upstream.contains(&reader) {
                 continue;
             }
 
-            let is_backpressured = before
+            let is_backpressured = upstream
                 .iter()
                 .any(|subtopology| self.is_backpressured(TaskId::new(*subtopology, 0)));
             let is_behind = self
                 .all
                 .values()
-                .any(|work| before.contains(&work.id.subtopology) && work.task.is_behind());
+                .any(|work| upstream.contains(&work.id.subtopology) && work.task.is_behind());
 
             for work in self
                 .all
@@ -167,6 +169,8 @@ impl ThreadTasks {
         if is_due { self.send(id).await } else { Ok(()) }
     }
 
+    /// Sends a task's outputs: to the in-memory queues of local readers, and the rest to the
+    /// brokers.
     async fn send(&mut self, id: TaskId) -> Result<(), StreamsError> {
         let app = &*self.app;
         let Some(work) = self.all.get_mut(&id) else {
@@ -264,8 +268,10 @@ impl ThreadTasks {
             );
         }
 
-        let (Some(writer), Some(link), false) = (&mut self.writer, &self.link, stores.is_empty())
-        else {
+        if stores.is_empty() {
+            return Ok(());
+        }
+        let (Some(writer), Some(link)) = (&mut self.writer, &self.link) else {
             return Ok(());
         };
 

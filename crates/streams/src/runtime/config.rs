@@ -222,6 +222,7 @@ impl ClientConfigs {
         }
 
         all.extend(fixed.iter().copied().map(owned));
+        // Share a live config that has the same properties.
         let mut known = self.0.lock();
         known.retain(|(_, config)| config.strong_count() > 0);
         let equal = known
@@ -348,14 +349,14 @@ pub(super) fn state_dir(given: &Properties) -> Result<PathBuf, StreamsError> {
 /// Rejects unsupported keys, and applies task-level properties to `settings`.
 pub(super) fn check_names(given: &Properties, settings: &mut Settings) -> Result<(), StreamsError> {
     for (key, value) in given {
-        let is_free = ["topic.", "client.tag.", "group.streams."]
+        let has_open_prefix = ["topic.", "client.tag.", "group.streams."]
             .iter()
             .any(|prefix| key.starts_with(prefix));
 
         // Generated client files have the URLs of services, which only profiles use.
         let is_service_url = key.starts_with("ottla.") && key.ends_with(".url");
         if settings.set(key, value)?
-            || is_free
+            || has_open_prefix
             || is_service_url
             || KNOWN_KEYS.contains(&key.as_str())
         {
@@ -509,6 +510,7 @@ impl Config {
             ("enable.idempotence", "true"),
             ("transaction.timeout.ms", "10000"),
         ];
+        // Only the batch size applies without transactions.
         let defaults = if exactly_once {
             &defaults[..]
         } else {

@@ -170,11 +170,9 @@ impl RunningStreams {
             let mut parts = partitions.iter().map(part).collect::<Result<Vec<_>, _>>()?;
 
             // All partitions of a global table share a single store.
-            parts.truncate(if self.0.description().subtopologies[subtopology].global {
-                1
-            } else {
-                usize::MAX
-            });
+            if self.0.description().subtopologies[subtopology].global {
+                parts.truncate(1);
+            }
             Ok(parts)
         })
     }

@@ -42,7 +42,7 @@ pub(super) async fn reconcile_configs(
             .flat_map(|subtopology| &subtopology.stores)
             .map(|store| (*store, &description.stores[*store]))
     };
-    let size = app.config.topic_configs.get(MAX_SIZE);
+    let max_size = app.config.topic_configs.get(MAX_SIZE);
     let repartitions = parts()
         .flat_map(|subtopology| &subtopology.inputs)
         .filter(|input| input.internal)
@@ -50,8 +50,9 @@ pub(super) async fn reconcile_configs(
     let changelogs = stores().filter_map(|(_, store)| changelog(store));
     let mut found = describe(app, changelogs.chain(repartitions.clone())).await?;
 
-    let own = stores().filter(|(_, store)| matches!(store.changelog, Changelog::Own(_)));
-    for (_, store) in own.clone() {
+    let stores_with_own_changelog =
+        stores().filter(|(_, store)| matches!(store.changelog, Changelog::Own(_)));
+    for (_, store) in stores_with_own_changelog.clone() {
         let (Some(key), Some(topic)) = (store.retention_config(), changelog(store)) else {
             continue;
         };
@@ -67,22 +68,24 @@ pub(super) async fn reconcile_configs(
         .await?;
     }
     let internal = Vec::from_iter(
-        own.filter_map(|(_, store)| changelog(store))
+        stores_with_own_changelog
+            .filter_map(|(_, store)| changelog(store))
             .chain(repartitions),
     );
-    if let Some(size) = size {
+    if let Some(max_size) = max_size {
         for topic in &internal {
-            raise_config(app, found.get_mut(*topic), (topic, MAX_SIZE, size), 0).await?;
+            raise_config(app, found.get_mut(*topic), (topic, MAX_SIZE, max_size), 0).await?;
         }
     }
-    let lifts = internal.iter().filter_map(|topic| {
+    let limit_removals = internal.iter().filter_map(|topic| {
         Some((
             ConfigResource::topic(*topic),
             timestamp_limit_removals(app, found.get(*topic)?),
         ))
     });
-    let lifts = BTreeMap::from_iter(lifts.filter(|(_, changes)| !changes.is_empty()));
-    for ConfigResource { name, .. } in alter(app, &lifts).await {
+    let limit_removals =
+        BTreeMap::from_iter(limit_removals.filter(|(_, changes)| !changes.is_empty()));
+    for ConfigResource { name, .. } in alter(app, &limit_removals).await {
         let suggested_fix = format!(
             "Allow the application to alter its configs, or raise {TIMESTAMP_AFTER_MAX} and \
              {TIMESTAMP_BEFORE_MAX} with kafka-configs"
@@ -264,7 +267,7 @@ async fn describe(
                 format_args!("cannot check that {name} keeps its records for long enough"),
                 &error,
             ) {
-                passing @ StreamsError::Unavailable(_) => return Err(passing),
+                transient @ StreamsError::Unavailable(_) => return Err(transient),
                 refusal => tracing::warn!(application = app.id, "{refusal}"),
             },
         }

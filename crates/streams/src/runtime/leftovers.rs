@@ -54,7 +54,7 @@ pub(super) async fn check_no_stranded_records(
             .map(|partition| (partition.clone(), spec))
             .collect::<Vec<_>>()
     };
-    let firsts = app
+    let log_starts = app
         .list_offsets(each(OffsetSpec::Earliest), IsolationLevel::ReadUncommitted)
         .await?;
     let ends = app
@@ -70,7 +70,7 @@ pub(super) async fn check_no_stranded_records(
     for (partition, topic_id) in &partitions {
         let offset_in =
             |offsets: &BTreeMap<TopicPartition, i64>| offsets.get(partition).copied().unwrap_or(0);
-        let start = offset_in(&firsts).max(offset_in(&committed));
+        let start = offset_in(&log_starts).max(offset_in(&committed));
         let end = offset_in(&ends);
         if start >= end {
             continue;
