@@ -405,6 +405,7 @@ pub(crate) fn unmatched_key(left: bool, timestamp: i64, key: &[u8]) -> Vec<u8> {
     [&[u8::from(left)], &sortable_time(timestamp)[..], key].concat()
 }
 
+/// Applies one changelog record to a store. A `value` of `None` is a deletion.
 pub(crate) fn restore(
     cx: &mut Cx,
     store: usize,

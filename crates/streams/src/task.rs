@@ -447,7 +447,7 @@ impl Task {
         } else {
             self.cx.settings.cache_bytes
         };
-        let has_timers = plan.entries[self.subtopology]
+        let has_stream_time_timers = plan.entries[self.subtopology]
             .timers
             .iter()
             .any(|timer| !timer.by_clock);
@@ -455,16 +455,17 @@ impl Task {
 
         while steps < limit && (steps == 0 || self.cx.outputs.size_bytes() < OUTPUT_BYTES) {
             let may_have_work = !self.cx.deferred.is_empty() || !self.calls.is_empty();
-            if !(may_have_work && self.continue_work()?) {
-                let full = self
+            let has_continued = may_have_work && self.continue_work()?;
+            if !has_continued {
+                let is_at_call_limit = self
                     .calls
                     .iter()
                     .any(|calls| calls.running.len() >= calls.limit.max(1));
-                let Some(input) = (!full).then(|| self.choose(&plan)).flatten() else {
+                let Some(input) = (!is_at_call_limit).then(|| self.choose(&plan)).flatten() else {
                     break;
                 };
                 self.take_record(&plan, input)?;
-                if has_timers {
+                if has_stream_time_timers {
                     self.fire_timers(&plan, false)?;
                 }
             }
@@ -477,7 +478,10 @@ impl Task {
 
         self.fire_timers(&plan, true)?;
         self.advance_idle_time(&plan, steps > 0)?;
-        Ok(steps + usize::from(steps == 0 && limit > 0 && !self.cx.deferred.is_empty()))
+
+        // Deferred work counts as a step, because 0 would report the task as idle.
+        let has_only_deferred_work = steps == 0 && limit > 0 && !self.cx.deferred.is_empty();
+        Ok(steps + usize::from(has_only_deferred_work))
     }
 
     /// The next time at which `process` has timer work.
@@ -697,6 +701,7 @@ impl Task {
                 oldest =
                     Some(oldest.map_or((time, at), |oldest: (i64, usize)| oldest.min((time, at))));
             } else if max_wait >= 0 && input.lag.is_none_or(|lag| lag > 0) {
+                // The input may have records that are not fetched yet.
                 input.empty_since = None;
                 waits = true;
             }
@@ -708,16 +713,14 @@ impl Task {
             .iter_mut()
             .filter(|input| max_wait > 0 && input.queue.is_empty())
         {
-            waits |= now_ms
-                < input
-                    .empty_since
-                    .get_or_insert(now_ms)
-                    .saturating_add(max_wait);
+            let empty_since = *input.empty_since.get_or_insert(now_ms);
+            waits |= now_ms < empty_since.saturating_add(max_wait);
         }
 
         (!waits).then_some(chosen)
     }
 
+    /// Pops the next record of input `at`, and passes it to each operator that reads that source.
     fn take_record(&mut self, plan: &Plan, at: usize) -> Result<(), StreamsError> {
         let input = &mut self.inputs[at];
         let Some((

@@ -346,6 +346,7 @@ impl Builder {
 
     fn finish(self) -> Result<Plan, String> {
         self.check()?;
+        // Connected operators share a leader, so each distinct leader is one sub-topology.
         let mut leaders: Vec<_> = self
             .inputs
             .iter()
@@ -354,22 +355,23 @@ impl Builder {
         leaders.sort_unstable();
         leaders.dedup();
 
-        let ids: Vec<_> = (0..self.nodes.len())
+        let subtopology_of: Vec<_> = (0..self.nodes.len())
             .map(|node| leaders.binary_search(&self.leader(node)).unwrap_or(0))
             .collect();
         let mut subtopologies = vec![Subtopology::default(); leaders.len()];
+        // The inputs upstream of a co-partitioned pair form a group. Overlapping groups are merged.
         for [a, b] in &self.copartitioned {
-            let above = &self.ancestors(*a, false) | &self.ancestors(*b, false);
+            let upstream = &self.ancestors(*a, false) | &self.ancestors(*b, false);
             let inputs = self
                 .inputs
                 .iter()
-                .filter(|input| ids[input.node] == ids[*a])
+                .filter(|input| subtopology_of[input.node] == subtopology_of[*a])
                 .enumerate();
             let mut group: Vec<_> = inputs
-                .filter(|(_, input)| above.contains(&input.node))
+                .filter(|(_, input)| upstream.contains(&input.node))
                 .map(|(at, _)| at)
                 .collect();
-            let groups = &mut subtopologies[ids[*a]].copartitioned;
+            let groups = &mut subtopologies[subtopology_of[*a]].copartitioned;
             let overlapping: Vec<_> = groups
                 .extract_if(.., |other| other.iter().any(|input| group.contains(input)))
                 .flatten()
@@ -388,31 +390,33 @@ impl Builder {
             source,
         } in self.inputs
         {
-            subtopologies[ids[node]].global = global;
-            subtopologies[ids[node]].inputs.push(topic);
-            entries[ids[node]].sources.push(source);
+            subtopologies[subtopology_of[node]].global = global;
+            subtopologies[subtopology_of[node]].inputs.push(topic);
+            entries[subtopology_of[node]].sources.push(source);
         }
 
         self.timers
             .into_iter()
-            .for_each(|(node, timer)| entries[ids[node]].timers.push(timer));
+            .for_each(|(node, timer)| entries[subtopology_of[node]].timers.push(timer));
         let endings = self.endings.len();
         self.endings
             .into_iter()
             .enumerate()
-            .for_each(|(turn, (node, hook))| entries[ids[node]].endings.push((turn, hook)));
+            .for_each(|(turn, (node, hook))| {
+                entries[subtopology_of[node]].endings.push((turn, hook))
+            });
         self.waiting
             .into_iter()
-            .for_each(|(node, waiting)| entries[ids[node]].waiting.push(waiting));
+            .for_each(|(node, waiting)| entries[subtopology_of[node]].waiting.push(waiting));
         self.sinks
             .iter()
             .enumerate()
-            .for_each(|(at, (node, _))| subtopologies[ids[*node]].sinks.push(at));
+            .for_each(|(at, (node, _))| subtopologies[subtopology_of[*node]].sinks.push(at));
 
         let mut stores = Vec::new();
         let mut hooks = Vec::new();
         for (at, mut store) in self.stores.into_iter().enumerate() {
-            subtopologies[ids[store.node]]
+            subtopologies[subtopology_of[store.node]]
                 .stores
                 .extend(store.used.is_set().then_some(at));
             store.description.cached &= !self.nodes[store.node].uncached;

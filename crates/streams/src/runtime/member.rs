@@ -70,7 +70,7 @@ impl<T: Send + 'static> Job<T> {
 struct MaintenanceResult {
     /// The committed offsets that standbys follow.
     committed: Offsets,
-    has_spare_group: bool,
+    may_have_backup_group: bool,
     /// All offsets are due to be recommitted, and the coordinator is reachable.
     must_renew: bool,
 }
@@ -91,13 +91,13 @@ struct Member {
     /// The changelog reader, present while there are restoring or standby tasks.
     changelogs: Option<Arc<PartitionReader>>,
     committed_at: Option<Instant>,
-    maintained_at: Instant,
+    next_maintenance_at: Instant,
     purged_at: Instant,
     restores_logged_at: Instant,
     /// When all offsets were last recommitted, which keeps those of idle tasks from expiring.
     renewed_at: Instant,
     has_renewed: bool,
-    has_spare_group: bool,
+    may_have_backup_group: bool,
     /// The current streak of restarts. Cleared on success.
     failures: Option<Restarts>,
     /// Committed counter increments that are not yet published to the application.
@@ -138,7 +138,7 @@ pub(super) async fn run(
         .map(|link| tokio::spawn(membership::run(Arc::clone(&app), link, must_leave)));
 
     let mut member = Member {
-        has_spare_group: link.is_some() && number == 0,
+        may_have_backup_group: link.is_some() && number == 0,
         works: ThreadTasks {
             app: Arc::clone(&app),
             link,
@@ -157,7 +157,7 @@ pub(super) async fn run(
         input,
         changelogs: None,
         committed_at: None,
-        maintained_at: Instant::now(),
+        next_maintenance_at: Instant::now(),
         purged_at: Instant::now(),
         restores_logged_at: Instant::now(),
         renewed_at: Instant::now(),
@@ -269,7 +269,7 @@ impl Member {
         }
 
         let may_process = self.is_global || self.app.may_process();
-        let ids: Vec<TaskId> = self
+        let runnable: Vec<TaskId> = self
             .works
             .all
             .values()
@@ -278,7 +278,7 @@ impl Member {
             .collect();
 
         self.works.update_local_lags();
-        for id in ids {
+        for id in runnable {
             let is_backpressured = self.works.is_backpressured(id);
             let Some(work) = self.works.all.get_mut(&id) else {
                 continue;
@@ -297,7 +297,7 @@ impl Member {
                 )?;
             }
 
-            let queued = self.works.local_offset;
+            let local_offset_before = self.works.local_offset;
             let has_worked = work.process(self.app.clock.now_ms())?;
             with_stall_detection(
                 &self.app,
@@ -307,7 +307,8 @@ impl Member {
             )
             .await?;
 
-            is_busy |= has_worked || queued != self.works.local_offset;
+            let has_queued_locally = local_offset_before != self.works.local_offset;
+            is_busy |= has_worked || has_queued_locally;
             if has_worked {
                 self.commit_if_due().await?;
                 self.works
@@ -319,7 +320,10 @@ impl Member {
 
         is_busy |= self.works.update_local_lags();
         is_busy |= self.commit_if_due().await?;
-        if self.maintained_at <= Instant::now() && self.target.is_some() && self.opening.is_none() {
+        if self.next_maintenance_at <= Instant::now()
+            && self.target.is_some()
+            && self.opening.is_none()
+        {
             self.start_maintenance()?;
         }
 
@@ -352,7 +356,7 @@ impl Member {
             .map(|at| at + self.commit_interval());
         commit
             .into_iter()
-            .chain(Some(self.maintained_at).filter(|at| *at > now))
+            .chain(Some(self.next_maintenance_at).filter(|at| *at > now))
             .fold(now + wait, Instant::min)
     }
 
@@ -435,12 +439,12 @@ impl Member {
         self.opening = None;
         let tasks = target.clone().unwrap_or_default();
         let stays = |work: &OpenTask| {
-            if work.role == TaskRole::Standby {
+            let assigned = if work.role == TaskRole::Standby {
                 &tasks.standby
             } else {
                 &tasks.active
-            }
-            .contains(&work.id)
+            };
+            assigned.contains(&work.id)
         };
 
         if self
@@ -730,10 +734,12 @@ impl Member {
         }
     }
 
+    /// Does the periodic local upkeep, and starts a background job for the part that needs the
+    /// brokers, unless the previous job is still running.
     fn start_maintenance(&mut self) -> Result<(), StreamsError> {
         let app = Arc::clone(&self.app);
         let link = self.works.link.clone();
-        self.maintained_at = Instant::now() + self.maintenance_interval();
+        self.next_maintenance_at = Instant::now() + self.maintenance_interval();
         self.works
             .all
             .values()
@@ -755,7 +761,7 @@ impl Member {
             return Ok(());
         }
 
-        let mut consumed = BTreeMap::new();
+        let mut purge_offsets = BTreeMap::new();
         if self.purged_at.elapsed() >= app.config.purge_interval {
             self.purged_at = Instant::now();
             for work in self
@@ -773,7 +779,7 @@ impl Member {
                     .filter(|input| is_internal(input) && input.committed.offset > input.purged)
                 {
                     input.purged = input.committed.offset;
-                    consumed.insert(input.partition.clone(), input.purged);
+                    purge_offsets.insert(input.partition.clone(), input.purged);
                 }
             }
         }
@@ -783,14 +789,14 @@ impl Member {
             .all
             .values()
             .filter(|work| work.role == TaskRole::Standby);
-        let followed: Vec<_> = standbys
+        let standby_inputs: Vec<_> = standbys
             .flat_map(|work| &work.inputs)
             .map(|input| input.partition.clone())
             .collect();
 
         // Offsets expire by commit time once the group is empty, so a restart would reprocess idle
         // partitions. Renew them soon after startup too, in case no run lasts a full interval.
-        let is_first_due = !self.has_renewed
+        let is_first_renewal_due = !self.has_renewed
             && self
                 .works
                 .all
@@ -804,26 +810,26 @@ impl Member {
                 .any(|input| input.committed.offset > 0);
 
         let is_renewal_due =
-            is_first_due || self.renewed_at.elapsed() >= app.config.max_poll_interval;
-        let renewed = self
+            is_first_renewal_due || self.renewed_at.elapsed() >= app.config.max_poll_interval;
+        let to_renew = self
             .works
             .all
             .values()
             .filter(|work| is_renewal_due && work.is_running());
-        let renewed: Vec<_> = renewed
+        let to_renew: Vec<_> = to_renew
             .flat_map(|work| &work.inputs)
             .map(|input| input.partition.clone())
             .collect();
-        let had_spare_group = self.has_spare_group;
+        let must_delete_backup_group = self.may_have_backup_group;
         let is_global = self.is_global;
-        let copies_group = self.number == 0 && lost_offsets::uses_offset_backup(&app);
+        let backs_up_group_offsets = self.number == 0 && lost_offsets::uses_offset_backup(&app);
 
         // Failures are retried in the next maintenance run.
         let maintenance = async move {
-            if !consumed.is_empty()
+            if !purge_offsets.is_empty()
                 && let Some((partition, Err(error))) = app
                     .admin
-                    .delete_records(&consumed)
+                    .delete_records(&purge_offsets)
                     .await
                     .into_iter()
                     .find(|(_, result)| result.is_err())
@@ -838,33 +844,33 @@ impl Member {
             // Without a group, new partitions must be discovered here.
             drop(opening::fetch_topic_metadata(&app, is_global, app.mode == Mode::Alone).await);
 
-            let has_spare_group = had_spare_group
+            let may_have_backup_group = must_delete_backup_group
                 && !topology_change::delete_backup_group(&app)
                     .await
                     .unwrap_or(false);
             let Some(link) = link else {
                 return MaintenanceResult {
                     committed: Offsets::new(),
-                    has_spare_group,
+                    may_have_backup_group,
                     must_renew: false,
                 };
             };
 
-            let committed = offsets::committed(&app, &link, &followed)
+            let committed = offsets::committed(&app, &link, &standby_inputs)
                 .await
                 .unwrap_or_default();
 
             // Check connectivity first: a failed commit would drop tasks that can still serve
             // queries.
             let must_renew =
-                !renewed.is_empty() && offsets::committed(&app, &link, &renewed).await.is_ok();
-            if copies_group && let Ok(of_group) = offsets::fetch_all(&app).await {
-                app.offset_file.record_group_offsets(&of_group);
+                !to_renew.is_empty() && offsets::committed(&app, &link, &to_renew).await.is_ok();
+            if backs_up_group_offsets && let Ok(group_offsets) = offsets::fetch_all(&app).await {
+                app.offset_file.record_group_offsets(&group_offsets);
             }
 
             MaintenanceResult {
                 committed,
-                has_spare_group,
+                may_have_backup_group,
                 must_renew,
             }
         };
@@ -896,7 +902,7 @@ impl Member {
 
     /// Renews offsets, updates the standbys' end offsets and times, and reads new partitions.
     fn apply_maintenance(&mut self, findings: MaintenanceResult) -> Result<(), StreamsError> {
-        self.has_spare_group = findings.has_spare_group;
+        self.may_have_backup_group = findings.may_have_backup_group;
         if findings.must_renew {
             self.renewed_at = Instant::now();
             self.has_renewed = true;

@@ -269,6 +269,7 @@ impl HeartbeatProtocol for Membership {
         self.link.wake_heartbeats.notified().await;
     }
 
+    /// Builds the next heartbeat. At epoch 0 it is a join, which also describes the member.
     fn heartbeat(&mut self, owned: Tasks) -> StreamsGroupHeartbeatRequest {
         // Always include the owned tasks. Otherwise the coordinator fences a member that missed the
         // response with its new epoch.
@@ -323,6 +324,7 @@ impl HeartbeatProtocol for Membership {
         self.request(-1)
     }
 
+    /// Applies a heartbeat response, and passes a changed assignment to the member.
     fn answered(&mut self, response: StreamsGroupHeartbeatResponse) -> HeartbeatOutcome {
         if response.error_code != 0 {
             self.reported = None;
@@ -349,7 +351,7 @@ impl HeartbeatProtocol for Membership {
                 .any(|status| status.status_code == code)
         };
 
-        let is_held_up = [
+        let has_topic_problem = [
             MISSING_SOURCE_TOPICS,
             MISSING_INTERNAL_TOPICS,
             INCORRECTLY_PARTITIONED_TOPICS,
@@ -357,7 +359,7 @@ impl HeartbeatProtocol for Membership {
         .into_iter()
         .any(has_status);
 
-        let is_pending = is_held_up || has_status(ASSIGNMENT_DELAYED);
+        let is_pending = has_topic_problem || has_status(ASSIGNMENT_DELAYED);
         self.handle_status(&response, interval);
 
         let mut state = self.link.state();
@@ -368,15 +370,16 @@ impl HeartbeatProtocol for Membership {
             let tasks = |ids: &[streams_group_heartbeat_response::TaskIds]| {
                 task_set(ids.iter().map(|ids| (&ids.subtopology_id, &ids.partitions)))
             };
-            let given = response
+            let assigned = response
                 .active_tasks
                 .as_ref()
                 .zip(response.standby_tasks.as_ref());
-            let given = given.map(|(active, standby)| Tasks {
+            let assigned = assigned.map(|(active, standby)| Tasks {
                 active: tasks(active),
                 standby: tasks(standby),
             });
-            let target = given.or(state.target.clone()).unwrap_or_default();
+            let target = assigned.or(state.target.clone()).unwrap_or_default();
+            // While the assignment is pending, an empty one counts as none.
             let target = Some(target).filter(|target| !is_pending || *target != Tasks::default());
 
             if state.target != target {
@@ -389,12 +392,12 @@ impl HeartbeatProtocol for Membership {
             self.link.must_check.notify_one();
         }
 
-        let waits = is_pending
+        let is_waiting = is_pending
             || state
                 .target
                 .as_ref()
                 .is_none_or(|target| target.active.is_empty());
-        self.waits_since = waits.then(|| self.waits_since.unwrap_or_else(Instant::now));
+        self.waits_since = is_waiting.then(|| self.waits_since.unwrap_or_else(Instant::now));
 
         // Back off as the wait grows, since the member may never be assigned tasks.
         let pause = self
@@ -519,6 +522,7 @@ impl Membership {
         };
 
         let detail = &status.status_detail;
+        // The offset keeps status codes apart from the error codes that `problem` also holds.
         let code = i16::from(status.status_code) + 1000;
 
         let (max_wait, advice) = match status.status_code {

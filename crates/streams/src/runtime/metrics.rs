@@ -91,11 +91,11 @@ fn exposition(app: &Application, format: Format) -> String {
     let committed_at_ms = status.committed_at_ms;
     drop(status);
 
-    let own = || Labels::one("application", &app.id);
-    let with = |name, value| Labels::new([("application", app.id.as_str()), (name, value)]);
+    let app_label = || Labels::one("application", &app.id);
+    let labels_with = |name, value| Labels::new([("application", app.id.as_str()), (name, value)]);
     let mut text = Exposition::new(format);
     let states =
-        STATES.map(|(name, candidate)| (with("state", name), f64::from(candidate == state)));
+        STATES.map(|(name, candidate)| (labels_with("state", name), f64::from(candidate == state)));
     text.gauge(
         "ottla_streams_state",
         "1 for the state that the application is in.",
@@ -104,7 +104,7 @@ fn exposition(app: &Application, format: Format) -> String {
 
     let roles = ROLES.map(|(name, role)| {
         (
-            with("role", name),
+            labels_with("role", name),
             tasks.iter().filter(|task| task.role == role).count() as f64,
         )
     });
@@ -116,11 +116,11 @@ fn exposition(app: &Application, format: Format) -> String {
     text.counter(
         "ottla_streams_records",
         "Records that were processed and committed.",
-        [(own(), counters.processed as f64)],
+        [(app_label(), counters.processed as f64)],
     );
 
-    let losses =
-        dropped_by_reason(counters).map(|(reason, count)| (with("reason", reason), count as f64));
+    let losses = dropped_by_reason(counters)
+        .map(|(reason, count)| (labels_with("reason", reason), count as f64));
     text.counter(
         "ottla_streams_dropped_records",
         "Records that gave no result.",
@@ -129,7 +129,7 @@ fn exposition(app: &Application, format: Format) -> String {
     text.counter(
         "ottla_streams_restarts",
         "How often a thread has started over from its last commit.",
-        [(own(), restarts as f64)],
+        [(app_label(), restarts as f64)],
     );
 
     let lag = |role| {
@@ -140,14 +140,14 @@ fn exposition(app: &Application, format: Format) -> String {
             .sum::<i64>() as f64
     };
 
-    let lags = ROLES.map(|(name, role)| (with("role", name), lag(role)));
+    let lags = ROLES.map(|(name, role)| (labels_with("role", name), lag(role)));
     text.gauge(
         "ottla_streams_lag",
         "Offsets that the tasks have yet to commit or restore.",
         lags,
     );
 
-    let last_commit = committed_at_ms.map(|ms| (own(), ms as f64 / 1000.0));
+    let last_commit = committed_at_ms.map(|ms| (app_label(), ms as f64 / 1000.0));
     text.gauge(
         "ottla_streams_last_commit_timestamp_seconds",
         "When a thread has last committed.",

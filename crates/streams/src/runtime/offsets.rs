@@ -122,7 +122,7 @@ pub(super) async fn commit(
             .try_for_each(|partition| {
                 match ErrorCode::from_code(partition.error_code) {
                     // The next heartbeat response will either bring the new epoch or fence the
-                    // member.
+                    // member. Until then, substitute a retriable error.
                     code @ ErrorCode::StaleMemberEpoch if link.state().lost.is_none() => {
                         Err(ApiError::new(
                             ErrorCode::CoordinatorLoadInProgress,

@@ -241,13 +241,16 @@ impl TaskOpener {
             offsets::refresh_leaders(app, &all).await?;
         }
 
-        let each = |spec: OffsetSpec| {
+        let query_all = |spec: OffsetSpec| {
             all.iter()
                 .map(|partition| (partition.clone(), spec))
                 .collect::<Vec<_>>()
         };
         let firsts = app
-            .list_offsets(each(OffsetSpec::Earliest), IsolationLevel::ReadUncommitted)
+            .list_offsets(
+                query_all(OffsetSpec::Earliest),
+                IsolationLevel::ReadUncommitted,
+            )
             .await?;
         let isolation = if self.link.is_some() {
             IsolationLevel::ReadUncommitted
@@ -255,11 +258,11 @@ impl TaskOpener {
             self.isolation()
         };
         let ends = app
-            .list_offsets(each(OffsetSpec::Latest), isolation)
+            .list_offsets(query_all(OffsetSpec::Latest), isolation)
             .await?;
 
         app.status().first_start.learn(&in_group);
-        let (stored, copied) = self.stored_offsets(&works, &in_group);
+        let (stored, from_offset_file) = self.stored_offsets(&works, &in_group);
         let known_offsets = KnownOffsets {
             firsts: &firsts,
             ends: &ends,
@@ -275,6 +278,7 @@ impl TaskOpener {
             }
 
             for log in &mut work.logs {
+                // A changelog that is also an input is restored only up to the committed offset.
                 let source = work
                     .inputs
                     .iter()
@@ -292,7 +296,7 @@ impl TaskOpener {
                     .iter_mut()
                     .filter(|work| work.role != TaskRole::Standby),
             );
-            lost_offsets::warn(app, active, &in_group, &copied).await;
+            lost_offsets::warn(app, active, &in_group, &from_offset_file).await;
         }
 
         let epoch_ends = offsets::epoch_ends(app, &checkpoints_of(&works)).await?;
@@ -316,7 +320,7 @@ impl TaskOpener {
             (&self.tasks.standby, TaskRole::Standby),
         ] {
             for id in ids {
-                works.push(self.work(*id, role, topics).await?);
+                works.push(self.create_task(*id, role, topics).await?);
             }
         }
 
@@ -352,13 +356,13 @@ impl TaskOpener {
         let mut start = known.cloned().unwrap_or_default();
 
         match offsets.epoch_ends.get(&partition) {
-            Some(&kept) if kept < start.offset => {
+            Some(&epoch_end) if epoch_end < start.offset => {
                 if is_active {
-                    self.report_truncation(work.id, index, &partition, (kept, start.offset))?;
+                    self.report_truncation(work.id, index, &partition, (epoch_end, start.offset))?;
                 }
 
                 start = OffsetAndMetadata {
-                    offset: kept.min(end),
+                    offset: epoch_end.min(end),
                     leader_epoch: None,
                     ..start
                 };
@@ -503,7 +507,7 @@ impl TaskOpener {
     }
 
     /// Returns a task with its state and its partitions, but without offsets.
-    async fn work(
+    async fn create_task(
         &self,
         id: TaskId,
         role: TaskRole,
@@ -687,6 +691,7 @@ impl TaskOpener {
         let offset = match policy {
             OffsetReset::Earliest => first,
             OffsetReset::Latest if known.is_none() && was_added_later => first,
+            // A hosted application resets an out-of-range offset to the earliest record.
             OffsetReset::Latest if known.is_some() && app.settings.host.is_some() => first,
             OffsetReset::Latest if self.link.is_none() => end,
             OffsetReset::Latest => listed(OffsetSpec::Latest).await?,
@@ -696,6 +701,7 @@ impl TaskOpener {
                     .now_ms()
                     .saturating_sub(i64::try_from(age.as_millis()).unwrap_or(i64::MAX))
                     .max(0);
+                // The offset is negative if no record is that recent.
                 Some(listed(OffsetSpec::Timestamp(time)).await?)
                     .filter(|offset| *offset >= 0)
                     .unwrap_or(end)
@@ -760,6 +766,7 @@ impl TaskOpener {
         });
 
         let subtopology = &app.description().subtopologies[id.subtopology];
+        // Nothing can bring a store without a changelog up to date, so it starts empty.
         let is_unlogged = |store: &usize| {
             !subtopology.global && app.description().stores[*store].changelog == Changelog::None
         };

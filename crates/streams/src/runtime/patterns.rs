@@ -161,16 +161,14 @@ async fn list_matches(app: &Application) -> Result<MatchSnapshot, StreamsError> 
 /// Repartition topics get a fixed partition count. Otherwise brokers would derive it from the
 /// largest input, and fail the application when a topic with more partitions appears.
 pub(super) fn group_topology(app: &Application) -> Topology {
-    let (description, found, mut topology) = (
-        app.description(),
-        app.patterns.found(),
-        app.group_topology.clone(),
-    );
+    let description = app.description();
+    let found = app.patterns.found();
+    let mut topology = app.group_topology.clone();
     if description.patterns().next().is_none() {
         return topology;
     }
 
-    let existing = |topic: &str| {
+    let existing_partitions = |topic: &str| {
         found
             .partitions
             .get(topic)
@@ -179,8 +177,8 @@ pub(super) fn group_topology(app: &Application) -> Topology {
     };
 
     // The brokers report co-partitioning errors.
-    let computed = description
-        .partition_counts(|topic| existing(topic).unwrap_or(1))
+    let computed_partitions = description
+        .partition_counts(|topic| existing_partitions(topic).unwrap_or(1))
         .unwrap_or_default();
     for subtopology in &mut topology.subtopologies {
         let matched = found
@@ -202,8 +200,8 @@ pub(super) fn group_topology(app: &Application) -> Topology {
             .iter_mut()
             .filter(|topic| topic.partitions == 0)
         {
-            topic.partitions = existing(&topic.name)
-                .or(computed.get(&topic.name).copied())
+            topic.partitions = existing_partitions(&topic.name)
+                .or(computed_partitions.get(&topic.name).copied())
                 .unwrap_or(0) as i32;
         }
     }

@@ -69,9 +69,9 @@ pub(super) fn task_changelogs(
 
                 // Standbys must expire rows while restoring. Active tasks do so on their next
                 // record.
-                let is_plain = described.kind == StoreKind::KeyValue
-                    || described.kind.expires() && !is_standby;
-                let sorter = (!is_source && is_plain).then(Sorter::default);
+                let can_bulk_load = described.kind == StoreKind::KeyValue
+                    || (described.kind.expires() && !is_standby);
+                let sorter = (!is_source && can_bulk_load).then(Sorter::default);
                 let name = partition.to_string();
 
                 logs.push(ChangelogPartition {
@@ -179,12 +179,13 @@ impl ChangelogPartition {
             self.end = batches.end_offset.unwrap_or(self.end);
         }
 
+        // Bulk load: sort the records by key, and write them to the store together.
         if let Some(mut sorter) = self.sorter.take() {
             let store = self.stores[0];
             let mut stored = Vec::new();
             let mut restored = Ok(());
             loop {
-                let more = batches.visit_batch(&mut |lent| {
+                let visited = batches.visit_batch(&mut |lent| {
                     let record = &lent.record;
                     // This is `layout::prepend_timestamp` without an allocation.
                     stored.clear();
@@ -201,9 +202,10 @@ impl ChangelogPartition {
                 });
 
                 restored.clone()?;
-                if !more.map_err(|error| {
+                let has_batch = visited.map_err(|error| {
                     unreadable_batch_error(&self.partition, batches.position().0, &error)
-                })? {
+                })?;
+                if !has_batch {
                     break;
                 }
 
@@ -212,10 +214,9 @@ impl ChangelogPartition {
                 }
             }
 
-            (self.position, self.leader_epoch) = (
-                batches.position().0,
-                batches.position().1.or(self.leader_epoch),
-            );
+            let (next_offset, leader_epoch) = batches.position();
+            self.position = next_offset;
+            self.leader_epoch = leader_epoch.or(self.leader_epoch);
 
             if self.position >= self.end || sorter.runs() >= MAX_RUNS {
                 state.load(
@@ -239,14 +240,15 @@ impl ChangelogPartition {
             self.leader_epoch = batches.position().1.or(self.leader_epoch);
 
             let Some(record) = next else {
+                let (next_offset, _) = batches.position();
                 self.position = if self.is_source {
-                    batches.position().0.min(self.end)
+                    next_offset.min(self.end)
                 } else {
-                    batches.position().0
+                    next_offset
                 };
 
                 // Only transaction markers remain in the response, possibly beyond the current end.
-                if self.position < batches.position().0 {
+                if self.position < next_offset {
                     reader.add(
                         &self.partition,
                         self.topic_id,

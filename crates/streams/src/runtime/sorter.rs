@@ -165,13 +165,14 @@ impl Sorter {
 
         let mut last: Option<Vec<u8>> = None;
         while let Some(mut head) = heads.peek_mut() {
-            let run = &mut runs[head.1];
-            let key = std::mem::take(&mut head.0.0);
+            let (Reverse(head_key), number) = &mut *head;
+            let run = &mut runs[*number];
+            let key = std::mem::take(head_key);
             if last.as_ref() != Some(&key) {
                 visit(&key, run.has_value.then_some(&run.value))?;
             }
             match run.advance(last.replace(key).unwrap_or_default())? {
-                Some(next) => head.0.0 = next,
+                Some(next) => *head_key = next,
                 None => drop(PeekMut::pop(head)),
             }
         }

@@ -267,7 +267,7 @@ impl TaskState {
         must_sync: bool,
     ) -> Result<(), StreamsError> {
         // A new file is synced at once, or after a crash it would look damaged.
-        let syncs = self.is_kept && disk.file.is_none()
+        let syncs = (self.is_kept && disk.file.is_none())
             || must_sync
             || disk.synced_at.elapsed() >= SYNC_INTERVAL;
         let name = |store: usize| &self.description.stores[store].name;
@@ -307,18 +307,14 @@ impl TaskState {
         });
 
         // After a failure the checkpoints may be ahead of the rows, so they must never be written.
-        disk.unsynced = if syncs || outcome.is_err() {
-            0
-        } else {
-            disk.unsynced
-        };
+        if syncs || outcome.is_err() {
+            disk.unsynced = 0;
+        }
         outcome?;
         disk.recent_bytes = 0;
-        disk.synced_at = if syncs {
-            Instant::now()
-        } else {
-            disk.synced_at
-        };
+        if syncs {
+            disk.synced_at = Instant::now();
+        }
         Ok(())
     }
 
@@ -380,6 +376,8 @@ impl ByteStore for TaskState {
         .peekable();
 
         self.catch_corruption(|| {
+            // Merge the file's rows with the recent writes, which hide a row with the same key. A
+            // recent write without a value is a deletion.
             let mut stored = rows
                 .table
                 .as_ref()
@@ -414,6 +412,7 @@ impl ByteStore for TaskState {
                 }
             }
 
+            // Visit the remaining recent writes until `visit` returns false.
             recent.all(|(key, value)| value.as_ref().is_none_or(|value| visit(key, value)));
             Ok(())
         })

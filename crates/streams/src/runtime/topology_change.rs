@@ -72,13 +72,14 @@ async fn delete(admin: &Admin, group: &str) -> Result<(), ClientError> {
 /// `is_sure` means that the join was rejected twice.
 pub(super) async fn replace_group(app: &Application, is_sure: bool) -> Result<(), StreamsError> {
     let Ok(_one_thread_at_a_time) = app.changing_topology.try_lock() else {
+        // Another thread is replacing the group, so only wait for it.
         drop(app.changing_topology.lock().await);
         return Ok(());
     };
 
     let admin = &app.admin;
     let group = &app.id;
-    let spare = backup_group_id(app);
+    let backup_group = backup_group_id(app);
 
     let failed = |error| {
         fault::client_error(
@@ -106,13 +107,15 @@ pub(super) async fn replace_group(app: &Application, is_sure: bool) -> Result<()
         return Ok(());
     }
 
-    let parts = described
+    let subtopologies = described
         .topology
         .iter()
         .flat_map(|topology| topology.subtopologies.iter().flatten());
     if let Some(other) = others.first() {
-        let theirs = parts.flat_map(|part| part.source_topics.clone()).collect();
-        if patterns::back_off_if_matches_differ(app, theirs).await {
+        let their_topics = subtopologies
+            .flat_map(|subtopology| subtopology.source_topics.clone())
+            .collect();
+        if patterns::back_off_if_matches_differ(app, their_topics).await {
             return Ok(());
         }
         return Err(StreamsError::Cluster(format!(
@@ -123,9 +126,9 @@ pub(super) async fn replace_group(app: &Application, is_sure: bool) -> Result<()
         )));
     }
 
-    let mut inputs: Vec<String> = parts
+    let mut inputs: Vec<String> = subtopologies
         .clone()
-        .flat_map(|part| part.source_topics.clone())
+        .flat_map(|subtopology| subtopology.source_topics.clone())
         .collect();
     inputs.retain(|topic| is_input_topic(app, topic));
     leftovers::await_pending_offsets(app, &inputs).await?;
@@ -133,8 +136,8 @@ pub(super) async fn replace_group(app: &Application, is_sure: bool) -> Result<()
     leftovers::check_no_stranded_records(
         app,
         &Vec::from_iter(
-            parts
-                .flat_map(|part| &part.repartition_source_topics)
+            subtopologies
+                .flat_map(|subtopology| &subtopology.repartition_source_topics)
                 .map(|topic| topic.name.as_str()),
         ),
     )
@@ -143,14 +146,14 @@ pub(super) async fn replace_group(app: &Application, is_sure: bool) -> Result<()
     for member in own {
         // We hold the state directory lock, so this member is left over from a crashed run.
         let member_id = member.member_id.clone();
-        let farewell = StreamsGroupHeartbeatRequest {
+        let leave = StreamsGroupHeartbeatRequest {
             group_id: group.clone(),
             member_id,
             member_epoch: -1,
             ..Default::default()
         };
         app.cluster
-            .send_to(described.coordinator.id, &farewell)
+            .send_to(described.coordinator.id, &leave)
             .await
             .map_err(failed)?;
     }
@@ -161,7 +164,7 @@ pub(super) async fn replace_group(app: &Application, is_sure: bool) -> Result<()
     );
     commit(
         admin,
-        &spare,
+        &backup_group,
         &offsets_of(admin, group).await.map_err(failed)?,
     )
     .await
@@ -176,7 +179,7 @@ pub(super) async fn replace_group(app: &Application, is_sure: bool) -> Result<()
     if let Err(error) = commit(
         admin,
         group,
-        &offsets_of(admin, &spare).await.map_err(failed)?,
+        &offsets_of(admin, &backup_group).await.map_err(failed)?,
     )
     .await
     {

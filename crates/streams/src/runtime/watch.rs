@@ -104,7 +104,7 @@ async fn diagnose_outputs(app: &Application, thread: usize) -> Result<String, St
 
     let mut cause = None;
     for topic in &response.topics {
-        let Some((name, id)) = topic
+        let Some((name, known_id)) = topic
             .name
             .as_ref()
             .and_then(|name| outputs.get_key_value(name))
@@ -113,10 +113,10 @@ async fn diagnose_outputs(app: &Application, thread: usize) -> Result<String, St
         };
 
         let is_gone = match ErrorCode::from_code(topic.error_code) {
-            ErrorCode::None => *id != Some(topic.topic_id),
+            ErrorCode::None => *known_id != Some(topic.topic_id),
             code => code == ErrorCode::UnknownTopicOrPartition,
         };
-        if is_gone && id.is_some() {
+        if is_gone && known_id.is_some() {
             return Err(StreamsError::Unavailable(format!(
                 "the topic {name} was deleted"
             )));
@@ -176,13 +176,13 @@ pub(super) async fn watch_inputs(app: Arc<Application>) {
     if app.mode == Mode::UntilEnd {
         return;
     }
-    let mut standstills = StallTracker::default();
+    let mut tracker = StallTracker::default();
     let mut unassigned_since = None;
     let idle = Duration::from_millis(app.settings.max_task_idle_ms.max(0).unsigned_abs());
     let threshold = (TASK_STALL_TIME + app.config.commit_interval).saturating_add(idle);
     loop {
         sleep(END_OFFSETS_INTERVAL).await;
-        let unlisted = refresh_end_offsets(&app)
+        let listing_error = refresh_end_offsets(&app)
             .await
             .err()
             .map(|error| error.to_string());
@@ -207,10 +207,10 @@ pub(super) async fn watch_inputs(app: Arc<Application>) {
 
         let mut tasks = app.status().tasks(true);
         tasks.retain(|task| should_advance(&app, task));
-        let stuck = standstills
+        let stuck = tracker
             .find_stalled_task(&tasks, Instant::now(), threshold)
             .map(|task| {
-                let work = if task.role == TaskRole::Restoring {
+                let verb = if task.role == TaskRole::Restoring {
                     "restored"
                 } else {
                     "committed"
@@ -222,14 +222,14 @@ pub(super) async fn watch_inputs(app: Arc<Application>) {
                         .map(|input| input.topic.as_str()),
                 );
                 format!(
-                    "the task {} has {work} nothing for {} s, although it is behind in {}",
+                    "the task {} has {verb} nothing for {} s, although it is behind in {}",
                     task.id,
                     threshold.as_secs(),
                     behind.join(", ")
                 )
             });
 
-        let stall = unlisted.or(unassigned).or(stuck);
+        let stall = listing_error.or(unassigned).or(stuck);
         let before = std::mem::replace(&mut app.status().stalls.of_inputs, stall.clone());
         match stall {
             Some(stall) if before.as_ref() != Some(&stall) => {

@@ -123,11 +123,12 @@ impl Input {
 
             let has_batch = visited
                 .map_err(|error| unreadable_batch_error(&self.partition, self.position, &error))?;
-            (self.position, self.leader_epoch) =
-                (position, batches.position().1.or(self.leader_epoch));
+            let (next_offset, leader_epoch) = batches.position();
+            self.position = position;
+            self.leader_epoch = leader_epoch.or(self.leader_epoch);
 
             if is_past_stop || !has_batch {
-                self.position = batches.position().0.min(stop);
+                self.position = next_offset.min(stop);
                 task.advance(self.index, self.position);
                 self.batches = None;
             }

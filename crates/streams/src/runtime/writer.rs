@@ -152,9 +152,9 @@ impl Writer {
         let producer = Producer::start(&config, cluster, AutoCreate::Never, Arc::clone(&app.clock));
         let producer = producer.map_err(|error| client_error("cannot start a producer", &error))?;
         let failures = Arc::<Mutex<Failures>>::default();
-        let heard = Arc::clone(&failures);
+        let listener_failures = Arc::clone(&failures);
         producer.set_failure_listener(Arc::new(move |tag, error| {
-            heard.lock().push((tag as usize, error));
+            listener_failures.lock().push((tag as usize, error));
         }));
 
         if let Some(id) = &transactional_id {
@@ -305,12 +305,12 @@ impl Writer {
         &mut self,
         work: &mut OpenTask,
         outputs: &Outputs,
-        goes: &(dyn Fn(Destination) -> bool + Sync),
+        is_selected: &(dyn Fn(Destination) -> bool + Sync),
     ) -> Result<Vec<Entry>, StreamsError> {
         // Caches each destination's topic index and partition count.
-        let mut known: Vec<(_, (usize, usize))> = Vec::new();
+        let mut looked_up: Vec<(_, (usize, usize))> = Vec::new();
         let mut entries = Vec::with_capacity(outputs.len());
-        let mut renewed = BTreeSet::new();
+        let mut reloaded_topics = BTreeSet::new();
 
         // Cache missing topics, or the client would send a metadata request per record.
         let mut missing = BTreeSet::new();
@@ -318,11 +318,11 @@ impl Writer {
         for (index, output) in outputs
             .iter()
             .enumerate()
-            .filter(|(_, output)| goes(output.destination))
+            .filter(|(_, output)| is_selected(output.destination))
         {
             let address = (output.destination, output.chosen);
-            let (target, partitions) = match known.iter().find(|(other, _)| *other == address) {
-                Some((_, facts)) => *facts,
+            let (target, partitions) = match looked_up.iter().find(|(other, _)| *other == address) {
+                Some((_, found)) => *found,
                 None => {
                     if let Some(topic) = output.chosen
                         && (missing.contains(topic) || self.is_missing(topic).await)
@@ -340,9 +340,9 @@ impl Writer {
                         continue;
                     }
 
-                    let facts = self.look_up(output.destination, output.chosen).await?;
-                    known.push((address, facts));
-                    facts
+                    let found = self.look_up(output.destination, output.chosen).await?;
+                    looked_up.push((address, found));
+                    found
                 }
             };
 
@@ -360,7 +360,7 @@ impl Writer {
             while entry.state == SendState::Unsent
                 && let Some(refusal) = self.precheck(&entry, &output, now_ms)
             {
-                if renewed.insert(target) {
+                if reloaded_topics.insert(target) {
                     // Reload the topic's configs, in case the limit has been raised.
                     self.topics[target].read_rules(&self.app).await;
                     now_ms = self.app.clock.now_ms();
@@ -463,7 +463,8 @@ impl Writer {
             .iter()
             .position(|known| known.destination == destination && known.name == name)
             .unwrap_or(self.topics.len());
-        if index == self.topics.len() {
+        let is_new = index == self.topics.len();
+        if is_new {
             app.status().stalls.note_output(self.thread, name, None);
         }
 
@@ -472,8 +473,8 @@ impl Writer {
             .host
             .as_ref()
             .filter(|_| matches!(destination, Destination::Sink(_)));
-        let policy = host.and_then(|host| host.output_policy());
-        let must_exist = is_internal || chosen.is_some() || policy.is_some();
+        let cleanup_policy = host.and_then(|host| host.output_policy());
+        let must_exist = is_internal || chosen.is_some() || cleanup_policy.is_some();
 
         let topic = app
             .cluster
@@ -489,10 +490,10 @@ impl Writer {
 
         let topic = topic.map_err(|error| match error.code() {
             Some(ErrorCode::UnknownTopicOrPartition) if !is_internal => {
-                let suggested_fix = match policy {
-                    Some(policy) => format!(
+                let suggested_fix = match cleanup_policy {
+                    Some(cleanup_policy) => format!(
                         "create it with as many partitions as it had, and with \
-                         cleanup.policy={policy}"
+                         cleanup.policy={cleanup_policy}"
                     ),
                     None => "create it, and start the application again".to_owned(),
                 };
@@ -506,7 +507,7 @@ impl Writer {
             _ => client_error(format_args!("cannot write to {name}"), &error),
         })?;
 
-        if index == self.topics.len() {
+        if is_new {
             app.status()
                 .stalls
                 .note_output(self.thread, name, Some(topic.id));

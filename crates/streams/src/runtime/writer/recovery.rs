@@ -20,6 +20,14 @@ use crate::runtime::topic_rules::{Rejection, Violation, caused_by_rejection};
 /// The step size, about one batch, for probing records for further rejections.
 const STEP_BYTES: usize = 64 << 10;
 
+/// The outcome of sending a range of the journal.
+#[derive(PartialEq, Eq)]
+enum SendOutcome {
+    Delivered,
+    /// At least one record was rejected and has been handled. Others may need to be resent.
+    Rejected,
+}
+
 impl Writer {
     /// Retries until every record is delivered or skipped. Leaves the transaction open.
     pub(super) async fn recover(
@@ -28,23 +36,31 @@ impl Writer {
         mut attempt: ProducerResult,
     ) -> Result<(), StreamsError> {
         let all = 0..self.journal.entries.len();
-        let mut is_first = true;
-        while self.await_results(tasks, attempt, all.clone()).await? {
+        let mut has_resent = false;
+        while self.await_results(tasks, attempt, all.clone()).await? == SendOutcome::Rejected {
             if self.transactional_id.is_none() {
+                // Nothing is aborted, so sending the unsent records completes the delivery.
                 return self.send_in_steps(tasks).await;
             }
-            // After a second rejection, find all others first to avoid repeated resends.
-            if !std::mem::take(&mut is_first) {
+
+            // After a second rejection, find all others first to avoid repeated resends. This only
+            // probes: what it sends is aborted.
+            if has_resent {
                 self.send_in_steps(tasks).await?;
             }
+
             self.abort().await?;
             self.journal.mark_all_unsent();
             attempt = self.send_unsent(tasks, all.clone()).await;
+            has_resent = true;
         }
         Ok(())
     }
 
-    /// Sends the unsent records to find the rejected ones. With transactions, all are then aborted.
+    /// Sends the unsent records about a batch at a time, and handles the rejected ones.
+    ///
+    /// Without transactions, this delivers the others. With transactions, each step aborts the one
+    /// before it, so the caller must abort the last step and resend the whole journal.
     async fn send_in_steps(&mut self, tasks: &mut Tasks) -> Result<(), StreamsError> {
         let mut from = 0;
         while let Some(step) = self.journal.next_unsent(from, STEP_BYTES) {
@@ -67,51 +83,51 @@ impl Writer {
         Ok(())
     }
 
-    /// Awaits the records in `range`. Returns whether any was rejected; other failures are errors.
+    /// Awaits the records in `range`. Handles rejections; other failures are errors.
     async fn await_results(
         &mut self,
         tasks: &mut Tasks,
         attempt: ProducerResult,
         range: Range<usize>,
-    ) -> Result<bool, StreamsError> {
-        let first = attempt
+    ) -> Result<SendOutcome, StreamsError> {
+        let first_error = attempt
             .as_ref()
             .err()
             .map(|(_, error)| error.clone())
             .or_else(|| Some(self.failures().first()?.1.clone()));
 
-        if first.is_none_or(|error| caused_by_rejection(&error)) {
+        if first_error.is_none_or(|error| caused_by_rejection(&error)) {
             self.producer.flush().await;
         } else {
             return Err(self.explain(attempt).await);
         }
 
-        let mut refusals = Vec::from_iter(
+        let mut rejections = Vec::from_iter(
             self.failures()
                 .iter()
                 .filter_map(|(at, error)| Some((*at, Rejection::from_broker_error(error)?))),
         );
 
-        if refusals.is_empty() {
+        if rejections.is_empty() {
             let is_delivered = attempt.is_ok() && self.failures().is_empty();
             return if is_delivered {
-                Ok(false)
+                Ok(SendOutcome::Delivered)
             } else {
                 Err(self.explain(attempt).await)
             };
         }
 
         self.mark_failed_unsent(|_| true);
-        refusals.shared_sort_by_key(|(at, _)| *at);
-        self.reload_topic_rules(&refusals).await?;
+        rejections.shared_sort_by_key(|(at, _)| *at);
+        self.reload_topic_rules(&rejections).await?;
 
-        for (at, refusal) in refusals {
+        for (at, rejection) in rejections {
             let mut entry = self.journal.entries[at];
             let (task, output) = self.journal.output(&entry);
             let work = tasks.get_mut(&task).ok_or_else(|| {
                 StreamsError::Unavailable(format!("the task {task} was closed too early"))
             })?;
-            self.topics[entry.target].refuse(work, &mut entry, &output, &refusal)?;
+            self.topics[entry.target].refuse(work, &mut entry, &output, &rejection)?;
             self.journal.entries[at] = entry;
             self.asked.insert(task);
         }
@@ -120,7 +136,7 @@ impl Writer {
             self.journal.mark_reordered_unsent(range);
         }
 
-        Ok(true)
+        Ok(SendOutcome::Rejected)
     }
 
     /// Marks failed records as unsent if their error matches `test`.
