@@ -266,10 +266,10 @@ fn print_tables(
             if names.len() == 1 { "" } else { "s" },
             names.join(", ")
         );
-        let before = if at > 0 { "\n" } else { "" };
+        let separator = if at > 0 { "\n" } else { "" };
         writeln!(
             session.out,
-            "{before}{}",
+            "{separator}{}",
             paint(&heading, Tone::Strong, session.color())
         )?;
 

@@ -228,14 +228,18 @@ impl CompatibilityTest {
             .await
     }
 
-    async fn test_admin(&self, admin: &Admin, limit: Option<Duration>) -> anyhow::Result<()> {
+    async fn test_admin(
+        &self,
+        admin: &Admin,
+        node_timeout: Option<Duration>,
+    ) -> anyhow::Result<()> {
         let began = Instant::now();
         let cluster = loop {
             let cluster = admin.describe_cluster(false).await?;
             let seen = cluster.brokers.len();
             let wanted = self.nodes.unwrap_or(cluster.brokers.len());
             if seen > wanted
-                || (seen < wanted && limit.is_some_and(|limit| began.elapsed() >= limit))
+                || (seen < wanted && node_timeout.is_some_and(|limit| began.elapsed() >= limit))
             {
                 return Err(Failure::new(format!(
                     "Expected to see {wanted} nodes, but saw {seen}"
@@ -361,14 +365,14 @@ impl CompatibilityTest {
             .iter()
             .map(|partition| TopicPartition::new(self.topic.clone(), partition.partition))
             .collect();
-        let all = |place: OffsetSpec| {
+        let query_all = |spec: OffsetSpec| {
             partitions
                 .iter()
-                .map(|partition| (partition.clone(), place))
+                .map(|partition| (partition.clone(), spec))
                 .collect_map()
         };
         let offsets = consumer
-            .available_offsets(&all(OffsetSpec::Timestamp(began_ms)), READ_TIMEOUT)
+            .available_offsets(&query_all(OffsetSpec::Timestamp(began_ms)), READ_TIMEOUT)
             .await;
         check_support(
             "offsetsForTimes",
@@ -376,9 +380,9 @@ impl CompatibilityTest {
             offsets.into_values().collect::<Result<Vec<_>, _>>(),
         )?;
 
-        for place in [OffsetSpec::Earliest, OffsetSpec::Latest] {
+        for spec in [OffsetSpec::Earliest, OffsetSpec::Latest] {
             consumer
-                .available_offsets(&all(place), READ_TIMEOUT)
+                .available_offsets(&query_all(spec), READ_TIMEOUT)
                 .await
                 .into_values()
                 .collect::<Result<Vec<_>, _>>()?;

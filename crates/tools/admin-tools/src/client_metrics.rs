@@ -133,11 +133,11 @@ fn parse_action(session: &Session, options: &Options) -> anyhow::Result<Action> 
         ));
     }
 
-    let of_alter = ["generate-name", "interval", "match", "metrics"];
-    options.conflict("delete", &of_alter)?;
-    options.conflict("describe", &of_alter)?;
+    let alter_options = ["generate-name", "interval", "match", "metrics"];
+    options.conflict("delete", &alter_options)?;
+    options.conflict("describe", &alter_options)?;
     options.conflict("list", &["name"])?;
-    options.conflict("list", &of_alter)?;
+    options.conflict("list", &alter_options)?;
     options.require_used_with("dry-run", &["alter", "delete"])?;
 
     match action {
@@ -470,6 +470,7 @@ async fn alter(
     .await
 }
 
+/// Deletes a subscription by deleting all its configs.
 async fn delete(session: &mut Session, options: &Options, admin: &Admin) -> anyhow::Result<Exit> {
     let name = options.value("name")?.unwrap_or_default();
     let dry_run = options.has("dry-run");

@@ -298,7 +298,8 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         return init::run(session, options);
     }
 
-    let request = match command {
+    // Parse the command's arguments before connecting, so that usage errors come first.
+    let resizing = match command {
         "add-broker" => Some(resize_request(options, ResizeKind::Add)?),
         "drain" => Some(resize_request(options, ResizeKind::Drain)?),
         "decommission" => Some(resize_request(options, ResizeKind::Decommission)?),
@@ -307,7 +308,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let rebalancing = (command == "rebalance")
         .then(|| rebalance::Request::read(options))
         .transpose()?;
-    let verb = if command == "balancer" {
+    let balancer_action = if command == "balancer" {
         balancer::Action::read(options)?
     } else {
         balancer::Action::Status
@@ -335,8 +336,8 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         "listNodes"
     };
 
-    let fenced = options.has("include-fenced-brokers");
-    if fenced && options.has("bootstrap-controller") {
+    let includes_fenced = options.has("include-fenced-brokers");
+    if includes_fenced && options.has("bootstrap-controller") {
         return Err(Failure::new(
             "The option --include-fenced-brokers is only supported with --bootstrap-server option",
         )
@@ -344,7 +345,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     }
 
     connect::with_admin(session, options, call, async |session, admin| {
-        match (command, node, &rebalancing, &request) {
+        match (command, node, &rebalancing, &resizing) {
             ("cluster-id", ..) => cluster_id(session, admin).await,
             ("unregister", Some(broker), ..) => {
                 unregister(
@@ -362,12 +363,12 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             ("api-versions", ..) => broker_api_versions::show(session, admin).await,
             (.., Some(request)) => Box::pin(resize::run(session, admin, request)).await,
             (.., Some(request), _) => Box::pin(rebalance::run(session, admin, request)).await,
-            ("balancer", ..) => Box::pin(balancer::run(session, admin, verb)).await,
+            ("balancer", ..) => Box::pin(balancer::run(session, admin, balancer_action)).await,
             ("scrub", ..) => Box::pin(scrub::run(session, admin, &brokers)).await,
             ("quarantine", ..) => {
                 Box::pin(quarantine::run(session, admin, options, &brokers, is_purge)).await
             }
-            _ => list_endpoints(session, admin, fenced).await,
+            _ => list_endpoints(session, admin, includes_fenced).await,
         }
     })
 }
@@ -587,7 +588,7 @@ const FENCED_BROKERS_VERSION: i16 = 2;
 async fn list_endpoints(
     session: &mut Session,
     admin: &Admin,
-    fenced: bool,
+    includes_fenced: bool,
 ) -> anyhow::Result<Exit> {
     let version = admin
         .cluster()
@@ -597,7 +598,7 @@ async fn list_endpoints(
         .range(ApiKey::DescribeCluster)
         .map_or(0, |range| range.max);
 
-    if fenced && version < FENCED_BROKERS_VERSION {
+    if includes_fenced && version < FENCED_BROKERS_VERSION {
         if session.compat() {
             writeln!(
                 session.out,
@@ -611,7 +612,7 @@ async fn list_endpoints(
             .into());
     }
 
-    let cluster = match admin.describe_cluster(fenced).await {
+    let cluster = match admin.describe_cluster(includes_fenced).await {
         Ok(cluster) => cluster,
         Err(error) => {
             return report_unsupported(session, &error, &error.to_string())?
@@ -651,11 +652,11 @@ async fn list_endpoints(
 /// Formats the columns as Kafka's tool does: the columns of hosts and racks are as wide as the
 /// longest value, even if the heading is wider.
 fn format_plain(endpoints: &[Endpoint<'_>]) -> String {
-    let longest = |texts: &mut dyn Iterator<Item = &str>, none: usize| {
+    let longest = |texts: &mut dyn Iterator<Item = &str>, default: usize| {
         texts
             .map(|text| text.encode_utf16().count())
             .max()
-            .unwrap_or(none)
+            .unwrap_or(default)
     };
     let host_width = longest(&mut endpoints.iter().map(|endpoint| endpoint.host), 100);
     let rack_width = longest(

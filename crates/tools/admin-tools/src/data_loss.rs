@@ -138,7 +138,7 @@ pub(crate) async fn warn_of_changes(
         .filter_map(|change| Some((change.name.as_str(), change.value.as_deref()?)))
         .collect_map();
 
-    let mut uncertain = Vec::new();
+    let mut at_risk = Vec::new();
 
     for (resource, entries) in admin.describe_configs(resources, None, false, false).await {
         let (what, mut has_warned) = match (resource.type_, resource.name.as_str()) {
@@ -170,18 +170,18 @@ pub(crate) async fn warn_of_changes(
                 .and_then(|entry| entry.value.as_deref());
             let new = change.value.as_deref();
             if let Some(loss) = data_loss_warning(&change.name, old, new, &planned) {
-                let now = old
+                let current = old
                     .map(|old| format!(" has {}={old}", change.name))
                     .unwrap_or_default();
-                session.warn(format_args!("{what}{now}: {loss}"));
+                session.warn(format_args!("{what}{current}: {loss}"));
                 has_warned = true;
             }
         }
 
-        uncertain.extend(has_warned.then_some(what));
+        at_risk.extend(has_warned.then_some(what));
     }
 
-    Ok(uncertain)
+    Ok(at_risk)
 }
 
 /// Asks on a terminal before these resources are changed. Returns whether to proceed.

@@ -158,6 +158,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             async |session, admin| describe(session, admin, node).await,
         ),
         _ => {
+            // The remaining commands are `upgrade`, `downgrade` and `disable`.
             let change = Change::read(session, command, options)?;
             let result = connect::with_admin(
                 session,
@@ -458,6 +459,7 @@ impl Change {
         .into()
     }
 
+    /// Sends the updates, after a prompt if they lower a level, and prints the result of each.
     async fn make(&self, session: &mut Session, admin: &Admin) -> anyhow::Result<Exit> {
         if self.command != "upgrade" && !self.dry_run {
             let what: Vec<String> = self
@@ -470,11 +472,11 @@ impl Change {
             } else {
                 "Downgrade"
             };
-            let unsafely = self
+            let is_unsafe = self
                 .updates
                 .values()
                 .any(|update| update.upgrade_type == UpgradeType::UnsafeDowngrade);
-            let loss = if unsafely {
+            let loss = if is_unsafe {
                 " Metadata that the lower levels do not support will be lost."
             } else {
                 ""

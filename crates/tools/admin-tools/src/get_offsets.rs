@@ -241,6 +241,7 @@ fn parse_filters(options: &Options) -> anyhow::Result<Vec<Filter>> {
     }
 
     let topics = options.values("topic");
+    // Without `--topic`, a single filter without a topic selects all of them.
     let all = topics.is_empty().then_some(None);
     let topics = topics
         .into_iter()
@@ -314,11 +315,11 @@ async fn select_partitions(
             .names
             .iter()
             .filter_map(|name| metadata.topic(name));
-        let before = found.len();
+        let found_before = found.len();
 
-        let mut most = 0;
+        let mut max_partition_count = 0;
         for topic in topics {
-            most = most.max(topic.partitions.len() as i32);
+            max_partition_count = max_partition_count.max(topic.partitions.len() as i32);
             let numbers = topic
                 .partitions
                 .iter()
@@ -329,14 +330,15 @@ async fn select_partitions(
 
         if let [name] = &selection.names[..]
             && !selection.by_pattern
-            && let Some(missing) = filter.partitions.first_missing(most)
+            && let Some(missing) = filter.partitions.first_missing(max_partition_count)
         {
             let failure = Failure::new(format!("topic '{name}' has no partition {missing}"));
-            failures.push(failure.advise(format!("the last partition is {}", most - 1)));
-        } else if found.len() == before && most > 0 {
+            failures
+                .push(failure.advise(format!("the last partition is {}", max_partition_count - 1)));
+        } else if found.len() == found_before && max_partition_count > 0 {
             failures.push(
                 Failure::new("no topic has such a partition")
-                    .advise(format!("the last partition is {}", most - 1)),
+                    .advise(format!("the last partition is {}", max_partition_count - 1)),
             );
         }
     }

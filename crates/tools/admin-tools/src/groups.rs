@@ -73,13 +73,13 @@ struct Filter {
 impl Filter {
     fn read(session: &Session, options: &Options) -> Result<Filter, Usage> {
         if !connect::has_servers(session, options) {
-            let also = if session.compat() {
+            let alternatives = if session.compat() {
                 ""
             } else {
                 " (or KAFKA_BOOTSTRAP_SERVERS, or bootstrap.servers in the --command-config file)"
             };
             return Err(Usage(format!(
-                "Missing required option(s) [bootstrap-server]{also}"
+                "Missing required option(s) [bootstrap-server]{alternatives}"
             )));
         }
 
@@ -107,9 +107,9 @@ impl Filter {
             options.conflict(only, &others)?;
         }
 
-        let flagged = [("share", GroupType::Share), ("streams", GroupType::Streams)];
+        let type_flags = [("share", GroupType::Share), ("streams", GroupType::Streams)];
         Ok(Filter {
-            type_: type_.or(flagged
+            type_: type_.or(type_flags
                 .into_iter()
                 .find(|(name, _)| options.has(name))
                 .map(|(_, type_)| type_)),

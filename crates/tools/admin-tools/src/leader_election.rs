@@ -345,13 +345,13 @@ async fn elect(
         )
         .await?;
     let mut succeeded = Vec::new();
-    let mut noop = Vec::new();
+    let mut not_needed = Vec::new();
     let mut failed = Vec::new();
 
     for (partition, result) in results {
         match result {
             Ok(()) => succeeded.push(partition),
-            Err(error) if error.is(ErrorCode::ElectionNotNeeded) => noop.push(partition),
+            Err(error) if error.is(ErrorCode::ElectionNotNeeded) => not_needed.push(partition),
             Err(error) => failed.push((partition, error)),
         }
     }
@@ -371,7 +371,11 @@ async fn elect(
         print_json(
             session,
             &done
-                .chain(noop.iter().map(|partition| result(partition, "not needed")))
+                .chain(
+                    not_needed
+                        .iter()
+                        .map(|partition| result(partition, "not needed")),
+                )
                 .collect::<Vec<_>>(),
         )?;
     } else {
@@ -383,16 +387,16 @@ async fn elect(
             )?;
         }
 
-        if !noop.is_empty() {
+        if !not_needed.is_empty() {
             writeln!(
                 session.out,
                 "Valid replica already elected for partitions {}",
-                join_partitions(&noop)
+                join_partitions(&not_needed)
             )?;
         }
 
         if succeeded.is_empty()
-            && noop.is_empty()
+            && not_needed.is_empty()
             && failed.is_empty()
             && session.terminals.stdout
             && !session.compat()
@@ -405,7 +409,7 @@ async fn elect(
         return Ok(Exit::SUCCESS);
     }
 
-    let down = if session.compat() {
+    let offline_preferred = if session.compat() {
         Vec::new()
     } else {
         find_offline_preferred(admin, failed.iter().map(|(partition, _)| partition)).await
@@ -419,7 +423,7 @@ async fn elect(
                 "Error completing leader election ({election}) for partition: {partition}: \
                  {exception}"
             )?;
-        } else if let Some((_, id)) = down.iter().find(|(candidate, _)| {
+        } else if let Some((_, id)) = offline_preferred.iter().find(|(candidate, _)| {
             candidate == partition && error.is(ErrorCode::PreferredLeaderNotAvailable)
         }) {
             session.report(
@@ -534,6 +538,7 @@ async fn preview(
 
     let mut exit = Exit::SUCCESS;
     let mut candidates = Vec::new();
+    // Starts with all named partitions, and loses each one that the cluster describes.
     let mut unknown: BTreeSet<TopicPartition> = partitions.iter().flatten().cloned().collect_set();
     for (topic, described) in admin
         .describe_topics(&topics.into_iter().collect::<Vec<_>>())
@@ -542,7 +547,8 @@ async fn preview(
         let Ok(described) = described else { continue };
         for info in described.partitions {
             let partition = TopicPartition::new(topic.clone(), info.partition);
-            if unknown.remove(&partition) || partitions.is_none() {
+            let is_named = unknown.remove(&partition);
+            if is_named || partitions.is_none() {
                 let outlook = predict_outcome(election_type, &info);
                 candidates.push(Candidate {
                     partition,

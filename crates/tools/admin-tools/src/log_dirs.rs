@@ -73,7 +73,7 @@ fn split_commas(list: Option<&str>) -> impl Iterator<Item = &str> {
 
 fn execute(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let topics: BTreeSet<&str> = split_commas(options.value("topic-list")?).collect_set();
-    let id = |text: &str| {
+    let parse_id = |text: &str| {
         let kafkas = format!("For input string: \"{text}\"");
         text.parse::<i32>().map_err(|_| {
             options.mistake(
@@ -84,7 +84,7 @@ fn execute(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     };
 
     let wanted: BTreeSet<i32> = split_commas(options.value("broker-list")?)
-        .map(id)
+        .map(parse_id)
         .collect::<Result<_, Usage>>()?;
     let config = connect::admin_config(session, options, None)?;
     runtime()?.block_on(async {
@@ -92,24 +92,27 @@ fn execute(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         let _printing = session.report_lost_brokers(admin.cluster());
         let registered = RegisteredBrokers::fetch(&admin).await?;
         let running = registered.running();
-        let unknown: BTreeSet<i32> = wanted.difference(&running).copied().collect_set();
+        let not_running: BTreeSet<i32> = wanted.difference(&running).copied().collect_set();
 
-        if !unknown.is_empty() && session.compat() {
-            let unknown = join_ids(&unknown);
+        if !not_running.is_empty() && session.compat() {
+            let not_running = join_ids(&not_running);
             let known = join_ids(&running);
             let text = format!(
-                "The given brokers do not exist from --broker-list: {unknown}. Current existent \
-                 brokers: {known}"
+                "The given brokers do not exist from --broker-list: {not_running}. Current \
+                 existent brokers: {known}"
             );
             return Err(Failure::new(format!("ERROR: {text}")).into());
         }
 
         // An offline broker is fatal only if it is the only one requested.
-        unknown
+        not_running
             .iter()
             .filter(|id| !registered.is_down(**id) || wanted.len() == 1)
             .try_for_each(|id| registered.check(*id))?;
-        for failure in unknown.iter().filter_map(|id| registered.check(*id).err()) {
+        for failure in not_running
+            .iter()
+            .filter_map(|id| registered.check(*id).err())
+        {
             session.report(&failure.into());
         }
 
@@ -138,7 +141,7 @@ fn execute(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             )
             .await;
         let (brokers, mut exit) = collect_results(session, results)?;
-        if !unknown.is_empty() {
+        if !not_running.is_empty() {
             exit = Exit::FAILURE;
         }
 

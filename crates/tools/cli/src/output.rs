@@ -233,11 +233,11 @@ impl Table {
             })
             .collect();
 
-        let natural = |at: usize, short: bool| {
+        let natural_width = |at: usize, short: bool| {
             content_widths[at].max(self.columns[at].heading(short).width())
         };
-        let readable = |at: usize, short: bool| {
-            let width = natural(at, short);
+        let readable_width = |at: usize, short: bool| {
+            let width = natural_width(at, short);
             if self.columns[at].numeric || self.columns[at].cut == Elide::Middle {
                 width
             } else {
@@ -252,7 +252,7 @@ impl Table {
 
         let mut shown: Vec<usize> = (0..self.columns.len()).collect();
         let mut short = false;
-        while !fits(&mut shown.iter().map(|&at| readable(at, short))) {
+        while !fits(&mut shown.iter().map(|&at| readable_width(at, short))) {
             if let Some(last) = shown.iter().rposition(|&at| self.columns[at].optional) {
                 shown.remove(last);
             } else if !short {
@@ -264,7 +264,7 @@ impl Table {
 
         let mut columns: Vec<(usize, usize)> = shown
             .into_iter()
-            .map(|at| (at, natural(at, short)))
+            .map(|at| (at, natural_width(at, short)))
             .collect();
 
         // Each step names the columns that may shrink, by how they are elided, and their minimum.
@@ -278,10 +278,10 @@ impl Table {
         for (cuts, narrowest) in steps {
             let may_shrink = |column: &Column| !column.numeric && cuts.contains(&column.cut);
             while !fits(&mut columns.iter().map(|&(_, width)| width)) {
-                let texts = columns
+                let shrinkable = columns
                     .iter_mut()
                     .filter(|(at, width)| may_shrink(&self.columns[*at]) && *width > narrowest);
-                match texts.max_by_key(|(_, width)| *width) {
+                match shrinkable.max_by_key(|(_, width)| *width) {
                     Some((_, width)) => *width -= 1,
                     None => break,
                 }

@@ -82,10 +82,10 @@ pub(super) fn entries(options: &Options) -> anyhow::Result<AclsByResource> {
     let producer = options.has("producer");
     let consumer = options.has("consumer");
     if !producer && !consumer {
-        let of_each = build_entries(options, &parse_operations(options)?)?;
+        let per_resource = build_entries(options, &parse_operations(options)?)?;
         let entries = required_resources(options)?
             .into_iter()
-            .map(|resource| (resource, of_each.clone()))
+            .map(|resource| (resource, per_resource.clone()))
             .collect_map();
         validate(options, &entries)?;
         return Ok(entries);

@@ -129,10 +129,12 @@ fn execute(session: &mut Session, options: &Options, action: Action) -> anyhow::
         Action::Remove => {
             let entries = entries::entries(options)?;
             let force = options.has("force");
-            let has_own_flags =
+            let uses_non_kafka_options =
                 options.has("dry-run") || options.has("yes") || session.format() != Format::Plain;
             let asks_as_kafka = session.compat()
-                || (session.is_script_on_terminal() && session.has_console() && !has_own_flags);
+                || (session.is_script_on_terminal()
+                    && session.has_console()
+                    && !uses_non_kafka_options);
             connect::with_admin(session, options, "deleteAcls", async |session, admin| {
                 match asks_as_kafka {
                     true => remove_as_kafka(session, admin, &entries, force).await,
@@ -364,7 +366,7 @@ async fn list(
         );
     }
 
-    let of = |principal: &str| {
+    let acls_of = |principal: &str| {
         group_by_resource(
             bindings
                 .iter()
@@ -398,7 +400,7 @@ async fn list(
         Format::Plain => {
             for principal in principals {
                 writeln!(session.out, "ACLs for principal `{principal}`")?;
-                print_resources(&mut session.out, &of(principal))?;
+                print_resources(&mut session.out, &acls_of(principal))?;
             }
         }
     }
@@ -406,6 +408,7 @@ async fn list(
     Ok(Exit::SUCCESS)
 }
 
+/// Creates the entries that do not exist yet, and waits for the brokers to apply them.
 async fn add(
     session: &mut Session,
     admin: &Admin,
@@ -500,6 +503,7 @@ fn removal_filters(entries: &AclsByResource) -> BTreeMap<&ResourcePattern, Vec<A
         .collect_map()
 }
 
+/// Removes the matching entries after a single confirmation, which `force` skips.
 async fn remove(
     session: &mut Session,
     admin: &Admin,

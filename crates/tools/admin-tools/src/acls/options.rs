@@ -225,9 +225,9 @@ pub(super) fn parse_action(session: &Session, options: &Options) -> Result<Actio
     }
 
     if options.has("principal") && !matches!(action, Action::List | Action::Explain) {
-        let meant = "; to add or remove use --allow-principal or --deny-principal";
-        let kafkas = "The --principal option is only available if --list is set";
-        return Err(options.mistake(kafkas, format!("{kafkas}{meant}")));
+        let advice = "; to add or remove use --allow-principal or --deny-principal";
+        let kafka_message = "The --principal option is only available if --list is set";
+        return Err(options.mistake(kafka_message, format!("{kafka_message}{advice}")));
     }
 
     if options.has("producer") && !options.has("topic") {
@@ -240,9 +240,11 @@ pub(super) fn parse_action(session: &Session, options: &Options) -> Result<Actio
         ));
     }
 
-    let odd =
+    let has_producer_only_resource =
         !options.has("producer") && (options.has("cluster") || options.has("transactional-id"));
-    if options.has("consumer") && (!options.has("topic") || !options.has("group") || odd) {
+    if options.has("consumer")
+        && (!options.has("topic") || !options.has("group") || has_producer_only_resource)
+    {
         return Err(Usage::new(
             "With --consumer you must specify a --topic and a --group and no --cluster or \
              --transactional-id option should be specified.",
@@ -255,11 +257,12 @@ pub(super) fn parse_action(session: &Session, options: &Options) -> Result<Actio
         && !options.has("deny-principal")
     {
         // Without a principal, Kafka's tool ignores these flags and also removes the DENY entries.
-        let is_all = options
+        let is_every_operation = options
             .values("operation")
             .iter()
             .all(|name| name.eq_ignore_ascii_case("all"));
-        let narrows = |name: &&str| options.has(name) && !(*name == "operation" && is_all);
+        let narrows =
+            |name: &&str| options.has(name) && !(*name == "operation" && is_every_operation);
 
         if let Some(name) = [
             "operation",

@@ -132,6 +132,7 @@ fn format_with_advice(problem: &Value) -> String {
     }
 }
 
+/// Prints the last ended, the running and the next planned moves, then problems and notes.
 fn print_details(session: &mut Session, status: &Value) -> anyhow::Result<()> {
     let ended = json_array(status, "ended");
     let planned = json_array(status, "planned");
@@ -155,16 +156,16 @@ fn print_details(session: &mut Session, status: &Value) -> anyhow::Result<()> {
     }
 
     let mut lines = Vec::new();
-    for one in moves
+    for entry in moves
         .into_iter()
         .flatten()
-        .filter(|one| one["problem"].is_string())
+        .filter(|entry| entry["problem"].is_string())
     {
         lines.push(format!(
             "{}-{}: {}.",
-            json_text(&one["topic"]),
-            one["partition"],
-            json_text(&one["problem"])
+            json_text(&entry["topic"]),
+            entry["partition"],
+            json_text(&entry["problem"])
         ));
     }
 
@@ -201,8 +202,8 @@ fn moves_table<'a>(moves: impl Iterator<Item = &'a Value>) -> Table {
         text("REASON"),
     ]);
 
-    for one in moves {
-        let with_directory = |id: &Value| match json_array(one, "logDirs")
+    for entry in moves {
+        let with_directory = |id: &Value| match json_array(entry, "logDirs")
             .iter()
             .find(|directory| directory["nodeId"] == *id)
         {
@@ -211,32 +212,32 @@ fn moves_table<'a>(moves: impl Iterator<Item = &'a Value>) -> Table {
         };
 
         let bytes = |name: &str| {
-            one[name]
+            entry[name]
                 .as_u64()
                 .map_or_else(|| "-".to_owned(), |bytes| HumanBytes(bytes).to_string())
         };
 
         let cells = [
-            json_text(&one["topic"]),
-            one["partition"].to_string(),
-            json_array(one, "replicas")
+            json_text(&entry["topic"]),
+            entry["partition"].to_string(),
+            json_array(entry, "replicas")
                 .iter()
                 .map(Value::to_string)
                 .collect::<Vec<_>>()
                 .join(","),
-            json_array(one, "newReplicas")
+            json_array(entry, "newReplicas")
                 .iter()
                 .map(with_directory)
                 .collect::<Vec<_>>()
                 .join(","),
-            json_text(&one["state"]),
+            json_text(&entry["state"]),
             bytes("copiedBytes"),
             bytes("bytes"),
-            one["elapsedMs"].as_u64().map_or_else(
+            entry["elapsedMs"].as_u64().map_or_else(
                 || "-".to_owned(),
                 |ms| format!("{:#}", HumanDuration(Duration::from_millis(ms))),
             ),
-            json_text(&one["message"]),
+            json_text(&entry["message"]),
         ];
         table.row(cells.map(TableCell::from));
     }

@@ -346,6 +346,7 @@ fn write_all(
 
     for (id, host) in earlier.nodes() {
         let folder = node_folder(dir, host);
+        // A removed host leaves an empty name, so that the others keep their node ids.
         if plan.hosts[id - 1].is_empty() && folder.exists() {
             fs::remove_dir_all(&folder).with_context(|| folder.display().to_string())?;
         }
@@ -356,29 +357,34 @@ fn write_all(
         let mut contents = Vec::new();
         for (name, text) in files {
             let path = folder.join(name);
-            let beside = format!("{name}.new");
-            if fs::read(&path).is_ok_and(|found| !plan.generated.contains(&content_hash(&found))) {
-                let renamed = |text: &str| text.replace(&earlier.cluster_id, &plan.cluster_id);
-                let own = fs::read_to_string(&path).ok().map(|text| renamed(&text));
-                let updated = match (own, earlier_properties.get(&path)) {
-                    (Some(own), Some(before)) => {
-                        let before = renamed(before);
-                        warn_of_conflicts(session, &path, &own, &before, &text);
-                        Some(apply_changes(&own, &before, &text))
+            let new_name = format!("{name}.new");
+            let is_edited =
+                fs::read(&path).is_ok_and(|found| !plan.generated.contains(&content_hash(&found)));
+            if is_edited {
+                let with_new_cluster_id =
+                    |text: &str| text.replace(&earlier.cluster_id, &plan.cluster_id);
+                let current = fs::read_to_string(&path)
+                    .ok()
+                    .map(|text| with_new_cluster_id(&text));
+                let updated = match (current, earlier_properties.get(&path)) {
+                    (Some(current), Some(before)) => {
+                        let before = with_new_cluster_id(before);
+                        warn_of_conflicts(session, &path, &current, &before, &text);
+                        Some(apply_changes(&current, &before, &text))
                     }
-                    (own, _) => {
+                    (current, _) => {
                         let file = path.display();
                         session.warn(format_args!(
                             "kept your edits of {file}; the generated version is {file}.new"
                         ));
-                        own
+                        current
                     }
                 };
                 contents.extend(updated.map(|text| (name.to_owned(), text)));
                 edited.push(path);
-                contents.push((beside, text));
+                contents.push((new_name, text));
             } else {
-                let _ = fs::remove_file(folder.join(beside));
+                let _ = fs::remove_file(folder.join(new_name));
                 contents.push((name.to_owned(), text));
             }
         }

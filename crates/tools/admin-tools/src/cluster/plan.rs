@@ -95,6 +95,7 @@ pub(super) async fn plan(
 
     let cordons = plan_cordons(session, admin, request, &mut disks).await?;
     let mut summary = plan_moves(request, &disks, &under_way, &placements)?;
+    // Ongoing moves come first.
     summary
         .moves
         .shared_sort_by_key(|planned| !under_way.contains_key(&planned.partition));
@@ -110,6 +111,8 @@ pub(super) async fn plan(
     })
 }
 
+/// Fails if a broker is not eligible, a leaving broker holds a topic that is not listed, or an
+/// unrelated reassignment is running.
 fn check_preconditions(
     request: &ResizeRequest,
     registered: &RegisteredBrokers,
@@ -145,7 +148,7 @@ fn check_preconditions(
         }
     }
 
-    let is_own = |reassignment: &PartitionReassignment| {
+    let involves_requested_broker = |reassignment: &PartitionReassignment| {
         reassignment
             .adding_replicas
             .iter()
@@ -155,7 +158,7 @@ fn check_preconditions(
 
     match under_way
         .iter()
-        .find(|(_, reassignment)| !is_own(reassignment))
+        .find(|(_, reassignment)| !involves_requested_broker(reassignment))
     {
         Some((partition, _)) => Err(Failure::new(format!(
             "{partition} is already being reassigned"
@@ -258,6 +261,7 @@ async fn plan_cordons(
                 }
                 cordons.push(id);
             }
+            // All its directories are cordoned already.
             (_, Some(_)) => {}
         }
     }
@@ -288,8 +292,8 @@ fn plan_moves(
 
     // For an ongoing reassignment, plan from its target replicas but copy from its original ones.
     let mut current = Assignment::new();
-    let mut chosen = Assignment::new();
-    let mut others = Assignment::new();
+    let mut movable = Assignment::new();
+    let mut fixed = Assignment::new();
     for placement in placements {
         let (from, mut to) = match under_way.get(&placement.partition) {
             Some(reassignment) => (
@@ -311,14 +315,14 @@ fn plan_moves(
         } else {
             must_leave(&to)
         };
-        let planned = if may_move { &mut chosen } else { &mut others };
+        let planned = if may_move { &mut movable } else { &mut fixed };
         planned.insert(placement.partition.clone(), to);
         current.insert(placement.partition.clone(), from);
     }
 
     let mut proposed = spread(
-        &chosen,
-        &others,
+        &movable,
+        &fixed,
         &disks.sizes,
         &brokers,
         PlacementGoal {
@@ -326,7 +330,7 @@ fn plan_moves(
             is_even: is_adding,
         },
     )?;
-    proposed.append(&mut others);
+    proposed.append(&mut fixed);
 
     // Include ongoing reassignments explicitly, or a reverted move would look like a no-op.
     for (partition, reassignment) in under_way {

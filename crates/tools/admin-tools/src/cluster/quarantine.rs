@@ -116,6 +116,7 @@ async fn list(
     };
     report::add_field(&mut request.unknown_tagged_fields, &Value::Null);
 
+    // Stays `None` unless some broker supports the request.
     let mut all: Option<Vec<_>> = None;
     for id in running_brokers(admin, ids).await? {
         let response = admin.cluster().send_to(id, &request).await?;

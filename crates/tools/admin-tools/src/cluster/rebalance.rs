@@ -158,33 +158,37 @@ async fn run_once(
     session: &mut Session,
     admin: &Admin,
     request: &Request,
-    mut survey: StateCollector,
+    mut collector: StateCollector,
     throttles: Throttles,
 ) -> anyhow::Result<Exit> {
     let cluster = session
         .with_progress(
             "Measuring sizes and traffic",
-            survey.first_snapshot(admin, &throttles),
+            collector.first_snapshot(admin, &throttles),
         )
         .await?;
 
     // The throttle markers of an offline broker remain even after a completed run.
-    let resumes = throttles
+    let resumes_earlier_run = throttles
         .brokers()
         .into_iter()
         .any(|id| cluster.is_running(id));
-    let (balancer, plan) =
-        Balancer::with_one_off_plan(survey.now(), &cluster, request.is_leaders_only, resumes);
+    let (balancer, plan) = Balancer::with_one_off_plan(
+        collector.now(),
+        &cluster,
+        request.is_leaders_only,
+        resumes_earlier_run,
+    );
     let cost = show::estimate_cost(&plan, &cluster, request.throttle);
     drop(cluster);
     if request.is_dry_run {
-        show::preview(session, &plan, &cost, resumes)?;
+        show::preview(session, &plan, &cost, resumes_earlier_run)?;
         return Ok(Exit::SUCCESS);
     }
 
     show::print_plan(session, &plan, &cost)?;
-    let mut rounds = BalancerLoop::new(survey, balancer, throttles, plan.moves.len());
-    if resumes || !plan.moves.is_empty() {
+    let mut rounds = BalancerLoop::new(collector, balancer, throttles, plan.moves.len());
+    if resumes_earlier_run || !plan.moves.is_empty() {
         let question = if plan.moves.is_empty() {
             "Remove the throttles of an earlier run?"
         } else {

@@ -286,35 +286,35 @@ async fn finish_moves(session: &mut Session, admin: &Admin, moves: &[Move]) -> a
         .map(|planned| planned.partition.topic.clone())
         .collect_set();
     let topics: Vec<String> = topics.into_iter().collect();
-    let end = Instant::now() + PROPAGATION_TIMEOUT;
+    let deadline = Instant::now() + PROPAGATION_TIMEOUT;
 
     loop {
         let described = admin.describe_topics(&topics).await;
 
         // Ignore topics that were deleted during the move.
-        let astray = moves.iter().find_map(|planned| {
+        let mismatch = moves.iter().find_map(|planned| {
             let partitions = &described
                 .get(&planned.partition.topic)?
                 .as_ref()
                 .ok()?
                 .partitions;
-            let now = &partitions
+            let replicas = &partitions
                 .get(usize::try_from(planned.partition.partition).ok()?)?
                 .replicas;
 
-            (*now != planned.to).then(|| {
+            (*replicas != planned.to).then(|| {
                 format!(
                     "{} is on {} and not on {}",
                     planned.partition,
-                    format_ids(now),
+                    format_ids(replicas),
                     format_ids(&planned.to)
                 )
             })
         });
 
-        match astray {
+        match mismatch {
             None => break,
-            Some(text) if Instant::now() >= end => {
+            Some(text) if Instant::now() >= deadline => {
                 return Err(
                     Failure::new(format!("{text}, so its move was cancelled or changed"))
                         .advise(RESUME_HINT)
@@ -374,7 +374,7 @@ async fn check_empty(admin: &Admin, brokers: &[i32]) -> anyhow::Result<()> {
 /// Waits for the drained brokers to stop, then unregisters them. A broker unregistered while
 /// running would keep serving stale metadata.
 async fn unregister(session: &mut Session, admin: &Admin, brokers: &[i32]) -> anyhow::Result<()> {
-    let mut told = BTreeSet::new();
+    let mut announced = BTreeSet::new();
     loop {
         let running = RegisteredBrokers::fetch(admin).await?.running();
         let awaited: Vec<i32> = brokers
@@ -386,7 +386,7 @@ async fn unregister(session: &mut Session, admin: &Admin, brokers: &[i32]) -> an
             break;
         }
 
-        for id in awaited.into_iter().filter(|id| told.insert(*id)) {
+        for id in awaited.into_iter().filter(|id| announced.insert(*id)) {
             session.warn(format_args!(
                 "broker {id} is empty; stop it now, and this command unregisters it"
             ));
@@ -396,14 +396,14 @@ async fn unregister(session: &mut Session, admin: &Admin, brokers: &[i32]) -> an
 
     check_empty(admin, brokers).await?;
     for id in brokers {
-        let end = Instant::now() + PROPAGATION_TIMEOUT;
+        let deadline = Instant::now() + PROPAGATION_TIMEOUT;
         let mut outcome = admin.unregister_broker(*id).await;
 
         // The stopping node may still be the active controller, and refuse to unregister itself.
         while outcome
             .as_ref()
             .is_err_and(|error| error.is(ErrorCode::InvalidRequest))
-            && Instant::now() < end
+            && Instant::now() < deadline
         {
             sleep(RETRY_DELAY).await;
             outcome = admin.unregister_broker(*id).await;

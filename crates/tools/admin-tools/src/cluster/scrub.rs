@@ -57,6 +57,7 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, ids: &[i32]) -> an
                 .unknown_tagged_fields,
         ) {
             Some(report) => drop(before.insert(id, report)),
+            // A broker that reports on scrubs supports them, so it has rejected this request.
             None if fetch_report(admin, id).await?.is_some() => {
                 return Err(rejection_error(id).into());
             }

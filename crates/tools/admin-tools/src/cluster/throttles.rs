@@ -214,6 +214,7 @@ impl Throttles {
         admin: &Admin,
         rates: BTreeSet<(i32, ThrottleSide)>,
     ) -> Result<(), ClientError> {
+        // Once a deletion has propagated, a value that is still seen was set by someone else.
         for (key, _) in self
             .deleted_at
             .extract_if(.., |_, at| at.elapsed() > PROPAGATION_TIMEOUT)
@@ -221,7 +222,7 @@ impl Throttles {
             self.own_values.remove(&key);
         }
 
-        let marked = self.own_rates();
+        let marked_as_own = self.own_rates();
         let names = SIDES.map(|side| side.rate.to_owned());
         let brokers: Vec<ConfigResource> = rates
             .iter()
@@ -262,7 +263,7 @@ impl Throttles {
                 continue;
             };
 
-            if marked.contains(&key) {
+            if marked_as_own.contains(&key) {
                 self.own_values
                     .entry(key)
                     .or_insert_with(|| BTreeSet::from([value.clone()]));
@@ -353,7 +354,7 @@ impl Throttles {
         };
 
         let running = RegisteredBrokers::fetch(admin).await?.running();
-        let mut new = ReplicaLists::new();
+        let mut new_entries = ReplicaLists::new();
         for (partition, id, side) in replicas_to_throttle(moves, shifts)
             .into_iter()
             .filter(|(_, id, _)| running.contains(id))
@@ -363,13 +364,14 @@ impl Throttles {
             } else {
                 side.mark
             };
-            new.entry((partition.topic.clone(), side.replicas))
+            new_entries
+                .entry((partition.topic.clone(), side.replicas))
                 .or_default()
                 .insert(format!("{}{}:{mark}{id}", self.owner, partition.partition));
         }
 
-        let mut topics = Changes::new();
-        for ((topic, list), entries) in new {
+        let mut topic_changes = Changes::new();
+        for ((topic, list), entries) in new_entries {
             // Brokers skip appended entries that are already in the list.
             let value = entries
                 .iter()
@@ -377,7 +379,7 @@ impl Throttles {
                 .collect::<Vec<_>>()
                 .join(",");
             add_change(
-                &mut topics,
+                &mut topic_changes,
                 ConfigResource::topic(&topic),
                 list,
                 AlterConfigOpType::Append,
@@ -386,7 +388,7 @@ impl Throttles {
             self.own.entry((topic, list)).or_default().extend(entries);
         }
 
-        for (topic, result) in admin.incremental_alter_configs(&topics, false).await {
+        for (topic, result) in admin.incremental_alter_configs(&topic_changes, false).await {
             let Some(error) = result
                 .err()
                 .filter(|error| !error.is(ErrorCode::UnknownTopicOrPartition))
@@ -394,10 +396,10 @@ impl Throttles {
                 continue;
             };
 
-            if self.owner != REBALANCE_MARK
-                || !(error.is(ErrorCode::TopicAuthorizationFailed)
-                    || error.is(ErrorCode::PolicyViolation))
-            {
+            let is_refused = error.is(ErrorCode::TopicAuthorizationFailed)
+                || error.is(ErrorCode::PolicyViolation);
+            let can_skip_topic = self.owner == REBALANCE_MARK && is_refused;
+            if !can_skip_topic {
                 return Err(error);
             }
 
@@ -405,7 +407,7 @@ impl Throttles {
             refusals.insert(topic.name, error);
         }
 
-        let mut brokers = Changes::new();
+        let mut broker_changes = Changes::new();
         let mut rates = self.own_rates();
         rates.retain(|key| {
             running.contains(&key.0)
@@ -415,7 +417,7 @@ impl Throttles {
 
         for &(id, side) in &rates {
             add_change(
-                &mut brokers,
+                &mut broker_changes,
                 broker_resource(id),
                 side.rate,
                 AlterConfigOpType::Set,
@@ -428,7 +430,7 @@ impl Throttles {
                 .insert(rate.to_string());
         }
 
-        alter(admin, &brokers).await?;
+        alter(admin, &broker_changes).await?;
         self.written.append(&mut rates);
         Ok(refusals)
     }
@@ -471,6 +473,8 @@ impl Throttles {
         self.clear_except(session, admin, &[], kept).await
     }
 
+    /// Removes this command's throttles, except the entries in `kept` and the rates that they mark.
+    /// `leaving` lists the brokers that will not come back.
     async fn clear_except(
         &mut self,
         session: &mut Session,
@@ -495,7 +499,7 @@ impl Throttles {
         }
 
         self.warned_offline.retain(|id| registered.is_down(*id));
-        let mut waiting: BTreeSet<(i32, ThrottleSide)> = rates
+        let mut offline_rates: BTreeSet<(i32, ThrottleSide)> = rates
             .iter()
             .copied()
             .filter(|(id, _)| registered.is_down(*id))
@@ -503,10 +507,10 @@ impl Throttles {
         rates.retain(|(id, _)| running.contains(id));
         self.read_rates(session, admin, rates.clone()).await?;
 
-        let mut brokers = Changes::new();
+        let mut broker_changes = Changes::new();
         for (id, side) in rates.difference(&self.foreign_rates) {
             add_change(
-                &mut brokers,
+                &mut broker_changes,
                 broker_resource(*id),
                 side.rate,
                 AlterConfigOpType::Delete,
@@ -515,11 +519,11 @@ impl Throttles {
         }
 
         self.written.retain(|rate| !rates.contains(rate));
-        alter(admin, &brokers).await?;
+        alter(admin, &broker_changes).await?;
         self.deleted_at
             .extend(rates.iter().map(|rate| (*rate, Instant::now())));
 
-        for id in waiting
+        for id in offline_rates
             .iter()
             .map(|(id, _)| *id)
             .filter(|id| self.warned_offline.insert(*id))
@@ -533,10 +537,11 @@ impl Throttles {
             }));
         }
 
-        waiting.retain(|(id, _)| !leaving.contains(id));
+        // Keep one marker for each rate of an offline broker, so that a later run finds it.
+        offline_rates.retain(|(id, _)| !leaving.contains(id));
         for (key, entries) in &self.own {
             for entry in entries.iter().filter(|entry| {
-                parse_rate_marker(key.1, entry).is_some_and(|rate| waiting.remove(&rate))
+                parse_rate_marker(key.1, entry).is_some_and(|rate| offline_rates.remove(&rate))
             }) {
                 kept.entry(key.clone()).or_default().insert(entry.clone());
             }
@@ -548,7 +553,7 @@ impl Throttles {
             .filter(|(key, entries)| kept.get(*key) != Some(*entries))
             .collect();
 
-        let now = fetch_replica_lists(
+        let current_lists = fetch_replica_lists(
             admin,
             changed
                 .iter()
@@ -557,35 +562,43 @@ impl Throttles {
         )
         .await?;
 
-        let mut topics = Changes::new();
+        let mut topic_changes = Changes::new();
         for (key, entries) in changed {
-            let topic = ConfigResource::topic(&key.0);
-            let stay = kept.get(key);
-            if stay.is_none()
-                && now
+            let (topic_name, list) = key;
+            let topic = ConfigResource::topic(topic_name);
+            let kept_entries = kept.get(key);
+            // Delete the whole config only if it holds nobody else's entries.
+            if kept_entries.is_none()
+                && current_lists
                     .get(key)
                     .into_iter()
                     .flatten()
                     .all(|entry| has_marker(self.owner, entry))
             {
-                add_change(&mut topics, topic, key.1, AlterConfigOpType::Delete, None);
+                add_change(
+                    &mut topic_changes,
+                    topic,
+                    list,
+                    AlterConfigOpType::Delete,
+                    None,
+                );
             } else {
-                let gone: Vec<&str> = entries
+                let removed: Vec<&str> = entries
                     .iter()
-                    .filter(|entry| stay.is_none_or(|stay| !stay.contains(*entry)))
+                    .filter(|entry| kept_entries.is_none_or(|kept| !kept.contains(*entry)))
                     .map(String::as_str)
                     .collect();
                 add_change(
-                    &mut topics,
+                    &mut topic_changes,
                     topic,
-                    key.1,
+                    list,
                     AlterConfigOpType::Subtract,
-                    Some(gone.join(",")),
+                    Some(removed.join(",")),
                 );
             }
         }
 
-        alter(admin, &topics).await?;
+        alter(admin, &topic_changes).await?;
         self.own = kept;
         Ok(())
     }

@@ -145,6 +145,7 @@ pub(super) async fn alter(
         }
 
         let shown = session.shown(name);
+        // `before` has entries only in a dry run.
         let text = match before.remove(resource) {
             Some(before) => format!(
                 "{}{}",
@@ -203,11 +204,11 @@ async fn check_names(
     name: &str,
     changes: &Changes,
 ) -> anyhow::Result<()> {
-    let mut slips = changes
+    let mut typos = changes
         .names()
         .filter_map(|name| known::suggest_name(type_, name).map(|near| (name, near)))
         .peekable();
-    let (Some(resource_type), Some(_)) = (type_.resource_type(), slips.peek()) else {
+    let (Some(resource_type), Some(_)) = (type_.resource_type(), typos.peek()) else {
         return Ok(());
     };
 
@@ -222,7 +223,7 @@ async fn check_names(
         return Ok(());
     };
 
-    for (name, near) in slips.filter(|(name, _)| !entries.iter().any(|entry| entry.name == **name))
+    for (name, near) in typos.filter(|(name, _)| !entries.iter().any(|entry| entry.name == **name))
     {
         if resource_type != ConfigResourceType::Broker {
             let failure = Failure::new(format!("Unknown {} config name: {name}", type_.singular()));

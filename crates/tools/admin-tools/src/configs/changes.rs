@@ -94,16 +94,16 @@ impl Changes {
             .chain(changes.subtracted.keys());
 
         // Differs: Kafka's tool rejects colons, but ottla's logger names contain them.
-        let signs = if type_ == EntityType::BrokerLoggers {
+        let allowed_punctuation = if type_ == EntityType::BrokerLoggers {
             "$._-:"
         } else {
             "$._-"
         };
 
         if let Some(name) = names.into_iter().find(|name| {
-            !name
-                .chars()
-                .all(|character| character.is_ascii_alphanumeric() || signs.contains(character))
+            !name.chars().all(|character| {
+                character.is_ascii_alphanumeric() || allowed_punctuation.contains(character)
+            })
         }) {
             return Err(
                 Failure::new(format!("Invalid character found for config key: {name}")).into(),

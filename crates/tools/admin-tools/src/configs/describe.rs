@@ -162,6 +162,7 @@ async fn selected_entities(
             .await?;
         let mut chosen: Vec<String> = match listing {
             Some(names) => names.into_iter().collect(),
+            // Only groups can lack a full listing. Fall back to the groups that exist.
             None => admin
                 .list_groups(&ListGroupsFilter::default())
                 .await?
@@ -173,6 +174,7 @@ async fn selected_entities(
 
         if is_of_brokers {
             chosen.shared_sort_by_key(|id| id.parse::<i32>().ok());
+            // The empty name stands for the default entity.
             chosen.push(String::new());
         }
         return Ok((chosen, Exit::SUCCESS));
@@ -185,8 +187,8 @@ async fn selected_entities(
             .try_for_each(|name| topic_name::validate(name).map_err(Failure::new))?;
     }
 
-    let any_will_do = request.all && (session.compat() || type_ == EntityType::Groups);
-    let known = if any_will_do {
+    let skips_existence_check = request.all && (session.compat() || type_ == EntityType::Groups);
+    let known = if skips_existence_check {
         None
     } else {
         session
@@ -204,7 +206,7 @@ async fn selected_entities(
         let may_be_hidden = type_ == EntityType::Topics && !session.compat();
         if name.is_empty()
             || known.contains(*name)
-            || may_be_hidden && select::is_hidden(admin, name).await
+            || (may_be_hidden && select::is_hidden(admin, name).await)
         {
             chosen.push((*name).clone());
             continue;
@@ -243,11 +245,11 @@ pub(super) async fn describe(
         .iter()
         .map(|name| ConfigResource::new(resource_type, name))
         .collect();
-    let explained = session.format() != Format::Plain;
+    let includes_documentation = session.format() != Format::Plain;
     let mut described = session
         .with_progress(
             "Describing configs",
-            admin.describe_configs(&resources, None, true, explained),
+            admin.describe_configs(&resources, None, true, includes_documentation),
         )
         .await;
     let mut documents = Vec::new();
@@ -257,7 +259,7 @@ pub(super) async fn describe(
         text("FROM"),
         text("DEFAULT").whole(),
     ];
-    let mut meanings = DescriptionTable::new(columns, session.width());
+    let mut table = DescriptionTable::new(columns, session.width());
 
     for (at, resource) in resources.iter().enumerate() {
         let name = &resource.name;
@@ -280,8 +282,8 @@ pub(super) async fn describe(
             }
         })?;
 
-        let own = override_source(type_, name).filter(|_| !request.all);
-        entries.retain(|entry| own.is_none_or(|own| entry.source == own));
+        let wanted_source = override_source(type_, name).filter(|_| !request.all);
+        entries.retain(|entry| wanted_source.is_none_or(|source| entry.source == source));
         entries.shared_sort_by(|a, b| a.name.cmp(&b.name));
 
         match session.format() {
@@ -290,18 +292,18 @@ pub(super) async fn describe(
                 .try_for_each(|entry| writeln!(session.out, "{}", format_entry(entry)))?,
             Format::Json => documents.push(configs_json(type_, name, &entries)),
             Format::Table => {
-                let whose = if name.is_empty() {
+                let title = if name.is_empty() {
                     format!("Defaults of {}", type_.name())
                 } else {
                     format!("{} {name}", type_.key())
                 };
                 let gap = if at > 0 { "\n" } else { "" };
-                let whose = paint(&printable(&whose), Tone::Strong, session.color());
+                let title = paint(&printable(&title), Tone::Strong, session.color());
 
                 if entries.is_empty() {
                     writeln!(
                         session.out,
-                        "{gap}{whose}: nothing is set{}",
+                        "{gap}{title}: nothing is set{}",
                         if request.all {
                             ""
                         } else {
@@ -311,11 +313,11 @@ pub(super) async fn describe(
                     continue;
                 }
 
-                writeln!(session.out, "{gap}{whose}")?;
-                meanings.rows = entries.iter().map(|entry| row(type_, entry)).collect();
+                writeln!(session.out, "{gap}{title}")?;
+                table.rows = entries.iter().map(|entry| row(type_, entry)).collect();
                 session
                     .out
-                    .write_all(meanings.render(session.color()).as_bytes())?;
+                    .write_all(table.render(session.color()).as_bytes())?;
             }
         }
     }

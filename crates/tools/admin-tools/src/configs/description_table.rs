@@ -38,22 +38,23 @@ impl DescriptionTable {
             cells.max(self.columns[at].heading(false).width())
         };
 
-        let others: usize = (0..self.columns.len())
+        let other_columns_width: usize = (0..self.columns.len())
             .map(|at| widest(at) + COLUMN_GAP)
             .sum();
         let room = self.width.map_or(MAX_WIDTH, |width| {
-            width.saturating_sub(others).min(MAX_WIDTH)
+            width.saturating_sub(other_columns_width).min(MAX_WIDTH)
         });
-        let explains = room >= MIN_WIDTH && self.rows.iter().any(|row| !row.meaning.is_empty());
+        let has_meaning_column =
+            room >= MIN_WIDTH && self.rows.iter().any(|row| !row.meaning.is_empty());
         let mut columns = self.columns.clone();
-        if explains {
+        if has_meaning_column {
             columns.push(text("MEANING"));
         }
 
         let mut table = Table::new(columns);
         for row in &self.rows {
             let mut cells = row.cells.clone();
-            if !explains {
+            if !has_meaning_column {
                 table.row(cells);
                 if !row.meaning.is_empty() {
                     table.note(&row.meaning);

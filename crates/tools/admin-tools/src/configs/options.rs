@@ -175,10 +175,10 @@ impl Request {
             ],
         )?;
 
-        let typed = parse_entity_types(session, options)?;
+        let type_args = parse_entity_types(session, options)?;
         check_connection(session, options)?;
 
-        let known = |text: &String| {
+        let parse_type = |text: &String| {
             EntityType::parse(text, !session.compat()).ok_or_else(|| {
                 let kafkas = format!(
                     "Invalid entity type {text}, the entity type must be one of {} with a \
@@ -196,7 +196,7 @@ impl Request {
             })
         };
 
-        let types: Vec<EntityType> = typed.iter().map(known).collect::<Result<_, _>>()?;
+        let types: Vec<EntityType> = type_args.iter().map(parse_type).collect::<Result<_, _>>()?;
         match types[..] {
             [] => {
                 return Err(arg_error(

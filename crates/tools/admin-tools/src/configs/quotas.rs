@@ -311,7 +311,7 @@ fn check_names(session: &Session, types: &[EntityType], changes: &Changes) -> Re
 
     let takes_credentials = types == [EntityType::Users];
     let is_known =
-        |name: &str| is_user_or_client_quota(name) || takes_credentials && is_scram(name);
+        |name: &str| is_user_or_client_quota(name) || (takes_credentials && is_scram(name));
     let is_unknown = |name: &&str| !is_known(name);
     if !session.compat() {
         let mut known = USER_AND_CLIENT_QUOTAS.map(|(name, _)| name).to_vec();
@@ -490,7 +490,7 @@ async fn alter_quotas(
 
     for (at, name) in changes.deleted.iter().enumerate() {
         let is_repeated = changes.deleted[..at].contains(name);
-        if changes.set.contains_key(name) || is_repeated && session.compat() {
+        if changes.set.contains_key(name) || (is_repeated && session.compat()) {
             let failure = Failure::new(format!("{name} cannot be set and deleted at once"));
 
             // With Kafka's tool, the cluster rejects the request because of the duplicate name.
@@ -601,13 +601,13 @@ async fn alter_credentials(
     }
 
     // Brokers accept only one credential change per user per request, except under `--secure`.
-    let at_once = if session.compat() || has_single_store {
+    let per_request = if session.compat() || has_single_store {
         alterations.len()
     } else {
         1
     };
 
-    for alterations in alterations.chunks(at_once.max(1)) {
+    for alterations in alterations.chunks(per_request.max(1)) {
         let alterations = BTreeMap::from([(user.clone(), alterations.to_vec())]);
         let altering = admin.alter_user_scram_credentials(&alterations);
         for result in session

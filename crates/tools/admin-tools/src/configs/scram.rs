@@ -129,7 +129,7 @@ pub(super) fn build_alterations(
     let file = options.value("password-file")?;
 
     // The shared password for mechanisms given without one.
-    let mut common: Option<String> = None;
+    let mut shared_password: Option<String> = None;
     for (name, value) in &changes.set {
         let Some(mechanism) = Mechanism::from_name(name) else {
             continue;
@@ -140,16 +140,16 @@ pub(super) fn build_alterations(
             parse(mechanism, value)?
         };
         let iterations = credential.iterations;
-        let fewest = mechanism.min_iterations();
+        let minimum = mechanism.min_iterations();
 
-        if iterations < fewest {
+        if iterations < minimum {
             return Err(Failure::new(format!(
-                "Iterations {iterations} is less than the minimum {fewest} required for {name}"
+                "Iterations {iterations} is less than the minimum {minimum} required for {name}"
             ))
             .into());
         }
 
-        let password = match (credential.password, &common) {
+        let password = match (credential.password, &shared_password) {
             (Some(_), _) if file.is_some() => {
                 return Err(Failure::new(
                     "the password is given twice: in --add-config and in --password-file",
@@ -166,7 +166,7 @@ pub(super) fn build_alterations(
                 let Some(password) = password else {
                     return Ok(None);
                 };
-                common.insert(password).clone()
+                shared_password.insert(password).clone()
             }
         };
 

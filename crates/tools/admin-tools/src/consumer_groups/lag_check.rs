@@ -254,9 +254,11 @@ pub(super) async fn run(
     mut limits: Option<LagLimits>,
 ) -> anyhow::Result<Exit> {
     let mut selection = GroupSelection::new(session, behavior, options, admin);
-    let are_named = options.has("group");
+    let has_named_groups = options.has("group");
     let groups = match &mut limits {
-        Some(limits) => wait_for_limits(session, admin, &mut selection, limits, are_named).await?,
+        Some(limits) => {
+            wait_for_limits(session, admin, &mut selection, limits, has_named_groups).await?
+        }
         None => {
             session
                 .with_progress("Reading offsets", selection.sample())
@@ -283,7 +285,7 @@ pub(super) async fn run(
         return Ok(Exit::SUCCESS);
     };
 
-    let violations = limits.violations(&groups, are_named, true);
+    let violations = limits.violations(&groups, has_named_groups, true);
     for violation in violations.iter().take(MAX_FAILURES_SHOWN) {
         session.warn(&violation.reason);
     }

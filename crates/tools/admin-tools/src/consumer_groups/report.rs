@@ -49,8 +49,8 @@ pub(super) fn print_offsets(
 
     // Kafka's columns count deleted records as lag, and cannot show that they were deleted.
     for group in groups {
-        let is_shown = group.is_inspected && session.format() != Format::Plain;
-        if !is_shown
+        let is_deletion_shown = group.is_inspected && session.format() != Format::Plain;
+        if !is_deletion_shown
             && !session.quiet()
             && let Some(text) = group.deleted_records_text()
         {

@@ -256,6 +256,7 @@ impl Reset<'_> {
         } else if options.has("topic") {
             named_partitions(behavior, options, admin, &options.values("topic")).await?
         } else if options.has("from-file") {
+            // The file names the partitions.
             BTreeSet::new()
         } else {
             let message = "One of the reset scopes should be defined: --all-topics, --topic.";

@@ -46,7 +46,7 @@ pub(super) async fn build_plan(
     request: &Request,
 ) -> anyhow::Result<Result<Vec<PlannedDeletion>, Exit>> {
     let (wanted, mut failures) = partitions(session, admin, request).await?;
-    let ask = |spec: OffsetSpec| {
+    let list_offsets_at = |spec: OffsetSpec| {
         let specs = wanted
             .keys()
             .map(|partition| (partition.clone(), spec))
@@ -59,26 +59,27 @@ pub(super) async fn build_plan(
     };
 
     let mut starts = session
-        .with_progress("Reading offsets", ask(OffsetSpec::Earliest))
+        .with_progress("Reading offsets", list_offsets_at(OffsetSpec::Earliest))
         .await;
-    let mut ends = ask(OffsetSpec::Latest).await;
-    let mut since = BTreeMap::new();
+    let mut ends = list_offsets_at(OffsetSpec::Latest).await;
+    let mut offsets_at_time = BTreeMap::new();
+    // A time comes only from the flags, which give all partitions the same cutoff.
     if let Some(Cutoff::Time(moment)) = wanted.values().next() {
-        since = ask(OffsetSpec::Timestamp(*moment)).await;
+        offsets_at_time = list_offsets_at(OffsetSpec::Timestamp(*moment)).await;
     }
 
     let mut rows = Vec::new();
     for (partition, before) in &wanted {
         let missing = || Err(ClientError::from(ErrorCode::UnknownServerError));
-        let taken =
+        let take_result =
             |results: &mut BTreeMap<_, _>| results.remove(partition).unwrap_or_else(missing);
-        let found = taken(&mut starts).and_then(|start| {
-            let end = taken(&mut ends)?.offset;
+        let found = take_result(&mut starts).and_then(|start| {
+            let end = take_result(&mut ends)?.offset;
             let before = match before {
                 Cutoff::Offset(END_OFFSET) => end,
                 Cutoff::Offset(offset) => *offset,
                 // If there is no record at or after the timestamp, delete up to the end offset.
-                Cutoff::Time(_) => Some(taken(&mut since)?.offset)
+                Cutoff::Time(_) => Some(take_result(&mut offsets_at_time)?.offset)
                     .filter(|offset| *offset >= 0)
                     .unwrap_or(end),
             };

@@ -229,10 +229,10 @@ pub async fn load_members_and_offsets(
 
 /// Loads committed offsets for already described groups. Returns the first error.
 pub async fn offsets(admin: &Admin, groups: &mut [GroupStatus]) -> Result<(), ClientError> {
-    let others = names(groups, |group| {
+    let non_share = names(groups, |group| {
         group.members.is_some() && group.kind != GroupType::Share
     });
-    let mut committed = offsets_of_groups(admin, &others).await;
+    let mut committed = offsets_of_groups(admin, &non_share).await;
 
     let share = names(groups, |group| {
         group.members.is_some() && group.kind == GroupType::Share

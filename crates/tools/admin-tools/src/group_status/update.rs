@@ -366,13 +366,13 @@ impl GroupStatus {
 
         // Sums over different partitions are not comparable: an offline one would look like
         // progress.
-        let known =
+        let known_offsets =
             |position: &Position| (position.committed.is_some(), position.log.end.is_some());
         if let Some(previous) = previous
             && previous
                 .positions()
-                .map(known)
-                .eq(self.positions().map(known))
+                .map(known_offsets)
+                .eq(self.positions().map(known_offsets))
         {
             self.trend = previous.trend.clone();
         }

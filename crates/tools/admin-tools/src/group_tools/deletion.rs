@@ -77,6 +77,7 @@ pub(crate) async fn run(
 }
 
 /// Deletes groups after a prompt on a terminal. Returns `None` if the user declined.
+/// `also` names, for the prompt, what is deleted with the groups.
 pub(crate) async fn delete(
     session: &mut Session,
     behavior: Behavior,

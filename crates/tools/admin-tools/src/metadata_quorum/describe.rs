@@ -71,12 +71,12 @@ pub(super) async fn replication(
 ) -> anyhow::Result<Exit> {
     let quorum = admin.describe_metadata_quorum().await?;
     let replicas = replicas(&quorum)?;
-    let end = replicas[0].1.log_end_offset;
+    let (_, leader) = replicas[0];
     let rows = replicas.iter().map(|(status, replica)| ReplicaJson {
         node_id: replica.replica_id,
         directory_id: replica.replica_directory_id.to_string(),
         log_end_offset: replica.log_end_offset,
-        lag: end - replica.log_end_offset,
+        lag: leader.log_end_offset - replica.log_end_offset,
         last_fetch_timestamp: replica.last_fetch_timestamp,
         last_caught_up_timestamp: replica.last_caught_up_timestamp,
         status: *status,

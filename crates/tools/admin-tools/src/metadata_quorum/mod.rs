@@ -156,6 +156,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             )
         }
         "add-controller" => voters::add(session, options),
+        // The remaining command is `remove-controller`.
         _ => {
             let id = options
                 .integer("controller-id", "/-i")?

@@ -140,6 +140,7 @@ impl Shell {
         shell: Option<&ShellContext<'_>>,
         out: &mut dyn Write,
     ) -> io::Result<()> {
+        // Ignore trailing empty words.
         let words = &words[..words
             .iter()
             .rposition(|word| !word.is_empty())
@@ -178,12 +179,13 @@ impl Shell {
             };
         };
 
-        if operands.len() < kind.count.0 {
+        let (min_operands, max_operands) = kind.count;
+        if operands.len() < min_operands {
             return writeln!(out, "too few arguments");
         }
 
         if let Some(extra) = operands
-            .get(kind.count.1..)
+            .get(max_operands..)
             .filter(|extra| !extra.is_empty())
         {
             return writeln!(out, "unrecognized arguments: '{}'", extra.join(" "));
@@ -400,12 +402,15 @@ fn print_columns(names: &[String], width: Option<usize>, out: &mut dyn Write) ->
             .collect()
     };
 
-    let most = width.map_or(1, |width| (width / 4).max(1));
+    let max_columns = width.map_or(1, |width| (width / 4).max(1));
     let fits = |columns: &usize| {
         let widths = widths(*columns);
         widths.len() == *columns && widths.iter().sum::<usize>() <= width.unwrap_or(0)
     };
-    let columns = (2..=most.min(names.len())).rev().find(fits).unwrap_or(1);
+    let columns = (2..=max_columns.min(names.len()))
+        .rev()
+        .find(fits)
+        .unwrap_or(1);
     let widths = widths(columns);
     let lines = names.len().div_ceil(columns);
 

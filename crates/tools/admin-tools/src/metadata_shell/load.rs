@@ -32,8 +32,12 @@ fn load_directory(
     loader: &mut MetadataLoader,
     dir: &Path,
 ) -> anyhow::Result<()> {
-    let below = dir.join(CLUSTER_METADATA_DIR);
-    let dir = if below.is_dir() { below.as_path() } else { dir };
+    let subdirectory = dir.join(CLUSTER_METADATA_DIR);
+    let dir = if subdirectory.is_dir() {
+        subdirectory.as_path()
+    } else {
+        dir
+    };
     let mut paths = fs::list(dir)?;
     paths.shared_sort();
 
@@ -43,7 +47,7 @@ fn load_directory(
             .unwrap_or_default()
             .to_owned()
     };
-    let newest = paths
+    let newest_snapshot = paths
         .iter()
         .filter_map(|path| Some((SnapshotId::from_file_name(&name(path))?, path)))
         .max();
@@ -51,17 +55,17 @@ fn load_directory(
         .iter()
         .filter(|path| name(path).ends_with(".log"))
         .collect();
-    if newest.is_none() && logs.is_empty() {
+    if newest_snapshot.is_none() && logs.is_empty() {
         let failure = Failure::new(format!("{} contains no cluster metadata", dir.display()));
         return Err(failure
             .advise("specify a data directory (log.dirs) of a broker or controller")
             .into());
     }
 
-    let mut from = 0;
+    let mut start_offset = 0;
 
     // The snapshot at offset 0 holds only bootstrap records, not state.
-    if let Some((id, path)) = newest.filter(|(id, _)| id.end_offset > 0) {
+    if let Some((id, path)) = newest_snapshot.filter(|(id, _)| id.end_offset > 0) {
         let snapshot = Snapshot::parse(&Bytes::from(fs::read(path)?))
             .map_err(|error| Failure::new(format!("{}: {error}", path.display())))?;
         let records: Vec<MetadataRecord> = snapshot
@@ -78,11 +82,11 @@ fn load_directory(
                 timestamp_ms: 0,
             },
         )?;
-        from = id.end_offset;
+        start_offset = id.end_offset;
     }
 
     logs.into_iter()
-        .try_for_each(|path| load_file(session, loader, path, from))
+        .try_for_each(|path| load_file(session, loader, path, start_offset))
 }
 
 /// Loads a file's batches, starting at offset `from`. Snapshots are read like logs, as in Kafka's

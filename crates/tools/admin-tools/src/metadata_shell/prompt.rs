@@ -35,15 +35,18 @@ pub(super) fn run(session: &mut Session, mut shell: Shell) -> anyhow::Result<Exi
             Editor::with_history(config, lines).context("cannot read from the terminal")?;
         editor.set_helper(Some(PathCompleter { shell }));
 
-        while editor.helper().is_some_and(|paths| !paths.shell.is_over) {
+        while editor
+            .helper()
+            .is_some_and(|completer| !completer.shell.is_over)
+        {
             let line = match editor.readline(PROMPT) {
                 Ok(line) => line,
                 Err(ReadlineError::Interrupted) => continue,
                 Err(ReadlineError::Eof) => break,
                 Err(error) => return Err(error).context("cannot read from the terminal"),
             };
-            if let Some(paths) = editor.helper_mut() {
-                run_line(session, &mut paths.shell, &mut history, line)?;
+            if let Some(completer) = editor.helper_mut() {
+                run_line(session, &mut completer.shell, &mut history, line)?;
             }
         }
         return Ok(Exit::SUCCESS);

@@ -53,7 +53,7 @@ impl Disks {
                     (State::Open, None)
                 }
                 Some(Ok(directories)) => {
-                    let intake = capacity(&directories);
+                    let state_and_room = capacity(&directories);
                     let held = disks.held.entry(broker.id).or_default();
                     for (partition, replica) in directories
                         .into_values()
@@ -63,7 +63,7 @@ impl Disks {
                         *size = clamp_size(replica.size).max(*size);
                         held.push(partition);
                     }
-                    intake
+                    state_and_room
                 }
             };
 

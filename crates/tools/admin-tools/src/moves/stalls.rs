@@ -50,7 +50,7 @@ pub async fn warn(session: &mut Session, admin: &Admin, moves: &[Move]) {
     let mut stalled = copied.iter().filter(|planned| {
         min_isrs
             .get(planned.partition.topic.as_str())
-            .is_some_and(|least| planned.from.len() < *least)
+            .is_some_and(|min_isr| planned.from.len() < *min_isr)
     });
     let Some(first) = stalled.next() else { return };
     let others = match stalled.count() {

@@ -140,14 +140,14 @@ impl Summary {
             for (replicas, is_after) in [(from, false), (to, true)] {
                 for (at, id) in replicas.iter().enumerate() {
                     let change = summary.brokers.entry(*id).or_default();
-                    let share = if is_after {
+                    let load = if is_after {
                         &mut change.after
                     } else {
                         &mut change.before
                     };
-                    share.bytes += size;
-                    share.replicas += 1;
-                    share.leaders += usize::from(at == 0);
+                    load.bytes += size;
+                    load.replicas += 1;
+                    load.leaders += usize::from(at == 0);
                 }
             }
 
@@ -155,14 +155,14 @@ impl Summary {
                 continue;
             }
 
-            let one = Move {
+            let planned = Move {
                 partition: partition.clone(),
                 from: from.clone(),
                 to: to.clone(),
                 size,
             };
 
-            for id in one.added() {
+            for id in planned.added() {
                 let change = summary.brokers.entry(id).or_default();
                 change.received += size;
                 change.new_replicas += 1;
@@ -170,9 +170,9 @@ impl Summary {
 
             // The leader sends the data. Usually that is the first live replica.
             if let Some(leader) = from.iter().find(|id| disks.held.contains_key(id)) {
-                summary.brokers.entry(*leader).or_default().sent += one.bytes();
+                summary.brokers.entry(*leader).or_default().sent += planned.bytes();
             }
-            summary.moves.push(one);
+            summary.moves.push(planned);
         }
 
         summary
@@ -281,7 +281,7 @@ impl Summary {
             }
         }
 
-        let racks = |replicas: &[i32]| {
+        let rack_count = |replicas: &[i32]| {
             replicas
                 .iter()
                 .filter_map(|id| disks.brokers.get(id)?.rack.as_deref())
@@ -289,12 +289,11 @@ impl Summary {
                 .len()
         };
 
-        let mut gathered = self
-            .moves
-            .iter()
-            .filter(|planned| racks(&planned.to) < racks(&planned.from).min(planned.to.len()));
-        if let Some(first) = gathered.next() {
-            let others = match gathered.count() {
+        let mut losing_racks = self.moves.iter().filter(|planned| {
+            rack_count(&planned.to) < rack_count(&planned.from).min(planned.to.len())
+        });
+        if let Some(first) = losing_racks.next() {
+            let others = match losing_racks.count() {
                 0 => String::new(),
                 count => format!(" and {count} more"),
             };

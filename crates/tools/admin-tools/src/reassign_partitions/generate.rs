@@ -135,6 +135,7 @@ impl Request {
 
         let mut chosen = Assignment::new();
         for (topic, partitions) in &self.topics {
+            // A file holds names, not patterns, so an entry may match only itself.
             let exact = [Candidate {
                 name: topic.clone(),
                 internal: false,
@@ -235,11 +236,11 @@ impl Request {
         // With explicit destinations, spread the selected partitions evenly and ignore other load.
         let is_even = !self.to.is_empty();
         let others = if is_even { Assignment::new() } else { others };
-        let wish = PlacementGoal {
+        let goal = PlacementGoal {
             replication_factor: self.replication_factor,
             is_even,
         };
-        let proposed = spread(&current, &others, &disks.sizes, &brokers, wish)?;
+        let proposed = spread(&current, &others, &disks.sizes, &brokers, goal)?;
         Ok((current, proposed, disks))
     }
 

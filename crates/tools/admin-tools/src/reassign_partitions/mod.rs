@@ -170,15 +170,17 @@ fn run_action(session: &mut Session, options: &Options, action: Action) -> anyho
                 };
                 verify::cancel(session, &admin, &plan, &cancel).await
             }
-            Action::Execute => match (
-                execute::run(session, &admin, &plan, &execution, disks).await?,
-                watch,
-            ) {
-                ((_, true), Some(every)) => {
-                    watch_and_verify(session, &admin, &plan, every, false).await
+            Action::Execute => {
+                let (exit, has_moves) =
+                    execute::run(session, &admin, &plan, &execution, disks).await?;
+                match watch {
+                    Some(every) if has_moves => {
+                        watch_and_verify(session, &admin, &plan, every, false).await
+                    }
+                    _ => Ok(exit),
                 }
-                ((exit, _), _) => Ok(exit),
-            },
+            }
+            // Only `--verify` remains.
             _ => match watch {
                 Some(every) => {
                     watch_and_verify(session, &admin, &plan, every, preserve_throttles).await

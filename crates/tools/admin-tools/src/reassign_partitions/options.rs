@@ -241,14 +241,15 @@ pub(super) fn parse_action(session: &Session, options: &Options) -> Result<Actio
             }
         }
 
-        let says_where = PLAN_FLAGS[1..].iter().any(|flag| options.has(flag));
-        if matches!(action, Action::Generate | Action::Execute) && !says_where {
+        // Every plan flag after the first, `--topic`, says where the replicas go.
+        let has_target = PLAN_FLAGS[1..].iter().any(|flag| options.has(flag));
+        if matches!(action, Action::Generate | Action::Execute) && !has_target {
             return Err(Usage::new(
                 "--topic needs a target: --to-brokers, --remove-broker or --replication-factor",
             ));
         }
 
-        if says_where && !options.has("topic") && !options.has("remove-broker") {
+        if has_target && !options.has("topic") && !options.has("remove-broker") {
             return Err(Usage::new(
                 "--topic is missing; for all topics write --topic '.*'",
             ));

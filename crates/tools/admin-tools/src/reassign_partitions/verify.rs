@@ -237,13 +237,15 @@ async fn live_broker_log_dirs(
     Ok((log_dirs, exit))
 }
 
+/// Prints the state of each move. Removes the throttles once no reassignment in the cluster is
+/// running and the directory moves are done, unless `preserve_throttles` is set.
 pub(super) async fn run(
     session: &mut Session,
     admin: &Admin,
     plan: &Plan,
     preserve_throttles: bool,
 ) -> anyhow::Result<Exit> {
-    let (partitions, is_moving) = states(admin, &plan.partitions, session.compat()).await?;
+    let (partitions, is_any_moving) = states(admin, &plan.partitions, session.compat()).await?;
     if session.format() == Format::Plain {
         let texts = partitions
             .iter()
@@ -258,7 +260,7 @@ pub(super) async fn run(
     let (targets, exit) = live_broker_log_dirs(session, admin, plan).await?;
     let log_dirs = log_dir_states(admin, &targets).await?;
     let is_done =
-        !is_moving && exit == Exit::SUCCESS && log_dirs.values().all(LogDirState::is_done);
+        !is_any_moving && exit == Exit::SUCCESS && log_dirs.values().all(LogDirState::is_done);
     let by_broker = || {
         let mut states: Vec<_> = log_dirs.iter().collect();
         states.shared_sort_by(|(a, _), (b, _)| {
@@ -466,6 +468,7 @@ pub(super) async fn cancel(
         )?;
     }
 
+    // A move between directories is cancelled by moving the replica to its current directory.
     let active = |(replica, state)| match state {
         LogDirState::Active { current, .. } => Some((replica, current)),
         _ => None,

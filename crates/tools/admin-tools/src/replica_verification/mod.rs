@@ -383,15 +383,17 @@ impl OfflineBrokers {
     }
 }
 
+/// Fetches from all running replicas and compares them, round after round. Returns if their offsets
+/// differ, or with `--exit-at-end` when no more can be compared.
 async fn verify(
     session: &mut Session,
     admin: &Admin,
     request: &Request,
     all: &BTreeMap<TopicPartition, Vec<i32>>,
 ) -> anyhow::Result<Exit> {
-    let mut absent = OfflineBrokers::default();
-    absent.update(session, admin, all).await;
-    let mut replicas = absent.without(all);
+    let mut offline = OfflineBrokers::default();
+    offline.update(session, admin, all).await;
+    let mut replicas = offline.without(all);
     if replicas.is_empty() {
         return Ok(Exit::FAILURE);
     }
@@ -409,8 +411,8 @@ async fn verify(
     )?;
 
     let mut exit = Exit::SUCCESS;
-    let mut reported = Instant::now();
-    let mut told = BTreeSet::new();
+    let mut reported_at = Instant::now();
+    let mut unreadable = BTreeSet::new();
     loop {
         let mut answers = fetch(admin, request, &replicas, &positions, &ends).await;
         let has_failures = answers
@@ -418,8 +420,10 @@ async fn verify(
             .flat_map(BTreeMap::values)
             .any(Result::is_err);
 
-        let mut lag = (-1, None, -1);
-        let mut has_changes = false;
+        let mut max_lag = -1;
+        let mut max_lag_partition = None;
+        let mut max_lag_offset = -1;
+        let mut has_advanced = false;
         for (partition, brokers) in &replicas {
             let mut replies: BTreeMap<i32, ReplicaRecords> = BTreeMap::new();
             for broker in brokers {
@@ -431,7 +435,7 @@ async fn verify(
                         replies.insert(*broker, records);
                     }
                     Some(Err(error))
-                        if !session.compat() && told.insert((partition.clone(), *broker)) =>
+                        if !session.compat() && unreadable.insert((partition.clone(), *broker)) =>
                     {
                         exit = session.report(&anyhow::anyhow!(
                             "replica {broker} of {partition} cannot be read: {error}"
@@ -451,7 +455,7 @@ async fn verify(
             // Compare only when every replica has responded.
             if replies.len() == brokers.len() {
                 let (next, findings) = compare(partition, &replies);
-                has_changes |= next.is_some_and(|next| next > *position);
+                has_advanced |= next.is_some_and(|next| next > *position);
                 *position = next.unwrap_or(*position);
 
                 for finding in findings {
@@ -475,8 +479,10 @@ async fn verify(
                 }
             }
 
-            if high_watermark - *position > lag.0 {
-                lag = (high_watermark - *position, Some(partition), *position);
+            if high_watermark - *position > max_lag {
+                max_lag = high_watermark - *position;
+                max_lag_partition = Some(partition);
+                max_lag_offset = *position;
             }
         }
 
@@ -484,48 +490,50 @@ async fn verify(
             && ends
                 .iter()
                 .all(|(partition, end)| positions.get(partition) >= Some(end));
-        let is_due = reported.elapsed() > request.report_interval;
+        let is_due = reported_at.elapsed() > request.report_interval;
 
         if is_due || is_at_end {
-            let (behind, partition, offset) = lag;
             let count = replicas.len();
-            let name = partition.map(ToString::to_string).unwrap_or_default();
-            let topic = partition.map(|key| &key.topic);
-            let number = partition.map(|key| key.partition);
+            let name = max_lag_partition
+                .map(ToString::to_string)
+                .unwrap_or_default();
+            let topic = max_lag_partition.map(|key| &key.topic);
+            let number = max_lag_partition.map(|key| key.partition);
             let event = json!({
                 "event": "lag",
-                "maxLag": behind,
+                "maxLag": max_lag,
                 "topic": topic,
                 "partition": number,
-                "offset": offset,
+                "offset": max_lag_offset,
                 "partitions": count,
             });
 
             print_event(
                 session,
                 &format!(
-                    "max lag is {behind} for partition {name} at offset {offset} among {count} \
-                     partitions"
+                    "max lag is {max_lag} for partition {name} at offset {max_lag_offset} among \
+                     {count} partitions"
                 ),
                 event,
             )?;
-            reported = Instant::now();
+            reported_at = Instant::now();
         }
 
-        if is_at_end || (request.exit_at_end && !told.is_empty() && !has_changes) {
-            return Ok(if absent.was_any { Exit::FAILURE } else { exit });
+        let is_stuck = !unreadable.is_empty() && !has_advanced;
+        if is_at_end || (request.exit_at_end && is_stuck) {
+            return Ok(if offline.was_any { Exit::FAILURE } else { exit });
         }
 
         if !request.exit_at_end && (has_failures || is_due) {
-            absent.update(session, admin, all).await;
-            replicas = absent.without(all);
+            offline.update(session, admin, all).await;
+            replicas = offline.without(all);
             // A partition that had no running replica at the start has no position yet.
             let mut returned = replicas.clone();
             returned.retain(|partition, _| !positions.contains_key(partition));
             positions.extend(offsets(admin, &returned, request.since).await?);
         }
 
-        if !has_changes {
+        if !has_advanced {
             tokio::time::sleep(IDLE_DELAY).await;
         }
     }

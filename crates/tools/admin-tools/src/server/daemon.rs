@@ -55,7 +55,7 @@ impl Daemon {
         let class = java_class::class_args(tool, options.stray().first().map(String::as_str));
 
         if options.has("daemon") {
-            let Some(left) =
+            let Some(spawned) =
                 self.spawn_daemon(session, &program, &[words, class].concat(), &mark)?
             else {
                 return Ok(Exit::SUCCESS);
@@ -65,14 +65,15 @@ impl Daemon {
                 print_json(
                     session,
                     &json!({
-                        "process": left.process,
-                        "log": left.log.display().to_string(),
-                        "ready": left.is_ready,
+                        "process": spawned.process,
+                        "log": spawned.log.display().to_string(),
+                        "ready": spawned.is_ready,
                     }),
                 )?;
             }
 
-            return Ok(if left.is_ready || session.wait_limit().is_none() {
+            // A server that is still starting is a failure only with an explicit `--timeout`.
+            return Ok(if spawned.is_ready || session.wait_limit().is_none() {
                 Exit::SUCCESS
             } else {
                 Exit::FAILURE

@@ -131,9 +131,15 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 
     let class = java_class::class_args(TOOL.name, Some(file.as_str()));
     if options.has("daemon") {
-        let left = BROKER.spawn_daemon(session, &program, &[words, class].concat(), &mark)?;
-        return left.map_or(Ok(Exit::SUCCESS), |left| {
-            report_started(session, &mark, left.process, &left.log, left.is_ready)
+        let spawned = BROKER.spawn_daemon(session, &program, &[words, class].concat(), &mark)?;
+        return spawned.map_or(Ok(Exit::SUCCESS), |spawned| {
+            report_started(
+                session,
+                &mark,
+                spawned.process,
+                &spawned.log,
+                spawned.is_ready,
+            )
         });
     }
 

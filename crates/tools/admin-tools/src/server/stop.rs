@@ -73,13 +73,13 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         return Err(Usage(format!("SIGNAL is '{name}'; valid values are {known}")).into());
     };
 
-    let is_meant = |mark: &ServerMarker| match (node_id, role) {
+    let is_selected = |mark: &ServerMarker| match (node_id, role) {
         (Some(id), _) => mark.node_id == id,
         (None, Some(role)) => mark.roles.iter().any(|own_role| own_role == role),
         (None, None) => true,
     };
     let mut running = find_running("serve")?;
-    running.retain(|(_, mark)| is_meant(mark));
+    running.retain(|(_, mark)| is_selected(mark));
 
     if session.format() == Format::Json {
         let node = |(process, mark): &(Pid, ServerMarker)| {

@@ -64,12 +64,14 @@ pub(super) async fn reset(
         Some(Err(error)) if !error.is(ErrorCode::GroupIdNotFound) => {
             return Err(java_exception::wrap_future_error(error));
         }
+        // The group is inactive or does not exist.
         _ => {}
     }
 
     let partitions = partitions(behavior, options, admin, &group).await?;
     check_partitions(behavior, admin, &partitions).await?;
     let target = target(session, behavior, options, &group)?;
+    // Called only for its checks: there is a single group.
     target
         .groups(session, behavior, options, admin, vec![group.clone()])
         .await?;

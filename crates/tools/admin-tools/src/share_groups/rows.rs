@@ -95,14 +95,14 @@ pub(super) fn offsets_plain(group: &GroupOffsets, verbose: bool) -> String {
 /// Formats one group as a heading with totals and a table.
 pub(super) fn offsets_table(group: &GroupOffsets, width: Option<usize>, color: bool) -> String {
     let lag = Lag::sum(group.partitions.iter().map(|row| row.lag));
-    let says = match lag.total {
+    let lag_summary = match lag.total {
         _ if group.partitions.is_empty() => "nothing read yet".to_owned(),
         None => "lag unknown".to_owned(),
         Some(_) => format!("lag {}", lag.text()),
     };
     let heading = heading(
         &group.group,
-        &format!("{}, {says}", group.state),
+        &format!("{}, {lag_summary}", group.state),
         width,
         color,
     );

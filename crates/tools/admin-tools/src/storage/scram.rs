@@ -110,7 +110,7 @@ pub fn parse(argument: &str, random: &mut Random) -> Result<UserScramCredentialR
         ));
     }
 
-    let mechanism_name = format!("{mechanism_name:?}", mechanism_name = JavaName(mechanism));
+    let mechanism_name = format!("{:?}", JavaName(mechanism));
     if iterations < mechanism.min_iterations() {
         return fail(format!(
             "The 'iterations' value must be >= {} for add-scram using {mechanism_name}",

@@ -142,6 +142,8 @@ struct Plan {
     internal_topics: Vec<String>,
 }
 
+/// Resets the offsets and then deletes the internal topics. An error in `target` is returned only
+/// if there are input partitions to reset.
 async fn reset(
     session: &mut Session,
     admin: &Admin,

@@ -71,6 +71,7 @@ pub(super) async fn delete_topics(admin: &Admin, topics: &[String]) -> Vec<(Stri
         .collect()
 }
 
+/// Runs `--delete`. Internal topics are deleted only for the groups whose deletion succeeded.
 pub(super) async fn groups(
     session: &mut Session,
     behavior: Behavior,
@@ -175,10 +176,10 @@ pub(super) async fn groups(
     )?;
 
     for (group, error) in &failed {
-        let words = java_exception::exception(error);
+        let cause = java_exception::exception(error);
         writeln!(
             session.out,
-            "* Internal topics of the streams group '{group}' could not be deleted due to: {words}"
+            "* Internal topics of the streams group '{group}' could not be deleted due to: {cause}"
         )?;
     }
 
@@ -189,6 +190,7 @@ pub(super) async fn groups(
     })
 }
 
+/// Runs `--delete-offsets`.
 pub(super) async fn offsets(
     session: &mut Session,
     behavior: Behavior,

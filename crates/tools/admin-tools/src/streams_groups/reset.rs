@@ -79,7 +79,7 @@ pub(super) async fn run(
             Err(error) if behavior.stops_at_first_error => {
                 return Err(java_exception::wrap_rethrown(error));
             }
-            // The group does not exist, so there is nothing to reset.
+            // Report the error, and continue with the other groups.
             Err(error) => {
                 exit = session.report(&explain_error(admin, Kind::Streams, &id, error).await);
                 continue;
@@ -97,7 +97,7 @@ pub(super) async fn run(
         )
         .await?;
 
-        if let (Ok(group), true) = (&description, execute) {
+        if execute && let Ok(group) = &description {
             let topics = match options.has("delete-all-internal-topics") {
                 true => super::delete::internal_topics(session, behavior, group)?,
                 false => options
@@ -220,14 +220,14 @@ async fn compute_new_offsets(
     description: &Result<StreamsGroupDescription, ClientError>,
     target: Option<&ResetTarget>,
 ) -> anyhow::Result<NewOffsets> {
-    let known = || {
+    let require_description = || {
         description
             .as_ref()
             .map_err(|error| java_exception::wrap_rethrown(error.clone()))
     };
 
     let partitions: BTreeSet<TopicPartition> = if options.has("all-input-topics") {
-        committed_in_inputs(admin, known()?)
+        committed_in_inputs(admin, require_description()?)
             .await?
             .into_keys()
             .collect()
@@ -259,7 +259,7 @@ async fn compute_new_offsets(
     }
 
     let committed = if target.needs_committed() {
-        committed_in_sources(admin, known()?).await?
+        committed_in_sources(admin, require_description()?).await?
     } else {
         CommittedOffsets::new()
     };

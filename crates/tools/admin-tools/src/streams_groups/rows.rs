@@ -169,14 +169,14 @@ pub(super) fn offsets_plain(group: &GroupOffsets, verbose: bool) -> String {
 /// Formats one group as a heading with totals and a table.
 pub(super) fn offsets_table(group: &GroupOffsets, width: Option<usize>, color: bool) -> String {
     let lag = Lag::sum(group.partitions.iter().map(|row| Some(row.lag)));
-    let says = if group.partitions.is_empty() {
+    let lag_summary = if group.partitions.is_empty() {
         "nothing read yet".to_owned()
     } else {
         format!("lag {}", lag.text())
     };
     let heading = heading(
         &group.group,
-        &format!("{}, {says}", group.state),
+        &format!("{}, {lag_summary}", group.state),
         width,
         color,
     );
@@ -218,10 +218,8 @@ pub(super) fn offsets_table(group: &GroupOffsets, width: Option<usize>, color: b
 
 pub(super) fn state_plain(group: &Group, verbose: bool, with_assignor: bool) -> String {
     let coordinator = format!("{} ({})", group.coordinator, group.coordinator_id);
-    let widths = (
-        max_width([group.group.as_str()], 15),
-        max_width([coordinator.as_str()], 25),
-    );
+    let group_width = max_width([group.group.as_str()], 15);
+    let coordinator_width = max_width([coordinator.as_str()], 25);
     let assignor = group.assignor.as_deref().unwrap_or_default();
     let assignor_width = max_width([assignor], 15);
 
@@ -234,7 +232,7 @@ pub(super) fn state_plain(group: &Group, verbose: bool, with_assignor: bool) -> 
         target_epoch,
         members,
     ]: [&str; 7]| {
-        let mut start = vec![(id, widths.0), (coordinator, widths.1)];
+        let mut start = vec![(id, group_width), (coordinator, coordinator_width)];
         start.extend(with_assignor.then_some((assignor, assignor_width)));
         start.push((state, 25));
         let epochs: &[(&str, usize)] = if verbose {

@@ -222,11 +222,9 @@ fn format_topology(parts: &[Subtopology], shown: &dyn Fn(&str) -> String) -> Str
         text += &format!("   Sub-topology: {}{note}\n", shown(&part.id));
 
         for node in &part.nodes {
-            let (name, to, from) = (
-                shown(&node.name),
-                list(&node.successors, "none"),
-                list(&node.predecessors, "none"),
-            );
+            let name = shown(&node.name);
+            let to = list(&node.successors, "none");
+            let from = list(&node.predecessors, "none");
 
             text += &match node.node_type {
                 NodeType::Source => format!(

@@ -181,13 +181,15 @@ pub(super) fn parse_action(
     }
 
     if !connect::has_servers(session, options) {
-        let also = match mode {
+        let alternatives = match mode {
             Mode::Native => {
                 " (or KAFKA_BOOTSTRAP_SERVERS, or bootstrap.servers in the --command-config file)"
             }
             Mode::Compat => "",
         };
-        return Err(Usage(format!("--bootstrap-server must be specified{also}")));
+        return Err(Usage(format!(
+            "--bootstrap-server must be specified{alternatives}"
+        )));
     }
 
     let names_topic = options.has("topic") || options.has("topic-id");

@@ -83,6 +83,8 @@ pub(super) async fn find(
     Ok(Exit::SUCCESS)
 }
 
+/// Returns the partitions to search: the named one, or those of the topic (or of all topics) that
+/// have a replica on the chosen broker, if there is one.
 async fn partitions(
     session: &Session,
     admin: &Admin,
@@ -202,7 +204,7 @@ pub async fn retain_hanging(
     let listed = listed
         .map_err(|error| to_user_error(session, &what, error.clone(), kafkas_message(&error)))?;
 
-    let mut ids: BTreeMap<i64, String> = BTreeMap::new();
+    let mut transactional_ids: BTreeMap<i64, String> = BTreeMap::new();
     for (_, listings) in listed {
         let listings = listings.map_err(|error| {
             to_user_error(session, &what, error.clone(), kafkas_message(&error))
@@ -210,10 +212,11 @@ pub async fn retain_hanging(
         let asked = listings
             .into_iter()
             .filter(|listing| producer_ids.contains(&listing.producer_id));
-        ids.extend(asked.map(|listing| (listing.producer_id, listing.transactional_id)));
+        transactional_ids
+            .extend(asked.map(|listing| (listing.producer_id, listing.transactional_id)));
     }
 
-    let names: Vec<String> = ids.values().cloned().collect();
+    let names: Vec<String> = transactional_ids.values().cloned().collect();
     let mut described: BTreeMap<String, TransactionDescription> = BTreeMap::new();
     for (id, description) in admin.describe_transactions(&names).await {
         match description {
@@ -236,7 +239,9 @@ pub async fn retain_hanging(
     // The coordinator lists all partitions of an ongoing transaction, but for a completing
     // transaction only the partitions that still need a marker.
     let is_live = |(partition, state): &OpenTxn| {
-        let description = ids.get(&state.producer_id).and_then(|id| described.get(id));
+        let description = transactional_ids
+            .get(&state.producer_id)
+            .and_then(|id| described.get(id));
         description.is_some_and(|description| description.topic_partitions.contains(partition))
     };
     Ok(candidates

@@ -194,7 +194,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         return Err(Usage::new("argument --bootstrap-server is required").into());
     }
 
-    let work = Action::read(session, options, command)?;
+    let action = Action::read(session, options, command)?;
     let config = match connect::admin_config(session, options, None) {
         Err(error) if session.compat() => return Err(client_creation_error(&error)),
         config => config?,
@@ -204,7 +204,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         let admin = connect::admin(session, &config, "listTransactions(api=METADATA)").await?;
         let _printing = session.report_lost_brokers(admin.cluster());
 
-        match work {
+        match action {
             Action::List(filter) => list(session, &admin, &filter).await,
             Action::Describe(id) => describe(session, &admin, &id).await,
             Action::DescribeProducers(partition, broker) => {
@@ -432,11 +432,11 @@ async fn list(
                 rows.extend(listings.into_iter().map(row));
             }
             Err(error) if session.compat() => {
-                let words = format!(
+                let kafka_message = format!(
                     "ListTransactions request sent to broker {broker} failed with an unexpected \
                      exception"
                 );
-                return Err(to_user_error(session, what, error, words));
+                return Err(to_user_error(session, what, error, kafka_message));
             }
             Err(error) => {
                 exit = session.report(
@@ -655,14 +655,14 @@ async fn abort(
                 .remove(&topic_partition)
                 .unwrap_or_else(|| Err(ErrorCode::UnknownServerError.into()));
             let states = states.map_err(|error| {
-                let words = producers_message(&topic_partition, None, &error);
+                let kafka_message = producers_message(&topic_partition, None, &error);
                 to_user_error(
                     session,
                     format_args!(
                         "Failed to validate producer state for partition {topic_partition}"
                     ),
                     error,
-                    words,
+                    kafka_message,
                 )
             })?;
 
@@ -743,13 +743,13 @@ async fn abort(
             },
             other => other.to_string(),
         };
-        let words = format!("WriteTxnMarkers request with {spec} failed {reason}");
+        let kafka_message = format!("WriteTxnMarkers request with {spec} failed {reason}");
         let what = if session.compat() {
             format!("Failed to abort transaction {spec}")
         } else {
             format!("cannot abort {what}")
         };
-        to_user_error(session, what, error, words)
+        to_user_error(session, what, error, kafka_message)
     })?;
 
     print_done(session, &what, "aborted")
@@ -793,7 +793,7 @@ async fn force_terminate(
                 _ => "due to unexpected error",
             };
 
-            let words = match &error {
+            let kafka_message = match &error {
                 ClientError::Api(_) => {
                     format!("InitProducerId request for transactionalId `{id}` failed {reason}")
                 }
@@ -803,7 +803,7 @@ async fn force_terminate(
                 session,
                 format_args!("Failed to force terminate transactionalId `{id}`"),
                 error,
-                words,
+                kafka_message,
             )
         })?;
 

@@ -117,8 +117,8 @@ impl Request {
         super::check_deprecated_config(session, options, "consumer.config")?;
 
         let protocol = options.value("group-protocol")?.unwrap_or("classic");
-        let by_broker = protocol.eq_ignore_ascii_case("consumer");
-        if !by_broker && !protocol.eq_ignore_ascii_case("classic") {
+        let is_consumer_protocol = protocol.eq_ignore_ascii_case("consumer");
+        if !is_consumer_protocol && !protocol.eq_ignore_ascii_case("classic") {
             return Err(Usage(format!(
                 "--group-protocol takes classic or consumer, not '{protocol}'"
             ))
@@ -149,7 +149,7 @@ impl Request {
             ),
         ];
 
-        if by_broker {
+        if is_consumer_protocol {
             settings.extend(
                 options
                     .value("group-remote-assignor")?
@@ -226,28 +226,28 @@ async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exi
         return Ok(exit);
     };
 
-    let listening = emitter.clone();
+    let listener_emitter = emitter.clone();
     consumer.set_rebalance_listener(Box::new(move |event| match event {
         RebalanceEvent::Assigned(partitions) => {
-            listening.emit("partitions_assigned", partitions_json(partitions))
+            listener_emitter.emit("partitions_assigned", partitions_json(partitions))
         }
         // Report lost partitions as revoked, like Java's default `onPartitionsLost`.
         RebalanceEvent::Revoked(partitions) | RebalanceEvent::Lost(partitions) => {
-            listening.emit("partitions_revoked", partitions_json(partitions))
+            listener_emitter.emit("partitions_revoked", partitions_json(partitions))
         }
     }));
 
     let outcome = read(request, &consumer, &events, &mut signals).await;
-    let requested = || emitter.emit("shutdown_requested", json!({}));
+    let emit_shutdown_requested = || emitter.emit("shutdown_requested", json!({}));
     let is_interrupted = matches!(outcome, Ok(Some(_)));
     if is_interrupted {
-        requested();
+        emit_shutdown_requested();
     }
 
     // In Kafka's consumer, leaving the group revokes its partitions too.
-    let given_up = consumer.assignment();
-    if !given_up.is_empty() {
-        emitter.emit("partitions_revoked", partitions_json(&given_up));
+    let revoked = consumer.assignment();
+    if !revoked.is_empty() {
+        emitter.emit("partitions_revoked", partitions_json(&revoked));
     }
 
     tokio::select! {
@@ -261,7 +261,7 @@ async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exi
     }
     emitter.emit("shutdown_complete", json!({}));
     if !is_interrupted {
-        requested();
+        emit_shutdown_requested();
     }
 
     drop(consumer);
@@ -318,11 +318,15 @@ async fn read(
             continue;
         }
 
-        let wanted = left;
+        let left_before = left;
         let offsets = emit_records(emitter, &records, request.verbose, &mut left);
         if !request.commits {
             // Seek back to unprinted records, so that auto-commit covers only printed records.
-            let printed = if events.is_broken() { 0 } else { wanted - left };
+            let printed = if events.is_broken() {
+                0
+            } else {
+                left_before - left
+            };
             for run in records[printed..].chunk_by(same_partition).rev() {
                 // Seek fails only for lost partitions, whose offsets are not committed.
                 let _ = consumer.seek(

@@ -267,7 +267,7 @@ impl SendLoop<'_> {
         let emitter = self.emitter.clone();
         let acked = Arc::clone(&self.acked);
         let max_block = self.max_block;
-        let told = (topic.to_owned(), key.clone(), value.clone());
+        let callback_record = (topic.to_owned(), key.clone(), value.clone());
 
         let callback = move |outcome: Result<RecordMetadata, ClientError>| match outcome {
             Ok(RecordMetadata {
@@ -276,17 +276,17 @@ impl SendLoop<'_> {
                 ..
             }) => {
                 acked.fetch_add(1, Ordering::Relaxed);
-                let (_, key, value) = told;
-                let place = json!({
+                let (_, key, value) = callback_record;
+                let event = json!({
                     "key": key,
                     "value": value,
                     "offset": offset.unwrap_or(-1),
                     "topic": topic_partition.topic,
                     "partition": topic_partition.partition,
                 });
-                emitter.emit("producer_send_success", place);
+                emitter.emit("producer_send_success", event);
             }
-            Err(error) => emit_send_error(&emitter, &told, &error, max_block),
+            Err(error) => emit_send_error(&emitter, &callback_record, &error, max_block),
         };
 
         let record = ProducerRecord {

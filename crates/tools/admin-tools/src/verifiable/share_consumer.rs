@@ -207,24 +207,24 @@ async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exi
     emitter.emit("startup_complete", json!({}));
 
     let acknowledged = Arc::<AckCounter>::default();
-    let listening = emitter.clone();
-    let counting = Arc::clone(&acknowledged);
+    let callback_emitter = emitter.clone();
+    let counter = Arc::clone(&acknowledged);
     let pattern = request.pattern.clone();
     consumer.set_acknowledgement_commit_callback(Some(Box::new(
-        move |partition, stretches, outcome| {
-            let offsets: Vec<i64> = stretches
+        move |partition, ranges, outcome| {
+            let offsets: Vec<i64> = ranges
                 .iter()
                 .flat_map(|(first, last)| *first..=*last)
                 .collect();
             let count = offsets.len() as u64;
-            let place = json!({
+            let entry = json!({
                 "topic": partition.topic,
                 "partition": partition.partition,
                 "count": count,
                 "offsets": offsets,
             });
             let mut event =
-                json!({"count": count, "partitions": [place], "success": outcome.is_ok()});
+                json!({"count": count, "partitions": [entry], "success": outcome.is_ok()});
             if let Err(error) = outcome {
                 event["error"] = json!(error.to_string());
             }
@@ -237,13 +237,13 @@ async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exi
                 event["ackTypeCounts"] = json!(counts);
             }
 
-            listening.emit("offsets_acknowledged", event);
+            callback_emitter.emit("offsets_acknowledged", event);
 
             // Emit the event before counting it, because the tool exits at the limit.
             if outcome.is_ok() {
-                counting.count.fetch_add(count, Ordering::Relaxed);
+                counter.count.fetch_add(count, Ordering::Relaxed);
             }
-            counting.changed.notify_one();
+            counter.changed.notify_one();
         },
     )));
 

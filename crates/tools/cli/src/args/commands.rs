@@ -76,9 +76,9 @@ impl Commands {
             )));
         }
 
-        let mut others = self.commands.iter().flat_map(|command| command.options);
+        let mut all_options = self.commands.iter().flat_map(|command| command.options);
         if let Some(option) =
-            others.find(|option| options.has(option) && !command.options.contains(option))
+            all_options.find(|option| options.has(option) && !command.options.contains(option))
         {
             return Err(Usage(format!("{} does not take --{option}", command.name)));
         }

@@ -229,15 +229,16 @@ pub(super) fn rewrite(
         };
 
         if !strict && let Some(text) = value {
-            let meant = pasted::normalize_value(command, arg, text, is_attached);
-            meant
+            let normalized = pasted::normalize_value(command, arg, text, is_attached);
+            normalized
                 .rest
                 .into_iter()
                 .for_each(|rest| args.push_front(rest));
-            value = Some(meant.text);
+            value = Some(normalized.text);
         }
 
         if takes == Arity::Values {
+            // Repeat the flag for each value. The last value is pushed below.
             while let Some(next) = args.pop_front_if(|next| !next.starts_with('-')) {
                 rewritten
                     .words

@@ -156,11 +156,11 @@ pub async fn connect_within<C: Client>(
         .map(|limit| limit.min(Duration::from_secs(u32::MAX.into())));
     let began = Instant::now();
 
-    let first = async {
+    let first_attempt = async {
         let Some(limit) = limit else {
             return C::open(config).await;
         };
-        let late = |_| {
+        let timed_out = |_| {
             Err(ClientError::TimedOut {
                 call: "connect",
                 timeout: limit,
@@ -174,7 +174,7 @@ pub async fn connect_within<C: Client>(
             C::open(config),
         )
         .await
-        .unwrap_or_else(late)
+        .unwrap_or_else(timed_out)
     };
 
     let mut outcome = match run_credential_command(
@@ -187,7 +187,7 @@ pub async fn connect_within<C: Client>(
             session
                 .with_progress(
                     &format!("Connecting to {}", super::describe_servers(config)),
-                    first,
+                    first_attempt,
                 )
                 .await
         }
@@ -195,7 +195,7 @@ pub async fn connect_within<C: Client>(
     };
 
     let mut failures = 0;
-    let mut is_told = session.has_quiet_flag();
+    let mut skips_retry_notice = session.has_quiet_flag();
     loop {
         if let Ok(client) = &outcome {
             session.track_reachability(client.cluster_handle(), crate::advertised::FLAG);
@@ -214,8 +214,8 @@ pub async fn connect_within<C: Client>(
             return outcome;
         }
 
-        if !is_told && (session.terminals.stderr || began.elapsed() >= NOTICE_DELAY) {
-            is_told = true;
+        if !skips_retry_notice && (session.terminals.stderr || began.elapsed() >= NOTICE_DELAY) {
+            skips_retry_notice = true;
             let how_long = limit.map_or_else(
                 || "until it answers".to_owned(),
                 |limit| format!("for up to {} s", limit.as_secs_f64()),
@@ -229,13 +229,15 @@ pub async fn connect_within<C: Client>(
             );
         }
 
-        let next = async {
+        let next_attempt = async {
             sleep_until(Instant::now() + BACKOFF.exact(failures)).await;
             C::open(config).await
         };
         outcome = match limit {
-            None => next.await,
-            Some(limit) => timeout_at(began + limit, next).await.unwrap_or(outcome),
+            None => next_attempt.await,
+            Some(limit) => timeout_at(began + limit, next_attempt)
+                .await
+                .unwrap_or(outcome),
         };
         failures += 1;
     }

@@ -229,10 +229,10 @@ fn row(arg: &Arg, has_letters: bool) -> Row {
         .map(|value| value.get_name().to_owned())
         .collect();
 
-    if !choices
+    let mentions_all_choices = choices
         .iter()
-        .all(|choice| help.to_lowercase().contains(&choice.to_lowercase()))
-    {
+        .all(|choice| help.to_lowercase().contains(&choice.to_lowercase()));
+    if !mentions_all_choices {
         help = format!("{help} ({})", choices.join(", "));
     }
 

@@ -95,6 +95,7 @@ impl Page {
             );
         }
 
+        // An empty meaning removes a default exit code.
         page.exit_codes.retain(|_, meaning| !meaning.is_empty());
         if prose.trim().is_empty() {
             prose = command

@@ -154,6 +154,7 @@ sasl.metadata.users.enable=true
         );
         text += &self.service_and_bucket_properties(bound);
 
+        // An override replaces the generated line, and an empty one only removes it.
         let mut lines: Vec<String> = text.lines().map(str::to_owned).collect();
         lines.retain(|line| {
             line.split_once('=')

@@ -151,7 +151,8 @@ impl Plan {
 
         // A list of known and new hosts that lacks a known one is probably a corrected mistake.
         let added = self.hosts.len() - known;
-        if (1..named.len()).contains(&added)
+        let names_known_and_new = (1..named.len()).contains(&added);
+        if names_known_and_new
             && let Some((id, host)) = self.nodes().find(|(_, host)| !named.contains(*host))
         {
             let advice = if id <= VOTERS {

@@ -132,6 +132,8 @@ impl StateCollector {
         self.look(admin, throttles).await
     }
 
+    /// Takes a snapshot of the cluster. Topic configs and traffic are refreshed only every
+    /// `REFRESH_INTERVAL`.
     pub(super) async fn look(
         &mut self,
         admin: &Admin,
@@ -149,15 +151,16 @@ impl StateCollector {
         under_way.append(&mut admin.list_partition_reassignments(None).await?);
         guard::check_brokers_listed(&registered, &placements, &[])?;
 
-        let is_due = self
+        let is_refresh_due = self
             .refreshed
             .is_none_or(|at| at.elapsed() >= REFRESH_INTERVAL);
         let topics = placements
             .iter()
             .map(|placement| placement.partition.topic.as_str())
             .collect_set();
-        self.read_rules(admin, topics, is_due).await?;
+        self.read_rules(admin, topics, is_refresh_due).await?;
 
+        // For each partition, the brokers that are moving it between their own log directories.
         let mut shifts: BTreeMap<&TopicPartition, Vec<i32>> = BTreeMap::new();
         for (id, directory) in directories
             .iter()
@@ -255,7 +258,7 @@ impl StateCollector {
             );
         }
 
-        if is_due {
+        if is_refresh_due {
             self.measure_traffic(admin, &cluster).await;
             self.refreshed = Some(Instant::now());
         }

@@ -102,7 +102,7 @@ impl BalancerLoop {
         admin: &Admin,
     ) -> anyhow::Result<()> {
         let mut failures = 0;
-        let mut has_told = session.quiet();
+        let mut has_announced_wait = session.quiet();
         loop {
             let pause = match self
                 .round(session, admin)
@@ -131,7 +131,7 @@ impl BalancerLoop {
             failures = 0;
             if self.balancer.is_idle() && self.balancer.awaits_deletion() {
                 // Wait, or a new run would still see full volumes and move more replicas.
-                if !std::mem::replace(&mut has_told, true) {
+                if !std::mem::replace(&mut has_announced_wait, true) {
                     session
                         .warn("waiting up to 2 minutes for the brokers to delete the old replicas");
                 }
@@ -242,7 +242,7 @@ impl BalancerLoop {
         }
         .max(began.elapsed());
         self.has_other_moves = has_other_moves;
-        self.report_event(session, events)?;
+        self.report_events(session, events)?;
 
         // A timed-out request may have started its move, so keep the markers for the next round.
         let moving: BTreeSet<TopicPartition> = self
@@ -294,6 +294,8 @@ impl BalancerLoop {
         Ok(pause)
     }
 
+    /// Throttles the moves, sets their target directories, and starts the reassignments. Gives up
+    /// each move that the cluster refuses.
     async fn start_moves(
         &mut self,
         session: &mut Session,
@@ -312,6 +314,7 @@ impl BalancerLoop {
             .collect();
 
         let mut directories = BTreeMap::new();
+        // The replicas that move between the log directories of one broker.
         let mut shifts = Vec::new();
         for (one, copy) in moves
             .iter()
@@ -333,12 +336,12 @@ impl BalancerLoop {
         if moves.iter().any(|planned| !planned.copies.is_empty())
             || (!self.has_set_rates && self.balancer.running().next().is_some())
         {
-            let topics = match self
+            let topic_errors = match self
                 .throttles
                 .set_checked(session, admin, &reassigned, &shifts)
                 .await
             {
-                Ok(topics) => topics,
+                Ok(topic_errors) => topic_errors,
                 Err(error) => {
                     moves.iter().for_each(|planned| {
                         self.balancer.refused(self.survey.now(), &planned.name)
@@ -357,7 +360,7 @@ impl BalancerLoop {
             refusals.extend(copying.filter_map(|planned| {
                 Some((
                     topic_partition(&planned.name),
-                    topics.get(&*planned.name.topic)?.clone(),
+                    topic_errors.get(&*planned.name.topic)?.clone(),
                 ))
             }));
             self.has_set_rates = true;
@@ -412,7 +415,7 @@ impl BalancerLoop {
         Ok(())
     }
 
-    fn report_event(&mut self, session: &mut Session, events: Vec<Event>) -> anyhow::Result<()> {
+    fn report_events(&mut self, session: &mut Session, events: Vec<Event>) -> anyhow::Result<()> {
         let mut given_up: BTreeMap<Cause, Vec<&Move>> = BTreeMap::new();
         for event in &events {
             if let Event::GivenUp(one, cause) = event {
@@ -426,6 +429,7 @@ impl BalancerLoop {
 
         for event in &events {
             match event {
+                // Reported above, with one warning per cause.
                 Event::GivenUp(..) => {}
                 Event::Planned { moves, bytes } => {
                     self.progress.hide();
@@ -497,7 +501,7 @@ impl BalancerLoop {
             return Ok(());
         };
 
-        let one = |planned: &&Move| {
+        let to_json = |planned: &&Move| {
             json!({
                 "topic": &*planned.name.topic,
                 "partition": planned.name.partition,
@@ -505,14 +509,12 @@ impl BalancerLoop {
                 "message": why,
             })
         };
-        let all: Vec<Value> = moves.iter().map(one).collect();
+        let all: Vec<Value> = moves.iter().map(to_json).collect();
         if !self.is_logging {
             self.given_up.extend(all.iter().cloned());
-            self.failed += if matches!(cause, Cause::Deleted | Cause::Returned(_)) {
-                0
-            } else {
-                moves.len()
-            };
+            if !matches!(cause, Cause::Deleted | Cause::Returned(_)) {
+                self.failed += moves.len();
+            }
         }
 
         self.progress.give_up(

@@ -234,6 +234,7 @@ pub(crate) fn offsets_table(
     }
 
     if rows.len() > 1 {
+        // The indexes are those of TOPIC, LAG and DELETED-UNREAD in `columns`.
         let mut total: [TableCell; 10] = Default::default();
         total[0] = TableCell::with_tone("TOTAL", Tone::Quiet);
         total[4] = TableCell::with_tone(group.lag().text(), lag_tone(group.lag().total));

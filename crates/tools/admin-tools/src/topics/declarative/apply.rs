@@ -122,8 +122,9 @@ async fn apply(
 
     // The JSON document is printed even if a step fails, so the error is kept until then.
     let mut executed = false;
-    let result = async {
+    let succeeded = async {
         if options.has("check") || plan.is_empty() {
+            // `--check` succeeds only if the cluster already matches the file.
             record_errors(session, &mut plan, &BTreeMap::new());
             return anyhow::Ok(plan.is_empty());
         }
@@ -176,7 +177,7 @@ async fn apply(
         flush(session, printed)?;
     }
 
-    Ok(if result? {
+    Ok(if succeeded? {
         Exit::SUCCESS
     } else {
         Exit::FAILURE
