@@ -69,7 +69,7 @@ pub fn find(
 ) -> anyhow::Result<Option<Registry>> {
     let mut layers = client_properties(options)?;
     layers.extend([own.clone(), flag_properties(options)?]);
-    let (mut given, is_withheld) = merge(layers);
+    let (mut given, dropped_credentials) = merge(layers);
     let named_brokers = options
         .value_if_defined("bootstrap-server")?
         .or(options.value_if_defined("broker-list")?);
@@ -85,21 +85,24 @@ pub fn find(
     };
     let choice = ProfileSelection::read(session, session.requested_profile())?;
     let mut profile = choice.for_registry(named_brokers.or(variable("KAFKA_BOOTSTRAP_SERVERS")));
-    let of_profile = profile
+    let profile_service = profile
         .as_ref()
         .and_then(|profile| ProfileService::of_profile(profile, "schema-registry"));
 
     // Kafka's tools skip these URLs, so they must not change the records that a script reads or
     // writes.
-    let uses_file = match session.program() {
+    let uses_file_service = match session.program() {
         "ottla produce" => false,
         "ottla consume" => session.terminals.stdout,
         program => !program.starts_with("kafka-"),
     };
-    let of_file =
+    let file_service =
         ProfileService::from_properties(&given, "schema-registry").filter(|_| !session.compat());
-    let is_named = given.contains_key(URL) || variable(URL_ENV_VAR).is_some();
-    if let Some(service) = of_file.as_ref().filter(|_| !is_named && uses_file) {
+    let has_explicit_url = given.contains_key(URL) || variable(URL_ENV_VAR).is_some();
+    if let Some(service) = file_service
+        .as_ref()
+        .filter(|_| !has_explicit_url && uses_file_service)
+    {
         given.insert(URL.to_owned(), service.url.clone());
         profile = None;
     }
@@ -114,13 +117,13 @@ pub fn find(
             None => Ok(None),
         };
     };
-    let service = of_file
+    let service = file_service
         .into_iter()
-        .chain(of_profile)
+        .chain(profile_service)
         .find(|service| properties.get(URL).is_some_and(|url| service.is_at(url)));
     if let Some(service) = &service {
         // The profile's file may have gained instances since the profile was created.
-        if !is_named {
+        if !has_explicit_url {
             properties.insert(URL.to_owned(), service.url.clone());
         }
         inherit_security(&mut properties, service)?;
@@ -130,7 +133,8 @@ pub fn find(
          registry"
             .to_owned()
     };
-    let notice = notice.or_else(|| (is_withheld && !has_credentials(&properties)).then(withheld));
+    let notice =
+        notice.or_else(|| (dropped_credentials && !has_credentials(&properties)).then(withheld));
     let mut config = RegistryConfig::new(&properties)?;
     config.call_limit = session.wait_limit();
     for warning in config.warnings.iter().chain(&notice) {
@@ -368,21 +372,21 @@ fn choose(
     };
 
     // An empty URL on the command line turns the registry off.
-    let is_typed = given.contains_key(URL);
+    let has_typed_url = given.contains_key(URL);
     let profile = profile.filter(|profile| has_url(profile.properties));
-    if let Some(url) =
-        variable.filter(|_| !is_typed && profile.is_none_or(|profile| profile.by != ChosenBy::Flag))
-    {
+    let has_profile_flag = profile.is_some_and(|profile| profile.by == ChosenBy::Flag);
+    if let Some(url) = variable.filter(|_| !has_typed_url && !has_profile_flag) {
         given.insert(URL.to_owned(), url.to_owned());
     }
 
-    if !has_url(&given) && (is_typed || profile.is_none()) {
+    if !has_url(&given) && (has_typed_url || profile.is_none()) {
         return Ok(None);
     }
     let Some(profile) = profile else {
         return Ok(Some((serdes::registry_properties(given)?, None)));
     };
 
+    // The given properties may refer to the profile's config providers.
     for (key, value) in profile
         .properties
         .iter()
@@ -398,7 +402,7 @@ fn choose(
     let is_own = |url: &RegistryUrl| own.iter().any(|own| own.covers(url));
 
     if !urls(&given).iter().all(is_own) {
-        if !is_typed && profile.by == ChosenBy::Variable {
+        if !has_typed_url && profile.by == ChosenBy::Variable {
             let failure = Failure::new(format!(
                 "KAFKA_PROFILE selects '{name}', but {URL_ENV_VAR} points to a different schema \
                  registry"
@@ -408,11 +412,11 @@ fn choose(
                 .into());
         }
 
-        let is_missed =
+        let withholds_credentials =
             profile.by != ChosenBy::Use && has_credentials(&properties) && !has_credentials(&given);
         return Ok(Some((
             given,
-            is_missed.then(|| {
+            withholds_credentials.then(|| {
                 format!(
                     "not sending the credentials of profile '{name}' to a different schema registry"
                 )

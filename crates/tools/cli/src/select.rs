@@ -109,6 +109,7 @@ struct TopicMatches<'a> {
     by_pattern: bool,
 }
 
+/// Returns the topics that one `--topic` argument selects, by name or as a pattern.
 fn match_one<'a>(
     all: &'a [Candidate],
     argument: &str,
@@ -139,6 +140,7 @@ fn match_one<'a>(
 
     let mut pattern = pattern_text(argument);
     if rule == NameMatching::AreNeverPatterns {
+        // A dot in a valid topic name must match only a dot.
         let literal = |part: &str| {
             if topic_name::validate(part).is_ok() {
                 part.replace('.', "\\.")

@@ -666,12 +666,12 @@ impl Session {
             None => {}
         }
 
-        let is_explained = self
+        let has_diagnosis = self
             .clients
             .get_mut()
             .iter()
             .any(|(client, _)| client.diagnosis().is_some());
-        if let Some(advice) = advice.filter(|_| !self.compat && !is_explained) {
+        if let Some(advice) = advice.filter(|_| !self.compat && !has_diagnosis) {
             line = format!("{line}; {advice}");
         }
 

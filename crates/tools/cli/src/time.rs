@@ -194,6 +194,7 @@ pub fn kafka_duration_ms(text: &str) -> Result<i64, String> {
 
     let mut total_ms: i64 = 0;
     let mut parts = 0;
+    // Adds components such as `2H30M` to the total. `units` lists their required order.
     let mut read = |text: &str, units: &[(char, i64)]| -> Option<()> {
         let mut rest = text;
         let mut units = units.iter();

@@ -223,14 +223,14 @@ pub(crate) struct ProfileSelection {
 impl ProfileSelection {
     /// Reads the profiles. `asked` is the value of `--profile`.
     pub(crate) fn read(session: &Session, asked: Option<&str>) -> anyhow::Result<ProfileSelection> {
-        let is_as_kafka = session.compat() && asked.is_none();
+        let mimics_kafka = session.compat() && asked.is_none();
         let profiles = match Profiles::load(session) {
             // Ignore I/O errors, because Kafka's tools work without a readable home directory.
-            Err(error) if is_as_kafka && error.is::<std::io::Error>() => Profiles::default(),
+            Err(error) if mimics_kafka && error.is::<std::io::Error>() => Profiles::default(),
             profiles => profiles?,
         };
         let clusters = ClusterCache::new(session);
-        let seen = if profiles.profiles.is_empty() {
+        let cached_clusters = if profiles.profiles.is_empty() {
             BTreeMap::new()
         } else {
             clusters.load()
@@ -244,23 +244,27 @@ impl ProfileSelection {
             (profiles.current.as_deref(), ChosenBy::Use),
         ];
 
+        // Falls back to the entry's own properties if merging fails.
         let lenient = |name: &str, entry: &Entry| {
             KnownProfile::new(
                 name,
                 entry,
                 entry.merged().unwrap_or_else(|_| entry.properties.clone()),
-                &seen,
+                &cached_clusters,
             )
         };
 
         let chosen = match names.into_iter().find_map(|(name, by)| Some((name?, by))) {
-            Some((name, by)) if is_as_kafka => profiles
+            Some((name, by)) if mimics_kafka => profiles
                 .profiles
                 .get(name)
                 .map(|entry| (lenient(name, entry), by)),
             Some((name, by)) => {
                 let entry = profiles.get(name)?;
-                Some((KnownProfile::new(name, entry, entry.merged()?, &seen), by))
+                Some((
+                    KnownProfile::new(name, entry, entry.merged()?, &cached_clusters),
+                    by,
+                ))
             }
             None => None,
         };
@@ -480,21 +484,23 @@ impl ProfileSelection {
         let Some((profile, by)) = &self.chosen else {
             return Ok(self.profile_for_other_address(named.or(variable), None));
         };
-        let own = addresses::from_properties(&profile.properties);
-        let given = named.or(variable.filter(|_| *by != ChosenBy::Flag || own.is_none()));
-        let is_named = *by == ChosenBy::Flag || (*by == ChosenBy::Variable && !self.is_compat);
-        let foreign = given.filter(|given| {
-            own.is_some() && !profile.addresses.contains_all(&Addresses::parse(given))
+        let profile_servers = addresses::from_properties(&profile.properties);
+        // The address of a `--profile` takes precedence over the variable.
+        let given =
+            named.or(variable.filter(|_| *by != ChosenBy::Flag || profile_servers.is_none()));
+        let is_explicit = *by == ChosenBy::Flag || (*by == ChosenBy::Variable && !self.is_compat);
+        let foreign_servers = given.filter(|given| {
+            profile_servers.is_some() && !profile.addresses.contains_all(&Addresses::parse(given))
         });
 
-        let Some(foreign) = foreign else {
-            if own.is_none() && !is_named {
+        let Some(foreign_servers) = foreign_servers else {
+            if profile_servers.is_none() && !is_explicit {
                 return Ok(self.profile_for_other_address(given, None));
             }
 
             // A profile without an address does not override other profiles' guards for this
             // cluster.
-            if own.is_none() {
+            if profile_servers.is_none() {
                 let guarded = self.profile_for_other_address(given, Some(profile));
                 return Ok(Profile {
                     name: profile.name.clone(),
@@ -503,7 +509,7 @@ impl ProfileSelection {
                 });
             }
 
-            let gives_properties = is_named || (given.is_none() && !self.is_compat);
+            let gives_properties = is_explicit || (given.is_none() && !self.is_compat);
             let properties = if gives_properties {
                 profile.properties.clone()
             } else {
@@ -518,16 +524,16 @@ impl ProfileSelection {
         };
 
         let name = &profile.name;
-        let own = own.unwrap_or_default();
+        let profile_servers = profile_servers.unwrap_or_default();
         match by {
             // Apply an explicit `--profile` to any address, which may be a controller or a tunnel.
             ChosenBy::Flag => Ok(Profile {
                 properties: profile.properties.clone(),
                 ..self.profile_for_other_address(given, Some(profile))
             }),
-            ChosenBy::Variable if named.is_none() && is_named => Err(format!(
-                "KAFKA_PROFILE names '{name}' at {own}, but KAFKA_BOOTSTRAP_SERVERS is {foreign}; \
-                 unset one of them, or add --profile {name}"
+            ChosenBy::Variable if named.is_none() && is_explicit => Err(format!(
+                "KAFKA_PROFILE names '{name}' at {profile_servers}, but KAFKA_BOOTSTRAP_SERVERS is \
+                 {foreign_servers}; unset one of them, or add --profile {name}"
             )),
             // Without a unique cluster id, assume that the address belongs to this profile's
             // cluster.
@@ -550,7 +556,7 @@ impl ProfileSelection {
             && self.connect_to.as_ref() != profile.properties.get(CONNECT_TO);
 
         // A previously advertised address may belong to another cluster by now.
-        let own = addresses::from_properties(&profile.properties)
+        let cache_key = addresses::from_properties(&profile.properties)
             .filter(|own| {
                 given.is_none_or(|given| {
                     Addresses::parse(own).contains_all(&Addresses::parse(given))
@@ -570,23 +576,24 @@ impl ProfileSelection {
             .collect();
         let reached = Arc::new(ConnectedCluster::default());
         let first_id = Arc::new(OnceLock::<Option<String>>::new());
-        let answer = Arc::clone(&reached);
-        let first_answer = Arc::clone(&first_id);
+        let reached_in_guard = Arc::clone(&reached);
+        let first_id_in_guard = Arc::clone(&first_id);
 
         let guard = ChangeGuard::by_api(move |api| {
             profile.allows(api, &consent)?;
-            let find = |met: &ClusterInfo| {
-                let was_replaced = first_answer.get() != Some(&met.id);
+            // The connection may lead to a cluster that another profile guards.
+            let find_other_profile = |cluster: &ClusterInfo| {
+                let was_replaced = first_id_in_guard.get() != Some(&cluster.id);
                 let is_replacement = |other: &KnownProfile| {
-                    was_replaced && other.has_unique_id() && other.cluster_id == met.id
+                    was_replaced && other.has_unique_id() && other.cluster_id == cluster.id
                 };
-                let is_own = profile.has_unique_id() && profile.cluster_id == met.id;
+                let is_own = profile.has_unique_id() && profile.cluster_id == cluster.id;
                 let is_target = |other: &KnownProfile| {
                     is_redirected
                         && !is_own
                         && cluster_cache_key(&other.properties)
                             != cluster_cache_key(&profile.properties)
-                        && other.matches_cluster(&Addresses::default(), Some(met))
+                        && other.matches_cluster(&Addresses::default(), Some(cluster))
                 };
 
                 others
@@ -594,7 +601,7 @@ impl ProfileSelection {
                     .find(|other| {
                         is_replacement(other)
                             || is_target(other)
-                            || profile.may_be_misrouted_to(other, met)
+                            || profile.may_be_misrouted_to(other, cluster)
                     })
                     .cloned()
             };
@@ -606,18 +613,20 @@ impl ProfileSelection {
                     .allows(api, &consent)
                     .map_err(|reason| format!("{reason}; profile '{}' {advice}", profile.name))
             };
-            answer.check(find, allows).unwrap_or(Ok(()))
+            reached_in_guard
+                .check(find_other_profile, allows)
+                .unwrap_or(Ok(()))
         });
 
         guard.with_cluster_observer(move |id, nodes| {
-            let met = cluster_info(id, nodes);
+            let cluster = cluster_info(id, nodes);
             first_id.get_or_init(|| {
-                if let Some(own) = &own {
-                    clusters.remember(own, &met);
+                if let Some(cache_key) = &cache_key {
+                    clusters.remember(cache_key, &cluster);
                 }
-                met.id.clone()
+                cluster.id.clone()
             });
-            reached.set_identity(met);
+            reached.set_identity(cluster);
         })
     }
 
@@ -636,11 +645,11 @@ impl ProfileSelection {
         let guarded = self.guarded.clone();
         let also = also.map(|profile| profile.name.clone());
         let consent = Arc::clone(&self.consent);
-        let find = move |met: Option<&ClusterInfo>| {
+        let find = move |cluster: Option<&ClusterInfo>| {
             let found = guarded
                 .iter()
                 .find(|profile| {
-                    also.as_ref() == Some(&profile.name) || profile.matches_cluster(&given, met)
+                    also.as_ref() == Some(&profile.name) || profile.matches_cluster(&given, cluster)
                 })
                 .cloned();
             if found.as_ref().is_some_and(|profile| !profile.read_only) {
@@ -655,18 +664,19 @@ impl ProfileSelection {
             .map(|profile| profile.name.clone())
             .unwrap_or_default();
         let reached = Arc::new(ConnectedCluster::default());
-        let answer = Arc::clone(&reached);
+        let reached_in_guard = Arc::clone(&reached);
         let consent = Arc::clone(&self.consent);
-        let is_unchosen = self.chosen.is_none();
+        let has_no_profile = self.chosen.is_none();
 
         let guard = ChangeGuard::by_api(move |api| {
             // Creating a topic destroys nothing, so allow it when no profile is selected.
-            if is_unchosen && api == Api::CreateTopics {
+            if has_no_profile && api == Api::CreateTopics {
                 return Ok(());
             }
             let allows = |profile: &KnownProfile| profile.allows(api, &consent);
-            answer
-                .check(|met| find(Some(met)), allows)
+            // Until the cluster has responded, only its address identifies the profile.
+            reached_in_guard
+                .check(|cluster| find(Some(cluster)), allows)
                 .unwrap_or_else(|| by_address.as_ref().map_or(Ok(()), allows))
         });
 
