@@ -178,7 +178,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
         return Err(Usage(format!("unexpected argument '{extra}'")).into());
     }
 
-    let of_create = [
+    let create_flags = [
         "bootstrap-server",
         "command-config",
         "command-property",
@@ -192,7 +192,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
         "ask-first",
     ];
 
-    if let Some(flag) = of_create
+    if let Some(flag) = create_flags
         .iter()
         .chain(&schema_registry::FLAGS)
         .find(|flag| action != "create" && options.has(flag))
@@ -208,7 +208,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     }
 
     let mut profiles = Profiles::load(session)?;
-    let named =
+    let required_name =
         || name.ok_or_else(|| Usage(format!("NAME is missing: ottla profile {action} NAME")));
     match action {
         "list" if name.is_none() => {
@@ -229,13 +229,14 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
             })?;
             show(session, &name, profiles.get(&name)?)?;
         }
-        "create" => create(session, &options, profiles, named()?)?,
+        "create" => create(session, &options, profiles, required_name()?)?,
         "use" => {
             let name = if options.has("none") {
                 None
             } else {
-                Some(named()?)
+                Some(required_name()?)
             };
+            // Fail if the profile does not exist.
             name.map(|name| profiles.get(name)).transpose()?;
             profiles.current = name.map(str::to_owned);
             profiles.save(session)?;
@@ -254,7 +255,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
             }
         }
         "delete" => {
-            let name = named()?;
+            let name = required_name()?;
             profiles.get(name)?;
             if session.confirm(&format!("Delete profile '{name}'?"), false)? {
                 profiles.profiles.remove(name);
@@ -407,7 +408,7 @@ fn add_commands(options: &Options, entry: &mut Entry) -> anyhow::Result<()> {
         };
         let words = split_command(line).map_err(|problem| Usage(format!("--{flag}: {problem}")))?;
 
-        // Make the program path absolute, because tools run from other directories.
+        // Reject a relative program path, because tools run from other directories.
         if words[0].contains('/') && !words[0].starts_with('/') {
             return Err(Usage(format!("--{flag} has a relative path; use an absolute one")).into());
         }

@@ -203,6 +203,7 @@ impl App {
             .collect();
         problems.truncate(height / 4);
 
+        // The title, the status and the hints take one row each.
         let body = Rect {
             y: 1,
             height: height.saturating_sub(3 + problems.len()) as u16,

@@ -104,8 +104,9 @@ impl Column {
 fn layout(columns: &[Column], rows: &[Vec<TableCell>], room: usize) -> Vec<(usize, usize)> {
     /// Optional columns are dropped before a text column gets narrower than this.
     const MIN_READABLE_WIDTH: usize = 22;
+    const MIN_TEXT_WIDTH: usize = 4;
 
-    let natural = |(at, column): (usize, &Column)| {
+    let natural_width = |(at, column): (usize, &Column)| {
         let widest = rows
             .iter()
             .map(|row| row[at].text.width())
@@ -120,14 +121,15 @@ fn layout(columns: &[Column], rows: &[Vec<TableCell>], room: usize) -> Vec<(usiz
         )
     };
 
-    let mut shown: Vec<(usize, usize)> = columns.iter().enumerate().map(natural).collect();
-    let needed = |shown: &[(usize, usize)], of_text: usize| -> usize {
+    let mut shown: Vec<(usize, usize)> = columns.iter().enumerate().map(natural_width).collect();
+    // The total width if text columns are cut to `text_width`. It includes a trailing gap.
+    let needed = |shown: &[(usize, usize)], text_width: usize| -> usize {
         shown
             .iter()
             .map(|&(at, width)| {
                 COLUMN_GAP
                     + if columns[at].cut.is_some() {
-                        width.min(of_text)
+                        width.min(text_width)
                     } else {
                         width
                     }
@@ -141,17 +143,17 @@ fn layout(columns: &[Column], rows: &[Vec<TableCell>], room: usize) -> Vec<(usiz
         shown.remove(last);
     }
 
-    let of_text = (4..=room)
+    let text_width = (MIN_TEXT_WIDTH..=room)
         .rev()
-        .find(|&of_text| needed(&shown, of_text) <= room + COLUMN_GAP)
-        .unwrap_or(4);
+        .find(|&text_width| needed(&shown, text_width) <= room + COLUMN_GAP)
+        .unwrap_or(MIN_TEXT_WIDTH);
     shown
         .into_iter()
         .map(|(at, width)| {
             (
                 at,
                 if columns[at].cut.is_some() {
-                    width.min(of_text)
+                    width.min(text_width)
                 } else {
                     width
                 },
@@ -272,6 +274,7 @@ impl Canvas {
 
         for (number, row) in std::iter::once(&headings).chain(&rows).enumerate() {
             let whole = line(area, number);
+            // Line 0 holds the headings.
             let is_selected = number == selected + 1;
             let mut rest = whole;
             for &(at, width) in &shown {
@@ -308,16 +311,16 @@ impl Canvas {
             }
         }
 
-        let before: usize = shown
+        let last_column_x: usize = shown
             .iter()
             .rev()
             .skip(1)
             .map(|(_, width)| width + COLUMN_GAP)
             .sum();
-        let before = before.min(area.width.into()) as u16;
+        let last_column_x = last_column_x.min(area.width.into()) as u16;
         Rect {
-            x: area.x + before,
-            width: area.width - before,
+            x: area.x + last_column_x,
+            width: area.width - last_column_x,
             ..area
         }
     }

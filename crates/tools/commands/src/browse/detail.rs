@@ -140,6 +140,7 @@ impl Body {
 
     fn draw(&self, row: usize, canvas: &mut Canvas, mut line: Rect) {
         match self {
+            // The first row of a title is a blank separator.
             Body::Title(..) if row == 0 => {}
             Body::Title(title, about) => {
                 line = canvas.put(line, title, STRONG_STYLE);
@@ -150,6 +151,7 @@ impl Body {
                 kinds,
                 starts,
             } => {
+                // `starts` has the byte offset of each row, and `kinds` that of each styled run.
                 let start = starts[row];
                 let end = starts.get(row + 1).copied().unwrap_or(text.len());
                 let first = kinds
@@ -307,6 +309,7 @@ impl RecordDetail {
         self.laid_out = Some((width, bodies));
     }
 
+    /// Lays out the record as sections: its position and time, headers, key and value.
     fn bodies(&self, width: usize) -> Vec<Body> {
         let row = &self.row;
         let mut facts = StyledText::default();

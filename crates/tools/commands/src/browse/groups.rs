@@ -331,6 +331,7 @@ impl Group {
         ]
     }
 
+    /// Draws the group's rates, lag graph and notes, above a table of its members or partitions.
     fn draw(&self, opened: &mut OpenedGroup, canvas: &mut Canvas, area: Rect) {
         let rates = self.0.rates();
         let lag = self.lag();
@@ -347,8 +348,8 @@ impl Group {
 
         canvas.put(line(area, 1), &self.0.lag_graph(), style(lag.tone));
         let notes = self.0.notes();
-        let above = area.height.min(3 + notes.len() as u16);
-        for (row, note) in (2..above).zip(&notes) {
+        let header_height = area.height.min(3 + notes.len() as u16);
+        for (row, note) in (2..header_height).zip(&notes) {
             canvas.put_elided(
                 line(area, row.into()),
                 &note.message,
@@ -361,8 +362,8 @@ impl Group {
         }
 
         let area = Rect {
-            y: area.y + above,
-            height: area.height - above,
+            y: area.y + header_height,
+            height: area.height - header_height,
             ..area
         };
         let partitions = &self.0.partitions;
@@ -400,7 +401,7 @@ impl Group {
             return;
         }
 
-        let most = partitions
+        let max_lag = partitions
             .iter()
             .filter_map(|(_, row)| self.0.lag_in(&row.position))
             .max()
@@ -411,7 +412,7 @@ impl Group {
             .iter()
             .map(|(partition, row)| -> Vec<TableCell> {
                 let lag = self.0.lag_in(&row.position);
-                let bar = (lag.unwrap_or(0).max(0) as f64 / most as f64 * LAG_BAR_WIDTH as f64)
+                let bar = (lag.unwrap_or(0).max(0) as f64 / max_lag as f64 * LAG_BAR_WIDTH as f64)
                     .ceil() as usize;
                 vec![
                     (&partition.topic).into(),

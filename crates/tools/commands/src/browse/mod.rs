@@ -181,7 +181,7 @@ async fn browse(
         require_topic(&admin, topic).await?;
     }
 
-    let mut lost = admin.cluster().lost_brokers();
+    let mut lost_brokers = admin.cluster().lost_brokers();
     let updates = Arc::default();
     let context = Context {
         admin,
@@ -204,24 +204,24 @@ async fn browse(
 
     let mut signals = Signals::listen()?;
     let mut screen = Screen::open()?;
-    let mut shown: Option<Canvas> = None;
+    let mut previous_frame: Option<Canvas> = None;
     let exit = loop {
         app.update();
         let mut canvas = Canvas::new(screen.size(), session.color());
-        let gone = lost
+        let lost_notice = lost_brokers
             .borrow_and_update()
             .first_key_value()
             .map(|(server, reason)| format!("lost {server}: {reason}; trying again"));
-        app.draw(&mut canvas, gone);
+        app.draw(&mut canvas, lost_notice);
 
         if screen
-            .write(&canvas.diff_escape_codes(shown.as_ref())?)
+            .write(&canvas.diff_escape_codes(previous_frame.as_ref())?)
             .is_err()
         {
             break EXIT_SIGHUP;
         }
 
-        shown = Some(canvas);
+        previous_frame = Some(canvas);
         tokio::select! {
             biased;
             exit = signals.next() => break exit,
@@ -229,15 +229,15 @@ async fn browse(
                 Event::Key(key) => match app.key(key) {
                     Effect::None => {}
                     Effect::Quit => break Exit::SUCCESS,
-                    Effect::Redraw => shown = None,
-                    Effect::Send(diff_escape_codes) => screen.write(diff_escape_codes.as_bytes())?,
+                    Effect::Redraw => previous_frame = None,
+                    Effect::Send(escape_codes) => screen.write(escape_codes.as_bytes())?,
                 },
                 Event::Pasted(text) => app.paste(&text),
-                Event::Redraw => shown = None,
+                Event::Redraw => previous_frame = None,
                 Event::Ended(exit) => break exit,
             },
             () = updates.notified() => {}
-            Ok(()) = lost.changed() => {}
+            Ok(()) = lost_brokers.changed() => {}
         }
     };
 

@@ -124,7 +124,8 @@ impl Records {
             search,
         } = &self.window.scope;
 
-        match (key, self.detail.as_mut().filter(|_| self.is_opened)) {
+        let opened_record = self.detail.as_mut().filter(|_| self.is_opened);
+        match (key, opened_record) {
             (Key::Back, _) if self.export.is_some() => {
                 self.export = None;
                 return ViewRequest::Say("The export was cancelled, and no file was written");
@@ -150,6 +151,7 @@ impl Records {
             (Key::Letter('x'), Some(detail)) => detail.toggle_hex(),
             (Key::Letter('J' | 'n'), _) => self.window.step(ScrollStep::Rows(1)),
             (Key::Letter('K' | 'N'), _) => self.window.step(ScrollStep::Rows(-1)),
+            // The remaining keys apply only to the list.
             (_, Some(_)) => {}
             (Key::Letter(letter @ ('/' | 'w')), None) => {
                 let last = search
@@ -551,7 +553,7 @@ impl Records {
             for (number, text) in window
                 .remarks
                 .iter()
-                .flat_map(|draw_placeholder| wrap_words(draw_placeholder, area.width.into()))
+                .flat_map(|remark| wrap_words(remark, area.width.into()))
                 .enumerate()
             {
                 canvas.put_elided(line(area, 4 + number), &text, MUTED_STYLE);

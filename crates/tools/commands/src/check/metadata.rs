@@ -67,6 +67,7 @@ pub(super) fn check(
         }
     }
 
+    // An incomplete or empty image would make valid logs look wrong.
     if metadata.is_whole && metadata.loader.next().features.metadata_version.is_some() {
         let image = metadata.loader.next().clone();
         logs.iter()
@@ -179,6 +180,7 @@ impl MetadataChecker<'_> {
         Ok(())
     }
 
+    /// Reports unreadable records, and loads the batches after the newest snapshot into the image.
     fn read_segment(&mut self, path: &Path) -> Result<(), StorageError> {
         let log = LogFile::open(path)?;
         let mut batches = log.batches(0, u64::MAX);
@@ -218,14 +220,14 @@ impl MetadataChecker<'_> {
             if batch.header.base_offset >= self.loaded_to && self.is_whole {
                 let base_offset = batch.header.base_offset;
                 let epoch = batch.header.partition_leader_epoch;
-                let batch_of = CommittedBatch {
+                let committed = CommittedBatch {
                     base_offset,
                     epoch,
                     timestamp_ms: batch.header.max_timestamp,
                     records: &records,
                 };
 
-                if let Err(error) = self.loader.load(&batch_of) {
+                if let Err(error) = self.loader.load(&committed) {
                     self.found(
                         path,
                         Some(batch.position),

@@ -147,7 +147,8 @@ pub(super) fn run(
     let nodes = nodes::group_by_node(&directories)?;
     options.conflict("restore", &["repair"])?;
     options.conflict("accept-loss", &["repair", "restore"])?;
-    let changes = options.has("repair") || options.has("restore") || options.has("accept-loss");
+    let modifies_files =
+        options.has("repair") || options.has("restore") || options.has("accept-loss");
 
     if let Some(option) = ["restore", "accept-loss"]
         .into_iter()
@@ -180,7 +181,7 @@ pub(super) fn run(
 
     for directory in &directories {
         match lock(directory)? {
-            Lock::Taken if changes || nodes.len() > 1 => {
+            Lock::Taken if modifies_files || nodes.len() > 1 => {
                 let advice = if nodes.len() > 1 {
                     "stop all nodes, or check one at a time"
                 } else {
@@ -198,7 +199,7 @@ pub(super) fn run(
                     directory.display()
                 ));
             }
-            Lock::Held { _file: file } if changes => locks.push(file),
+            Lock::Held { _file: file } if modifies_files => locks.push(file),
             Lock::Held { .. } | Lock::None => {}
         }
     }
@@ -221,13 +222,13 @@ pub(super) fn run(
     if is_in_use && !report.findings.is_empty() {
         // Check again: in-progress writes have finished by now, while real corruption remains.
         let again = check_nodes(session, &nodes)?.findings;
-        let mut twice = Vec::new();
+        let mut confirmed = Vec::new();
         for finding in report.findings {
-            if again.contains(&finding) && !twice.contains(&finding) {
-                twice.push(finding);
+            if again.contains(&finding) && !confirmed.contains(&finding) {
+                confirmed.push(finding);
             }
         }
-        report.findings = twice;
+        report.findings = confirmed;
     }
 
     if options.has("repair") && !report.findings.is_empty() {
@@ -235,7 +236,7 @@ pub(super) fn run(
             uploads::check_not_uploaded(&options, &report, log, log.end_offset)?;
         }
 
-        let first = report.findings.clone();
+        let before_repair = report.findings.clone();
         for directory in &directories {
             repair_checkpoints(directory)?;
         }
@@ -245,7 +246,7 @@ pub(super) fn run(
         }
 
         let is_stray = |log: &CheckedLog| {
-            first
+            before_repair
                 .iter()
                 .any(|finding| finding.repair == Repair::SetAside && finding.path == log.dir)
         };
@@ -260,7 +261,7 @@ pub(super) fn run(
         }
 
         report = check_nodes(session, &nodes)?;
-        report::print(session, &report, Some(&first))?;
+        report::print(session, &report, Some(&before_repair))?;
     } else {
         report::print(session, &report, None)?;
     }
@@ -272,6 +273,7 @@ pub(super) fn run(
     })
 }
 
+/// Implements `--accept-loss` for the partition `name`.
 fn remove_corruption(
     session: &mut Session,
     options: &Options,
@@ -393,7 +395,7 @@ fn check_node(
         .find(|directory| fs::is_dir(directory));
 
     if let Some(metadata) = metadata {
-        let of_logs = findings.len();
+        let log_finding_count = findings.len();
         let mut attempts = 0;
         while let Err(error) = metadata::check(
             &metadata,
@@ -408,7 +410,7 @@ fn check_node(
             if error.reason.kind() != ErrorKind::NotFound || attempts > 10 {
                 return Err(error.into());
             }
-            findings.truncate(of_logs);
+            findings.truncate(log_finding_count);
         }
     } else {
         findings.extend(

@@ -16,7 +16,7 @@ pub(super) struct Node {
 
 /// Groups the directories by node. Fails if they belong to different clusters.
 pub(super) fn group_by_node(directories: &[PathBuf]) -> anyhow::Result<Vec<Node>> {
-    let mut of_cluster: Option<(String, PathBuf)> = None;
+    let mut first_cluster: Option<(String, PathBuf)> = None;
     let mut nodes = BTreeMap::<i32, Vec<PathBuf>>::new();
     let mut unknown = Vec::new();
     for directory in directories {
@@ -27,7 +27,7 @@ pub(super) fn group_by_node(directories: &[PathBuf]) -> anyhow::Result<Vec<Node>
                 continue;
             };
 
-            let (cluster, first) = of_cluster
+            let (cluster, first) = first_cluster
                 .get_or_insert_with(|| (properties.cluster_id.clone(), directory.clone()));
             if *cluster != properties.cluster_id {
                 let first = first.display();
@@ -50,6 +50,7 @@ pub(super) fn group_by_node(directories: &[PathBuf]) -> anyhow::Result<Vec<Node>
         })
         .collect();
 
+    // Unidentified directories belong to the only node, or else form a node without an id.
     match &mut nodes[..] {
         [node] => node.directories.extend(unknown),
         _ if unknown.is_empty() => {}

@@ -105,7 +105,7 @@ async fn check_partition<'a>(
         findings: Vec::new(),
         notes: Vec::new(),
     };
-    let turns = Arc::new(Semaphore::new(CONCURRENT_SEGMENTS));
+    let permits = Arc::new(Semaphore::new(CONCURRENT_SEGMENTS));
     let mut tasks = Vec::new();
 
     for segment in listed {
@@ -115,7 +115,7 @@ async fn check_partition<'a>(
                 tokio::spawn(check_segment(
                     storage.clone(),
                     segment.clone(),
-                    Arc::clone(&turns),
+                    Arc::clone(&permits),
                 )),
             ));
         } else {
@@ -141,20 +141,21 @@ async fn check_partition<'a>(
         bar.inc(segment.stored_bytes);
     }
 
+    // A missing object is not a finding if its segment was deleted since the listing.
     if failures
         .iter()
         .any(|(_, error)| matches!(error, RemoteError::Missing { .. }))
     {
-        let now = storage
+        let relisted = storage
             .list_partition(&listed[0].topic, listed[0].topic_id, listed[0].partition)
             .await?;
-        let left: BTreeSet<_> = now
+        let still_listed: BTreeSet<_> = relisted
             .iter()
             .filter(|segment| segment.is_whole)
             .map(|segment| segment.id)
             .collect_set();
-        failures.retain(|(id, _)| left.contains(id));
-        described.retain(|segment: &SegmentMetadata| left.contains(&segment.id));
+        failures.retain(|(id, _)| still_listed.contains(id));
+        described.retain(|segment: &SegmentMetadata| still_listed.contains(&segment.id));
     }
 
     checked

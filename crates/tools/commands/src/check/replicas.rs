@@ -28,7 +28,7 @@ pub(super) fn compare(
         partitions: 0,
         differences: Vec::new(),
     };
-    let mut namesakes: BTreeMap<&TopicPartition, SameNameReplicas<'_>> = BTreeMap::new();
+    let mut by_name: BTreeMap<&TopicPartition, SameNameReplicas<'_>> = BTreeMap::new();
 
     for (node_id, logs) in nodes
         .iter()
@@ -36,7 +36,7 @@ pub(super) fn compare(
     {
         comparison.nodes.push(node_id);
         for log in logs {
-            let replicas = namesakes.entry(&log.topic_partition).or_default();
+            let replicas = by_name.entry(&log.topic_partition).or_default();
             // The per-node check already reports a duplicate log of the partition.
             if replicas
                 .iter()
@@ -50,9 +50,10 @@ pub(super) fn compare(
         }
     }
 
-    for replicas in namesakes.into_values() {
+    for replicas in by_name.into_values() {
         // Group by topic id, because a topic may have been recreated while a node was down.
         let mut by_id: BTreeMap<Option<Uuid>, Vec<Replica<'_>>> = BTreeMap::new();
+        // A replica without a topic id is assumed to have the first known one.
         let known_id = replicas.iter().find_map(|(id, _)| *id);
         for (id, replica) in replicas {
             by_id.entry(id.or(known_id)).or_default().push(replica);

@@ -171,14 +171,14 @@ fn report_json(report: &Report, first: Option<&[Finding]>) -> Value {
     document
 }
 
-/// Prints the report. `first` contains the findings from before a repair.
+/// Prints the report. `before_repair` contains the initial findings if a repair was run.
 pub(super) fn print(
     session: &mut Session,
     report: &Report,
-    first: Option<&[Finding]>,
+    before_repair: Option<&[Finding]>,
 ) -> anyhow::Result<()> {
     if session.format() == Format::Json {
-        return print_json(session, &report_json(report, first));
+        return print_json(session, &report_json(report, before_repair));
     }
 
     let Counts {
@@ -190,7 +190,7 @@ pub(super) fn print(
     } = report.counts;
 
     let out = &mut session.out;
-    let findings = first
+    let findings = before_repair
         .unwrap_or(&report.findings)
         .iter()
         .cloned()
@@ -218,7 +218,7 @@ pub(super) fn print(
     }
 
     let count = |n: u64, what: &str| format!("{n} {what}{}", if n == 1 { "" } else { "s" });
-    let read = format!(
+    let totals = format!(
         "{}, {}, {}, {}",
         count(logs, "log"),
         count(segments, "segment"),
@@ -226,24 +226,24 @@ pub(super) fn print(
         count(records, "record")
     );
 
-    match first {
+    match before_repair {
         Some(_) if report.findings.is_empty() => {
-            writeln!(out, "{read}: nothing is wrong after the repair")?
+            writeln!(out, "{totals}: nothing is wrong after the repair")?
         }
         Some(_) => {
-            writeln!(out, "{read}: after the repair there is still")?;
+            writeln!(out, "{totals}: after the repair there is still")?;
             for finding in &report.findings {
                 writeln!(out, "{}: {}", location(finding), finding.problem)?;
             }
         }
         None if report.is_clean() => writeln!(
             out,
-            "{read}: nothing is wrong{}",
+            "{totals}: nothing is wrong{}",
             consistency_summary(report)
         )?,
         None => writeln!(
             out,
-            "{read}: {}",
+            "{totals}: {}",
             count(
                 (report.findings.len() + report.faults().count()) as u64,
                 "finding"

@@ -17,7 +17,7 @@ pub(super) fn check_not_uploaded(
 ) -> anyhow::Result<()> {
     let name = log.topic_partition.to_string();
     let files = fs::list(&log.dir)?;
-    let bases = files.iter().filter_map(|path| {
+    let base_offsets = files.iter().filter_map(|path| {
         path.file_name()?
             .to_str()?
             .strip_suffix(".log")?
@@ -26,7 +26,7 @@ pub(super) fn check_not_uploaded(
     });
 
     // The active segment is not uploaded.
-    let mut end = bases.max().unwrap_or(0);
+    let mut uploads_end = base_offsets.max().unwrap_or(0);
     for given in options.values("uploads-end") {
         let parsed = given
             .rsplit_once(':')
@@ -37,11 +37,11 @@ pub(super) fn check_not_uploaded(
             ))
         })?;
         if partition == name {
-            end = offset;
+            uploads_end = offset;
         }
     }
 
-    if offset.max(log.log_start_offset) >= end || !report.tiered.contains(&log.dir) {
+    if offset.max(log.log_start_offset) >= uploads_end || !report.tiered.contains(&log.dir) {
         return Ok(());
     }
 

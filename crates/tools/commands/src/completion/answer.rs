@@ -60,6 +60,7 @@ pub(super) struct Completion<'a> {
 }
 
 impl Completion<'_> {
+    /// Prints the candidates in the format that the script for `shell` expects.
     pub(super) fn write(
         self,
         out: &mut dyn Write,
@@ -68,16 +69,19 @@ impl Completion<'_> {
         variables: &BTreeMap<String, String>,
     ) -> io::Result<()> {
         let typed = self.typed;
-        let kept = line.last.strip_suffix(typed).unwrap_or_default();
+        let kept_prefix = line.last.strip_suffix(typed).unwrap_or_default();
 
         // Zsh finds the kept prefix by counting its last character back from the cursor.
-        let separator = kept.chars().next_back().filter(|_| shell == Shell::Zsh);
-        let place = separator
+        let separator = kept_prefix
+            .chars()
+            .next_back()
+            .filter(|_| shell == Shell::Zsh);
+        let prefix_position = separator
             .map(|last| format!(" {} {last}", 1 + typed.matches(last).count()))
             .unwrap_or_default();
         let mut offers = match self.offers {
-            Candidates::Files => return writeln!(out, "files{place}"),
-            Candidates::Folders => return writeln!(out, "folders{place}"),
+            Candidates::Files => return writeln!(out, "files{prefix_position}"),
+            Candidates::Folders => return writeln!(out, "folders{prefix_position}"),
             Candidates::Names(offers) => offers,
         };
 
@@ -92,7 +96,7 @@ impl Completion<'_> {
         }
 
         // Fish would insert the tilde without quotes, where it stands for a home directory.
-        if shell == Shell::Fish && kept.is_empty() && !typed.starts_with('~') {
+        if shell == Shell::Fish && kept_prefix.is_empty() && !typed.starts_with('~') {
             offers.retain(|offer| !offer.text.starts_with('~'));
         }
 
@@ -107,7 +111,7 @@ impl Completion<'_> {
             Shell::Zsh if is_described => "described",
             _ => "names",
         };
-        writeln!(out, "{kind}{place}")?;
+        writeln!(out, "{kind}{prefix_position}")?;
 
         // Bash and PowerShell use their own word boundaries for the text to replace.
         let word = variables
@@ -151,9 +155,9 @@ impl Completion<'_> {
                         if help.is_empty() { "" } else { ":" }
                     )?;
                 }
-                Shell::Fish => writeln!(out, "{}{text}\t{help}", escape::line(kept))?,
+                Shell::Fish => writeln!(out, "{}{text}\t{help}", escape::line(kept_prefix))?,
                 Shell::PowerShell => {
-                    let whole = format!("{}{text}", escape::line(kept));
+                    let whole = format!("{}{text}", escape::line(kept_prefix));
                     writeln!(
                         out,
                         "{}\t{text}\t{help}",

@@ -105,14 +105,14 @@ impl Invocation {
         shorts: Vec<&'static ShortCommand>,
         words: &[String],
     ) -> Invocation {
-        let kafkas = Invocation::from_tool(session, tool, words);
+        let kafka_style = Invocation::from_tool(session, tool, words);
         let is_action = |arg: &Arg| {
-            arg.get_help_heading() == Some("Actions") && kafkas.has(arg.get_id().as_str())
+            arg.get_help_heading() == Some("Actions") && kafka_style.has(arg.get_id().as_str())
         };
-        if kafkas.command.get_arguments().any(is_action) {
+        if kafka_style.command.get_arguments().any(is_action) {
             return Invocation {
                 has_local_broker: !session.compat(),
-                ..kafkas
+                ..kafka_style
             };
         }
 
@@ -140,7 +140,7 @@ impl Invocation {
         let call = if has_letter {
             Invocation::parse_words(session, tool.noun(), shorts[0].command(), words)
         } else {
-            kafkas
+            kafka_style
         };
 
         Invocation {
@@ -154,6 +154,7 @@ impl Invocation {
         }
     }
 
+    /// Sorts the finished words into flags and operands, and notes a flag that awaits its value.
     fn parse_words(
         session: &Session,
         program: &str,
@@ -170,10 +171,10 @@ impl Invocation {
                 Some((arg, is_required)) if is_required || !is_flag => (arg, Some(word.clone())),
                 _ if is_flag => {
                     has_only_operands = word == "--";
-                    let Some(meant) = args::resolve_flag(&command, word) else {
+                    let Some(flag_and_value) = args::resolve_flag(&command, word) else {
                         continue;
                     };
-                    meant
+                    flag_and_value
                 }
                 // An empty argument is most likely an unset shell variable.
                 _ => {

@@ -220,6 +220,8 @@ pub(super) fn registry_names(
     cache::names(session, &question, Box::new(ask))
 }
 
+/// Returns the sorted, distinct names of one kind. `owner` is the topic for partitions, or the
+/// broker for loggers.
 async fn fetch_names(admin: &Admin, names: NameKind, owner: String) -> Option<Vec<String>> {
     let found: Vec<String> = match names {
         NameKind::Topics | NameKind::TopicIds => {

@@ -43,7 +43,7 @@ pub(super) fn run(
         .map_or(line.last.as_str(), |(_, value)| value);
 
     let mut arg = None;
-    let of_values = match kind {
+    let value_kind = match kind {
         "profile-operands" | "schemas-operands" => {
             arg = call.command.get_positionals().next();
             call.next_operand.map_or(Kind::Free, |(kind, _)| kind)
@@ -60,12 +60,13 @@ pub(super) fn run(
     };
 
     let is_list = matches!(kind, "topics" | "configs" | "new-configs");
-    let find = if is_list {
+    let complete = if is_list {
         offers::complete_list_item
     } else {
         offers::complete_value
     };
-    let Some(Completion { typed, offers }) = find(session, &call, of_values, arg, value) else {
+    let Some(Completion { typed, offers }) = complete(session, &call, value_kind, arg, value)
+    else {
         return Ok(Exit::FAILURE);
     };
 

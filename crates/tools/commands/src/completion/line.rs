@@ -112,6 +112,7 @@ struct WordSplitter<'a> {
 }
 
 impl<'a> WordSplitter<'a> {
+    /// Handles one character, and consumes the rest of any escape or expansion that it starts.
     fn read(&mut self, letter: char) {
         let shell = self.shell;
         let quote = self.line.quote;
@@ -122,6 +123,7 @@ impl<'a> WordSplitter<'a> {
         };
 
         match letter {
+            // In PowerShell, a doubled quote stands for the quote itself.
             _ if quote == Some(letter) => match self
                 .letters
                 .next_if(|next| shell == Shell::PowerShell && *next == letter)
@@ -150,6 +152,7 @@ impl<'a> WordSplitter<'a> {
                 self.word.get_or_insert_default();
             }
             '(' => self.skip_to('(', ')'),
+            // A process substitution, which is skipped at its `(`.
             '<' | '>' if self.letters.peek() == Some(&'(') => {}
             '<' | '>' => {
                 // Drop the file descriptor before the operator, as in `2>`.

@@ -85,6 +85,7 @@ pub(super) fn words_in_each_shell(
         .collect()
 }
 
+/// Identifies the command on the line, and completes its last word.
 fn complete_line<'a>(
     session: &Session,
     own: &[OwnCommand],
@@ -161,18 +162,18 @@ fn verbs(call: &Invocation) -> Vec<Candidate> {
         .collect()
 }
 
+/// Completes `typed` as a flag, a flag's value, a verb or an operand of `call`.
 fn complete_at_cursor<'a>(
     session: &Session,
     mut call: Invocation,
     mut typed: &'a str,
 ) -> Option<Completion<'a>> {
     let is_flag = typed.starts_with('-') && !call.has_only_operands;
-    if is_flag
-        && !call
-            .pending
-            .as_ref()
-            .is_some_and(|(_, is_required)| *is_required)
-    {
+    let needs_value = call
+        .pending
+        .as_ref()
+        .is_some_and(|(_, is_required)| *is_required);
+    if is_flag && !needs_value {
         let Some((flag, value)) = typed.split_once('=') else {
             return names(typed, flags(&call.command));
         };
@@ -185,12 +186,12 @@ fn complete_at_cursor<'a>(
         !is_required && matches!(kinds::kind_of_arg(&call.program, arg), Some(Kind::Free))
     };
     if let Some((arg, _)) = call.pending.as_ref().filter(|pending| !is_skipped(pending)) {
-        let find = if kinds::is_list(&call.program, arg) {
+        let complete = if kinds::is_list(&call.program, arg) {
             offers::complete_list_item
         } else {
             offers::complete_value
         };
-        return find(
+        return complete(
             session,
             &call,
             kinds::kind_of_arg(&call.program, arg).filter(|_| arg.get_action().takes_values())?,
@@ -206,12 +207,12 @@ fn complete_at_cursor<'a>(
         return names(typed, flags(&call.command)).filter(|_| typed.is_empty());
     };
 
-    let find = if is_list {
+    let complete = if is_list {
         offers::complete_list_item
     } else {
         offers::complete_value
     };
-    let mut answer = find(
+    let mut answer = complete(
         session,
         &call,
         kind,

@@ -19,7 +19,7 @@ pub(super) fn read(
     // The flag that takes the entity's name, or `None` if no name is expected.
     let mut entity = None;
     for operand in short.operands {
-        let has = |is_meant: &dyn Fn(&str) -> bool| flags.iter().any(|(id, _)| is_meant(id));
+        let has_flag = |is_meant: &dyn Fn(&str) -> bool| flags.iter().any(|(id, _)| is_meant(id));
         let (kind, flag) = match operand.names {
             short::OperandKind::Topic => (Kind::Cluster(NameKind::Topics), Some("topic")),
             short::OperandKind::NewTopic => (Kind::Free, None),
@@ -29,7 +29,7 @@ pub(super) fn read(
                 None,
             ),
             short::OperandKind::EntityType
-                if has(&|id| {
+                if has_flag(&|id| {
                     id == "entity-type" || TYPE_FLAGS.iter().any(|(flag, _)| *flag == id)
                 }) =>
             {
@@ -58,7 +58,9 @@ pub(super) fn read(
                 continue;
             }
             short::OperandKind::Principal
-                if has(&|id| ["principal", "allow-principal", "deny-principal"].contains(&id)) =>
+                if has_flag(&|id| {
+                    ["principal", "allow-principal", "deny-principal"].contains(&id)
+                }) =>
             {
                 continue;
             }
@@ -72,6 +74,7 @@ pub(super) fn read(
             short::OperandKind::Resource => return Some((resource(words), false)),
         };
 
+        // Consume the operand's word, or all remaining words if it repeats.
         loop {
             let Some(word) = words.next() else {
                 return Some((kind, matches!(kind, Kind::OperationsAndRoles)));

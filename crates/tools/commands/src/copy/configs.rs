@@ -128,6 +128,8 @@ pub(super) struct CleanupRisk {
     pub(super) is_as_source: bool,
 }
 
+/// Returns the target's configs that would delete copied records. `is_live` means that the source
+/// is a topic rather than a file.
 pub(super) fn find_cleanup_risks(
     target: &Configs,
     source: &Description,

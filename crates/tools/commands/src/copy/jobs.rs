@@ -111,12 +111,15 @@ pub(super) async fn run(
         };
         let tally = match outcome? {
             Outcome::Interrupted(exit) => return Ok(exit),
-            Outcome::Copied(tally, own) => {
-                exit = if own == Exit::SUCCESS { exit } else { own };
+            Outcome::Copied(tally, job_exit) => {
+                if job_exit != Exit::SUCCESS {
+                    exit = job_exit;
+                }
                 tally
             }
         };
-        (total.records, total.bytes) = (total.records + tally.records, total.bytes + tally.bytes);
+        total.records += tally.records;
+        total.bytes += tally.bytes;
 
         match (is_json, is_list) {
             (true, _) => results.push(plan.json(Some(tally))),

@@ -67,6 +67,7 @@ enum CopyTarget {
     Cluster(ClusterConnection, Option<String>),
 }
 
+/// Opens the sources and the target, then plans and runs one job per topic.
 async fn copy(
     session: &mut Session,
     options: &Options,
@@ -78,7 +79,7 @@ async fn copy(
         selection::allow_many_open_files();
     }
 
-    let (origins, aim) = match route {
+    let (origins, copy_target) = match route {
         CopyMode::Groups {
             source,
             target,
@@ -107,33 +108,42 @@ async fn copy(
             let is_renamed = target
                 .as_ref()
                 .is_some_and(|name| *name != origin.description.topic);
-            let is_beside = is_renamed && side.cluster_id() == origin.description.cluster_id;
-            origin.choose_groups(options, !is_beside);
+            let is_within_cluster =
+                is_renamed && side.cluster_id() == origin.description.cluster_id;
+            origin.choose_groups(options, !is_within_cluster);
             (vec![origin], CopyTarget::Cluster(side, target))
         }
         CopyMode::Topics { source, target } => {
-            let first = ClusterConnection::connect_default(session, options).await?;
+            let source_side = ClusterConnection::connect_default(session, options).await?;
             let side = ClusterConnection::connect_target(session, options)
                 .await?
-                .unwrap_or_else(|| first.clone());
-            let is_beside = side.cluster_id() == first.cluster_id() && source != target;
-            (
-                open_topics(session, options, &first, &[source], !is_beside).await?,
-                CopyTarget::Cluster(side, Some(target)),
-            )
-        }
-        CopyMode::SeveralToCluster(selection) => {
-            let first = ClusterConnection::connect_default(session, options).await?;
-            let side = ClusterConnection::connect_target(session, options)
-                .await?
-                .unwrap_or_else(|| first.clone());
+                .unwrap_or_else(|| source_side.clone());
+            let is_within_cluster =
+                side.cluster_id() == source_side.cluster_id() && source != target;
             (
                 open_topics(
                     session,
                     options,
-                    &first,
+                    &source_side,
+                    &[source],
+                    !is_within_cluster,
+                )
+                .await?,
+                CopyTarget::Cluster(side, Some(target)),
+            )
+        }
+        CopyMode::SeveralToCluster(selection) => {
+            let source_side = ClusterConnection::connect_default(session, options).await?;
+            let side = ClusterConnection::connect_target(session, options)
+                .await?
+                .unwrap_or_else(|| source_side.clone());
+            (
+                open_topics(
+                    session,
+                    options,
+                    &source_side,
                     &selection
-                        .select_in_cluster(&first.admin, &first.label)
+                        .select_in_cluster(&source_side.admin, &source_side.label)
                         .await?,
                     true,
                 )
@@ -176,7 +186,7 @@ async fn copy(
     let mut planned = Vec::new();
     for origin in origins {
         let topic = origin.description.topic.clone();
-        let job = plan_job(session, options, origin, &aim, period).await;
+        let job = plan_job(session, options, origin, &copy_target, period).await;
         planned.push(if is_list {
             jobs::add_topic_context(&topic, job.map_err(|error| add_exclude_hint(&topic, error)))?
         } else {
@@ -252,13 +262,14 @@ async fn open_topics(
     options: &Options,
     side: &ClusterConnection,
     names: &[String],
-    has_groups: bool,
+    groups_by_default: bool,
 ) -> anyhow::Result<Vec<CopySource>> {
     let mut groups = SourceGroups::new(names);
     let mut origins = Vec::new();
     for name in names {
         origins.push(
-            CopySource::from_topic(session, options, side, name, has_groups, &mut groups).await?,
+            CopySource::from_topic(session, options, side, name, groups_by_default, &mut groups)
+                .await?,
         );
     }
     Ok(origins)

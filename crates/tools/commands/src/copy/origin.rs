@@ -47,12 +47,14 @@ fn wants_groups(options: &Options, by_default: bool) -> bool {
 }
 
 impl CopySource {
+    /// Reads a topic's configs, group offsets and offset ranges. `groups_by_default` is whether to
+    /// copy group offsets if no flag decides it.
     pub(super) async fn from_topic(
         session: &Session,
         options: &Options,
         side: &ClusterConnection,
         name: &str,
-        has_groups: bool,
+        groups_by_default: bool,
         groups: &mut SourceGroups,
     ) -> anyhow::Result<CopySource> {
         let Some((topic, mut description)) = side.find(name).await? else {
@@ -74,7 +76,7 @@ impl CopySource {
         }
 
         // Read group offsets first, so that none is beyond the end of the copy.
-        if wants_groups(options, has_groups) {
+        if wants_groups(options, groups_by_default) {
             description.groups = session
                 .with_progress(
                     "Reading offsets",
@@ -95,7 +97,7 @@ impl CopySource {
         let open_transactions = (0..)
             .zip(ends.iter().zip(&stable))
             .filter(|(_, (end, stable))| stable.offset < end.offset)
-            .map(|entry| entry.0);
+            .map(|(partition, _)| partition);
         let open_transactions = open_transactions.collect();
 
         description.partitions = ranges
@@ -122,7 +124,7 @@ impl CopySource {
             period: Period::default(),
             late: 0,
         };
-        origin.choose_groups(options, has_groups);
+        origin.choose_groups(options, groups_by_default);
         Ok(origin)
     }
 
@@ -200,6 +202,7 @@ impl CopySource {
 
         let mut begins_early = false;
         let mut cut_partitions = 0;
+        // `extent` is limited to the time range, and `whole` is not.
         for (partition, (extent, whole)) in
             (0..).zip(self.description.partitions.iter().zip(&self.whole))
         {
@@ -250,12 +253,12 @@ impl CopySource {
             plan.gaps
                 .extend(accepted.map(|lost| (partition, lost.start.max(position)..lost.end)));
             let left = extent.end - position.max(whole.start);
-            let share = left as f64 / (extent.end - extent.start).max(1) as f64;
+            let fraction_left = left as f64 / (extent.end - extent.start).max(1) as f64;
             plan.offsets = plan.offsets.saturating_add(left.unsigned_abs());
             plan.bytes = plan
                 .bytes
                 .zip(extent.bytes)
-                .map(|(sum, bytes)| sum + (bytes as f64 * share) as u64);
+                .map(|(sum, bytes)| sum + (bytes as f64 * fraction_left) as u64);
         }
 
         if begins_early {

@@ -78,6 +78,7 @@ impl Plan {
         }
     }
 
+    /// Returns the label and the text of each line of the plan.
     fn rows(&self) -> Vec<(&'static str, String)> {
         let size = self
             .bytes

@@ -55,7 +55,7 @@ pub(super) async fn run(
     )?);
 
     let tally = Cell::new(CopyProgress::default());
-    let stops = Cell::new(false);
+    let should_stop = Cell::new(false);
     let show = |now: CopyProgress| {
         tally.set(now);
         let rate = HumanBytes((now.bytes as f64 / bar.elapsed().as_secs_f64().max(0.001)) as u64);
@@ -64,11 +64,11 @@ pub(super) async fn run(
     };
 
     let outcome = {
-        let mut pumping = pin!(run_copy(source, sink, backoff, &stops, &show));
+        let mut pumping = pin!(run_copy(source, sink, backoff, &should_stop, &show));
         tokio::select! {
             biased;
             exit = signals.next() => {
-                stops.set(true);
+                should_stop.set(true);
                 // A timeout is safe to ignore: the next run detects which records were written.
                 let _ = tokio::time::timeout(SHUTDOWN_TIMEOUT, pumping).await;
                 Ok(Err(exit))
@@ -78,6 +78,7 @@ pub(super) async fn run(
     };
 
     bar.finish_and_clear();
+    // Report the gaps that the plan did not predict.
     for (partition, lost) in std::mem::take(&mut source.gaps) {
         if !plan.gaps.contains(&(partition, lost.clone())) {
             plan.gaps.retain(|(other, _)| *other != partition);

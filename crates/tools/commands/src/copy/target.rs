@@ -43,6 +43,8 @@ async fn request(
 }
 
 impl PlannedTopic {
+    /// Plans the topic without creating it. Validate-only requests reveal the cluster's defaults,
+    /// and the configs that the topic would have.
     pub(super) async fn new(
         side: &ClusterConnection,
         name: &str,
@@ -73,7 +75,7 @@ impl PlannedTopic {
             ..NewTopic::default()
         };
 
-        let plain = match request(side, &topic, true).await {
+        let with_defaults = match request(side, &topic, true).await {
             // The cluster's default replication factor exceeds its number of brokers.
             Err(error) if replicas.is_none() && error.is(ErrorCode::InvalidReplicationFactor) => {
                 request(
@@ -86,10 +88,10 @@ impl PlannedTopic {
                 )
                 .await
             }
-            plain => plain,
+            with_defaults => with_defaults,
         };
 
-        let plain = plain.with_context(refused)?;
+        let with_defaults = with_defaults.with_context(refused)?;
         let brokers = side
             .admin
             .cluster()
@@ -103,9 +105,10 @@ impl PlannedTopic {
             source
                 .replication_factor
                 .min(brokers)
-                .max(plain.replication_factor.unwrap_or(1))
+                .max(with_defaults.replication_factor.unwrap_or(1))
         });
-        let (set, left_out) = configs::new_topic_configs(source, given, &values(plain)?, replicas);
+        let (set, left_out) =
+            configs::new_topic_configs(source, given, &values(with_defaults)?, replicas);
         topic.configs = set;
         topic.replication_factor = Some(replicas);
 
@@ -229,6 +232,7 @@ pub(super) async fn override_configs(
     Ok(())
 }
 
+/// Fails with a retriable error unless every partition leader has the `wanted` configs.
 async fn check_leaders(topic: &Topic, wanted: &Configs) -> anyhow::Result<()> {
     topic.refresh().await?;
     let leaders: Vec<(i32, i32)> = (0..topic.partitions)

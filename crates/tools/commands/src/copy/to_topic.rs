@@ -138,6 +138,8 @@ async fn check_missing_records(
 }
 
 impl Target {
+    /// Determines the state of the target topic, and fails if it cannot take the copy. `dir` holds
+    /// the journals.
     async fn inspect(
         options: &Options,
         origin: &CopySource,
@@ -170,21 +172,21 @@ impl Target {
                 .into());
         }
 
-        let has = topic.partitions as usize;
-        let needs = source.partitions.len();
-        if has != needs {
-            let advice = match has < needs {
+        let target_partitions = topic.partitions as usize;
+        let source_partitions = source.partitions.len();
+        if target_partitions != source_partitions {
+            let advice = match target_partitions < source_partitions {
                 true => format!(
                     "add partitions with 'kafka-topics --alter --topic {name} --partitions \
-                     {needs}{}', or name a new topic",
+                     {source_partitions}{}', or name a new topic",
                     side.flags
                 ),
                 false => "name a new topic, because a key must stay in its partition".to_owned(),
             };
 
             return Err(Failure::new(format!(
-                "topic '{name}' has {}, and the source {needs}",
-                pluralize(has, "partition")
+                "topic '{name}' has {}, and the source {source_partitions}",
+                pluralize(target_partitions, "partition")
             ))
             .advise(advice)
             .into());
@@ -263,6 +265,7 @@ impl Target {
         }
     }
 
+    /// Extends the source's plan with the target's state, its configs and the groups to translate.
     async fn plan(
         &self,
         options: &Options,
@@ -291,7 +294,7 @@ impl Target {
         };
 
         let is_new = matches!(self.state, State::Missing(_));
-        let for_programs = json!({
+        let target_json = json!({
             "topic": name,
             "clusterId": side.cluster_id(),
             "created": is_new,
@@ -299,7 +302,7 @@ impl Target {
         });
         plan.target = (
             format!("topic '{name}' at {}, {state}", side.label),
-            for_programs,
+            target_json,
         );
         plan.warnings.extend(
             self.sink()
@@ -411,7 +414,8 @@ impl Target {
             origin.topic.is_some(),
             now_ms,
         ) {
-            if !(cleanup.is_as_source || plan.resumes || options.has("allow-cleanup")) {
+            let is_accepted = cleanup.is_as_source || plan.resumes || options.has("allow-cleanup");
+            if !is_accepted {
                 let remedy = cleanup.remedy;
                 return Err(Failure::new(cleanup.what).advise(match self.state {
                     State::Missing(_) => {
@@ -458,6 +462,7 @@ impl Target {
             Failure::new(format!("cannot write into {}: {error}", dir.display()))
                 .advise("add --journal-dir DIR")
         };
+        // Check that a journal can be written before creating the topic.
         fs::create_dir_all(dir)
             .and_then(|()| tempfile::tempfile_in(dir))
             .map_err(unwritable)?;
@@ -529,6 +534,8 @@ pub(super) async fn plan_copy(
     ))
 }
 
+/// Carries out the plan: creates the target if needed, copies the records, restores temporary
+/// configs and commits group offsets.
 pub(super) async fn copy(
     session: &mut Session,
     options: &Options,
@@ -579,7 +586,8 @@ pub(super) async fn copy(
     }
 
     let changed = &sink.journal.notes().changed_configs;
-    if !matches!(ran, Ok(Ok(_))) && !changed.is_empty() {
+    let is_complete = matches!(ran, Ok(Ok(_)));
+    if !is_complete && !changed.is_empty() {
         // Keep the temporary configs, because an in-flight request still needs them.
         session.warn(format_args!(
             "topic '{name}' will have its original {} restored when the copy is complete",

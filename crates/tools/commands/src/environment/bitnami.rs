@@ -161,6 +161,8 @@ impl PropertyLayers<'_> {
     }
 }
 
+/// Adds the TLS and SASL properties to `set`, which holds those from the environment. `mounted`
+/// holds those from a mounted file.
 pub(super) fn configure_security(
     session: &mut Session,
     variables: ContainerEnv<'_>,
@@ -234,6 +236,7 @@ pub(super) fn configure_security(
     Ok(())
 }
 
+/// Translates the client authentication variables and the mounted stores into `ssl.*` properties.
 fn configure_tls(
     variables: ContainerEnv<'_>,
     listeners: &[Listener],
@@ -249,7 +252,7 @@ fn configure_tls(
         }
     };
 
-    let mut is_asked_for = false;
+    let mut uses_bitnami_tls = false;
     for (variable, name) in variables
         .0
         .keys()
@@ -264,12 +267,12 @@ fn configure_tls(
             .find(|listener| listener.name.replace('-', "_") == name)
             .map_or(&name, |listener| &listener.name);
         layers.add(&format!("listener.name.{name}.ssl.client.auth"), &value);
-        is_asked_for = true;
+        uses_bitnami_tls = true;
     }
 
     if let Some(value) = client_auth(CLIENT_AUTH)? {
         layers.add("ssl.client.auth", &value);
-        is_asked_for = true;
+        uses_bitnami_tls = true;
     }
 
     let secured: Vec<&Listener> = listeners
@@ -285,21 +288,21 @@ fn configure_tls(
         bail!("{STORE_TYPE}={store_type}: expected JKS or PEM");
     }
 
-    let ending = store_type.to_lowercase();
-    let lack = |layers: &PropertyLayers<'_>, configs: &[&str]| {
+    let extension = store_type.to_lowercase();
+    let any_listener_lacks = |layers: &PropertyLayers<'_>, configs: &[&str]| {
         secured
             .iter()
             .any(|listener| !layers.has_any(listener, configs))
     };
 
-    if let Some(keystore) = mounted_file(variables, &format!("certs/kafka.keystore.{ending}")) {
+    if let Some(keystore) = mounted_file(variables, &format!("certs/kafka.keystore.{extension}")) {
         // Bitnami's image requires client certificates by default, unless a config file is mounted.
         if !Path::new(&properties_file(variables)).exists() {
             layers.add_default("ssl.client.auth", "required");
         }
 
-        is_asked_for = true;
-        if lack(
+        uses_bitnami_tls = true;
+        if any_listener_lacks(
             layers,
             &[
                 "ssl.keystore.location",
@@ -324,16 +327,17 @@ fn configure_tls(
         }
     }
 
-    let trusted = [
+    let truststore_configs = [
         "ssl.truststore.location",
         "ssl.truststore.certificates",
         "ssl.ca.location",
         "ssl.ca.pem",
     ];
     let truststore = get(TRUSTSTORE)?
-        .or_else(|| mounted_file(variables, &format!("certs/kafka.truststore.{ending}")));
+        .or_else(|| mounted_file(variables, &format!("certs/kafka.truststore.{extension}")));
 
-    if let Some(truststore) = truststore.filter(|_| lack(layers, &trusted)) {
+    if let Some(truststore) = truststore.filter(|_| any_listener_lacks(layers, &truststore_configs))
+    {
         layers.add_default("ssl.truststore.type", &store_type);
         layers.add("ssl.truststore.location", &truststore);
     }
@@ -358,11 +362,13 @@ fn configure_tls(
     };
 
     if let Some(listener) = secured.iter().find(|listener| {
-        is_asked_for && wants_certificate(listener) && !layers.has_any(listener, &trusted)
+        uses_bitnami_tls
+            && wants_certificate(listener)
+            && !layers.has_any(listener, &truststore_configs)
     }) {
         bail!(
             "listener {} requests client certificates but has no truststore; mount \
-             certs/kafka.truststore.{ending}, set {TRUSTSTORE}, or set {CLIENT_AUTH}=none",
+             certs/kafka.truststore.{extension}, set {TRUSTSTORE}, or set {CLIENT_AUTH}=none",
             listener.name.to_uppercase()
         );
     }
@@ -374,7 +380,7 @@ fn configure_tls(
 fn add_jaas_entries(listener: &Listener, accounts: &Accounts, layers: &mut PropertyLayers<'_>) {
     let prefix = format!("listener.name.{}.", listener.name);
     let enabled = format!("{prefix}sasl.enabled.mechanisms");
-    let (own, clients) = if listener.is_for_controllers {
+    let (node_account, clients) = if listener.is_for_controllers {
         if let Some(mechanism) = layers
             .get("sasl.mechanism.controller.protocol")
             .map(str::to_owned)
@@ -392,12 +398,12 @@ fn add_jaas_entries(listener: &Listener, accounts: &Accounts, layers: &mut Prope
         )
     };
 
-    let login = own
-        .map(|own| {
+    let login = node_account
+        .map(|node_account| {
             format!(
                 " username={} password={}",
-                quote_jaas(&own.name),
-                quote_jaas(&own.password)
+                quote_jaas(&node_account.name),
+                quote_jaas(&node_account.password)
             )
         })
         .unwrap_or_default();
@@ -410,7 +416,7 @@ fn add_jaas_entries(listener: &Listener, accounts: &Accounts, layers: &mut Prope
         )
     };
 
-    let users: String = clients.iter().chain(own).map(user).collect();
+    let users: String = clients.iter().chain(node_account).map(user).collect();
     let mechanisms = layers
         .get(&enabled)
         .or_else(|| layers.get("sasl.enabled.mechanisms"))
@@ -422,7 +428,7 @@ fn add_jaas_entries(listener: &Listener, accounts: &Accounts, layers: &mut Prope
             "plain" if !users.is_empty() => {
                 format!("plain.PlainLoginModule required{login}{users}")
             }
-            "scram-sha-256" | "scram-sha-512" if own.is_some() => {
+            "scram-sha-256" | "scram-sha-512" if node_account.is_some() => {
                 format!("scram.ScramLoginModule required{login}")
             }
             _ => continue,

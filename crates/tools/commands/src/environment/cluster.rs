@@ -78,7 +78,7 @@ pub(super) fn check_zookeeper(
 
         // Without a ZooKeeper setting, only a replica count that would break groups implies other
         // brokers.
-        let counts = |name: &str| {
+        let implies_brokers = |name: &str| {
             if has_zookeeper {
                 is_replica_count_config(name)
             } else {
@@ -88,18 +88,18 @@ pub(super) fn check_zookeeper(
 
         // Single-broker configs often lower the internal replication factors but not the minimum
         // ISR.
-        let is_left = |name: &str| {
+        let is_leftover_min_isr = |name: &str| {
             name.ends_with(".min.isr") && number("offsets.topic.replication.factor") == 1
         };
         let replicas = given
             .keys()
-            .find(|name| counts(name) && number(name) > 1 && !is_left(name))
+            .find(|name| implies_brokers(name) && number(name) > 1 && !is_leftover_min_isr(name))
             .map(|name| format!("{name}={}", text(name)));
 
         // A cluster's first broker typically has an id such as 0, 1, 101 or 1001.
-        let is_later = number("node.id") % 100 > 1
+        let is_later_broker = number("node.id") % 100 > 1
             && !has_address_of_sole_broker(text("advertised.listeners"));
-        let id = (has_zookeeper && !is_formatted && is_later)
+        let id = (has_zookeeper && !is_formatted && is_later_broker)
             .then(|| format!("the id {}", text("node.id")));
 
         if let Some(sign) = replicas.or(id) {

@@ -75,7 +75,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     let environment = session.variables().clone();
     let variables = ContainerEnv(&environment);
     let mut defaults = connect::properties_file(session, &defaults)?;
-    let is_bitnamis = !Path::new(&file).exists();
+    let uses_bitnami_file = !Path::new(&file).exists();
     let file = [file, bitnami::properties_file(variables)]
         .into_iter()
         .find(|file| Path::new(file).exists());
@@ -85,29 +85,42 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
             .unwrap_or_default(),
     );
 
-    let mut set = properties_from_env(&property_variables(&environment, &mounted), read_file)?;
-    set.extend(bitnami::run_value_commands(variables)?);
-    let mut set = with_newer_names(set);
-    volumes::choose(session, &mut defaults, &mounted, is_bitnamis, &mut set);
+    let mut from_env = properties_from_env(&property_variables(&environment, &mounted), read_file)?;
+    from_env.extend(bitnami::run_value_commands(variables)?);
+    let mut from_env = with_newer_names(from_env);
+    volumes::choose(
+        session,
+        &mut defaults,
+        &mounted,
+        uses_bitnami_file,
+        &mut from_env,
+    );
     let node = resolve_providers(&merge_properties(
         defaults.clone(),
         mounted.clone(),
-        set.clone(),
+        from_env.clone(),
     ));
-    let mut set = names::restore_listener_names(set, &node)?;
+    let mut from_env = names::restore_listener_names(from_env, &node)?;
     bitnami::configure_security(
         session,
         variables,
         &names::listeners(&node),
         &mounted,
-        &mut set,
+        &mut from_env,
     )?;
 
-    let given = resolve_providers(&mounted.clone().into_iter().chain(set.clone()).collect());
+    // The properties that the user chose, without the defaults.
+    let given = resolve_providers(
+        &mounted
+            .clone()
+            .into_iter()
+            .chain(from_env.clone())
+            .collect(),
+    );
     if cluster::has_other_nodes(&given, variables).map_err(Error::msg)? {
         defaults.retain(|name, _| !cluster::is_for_sole_node(name));
     }
-    let mut all = merge_properties(defaults, mounted, set);
+    let mut all = merge_properties(defaults, mounted, from_env);
     volumes::avoid_anonymous_volume(session, &mut all);
     cluster::check_zookeeper(
         session,
@@ -192,6 +205,7 @@ fn properties_from_env(
             .iter()
             .any(|part| name.contains(part));
 
+            // Both `KAFKA_CFG_X` and `KAFKA_X` set the property. Security ones must agree.
             let twin = variable
                 .strip_prefix("KAFKA_CFG_")
                 .map(|rest| format!("KAFKA_{rest}"));
@@ -204,6 +218,7 @@ fn properties_from_env(
         }
     }
 
+    // `*.filename` and `*.credentials` name files in the secrets directory.
     for (store, key) in [("ssl.keystore", "ssl.key"), ("ssl.truststore", "")] {
         if let Some(name) = all.remove(&format!("{store}.filename")) {
             all.insert(format!("{store}.location"), format!("{SECRETS_DIR}/{name}"));

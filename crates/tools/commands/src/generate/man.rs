@@ -76,6 +76,7 @@ pub(super) fn pages(own: &[OwnCommand]) -> anyhow::Result<Vec<(String, String)>>
     Ok(pages)
 }
 
+/// Returns the roff source of the man page for `program`.
 fn render(program: &str, page: &Page, command: Command) -> anyhow::Result<String> {
     let name = program.replace(' ', "-");
     let usage = |usage: &String| {
@@ -97,7 +98,7 @@ fn render(program: &str, page: &Page, command: Command) -> anyhow::Result<String
         format!(".PP\n{}", text.lines().map(line).collect::<String>())
     };
 
-    let has = |flag: &&str| {
+    let has_flag = |flag: &&str| {
         program == "ottla"
             || command
                 .get_arguments()
@@ -105,7 +106,7 @@ fn render(program: &str, page: &Page, command: Command) -> anyhow::Result<String
     };
     let variables = ENVIRONMENT
         .iter()
-        .filter(|(_, flags, _)| flags.iter().all(has))
+        .filter(|(_, flags, _)| flags.iter().all(has_flag))
         .map(|(name, _, meaning)| (*name, *meaning));
     let variables = list(
         variables.chain(

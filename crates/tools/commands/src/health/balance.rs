@@ -59,14 +59,14 @@ pub(super) fn evaluate(facts: &Snapshot) -> Option<Check> {
     }
 
     if check.gaps.is_empty() {
-        let known = check.findings.len();
+        let first_skew_finding = check.findings.len();
         add_findings(
             &mut check,
             &ottla_balance::plan(&planner_input(facts), &PlanScope::skew_detection_only()),
         );
         // Do not suggest `rebalance`, which would move topics that the balancer excludes.
         if facts.balancer["mode"] == "balance" {
-            check.findings[known..]
+            check.findings[first_skew_finding..]
                 .iter_mut()
                 .for_each(|finding| BALANCER_HINT.clone_into(&mut finding.advice));
         }
@@ -79,16 +79,16 @@ pub(super) fn evaluate(facts: &Snapshot) -> Option<Check> {
 /// Warns if the controller's balancer is replacing lost replicas or not working as expected.
 fn add_balancer(check: &mut Check, status: &Value) {
     let mut healing = AffectedItems::new("partition");
-    for one in status["moving"]
+    for moving in status["moving"]
         .as_array()
         .into_iter()
         .flatten()
-        .filter(|one| one["reason"] == "brokerDown" || one["reason"] == "diskFailed")
+        .filter(|moving| moving["reason"] == "brokerDown" || moving["reason"] == "diskFailed")
     {
         healing.add(format_args!(
             "{}-{}",
-            one["topic"].as_str().unwrap_or_default(),
-            one["partition"]
+            moving["topic"].as_str().unwrap_or_default(),
+            moving["partition"]
         ));
     }
 
@@ -244,18 +244,19 @@ fn directory(cluster: &Cluster, disk: &Disk) -> Directory {
     }
 }
 
+/// Adds a warning for each kind of skew that the planner's moves would fix.
 fn add_findings(check: &mut Check, plan: &Plan) {
     let mut racks = AffectedItems::new("partition");
     let mut full = BTreeSet::new();
     let mut lopsided = BTreeMap::<i32, u64>::new();
-    for one in &plan.moves {
-        match one.reason {
-            Reason::Racks => racks.add(format_args!("{}", one.name)),
+    for planned_move in &plan.moves {
+        match planned_move.reason {
+            Reason::Racks => racks.add(format_args!("{}", planned_move.name)),
             Reason::VolumeFull(id) => _ = full.insert(id),
-            Reason::Skew(LoadMetric::Directories) => one
+            Reason::Skew(LoadMetric::Directories) => planned_move
                 .copies
                 .iter()
-                .for_each(|copy| *lopsided.entry(copy.broker).or_default() += one.size),
+                .for_each(|copy| *lopsided.entry(copy.broker).or_default() += planned_move.size),
             _ => {}
         }
     }

@@ -81,6 +81,7 @@ pub(super) fn evaluate(facts: &Snapshot) -> Check {
     list_unrestorable_topics(&mut check, facts);
     check.add_notices(facts, USERS_NOT_BACKED_UP, Status::Warning, true);
 
+    // The tier reports arrive with the disks, so without those a broker is unchecked.
     for broker in facts.brokers.values() {
         if let Broker::Running { disks, .. } = broker {
             check.skip(disks.as_ref().err());
@@ -205,7 +206,8 @@ fn check_backups(check: &mut Check, facts: &Snapshot) -> String {
     }
 
     let mut without = AffectedItems::new("broker");
-    for (id, broker) in facts.brokers.iter().filter(|_| oldest_s.is_some()) {
+    let has_any_backup = oldest_s.is_some();
+    for (id, broker) in facts.brokers.iter().filter(|_| has_any_backup) {
         if matches!(broker, Broker::Running { disks: Ok(_), .. })
             && facts
                 .tiers

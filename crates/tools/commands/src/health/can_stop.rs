@@ -118,7 +118,7 @@ fn check_partitions(facts: &Snapshot, node: i32) -> Check {
         .filter(|(_, partition)| partition.isr_nodes.contains(&node))
     {
         total += 1;
-        let left = facts.in_sync(partition).filter(|id| *id != node).count();
+        let in_sync_left = facts.in_sync(partition).filter(|id| *id != node).count();
 
         for id in facts.in_sync(partition).filter(|id| *id != node) {
             // A broker may accept connections but never respond, for example if its disk hangs.
@@ -131,21 +131,21 @@ fn check_partitions(facts: &Snapshot, node: i32) -> Check {
         }
 
         let name = format!("{}-{}", topic.name, partition.partition_index);
-        if left > 0
+        let has_only_intact_replica = in_sync_left > 0
             && !facts.is_damaged(node, &name)
             && facts
                 .in_sync(partition)
-                .all(|id| id == node || facts.is_damaged(id, &name))
-        {
+                .all(|id| id == node || facts.is_damaged(id, &name));
+        if has_only_intact_replica {
             damaged.add(format_args!("{name}"));
         }
 
         // If all other replicas are already in sync, waiting will not help.
-        let is_whole = left + 1 == partition.replica_nodes.len();
-        let items = match outage(topic, partition, left) {
-            Ok(Some(Outage::Offline)) if is_whole => &mut offline_anyway,
+        let is_fully_in_sync = in_sync_left + 1 == partition.replica_nodes.len();
+        let items = match outage(topic, partition, in_sync_left) {
+            Ok(Some(Outage::Offline)) if is_fully_in_sync => &mut offline_anyway,
             Ok(Some(Outage::Offline)) => &mut offline,
-            Ok(Some(Outage::BelowMinIsr)) if is_whole => &mut below_anyway,
+            Ok(Some(Outage::BelowMinIsr)) if is_fully_in_sync => &mut below_anyway,
             Ok(Some(Outage::BelowMinIsr)) => &mut below,
             Ok(None) => continue,
             Err(gap) => {
@@ -175,6 +175,7 @@ fn check_partitions(facts: &Snapshot, node: i32) -> Check {
         advice,
     );
 
+    // This applies only to the findings so far. Waiting may resolve those below.
     check.mark_permanent();
     let advice = "start the other brokers, and wait until their replicas have caught up";
     check.list(

@@ -329,9 +329,10 @@ fn check_quorum(facts: &Snapshot) -> Check {
 
     let mut silent = AffectedItems::new("voter");
     let mut lagging = AffectedItems::new("voter");
-    let mut are_all_down = true;
+    let mut are_silent_voters_down = true;
     for voter in &leader.log.current_voters {
         let id = voter.replica_id;
+        // A node with a new metadata disk fetches as an observer, and its old voter stays silent.
         let mut observers = leader.log.observers.iter();
         if leader.is_silent(voter)
             && observers.any(|observer| observer.replica_id == id && !leader.is_silent(observer))
@@ -344,7 +345,7 @@ fn check_quorum(facts: &Snapshot) -> Check {
             continue;
         }
 
-        are_all_down &= !leader.is_silent(voter) || facts.is_down(id);
+        are_silent_voters_down &= !leader.is_silent(voter) || facts.is_down(id);
         if voter.last_fetch_timestamp < 0 {
             silent.add(format_args!("{id} (since the election)"));
         } else if leader.is_silent(voter) {
@@ -370,7 +371,7 @@ fn check_quorum(facts: &Snapshot) -> Check {
         leader.majority()
     );
     check.list(Status::Problem, "voterSilent", silent, "silent", &advice);
-    check.mark_effect("voterSilent", are_all_down);
+    check.mark_effect("voterSilent", are_silent_voters_down);
     check.list(
         Status::Problem,
         "voterLagging",
@@ -429,6 +430,7 @@ fn check_partitions(facts: &Snapshot) -> Check {
     }
 
     let advice = offline_advice(facts, &missing[0]);
+    // A problem is only an effect of the node failures if all the brokers it lacks are down.
     let are_down = missing
         .each_ref()
         .map(|ids| !ids.is_empty() && ids.iter().all(|id| facts.is_down(*id)));
@@ -594,9 +596,9 @@ fn check_disks(facts: &Snapshot) -> Check {
     );
 
     for (id, damage) in &facts.damage {
-        for of_log in damage.damaged.chunk_by(|a, b| a.partition == b.partition) {
-            let first = &of_log[0];
-            let more = of_log.len() - 1;
+        for log_damage in damage.damaged.chunk_by(|a, b| a.partition == b.partition) {
+            let first = &log_damage[0];
+            let more = log_damage.len() - 1;
             let more = if more > 0 {
                 format!(", and {} more in this log", pluralize(more, "range"))
             } else {

@@ -130,6 +130,7 @@ pub(super) async fn collect_snapshot(
 
     add_unlisted_brokers(&mut brokers, &metadata, fenced.is_ok());
 
+    // Afterwards, `stored_topics` has only the topics that are on a disk but were not listed.
     let mut topics = Vec::new();
     let mut unlisted_topics = None;
     for topic in metadata.topics {
@@ -148,6 +149,7 @@ pub(super) async fn collect_snapshot(
         }
     }
 
+    // If some disks are unknown, hidden topics may be missed, so probe for wildcard permission.
     if !brokers
         .values()
         .all(|broker| matches!(broker, Broker::Running { disks: Ok(_), .. }))
@@ -459,7 +461,7 @@ impl BrokerProbes {
         &mut self,
         quorum: &Quorum,
     ) -> Result<(Connection, MetadataResponse), Unreachable> {
-        let progress = |id: i32| {
+        let metadata_offset = |id: i32| {
             if let Quorum::Led(leader) = quorum {
                 leader.log_end_offset(id)
             } else {
@@ -472,7 +474,7 @@ impl BrokerProbes {
             .iter()
             .filter(|(_, connection)| !connection.is_closed());
         let Some(source) = open
-            .max_by_key(|(id, _)| progress(**id))
+            .max_by_key(|(id, _)| metadata_offset(**id))
             .map(|(_, connection)| connection.clone())
         else {
             return Err(match self.brokers.pop_first() {
@@ -515,6 +517,7 @@ async fn disks(connection: &Connection, stored: &mut DiskContents) -> Fetched<Ve
         .version_of::<DescribeLogDirsRequest>()
         .is_ok_and(|version| version >= 2);
     let mut unknown_tagged_fields = Default::default();
+    // Ask for ottla's extra reports, which travel in tagged fields.
     if has_tagged_fields {
         unknown_tagged_fields = report::request();
         ottla_tiered_storage::report::add_request_tag(&mut unknown_tagged_fields);

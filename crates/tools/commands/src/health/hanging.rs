@@ -319,6 +319,7 @@ async fn find_coordinated(
             .into_iter()
             .map(|state| state.transactional_id)
             .collect();
+        // The listing omits ids that the user may not describe, so probe for that permission.
         transactional_ids.push(UNUSED_NAME.to_owned());
 
         let described = send_once(

@@ -157,9 +157,9 @@ async fn poll_report(
     question: &HealthArgs,
 ) -> anyhow::Result<Report> {
     let began = Instant::now();
-    let mut told = "";
+    let mut announced_kind = "";
     loop {
-        let look = Instant::now();
+        let poll_start = Instant::now();
         let gathering =
             gather::collect_snapshot(config, question.answer_within, question.can_stop.is_none());
         let mut report = match (
@@ -176,9 +176,10 @@ async fn poll_report(
         }
 
         let Some((kind, obstacle)) = report.obstacle() else {
+            // A voter that has just stopped still looks alive, so confirm an early answer.
             if question.can_stop.is_some()
                 && report.status() == Status::Ok
-                && look < began + VOTER_SETTLE_TIME
+                && poll_start < began + VOTER_SETTLE_TIME
             {
                 sleep_until(began + VOTER_SETTLE_TIME).await;
                 continue;
@@ -191,11 +192,11 @@ async fn poll_report(
             return Ok(report);
         }
 
-        if kind != told && !session.quiet() {
+        if kind != announced_kind && !session.quiet() {
             session.warn(format_args!("waiting: {obstacle}"));
-            told = kind;
+            announced_kind = kind;
         }
-        sleep(poll_interval(look).min(left)).await;
+        sleep(poll_interval(poll_start).min(left)).await;
     }
 }
 

@@ -28,8 +28,8 @@ pub(super) fn evaluate(facts: &Snapshot) -> (Check, Option<Check>) {
     let is_internal =
         |topic: &str| TopicOwner::from_name(topic, &|name| names.contains(name)).is_some();
 
-    let mut internal = check_topics(facts, "internal topics", &|topic, is_general| {
-        !is_general && is_internal(topic)
+    let mut internal = check_topics(facts, "internal topics", &|topic, is_due_to_default| {
+        !is_due_to_default && is_internal(topic)
     });
     internal.summary = match names.iter().filter(|name| is_internal(name)).count() {
         0 => "none exists yet".to_owned(),
@@ -39,8 +39,8 @@ pub(super) fn evaluate(facts: &Snapshot) -> (Check, Option<Check>) {
         count => format!("{} with a replica to spare", pluralize(count, "topic")),
     };
 
-    let mut check = check_topics(facts, "redundancy", &|topic, is_general| {
-        is_general || !is_internal(topic)
+    let mut check = check_topics(facts, "redundancy", &|topic, is_due_to_default| {
+        is_due_to_default || !is_internal(topic)
     });
     if is_default_too_high(facts)
         && check
@@ -105,11 +105,12 @@ fn check_topics(
     includes: &dyn Fn(&str, bool) -> bool,
 ) -> Check {
     let mut check = Check::new(name);
-    let wanted = facts.brokers.len().min(USUAL_REPLICAS);
-    let [mut few, mut strict] = ["topic"; 2].map(AffectedItems::new);
-    let mut topics = String::new();
+    let wanted_replicas = facts.brokers.len().min(USUAL_REPLICAS);
+    let [mut too_few_replicas, mut min_isr_too_high] = ["topic"; 2].map(AffectedItems::new);
+    let mut topic_flags = String::new();
 
-    for topic in facts.topics.iter().filter(|_| wanted > 1) {
+    for topic in facts.topics.iter().filter(|_| wanted_replicas > 1) {
+        // The replica counts of the partitions that cannot lose one replica.
         let fragile = topic.partitions.iter().filter_map(|partition| {
             let replicas = partition.replica_nodes.len();
             outage(topic, partition, replicas.checked_sub(1)?)
@@ -121,17 +122,17 @@ fn check_topics(
         };
         if !includes(
             &topic.name,
-            replicas >= wanted && is_default_too_high(facts),
+            replicas >= wanted_replicas && is_default_too_high(facts),
         ) {
             continue;
         }
-        if replicas < wanted && few.count < MAX_TOPICS_IN_COMMAND {
-            topics += &format!(" --topic {}", topic.name);
+        if replicas < wanted_replicas && too_few_replicas.count < MAX_TOPICS_IN_COMMAND {
+            topic_flags += &format!(" --topic {}", topic.name);
         }
-        let items = if replicas < wanted {
-            &mut few
+        let items = if replicas < wanted_replicas {
+            &mut too_few_replicas
         } else {
-            &mut strict
+            &mut min_isr_too_high
         };
         items.add(format_args!(
             "{} ({})",
@@ -141,23 +142,35 @@ fn check_topics(
     }
 
     let advice = format!(
-        "add replicas with 'ottla reassign-partitions{topics} --replication-factor {wanted} \
-         --execute'"
+        "add replicas with 'ottla reassign-partitions{topic_flags} --replication-factor \
+         {wanted_replicas} --execute'"
     );
     let state = "would be unavailable if one broker failed";
-    check.list(Status::Warning, "tooFewReplicas", few, state, &advice);
+    check.list(
+        Status::Warning,
+        "tooFewReplicas",
+        too_few_replicas,
+        state,
+        &advice,
+    );
     let advice = if is_default_too_high(facts) {
         format!(
             "add brokers and replicas, or lower min.insync.replicas in the properties files and \
              with 'ottla configs --alter --broker-defaults --add-config min.insync.replicas={}'",
-            wanted.saturating_sub(1)
+            wanted_replicas.saturating_sub(1)
         )
     } else {
         "set min.insync.replicas below the number of replicas, or add brokers and replicas"
             .to_owned()
     };
     let state = "would reject writes with acks=all if one broker failed";
-    check.list(Status::Warning, "minIsrTooHigh", strict, state, &advice);
+    check.list(
+        Status::Warning,
+        "minIsrTooHigh",
+        min_isr_too_high,
+        state,
+        &advice,
+    );
     check.skip(facts.unlisted_topics.as_ref());
     check
 }

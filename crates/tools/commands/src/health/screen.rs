@@ -103,6 +103,7 @@ fn tone(status: Status) -> Tone {
     }
 }
 
+/// Appends the lines of one check, with its messages wrapped to `room` columns.
 fn add_check(
     lines: &mut Vec<String>,
     check: &Check,
@@ -139,9 +140,11 @@ fn add_check(
         texts.insert(0, (Some(check.status()), check.summary.clone()));
     }
 
+    // Only the check's first line shows its name, and only a message's first line its status.
     let mut name = check.name;
     for (mut status, text) in texts {
         let mut text = printable(&text).to_string();
+        // At full detail, keep each suggested command on one line, so that it can be copied.
         for command in check
             .findings
             .iter()

@@ -44,8 +44,12 @@ pub(super) async fn find(
         .iter()
         .zip(topic_configs(source, &names, &KEYS).await)
     {
-        let Ok(configs) = configs.map_err(|reason| gap = Some(reason)) else {
-            continue;
+        let configs = match configs {
+            Ok(configs) => configs,
+            Err(reason) => {
+                gap = Some(reason);
+                continue;
+            }
         };
         let [enable, disable, segment_bytes] = KEYS.map(|key| {
             configs
@@ -95,11 +99,10 @@ pub(super) async fn find(
     }
 
     for answer in tasks.join_all().await {
-        uploads.extend(
-            answer
-                .map_err(|reason| gap = Some(reason))
-                .unwrap_or_default(),
-        );
+        match answer {
+            Ok(found) => uploads.extend(found),
+            Err(reason) => gap = Some(reason),
+        }
     }
 
     uploads.shared_sort_by(|a, b| a.partition.cmp(&b.partition));

@@ -35,7 +35,7 @@ pub(super) async fn run(
     target: &Target,
 ) -> anyhow::Result<Exit> {
     let is_dry = options.has("dry-run");
-    let is_copy = options.has("read-only");
+    let is_read_only = options.has("read-only");
     let dirs: Vec<&PathBuf> = target.nodes.iter().flat_map(|node| node.dirs()).collect();
     let found = match install::detect_restore_state(&dirs) {
         Err(error) if is_dry => {
@@ -69,10 +69,10 @@ pub(super) async fn run(
         now_ms: SystemClock::shared().now_ms(),
     };
 
-    let begun = RestorePlan::load(store, &request.cluster_id).await?;
-    let is_new = begun.is_none();
+    let saved_plan = RestorePlan::load(store, &request.cluster_id).await?;
+    let is_new_plan = saved_plan.is_none();
 
-    let mut plan = match begun {
+    let mut plan = match saved_plan {
         Some(plan) => plan,
         None => {
             session
@@ -91,7 +91,7 @@ pub(super) async fn run(
         session.warn(OLD_RELEASE_NOTICE);
     }
 
-    if is_new
+    if is_new_plan
         && !request.keeps_expired
         && request.now_ms.saturating_sub(plan.metadata.time_ms) > STALE_BACKUP_AGE_MS
     {
@@ -111,23 +111,25 @@ pub(super) async fn run(
         return report(&plan, target, true).print(session);
     }
 
-    if is_new && !is_copy && !session.confirm(&confirmation_prompt(&plan), true)? {
+    if is_new_plan && !is_read_only && !session.confirm(&confirmation_prompt(&plan), true)? {
         return Ok(Exit::FAILURE);
     }
 
-    if found == RestoreState::Whole(plan.cluster_id.clone()) && !is_new {
+    // An earlier run may have been interrupted after it restored everything.
+    if found == RestoreState::Whole(plan.cluster_id.clone()) && !is_new_plan {
         install::remove_marker_files(&dirs)?;
     } else {
         // Detect an unwritable directory before taking ownership of the bucket.
         let claim = RestoreLock::new(&dirs, &plan.cluster_id)?;
 
-        if is_new && !is_copy {
+        if is_new_plan && !is_read_only {
+            // Another run may have saved its plan first, so check the returned one again.
             plan = plan.save(store).await?;
             check(store, &plan, &request, target).await?;
             check_retention(options, &plan, target)?;
         }
 
-        if !is_copy {
+        if !is_read_only {
             plan = session
                 .with_progress(
                     "Taking the bucket",
@@ -139,7 +141,7 @@ pub(super) async fn run(
         session
             .with_progress(
                 "Restoring the logs",
-                install::restore(store, &target.nodes, &mut plan, &users, is_copy),
+                install::restore(store, &target.nodes, &mut plan, &users, is_read_only),
             )
             .await?;
         claim.finish(&dirs, &plan.cluster_id)?;
@@ -339,6 +341,7 @@ fn report<'a>(plan: &'a RestorePlan, target: &Target, is_dry: bool) -> Report<'a
     report
 }
 
+/// Returns the advice on how to start the restored nodes.
 fn next_step(options: &Options, target: &Target, plan: &RestorePlan) -> Result<String, Usage> {
     let bucket = options
         .value("from")?

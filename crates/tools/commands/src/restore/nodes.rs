@@ -38,6 +38,7 @@ impl Target {
         options: &Options,
         properties: BTreeMap<String, String>,
     ) -> anyhow::Result<Target> {
+        // The quorum flags exclude each other.
         QUORUM_FLAGS
             .iter()
             .enumerate()
@@ -99,11 +100,11 @@ impl Target {
                     .map_or(Some(1), |id| id.parse::<i32>().ok().filter(|id| *id >= 0));
                 let id = id.ok_or_else(|| Failure::new("node.id must be a non-negative number"))?;
                 let log_dirs: Vec<PathBuf> = dirs.split(',').map(|dir| dir.trim().into()).collect();
-                let own = properties
+                let configured_metadata_dir = properties
                     .get("metadata.log.dir")
                     .filter(|_| data.is_none());
-                let metadata_log_dir =
-                    own.map_or_else(|| log_dirs[0].clone(), |dir| dir.trim().into());
+                let metadata_log_dir = configured_metadata_dir
+                    .map_or_else(|| log_dirs[0].clone(), |dir| dir.trim().into());
                 vec![Node {
                     id,
                     is_broker: true,

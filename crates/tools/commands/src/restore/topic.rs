@@ -126,6 +126,7 @@ pub(super) async fn run(
         ));
     }
 
+    // Only validate for now: the topic is created once its logs are built.
     create(admin, &new, true).await?;
     if options.has("dry-run") {
         return report.print(session);

@@ -28,8 +28,8 @@ pub(super) fn run(session: &mut Session, options: &Options, path: &str) -> anyho
 
     options.conflict("against", &schema_registry::FLAGS)?;
     let level = options::level(options)?.unwrap_or_default();
-    let names = options.values("against");
-    if names.len() > 1 && !level.is_transitive() {
+    let old_paths = options.values("against");
+    if old_paths.len() > 1 && !level.is_transitive() {
         return Err(Usage(format!(
             "{} compares with one file; give one --against, or a transitive --level",
             level.name()
@@ -38,14 +38,14 @@ pub(super) fn run(session: &mut Session, options: &Options, path: &str) -> anyho
     }
 
     let new_file = file::read(session, options, path)?;
-    let old_files = names
+    let old_files = old_paths
         .iter()
         .map(|name| file::read(session, options, name))
         .collect::<anyhow::Result<Vec<_>>>()?;
     let all: Vec<&SchemaFile> = old_files.iter().chain([&new_file]).collect();
 
     // With `--against-include`, the `--include` directories are used exactly as given.
-    let (old_flag, others) = if options.has("against-include") {
+    let (old_include_flag, others) = if options.has("against-include") {
         ("against-include", &[][..])
     } else {
         ("include", &all[..])
@@ -60,14 +60,15 @@ pub(super) fn run(session: &mut Session, options: &Options, path: &str) -> anyho
     let mut found = Vec::new();
     let mut warnings = Warnings::from_schema(new);
 
-    for (age, (&name, old_file)) in names.iter().zip(&old_files).rev().enumerate() {
+    // `--against` lists the oldest file first, so age 0 is the latest.
+    for (age, (&name, old_file)) in old_paths.iter().zip(&old_files).rev().enumerate() {
         let old_side = load(
             options,
-            old_flag,
+            old_include_flag,
             name,
             old_file,
             if others.is_empty() {
-                &all[..names.len()]
+                &all[..old_paths.len()]
             } else {
                 others
             },
@@ -112,7 +113,7 @@ pub(super) fn run(session: &mut Session, options: &Options, path: &str) -> anyho
         options,
         new,
         None,
-        &join_names(names, "and"),
+        &join_names(old_paths, "and"),
         &assessment,
     )
 }

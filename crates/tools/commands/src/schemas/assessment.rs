@@ -83,13 +83,13 @@ impl Candidate<'_> {
             schema: &*schema.parsed,
         };
         let mut result = Assessment::new(own_level);
-        let missing = schema
+        let missing_imports = schema
             .missing_imports(registry, subject, normalize)
             .await
             .map_err(|error| self.to_user_error(error))?;
-        let mut earlier = versions;
+        let mut earlier_versions = versions;
 
-        if missing.is_empty() {
+        if missing_imports.is_empty() {
             let text = schema
                 .publish_imports(registry, subject, PublishMode::LookUp, normalize)
                 .await?;
@@ -98,7 +98,8 @@ impl Candidate<'_> {
 
             if let Some(number) = registered.and_then(|registered| registered.version) {
                 result.verdict = CheckResult::Registered(number);
-                earlier = &versions[..versions.partition_point(|version| *version < number)];
+                earlier_versions =
+                    &versions[..versions.partition_point(|version| *version < number)];
             } else {
                 let answer = self
                     .query_compatibility(&text, breaks::versions_to_check(own_level, versions))
@@ -119,11 +120,12 @@ impl Candidate<'_> {
                 }
             }
         } else {
+            // The registry cannot check a file whose imports it lacks, so apply the local rules.
             result.verdict = CheckResult::Unconfirmed;
             result.breaks =
                 compare(registry, subject, versions, new, (own_level, policy), false).await?;
 
-            for (import, parsed) in missing {
+            for (import, parsed) in missing_imports {
                 let versions = version_numbers(registry, &import, false).await?;
                 let rules = fetch_level_and_policy(registry, &import).await?;
                 let new = NamedSchema {
@@ -141,8 +143,15 @@ impl Candidate<'_> {
             demanded.filter(|level| *level != own_level && result.breaks.is_empty())
         {
             result.level = level;
-            result.breaks =
-                compare(registry, subject, earlier, new, (level, policy), false).await?;
+            result.breaks = compare(
+                registry,
+                subject,
+                earlier_versions,
+                new,
+                (level, policy),
+                false,
+            )
+            .await?;
         }
 
         if !result.breaks.is_empty() {

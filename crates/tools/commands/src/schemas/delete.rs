@@ -204,13 +204,13 @@ async fn inspect_version(
     subject: &str,
     number: i32,
     permanent: bool,
-    with_subject: bool,
+    deletes_whole_subject: bool,
 ) -> anyhow::Result<VersionToDelete> {
     let version = Version::Number(number);
     let schema = registry.version(subject, version, permanent).await?;
     let id = schema.id;
 
-    let own = schema.subject.unwrap_or_else(|| subject.to_owned());
+    let own_subject = schema.subject.unwrap_or_else(|| subject.to_owned());
     for referrer in
         ignore_unsupported(registry.referenced_by(subject, version).await)?.unwrap_or_default()
     {
@@ -218,7 +218,7 @@ async fn inspect_version(
             .unwrap_or_default();
         if let Some((other, its_number)) = usages
             .iter()
-            .find(|(other, _)| !(with_subject && *other == own))
+            .find(|(other, _)| !(deletes_whole_subject && *other == own_subject))
         {
             let failure = Failure::new(format!(
                 "version {its_number} of '{other}' refers to version {number} of '{subject}'"
@@ -229,18 +229,19 @@ async fn inspect_version(
         }
     }
 
+    // A schema id outlives a hard delete if another version still uses it.
     let usages = match id.filter(|_| permanent) {
         Some(id) => {
             ignore_unsupported(registry.usages(id, Some(subject), true).await)?.unwrap_or_default()
         }
         None => Vec::new(),
     };
-    let keeps = |(other, its_number): &(String, i32)| {
-        *other != own || (!with_subject && *its_number != number)
+    let survives = |(other, its_number): &(String, i32)| {
+        *other != own_subject || (!deletes_whole_subject && *its_number != number)
     };
-    let kept_by = usages.into_iter().find(keeps).map(|(other, _)| other);
+    let kept_by = usages.into_iter().find(survives).map(|(other, _)| other);
     Ok(VersionToDelete {
-        subject: own,
+        subject: own_subject,
         number,
         id,
         kept_by,

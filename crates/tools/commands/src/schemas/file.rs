@@ -75,6 +75,7 @@ pub(super) async fn load(
         .collect::<Result<Vec<_>, Usage>>()?;
     let file = read(session, options, path)?;
 
+    // Add the file's own references, unless `--reference` overrides them.
     for Reference {
         name,
         subject: target,

@@ -25,12 +25,12 @@ pub(super) async fn run(
     options.require("subject")?;
     let subject = options.value("subject")?.unwrap_or_default();
     let is_dry = options.has("dry-run");
-    let (schema, saved) = file::load(session, options, registry, subject, path).await?;
-    saved
+    let (schema, schema_file) = file::load(session, options, registry, subject, path).await?;
+    schema_file
         .check_no_rules()
         .map_err(|error| InvalidFile(error.to_string()))?;
 
-    if has_metadata(&saved.others) {
+    if has_metadata(&schema_file.others) {
         session.warn(format_args!(
             "the metadata in {path} is not registered; use the REST API for that"
         ));
@@ -58,7 +58,7 @@ pub(super) async fn run(
     };
 
     let mut is_new_subject = false;
-    let mut exists = false;
+    let mut is_registered = false;
     let mut imports = Vec::new();
     let mut warnings = Warnings::from_schema(new);
     let may_go_unchecked = !is_dry && !options.has("strict");
@@ -93,7 +93,7 @@ pub(super) async fn run(
                     ));
                     return Err(failure.advise("change it with 'ottla schemas mode'").into());
                 }
-                CheckResult::Registered(_) => exists = true,
+                CheckResult::Registered(_) => is_registered = true,
                 CheckResult::Unconfirmed if is_dry => {
                     session.warn("the registry lacks imports, so only the local rules were applied")
                 }
@@ -119,12 +119,12 @@ pub(super) async fn run(
         ));
     }
 
-    let mode = if exists {
+    let mode = if is_registered {
         PublishMode::LookUp
     } else {
         PublishMode::Register
     };
-    let registered = if is_dry && !exists {
+    let registered = if is_dry && !is_registered {
         None
     } else {
         let published = schema.publish(registry, subject, mode, candidate.normalize);
@@ -143,8 +143,8 @@ pub(super) async fn run(
             "version": version,
             "id": id,
             "guid": guid,
-            "schemaType": saved.schema_type().name(),
-            "existed": exists,
+            "schemaType": schema_file.schema_type().name(),
+            "existed": is_registered,
             "newImports": imports,
             "warnings": warnings.to_json(),
             "dryRun": is_dry,
@@ -169,7 +169,7 @@ pub(super) async fn run(
     };
     let version = or_dash(&version);
     let id = or_dash(&id);
-    let sentence = if exists {
+    let sentence = if is_registered {
         format!("{path} is version {version} of {target} already, with the id {id}.")
     } else if is_dry {
         format!("Would register {path} under {target}.")

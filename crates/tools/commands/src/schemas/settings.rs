@@ -29,14 +29,14 @@ pub(super) async fn config(
     subject: Option<&str>,
 ) -> anyhow::Result<Exit> {
     check_flags(options, subject, "level")?;
-    let mut own = registry.config(subject, false).await?;
-    check_subject(options, registry, subject, own.is_some()).await?;
+    let mut overrides = registry.config(subject, false).await?;
+    check_subject(options, registry, subject, overrides.is_some()).await?;
 
     if let Some(level) = options::level(options)? {
         registry.set_level(subject, level).await?;
-        own = registry.config(subject, false).await?;
+        overrides = registry.config(subject, false).await?;
     } else if options.has("reset")
-        && let Some(Value::Object(settings)) = own.take()
+        && let Some(Value::Object(settings)) = overrides.take()
     {
         // List the settings first: deleting the config also deletes its rules and metadata.
         session.announce(
@@ -64,7 +64,7 @@ pub(super) async fn config(
         session,
         subject,
         &effective,
-        &own.unwrap_or_default(),
+        &overrides.unwrap_or_default(),
         LEVEL,
     )
 }

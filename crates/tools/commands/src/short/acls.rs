@@ -305,6 +305,7 @@ pub(crate) fn resource_type(word: &str) -> Option<&'static str> {
         .find(|type_| word.strip_suffix('s').unwrap_or(word) == *type_)
 }
 
+/// Translates the remaining `TYPE NAME` operands, and `--prefixed`, into `kafka-acls` flags.
 fn resources(args: &mut ShortArgs) -> Result<(), Usage> {
     while args.peek().is_some() {
         let word = args.operand("RESOURCE")?;

@@ -189,13 +189,13 @@ fn consume(args: &mut ShortArgs) -> Result<(), Usage> {
 /// it.
 fn translate_start_offset(args: &mut ShortArgs) -> Result<(), Usage> {
     // Reuse the alias that the user typed, because the tool rejects mixing the two.
-    let properties = if args.has("consumer-property") {
+    let property_flag = if args.has("consumer-property") {
         "consumer-property"
     } else {
         "command-property"
     };
     let has_reset = args
-        .values(properties)
+        .values(property_flag)
         .iter()
         .any(|property| property.starts_with("auto.offset.reset="));
 
@@ -228,9 +228,9 @@ fn translate_start_offset(args: &mut ShortArgs) -> Result<(), Usage> {
     match offset.to_ascii_lowercase().as_str() {
         "start" | "beginning" | "earliest" | "oldest" => {
             args.set("from-beginning");
-            args.add(properties, "auto.offset.reset=earliest");
+            args.add(property_flag, "auto.offset.reset=earliest");
         }
-        "end" | "latest" | "newest" => args.add(properties, "auto.offset.reset=latest"),
+        "end" | "latest" | "newest" => args.add(property_flag, "auto.offset.reset=latest"),
         "json" => return Err(Usage::new("-o means --offset here; use --output json")),
         _ if offset.contains("..") => args.add("offset", offset),
         _ => match offset.parse::<i64>() {

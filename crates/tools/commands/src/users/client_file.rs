@@ -30,16 +30,16 @@ pub(super) fn properties(
     user: &str,
     password: &str,
 ) -> anyhow::Result<Properties> {
-    let mut own = connect::resolve_profile(session, options)?.properties;
-    config_providers::resolve(&mut own)?;
-    let mut file = own.clone();
+    let mut caller = connect::resolve_profile(session, options)?.properties;
+    config_providers::resolve(&mut caller)?;
+    let mut file = caller.clone();
     let services = ["schema-registry", "connect", "sql", "ui"].map(service_url_property);
     file.retain(|key, url| {
         key == "bootstrap.servers" || (services.contains(key) && !url.contains('@'))
     });
 
     let mut set = |key: &str, value: &str| drop(file.insert(key.to_owned(), value.to_owned()));
-    let has_tls = own
+    let has_tls = caller
         .get("security.protocol")
         .is_some_and(|protocol| protocol.trim().to_uppercase().ends_with("SSL"));
     set(
@@ -71,12 +71,12 @@ pub(super) fn properties(
         );
     }
 
-    let path = own
+    let path = caller
         .get("ssl.truststore.location")
-        .or(own.get("ssl.ca.location"));
-    let inline = own
+        .or(caller.get("ssl.ca.location"));
+    let inline = caller
         .get("ssl.truststore.certificates")
-        .or(own.get("ssl.ca.pem"))
+        .or(caller.get("ssl.ca.pem"))
         .cloned();
     let pem = inline.or_else(|| read_text(Path::new(path?.trim())).ok());
 
@@ -86,6 +86,7 @@ pub(super) fn properties(
     {
         let words: Vec<&str> = pem.split_whitespace().collect();
         if is_for_librdkafka(options) {
+            // Rebuild the PEM lines: one word each, except for the BEGIN and END markers.
             let pem = words.join("\n").replace("\nCERTIFICATE-", " CERTIFICATE-") + "\n";
             set("ssl.ca.location", &write_ca(options, &pem)?);
         } else {

@@ -113,6 +113,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
                     )
                     .await?
                 }
+                // The only remaining action is `password`.
                 (_, None) => bail!(unknown_user(user)),
                 (_, Some(credentials)) => {
                     if session.confirm(
@@ -235,6 +236,8 @@ async fn alter(
     Ok(())
 }
 
+/// Sets a given or random password, and prints or writes the user's client file. `credentials` are
+/// the user's current mechanisms with their iteration counts.
 async fn set_password(
     session: &mut Session,
     options: &Options,
@@ -248,7 +251,7 @@ async fn set_password(
     )?;
     let mechanism = credentials
         .last()
-        .map_or(Mechanism::ScramSha512, |credential| credential.0);
+        .map_or(Mechanism::ScramSha512, |&(mechanism, _)| mechanism);
     let properties = client_file::properties(session, options, mechanism.name(), user, &password)?;
     let path = options.value("file")?;
     let content = client_file::to_text(options, &properties);
@@ -265,10 +268,10 @@ async fn set_password(
     let upsertions = [Mechanism::ScramSha512, Mechanism::ScramSha256].map(|mechanism| {
         let known = credentials
             .iter()
-            .find(|credential| credential.0 == mechanism);
+            .find(|(existing, _)| *existing == mechanism);
         Alteration::Upsertion {
             mechanism,
-            iterations: known.map_or(mechanism.min_iterations(), |credential| credential.1),
+            iterations: known.map_or(mechanism.min_iterations(), |&(_, count)| count),
             password: password.clone(),
         }
     });
@@ -386,6 +389,7 @@ async fn remove(
     };
     acls.retain(|acl| acl.entry.principal.strip_prefix("User:") == Some(user));
 
+    // Afterwards, `acls` has only those that stay in place.
     let removed = if options.has("acls") {
         std::mem::take(&mut acls)
     } else {

@@ -105,6 +105,8 @@ impl Export {
     }
 }
 
+/// Writes the matching records to `file` and syncs it. `only` limits the export to the record at
+/// one partition and offset.
 async fn write(
     mut source: Source,
     only: Option<(i32, i64)>,
@@ -133,7 +135,7 @@ async fn write(
         ..Tally::default()
     };
     let mut lines = Vec::new();
-    let mut first_id = None;
+    let mut first_topic_id = None;
 
     loop {
         unread.retain(|_, range| !range.is_empty());
@@ -167,11 +169,11 @@ async fn write(
             }
         };
 
-        if source
+        let is_recreated = source
             .topic_id()
             .await
-            .is_ok_and(|id| *first_id.get_or_insert(id) != id)
-        {
+            .is_ok_and(|id| *first_topic_id.get_or_insert(id) != id);
+        if is_recreated {
             return Err("the topic was deleted and created again".to_owned());
         }
 

@@ -15,29 +15,30 @@ pub(in crate::browse) enum Report {
     Groups(Vec<GroupStatus>),
 }
 
+/// Keeps reporting the names of all groups, and the details of those in `wanted`.
 pub(in crate::browse) async fn watch(
     context: Context,
     mut wanted: watch::Receiver<NeededNames>,
     reporter: Reporter<Report>,
 ) {
-    let mut list_at = Instant::now();
+    let mut next_list_at = Instant::now();
     let mut pause = Duration::ZERO;
-    let mut unlisted = None;
+    let mut list_problem = None;
     let mut tracker = GroupSampler::new(DetailLevel::Status);
     loop {
         let names = wait_for_needed_names(&mut wanted, pause).await;
-        let round = Instant::now();
-        if round >= list_at {
+        let round_start = Instant::now();
+        if round_start >= next_list_at {
             match reporter
                 .await_response(context.admin.list_groups(&Kind::Consumer.filter()))
                 .await
             {
                 Ok(listed) => {
                     // Poll a larger cluster less often.
-                    list_at = round
+                    next_list_at = round_start
                         + REFRESH_INTERVAL
                         + Duration::from_millis(2 * listed.groups.len() as u64);
-                    unlisted = listed.errors.first().map(|(broker, error)| {
+                    list_problem = listed.errors.first().map(|(broker, error)| {
                         format!("the groups of broker {broker} are missing: {error}")
                     });
                     reporter.report(Report::Names(
@@ -63,11 +64,11 @@ pub(in crate::browse) async fn watch(
                 .await
         };
 
-        if let Some(problem) = problem.as_ref().or(unlisted.as_ref()) {
+        if let Some(problem) = problem.as_ref().or(list_problem.as_ref()) {
             reporter.report_error(problem);
         }
 
-        pause = round
+        pause = round_start
             .elapsed()
             .saturating_mul(4)
             .clamp(REFRESH_INTERVAL, 5 * REFRESH_INTERVAL);

@@ -132,6 +132,7 @@ fn is_full(scan: &Scan, source: &Source, rows: usize) -> bool {
             && scan.bytes_read > LARGE_PAGE_BYTES)
 }
 
+/// Resolves `origin` to an offset in each partition, and starts a scan from there in `direction`.
 async fn start_scan(
     source: &Source,
     origin: &Origin,
@@ -205,14 +206,14 @@ pub(in crate::browse) async fn follow(
     let mut source = Source::new(context, scope);
     let mut meter = Meter::default();
     let began = Instant::now();
-    let mut meter_at = began;
-    let mut partitions_at = began + PARTITIONS_TTL;
+    let mut next_sample_at = began;
+    let mut next_refresh_at = began + PARTITIONS_TTL;
 
     loop {
         let now = Instant::now();
-        if now >= partitions_at {
+        if now >= next_refresh_at {
             source.forget_partitions();
-            partitions_at = now + PARTITIONS_TTL;
+            next_refresh_at = now + PARTITIONS_TTL;
         }
 
         let mut fresh = match poll_new(&mut source, &seen, &reporter).await {
@@ -227,13 +228,13 @@ pub(in crate::browse) async fn follow(
             return reporter.give_up(failure);
         }
 
-        if now >= meter_at {
+        if now >= next_sample_at {
             let ends = fresh
                 .ends
                 .iter()
                 .map(|(partition, end)| (TopicPartition::new("", *partition), *end));
             meter.add((now - began).as_millis() as u64, ends.collect_map());
-            meter_at = now + IDLE_POLL_INTERVAL;
+            next_sample_at = now + IDLE_POLL_INTERVAL;
         }
 
         fresh.per_second = meter.per_second();
@@ -248,6 +249,7 @@ pub(in crate::browse) async fn follow(
     }
 }
 
+/// Reads up to one page of the newest records at or after the `seen` end offsets.
 async fn poll_new(
     source: &mut Source,
     seen: &Offsets,

@@ -158,16 +158,16 @@ impl Scan {
 
     /// Sends one fetch for partitions without buffered rows, prioritizing those blocking the merge.
     pub(super) async fn read(&mut self, source: &mut Source) -> Result<(), String> {
-        let mut hungry: Vec<&mut PartitionScan> = self
+        let mut drained: Vec<&mut PartitionScan> = self
             .lanes
             .iter_mut()
             .filter(|lane| lane.rows.is_empty() && !lane.unread.is_empty())
             .collect();
-        hungry.shared_sort_by_key(|lane| Reverse(lane.frontier));
+        drained.shared_sort_by_key(|lane| Reverse(lane.frontier));
 
         let mut wanted = Vec::new();
-        let mut asked = 0;
-        for lane in &hungry {
+        let mut requested_bytes = 0;
+        for lane in &drained {
             let offset = match (self.direction, &lane.chunk) {
                 (Direction::Newer, _) => lane.unread.start,
                 (Direction::Older, Some(chunk)) => chunk.at,
@@ -179,8 +179,8 @@ impl Scan {
                 offset,
                 max_bytes,
             });
-            asked += max_bytes;
-            if asked >= FETCH_BYTES {
+            requested_bytes += max_bytes;
+            if requested_bytes >= FETCH_BYTES {
                 break;
             }
         }
@@ -196,7 +196,7 @@ impl Scan {
             .map_err(|error| source.explain(&error))?;
 
         for mut peeked in fetched {
-            let Some(lane) = hungry
+            let Some(lane) = drained
                 .iter_mut()
                 .find(|lane| lane.partition == peeked.partition())
             else {
@@ -258,6 +258,8 @@ impl PartitionScan {
         Ok(())
     }
 
+    /// Adds the fetched records to the current chunk, keeping its newest `keep` matches. Finishes
+    /// the chunk once it reaches the end of the unread range.
     async fn read_backward(
         &mut self,
         source: &mut Source,

@@ -77,6 +77,7 @@ impl Source {
             .map_err(|error| self.explain(&error))
     }
 
+    /// Lists the offset of each partition in scope. Fails if one of them has no leader.
     pub(super) async fn offsets(&self, spec: OffsetSpec) -> Result<Offsets, String> {
         let Scope {
             topic: name,

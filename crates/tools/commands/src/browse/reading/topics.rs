@@ -52,6 +52,7 @@ struct TopicMeter {
     size: Option<(Instant, Option<i64>)>,
 }
 
+/// Keeps reporting the names of all topics, and the statistics of those in `wanted`.
 pub(in crate::browse) async fn watch(
     context: Context,
     mut wanted: watch::Receiver<NeededNames>,
@@ -60,18 +61,19 @@ pub(in crate::browse) async fn watch(
     let mut listing = HashMap::new();
     let mut measured = HashMap::new();
     let began = Instant::now();
-    let mut list_at = began;
+    let mut next_list_at = began;
     let mut pause = Duration::ZERO;
 
     loop {
         let names = wait_for_needed_names(&mut wanted, pause).await;
-        let round = Instant::now();
-        if round >= list_at {
+        let round_start = Instant::now();
+        if round_start >= next_list_at {
             match reporter.await_response(list(&context.admin)).await {
                 Ok((names, listed)) => {
                     // Poll a larger cluster less often.
-                    list_at =
-                        round + REFRESH_INTERVAL + Duration::from_millis(2 * names.len() as u64);
+                    next_list_at = round_start
+                        + REFRESH_INTERVAL
+                        + Duration::from_millis(2 * names.len() as u64);
                     listing = listed;
                     reporter.report(Report::Names(names));
                 }
@@ -95,7 +97,7 @@ pub(in crate::browse) async fn watch(
             reporter.report(Report::Figures(figures));
         }
 
-        pause = round
+        pause = round_start
             .elapsed()
             .saturating_mul(4)
             .clamp(REFRESH_INTERVAL, 5 * REFRESH_INTERVAL);
@@ -146,6 +148,7 @@ async fn list(admin: &Admin) -> Result<(Vec<String>, HashMap<String, ListedTopic
     Ok((names, listing))
 }
 
+/// Returns the statistics of the topics in `names`, and keeps only their meters in `measured`.
 async fn measure(
     admin: &Admin,
     names: &[String],
@@ -169,7 +172,7 @@ async fn measure(
             listed
                 .leaders
                 .iter()
-                .filter(|leader| leader.1 >= 0)
+                .filter(|(_, leader)| *leader >= 0)
                 .map(|&(number, leader)| (TopicPartition::new(name.as_str(), number), leader)),
         );
     }
@@ -232,7 +235,11 @@ async fn measure(
             ));
         }
 
-        let offline = listed.leaders.iter().filter(|leader| leader.1 < 0).count();
+        let offline = listed
+            .leaders
+            .iter()
+            .filter(|(_, leader)| *leader < 0)
+            .count();
         let warning = match partitions
             .iter()
             .find_map(|partition| ends.get(partition)?.as_ref().err())
