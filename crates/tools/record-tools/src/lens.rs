@@ -102,7 +102,8 @@ struct DecodedParts {
 }
 
 impl DecodedParts {
-    /// Returns false if a schema has to be fetched first.
+    /// Decodes the key (index 0) and the value (index 1) by schema, as raw Protobuf or with their
+    /// deserializers. Returns false if a schema has to be fetched first.
     fn read(&mut self, record: &ConsumerRecord) -> bool {
         let record = PrintableRecord::from(record);
         self.is_decoded = self

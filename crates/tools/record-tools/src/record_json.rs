@@ -342,11 +342,11 @@ pub(crate) fn read(
             .iter()
             .find(|(kcats, _)| *kcats == field)
             .map_or(field.as_str(), |(_, ours)| *ours);
-        if FIELDS
+        let is_repeated = FIELDS
             .iter()
             .position(|known| *known == name)
-            .is_some_and(|place| std::mem::replace(&mut seen[place], true))
-        {
+            .is_some_and(|place| std::mem::replace(&mut seen[place], true));
+        if is_repeated {
             return Err(RecordJsonError::Invalid {
                 line,
                 field: name.to_owned(),
@@ -391,6 +391,7 @@ pub(crate) fn read(
                     reason,
                 });
             }
+            // These fields cannot be produced, so they are only validated.
             "offset" => _ = at.number::<i64>(&field, value, 0)?,
             "leaderEpoch" => _ = at.number::<i32>(&field, value, -1)?,
             "deliveryCount" => _ = at.number::<i16>(&field, value, 0)?,

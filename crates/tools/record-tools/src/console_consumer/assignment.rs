@@ -107,6 +107,7 @@ impl<'a> AssignmentWatcher<'a> {
             .flat_map(|member| member.assignment)
             .collect_set();
 
+        // The age counts from when this generation was first seen to be stable.
         self.stable_since
             .take_if(|(stable_generation, _)| *stable_generation != generation);
         let (_, since) = self

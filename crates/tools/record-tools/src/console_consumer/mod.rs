@@ -188,7 +188,8 @@ async fn consume(
     let printer = Printer::new(session, request, &stop, decoding, search);
     let mut reading = ReadLoop::new(request, start, &consumer, &finder, &stop, printer);
     let end = reading.run(session, &mut writer, found).await;
-    if matches!(end, EndReason::Stopped(StopReason::Signal(130))) && session.terminals.stderr {
+    let is_ctrl_c = matches!(end, EndReason::Stopped(StopReason::Signal(130)));
+    if is_ctrl_c && session.terminals.stderr {
         // The terminal has printed ^C at the cursor. The next message should start on a new line.
         let _ = writeln!(session.err);
     }

@@ -752,6 +752,8 @@ fn parse_timestamp(text: &str) -> Result<i64, Usage> {
         .map_err(Usage)
 }
 
+/// Returns the start position that the flags select. `listed` is the `--partition` list, and
+/// `range` the `--offset` range.
 fn parse_start_position(
     options: &Options,
     mode: Mode,

@@ -137,6 +137,7 @@ impl<'a> Printer<'a> {
             return Ok(false);
         };
         let selected = self.search.selected();
+        // `Ok(false)` here means that the search or the filter has rejected the record.
         let written = match (is_found, &mut self.decoding) {
             (Ok(false), _) => Ok(false),
             // A filter also fails when it is interrupted, which is not the record's fault.

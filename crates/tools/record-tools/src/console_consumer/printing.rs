@@ -75,8 +75,8 @@ pub(crate) fn parse_output_options(
         None => BTreeMap::new(),
     };
 
-    let abbreviated = key::as_deserializer_name(options, mode);
-    if let Some(class) = abbreviated
+    let key_flag_class = key::as_deserializer_name(options, mode);
+    if let Some(class) = key_flag_class
         && !session.quiet()
     {
         session.warn(format_args!(
@@ -85,7 +85,7 @@ pub(crate) fn parse_output_options(
         ));
     }
 
-    for (part, fallback) in [("key", abbreviated), ("value", None), ("headers", None)] {
+    for (part, fallback) in [("key", key_flag_class), ("value", None), ("headers", None)] {
         let class = options.value(&format!("{part}-deserializer"))?.or(fallback);
         if let Some(class) = class.filter(|class| !class.is_empty()) {
             properties.insert(format!("{part}.deserializer"), class.to_owned());
@@ -106,6 +106,7 @@ pub(crate) fn parse_output_options(
         class = Some("DefaultMessageFormatter");
     }
 
+    // `searched` and `printed` each have one flag for the key and one for the value.
     let mut searched = [false; 2];
     if search.flag().is_some() {
         // The formatter prints the warnings about the deserializers.
@@ -136,6 +137,7 @@ pub(crate) fn parse_output_options(
     Ok((formatter, decoding))
 }
 
+/// Returns the formatter for `--format`, `--output json`, `--verbose` or `class`, in that order.
 fn read_formatter(
     session: &mut Session,
     options: &Options,

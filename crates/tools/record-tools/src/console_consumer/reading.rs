@@ -137,6 +137,7 @@ impl<'a> ReadLoop<'a> {
         self.printer.ended(end)
     }
 
+    /// Polls and prints until reading ends. Even a normal end is returned as an `EndReason`.
     async fn poll_until_end(
         &mut self,
         session: &mut Session,
@@ -162,7 +163,8 @@ impl<'a> ReadLoop<'a> {
 
             // Output is buffered only while more records are ready. Otherwise it is flushed before
             // the loop waits.
-            if !self.poll(session, Duration::ZERO).await? {
+            let has_ready_records = self.poll(session, Duration::ZERO).await?;
+            if !has_ready_records {
                 self.printer.flush_to_writer(writer).await?;
                 tokio::select! {
                     checked = self.run_idle_checks(session) => checked?,
@@ -170,7 +172,8 @@ impl<'a> ReadLoop<'a> {
                 }
 
                 let wait = self.next_poll_timeout()?;
-                if !self.poll(session, wait).await? {
+                let has_records = self.poll(session, wait).await?;
+                if !has_records {
                     continue;
                 }
             }

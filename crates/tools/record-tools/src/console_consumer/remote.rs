@@ -72,6 +72,7 @@ pub(super) async fn consume(
     }
 }
 
+/// Prints the requested records of the tiered partitions, then those of the compacted ones.
 async fn read(
     session: &mut Session,
     request: &ConsumerArgs,
@@ -80,8 +81,9 @@ async fn read(
     writer: &mut Writer,
 ) -> Result<(), EndReason> {
     let storage = remote.open(session).await?;
-    let mut lagging = 0;
-    let (tiered, backups) = find::load_partitions(session, request, &storage, &mut lagging).await?;
+    let mut lagging_partitions = 0;
+    let (tiered, backups) =
+        find::load_partitions(session, request, &storage, &mut lagging_partitions).await?;
 
     // The number of gaps in the output, and with `--tail` the records to print at the end.
     let mut holes = 0;
@@ -123,7 +125,7 @@ async fn read(
     }
 
     if !printer.has_reached_limit() {
-        holes += lagging;
+        holes += lagging_partitions;
     }
 
     // Report and reset the counters now, since printing filters the tail again.
@@ -348,7 +350,8 @@ impl<'a> Partition<'a> {
 
         let start = history.start_offset();
         let end = history.end_offset();
-        if covered.start < start || covered.start > end || (covered.end > end && !session.quiet()) {
+        let starts_outside_bucket = covered.start < start || covered.start > end;
+        if starts_outside_bucket || (covered.end > end && !session.quiet()) {
             session.warn(format_args!(
                 "the bucket has the offsets {start} to {} of {name}",
                 end - 1

@@ -211,6 +211,7 @@ impl Settings {
                 file_decoder.enable_id_lookup(&registry);
             }
 
+            // A lossless export keeps the stored bytes, unless decoding was requested explicitly.
             let is_exact_export = formatter.is_lossless() && !session.terminals.stdout;
             if is_exact_export && !is_asked_for {
                 if wants_registry[PRINTING].contains(&true) && !session.quiet() {

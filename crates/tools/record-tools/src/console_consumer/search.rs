@@ -196,6 +196,8 @@ impl Search {
         Some(passes)
     }
 
+    /// Applies `--key`, `--where` and `--select` to a record whose schema decoding is done. The
+    /// output of `--select` is left in `self.selected`.
     fn test(&mut self, record: &PrintableRecord<'_>) -> Result<bool, FormatError> {
         let decoded = self
             .decoding

@@ -31,8 +31,8 @@ pub(super) struct RecordEncoder<'a> {
     /// The key and value schemas that have no registry id yet.
     unpublished: [Option<UnregisteredSchema>; 2],
     /// Whether the current key was exported as raw bytes, and so must be imported unchanged.
-    pub(super) has_stored_key: bool,
-    has_warned_of_stored_key: bool,
+    pub(super) is_current_key_raw: bool,
+    has_warned_of_raw_key: bool,
 }
 
 struct UnregisteredSchema {
@@ -73,8 +73,8 @@ impl<'a> RecordEncoder<'a> {
             encoders: [None, None],
             loaded: [None, None],
             unpublished: [None, None],
-            has_stored_key: false,
-            has_warned_of_stored_key: false,
+            is_current_key_raw: false,
+            has_warned_of_raw_key: false,
         };
 
         for (index, part) in PARTS.into_iter().enumerate() {
@@ -110,7 +110,7 @@ impl<'a> RecordEncoder<'a> {
             }
         }
 
-        let is_needed = record_encoder.has_schema() != [false; 2]
+        let is_needed = record_encoder.has_schema().contains(&true)
             || schemas.serializers.iter().any(Option::is_some);
         Ok(is_needed.then_some(record_encoder))
     }
@@ -140,9 +140,11 @@ impl<'a> RecordEncoder<'a> {
         line: u64,
     ) {
         let lacks_id = |key: &[u8]| Framed::read(Part::Key, record.headers, key).is_none();
-        if self.has_stored_key && !self.has_warned_of_stored_key && record.key.is_some_and(lacks_id)
+        if self.is_current_key_raw
+            && !self.has_warned_of_raw_key
+            && record.key.is_some_and(lacks_id)
         {
-            self.has_warned_of_stored_key = true;
+            self.has_warned_of_raw_key = true;
             session.warn(format_args!(
                 "line {line}: keys that were exported without a schema are sent as they are, \
                  although the topic has a key schema"
@@ -167,7 +169,8 @@ impl<'a> RecordEncoder<'a> {
             let lookup =
                 new.schema
                     .publish(registry, subject, new.publication, self.schemas.normalize);
-            if !lookup.await.is_err_and(|error| error.is_not_found()) {
+            let is_unregistered = lookup.await.is_err_and(|error| error.is_not_found());
+            if !is_unregistered {
                 continue;
             }
 
@@ -248,14 +251,14 @@ impl<'a> RecordEncoder<'a> {
         for (index, bytes) in [record.key, record.value].into_iter().enumerate() {
             let Some(bytes) = bytes else { continue };
             let part = PARTS[index];
-            let is_found_key = part == Part::Key && self.has_found_key_schema();
-            if is_found_key && self.has_stored_key {
+            let has_detected_key_schema = part == Part::Key && self.has_found_key_schema();
+            if has_detected_key_schema && self.is_current_key_raw {
                 continue;
             }
 
             let mistake = |reason: String| {
                 let failure = Failure::new(format!("{}: the {} {reason}", place(), part.name()));
-                if is_found_key {
+                if has_detected_key_schema {
                     failure.advise("the topic has a key schema; --plain-keys sends keys unencoded")
                 } else {
                     failure
@@ -273,7 +276,7 @@ impl<'a> RecordEncoder<'a> {
             };
             let text = std::str::from_utf8(bytes).map_err(|_| {
                 let failure = mistake("is not UTF-8".to_owned());
-                if is_found_key {
+                if has_detected_key_schema {
                     failure
                 } else {
                     failure.advise("save the input as UTF-8")

@@ -50,6 +50,8 @@ impl BlockReader {
     }
 }
 
+/// Sends blocks that end at a line end, reusing the buffers from `reusable`. A line longer than
+/// `max_line_bytes` may be split across blocks.
 fn read_blocks(
     mut input: impl Read,
     blocks: &mpsc::Sender<io::Result<Vec<u8>>>,

@@ -159,6 +159,7 @@ async fn produce(
     if args.prints_offsets && !(args.sync || args.is_dry_run || presentation.has_prompt()) {
         send_loop.offsets = Some(OffsetPrinter::start(session));
     }
+    // `Ok(None)` is the end of the input, and `Ok(Some(exit))` an interruption.
     let mut ending = tokio::select! {
         ending = send_loop.send_all(session, generator) => ending,
         exit = signals.next() => Ok(Some(exit)),
@@ -177,12 +178,12 @@ async fn produce(
         Ok(Some(_)) => INTERRUPT_TIMEOUT,
         Ok(None) | Err(_) => CLOSE_TIMEOUT,
     };
-    let is_closed = tokio::select! {
+    let is_producer_closed = tokio::select! {
         _ = producer.close(close_timeout) => true,
         // A second Ctrl-C ends the tool immediately.
         _ = signals.next() => false,
     };
-    if let Some(offsets) = send_loop.offsets.filter(|_| is_closed) {
+    if let Some(offsets) = send_loop.offsets.filter(|_| is_producer_closed) {
         tokio::select! {
             printed = offsets.finish() => ending = ending.and_then(|exit| printed.map(|()| exit)),
             exit = signals.next() => ending = Ok(Some(exit)),
@@ -192,7 +193,7 @@ async fn produce(
     let outcome = Outcome {
         ending,
         deliveries: send_loop.deliveries,
-        is_closed,
+        is_closed: is_producer_closed,
     };
     drop(producer);
 

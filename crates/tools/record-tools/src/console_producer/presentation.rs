@@ -83,7 +83,10 @@ impl<'a> Presentation<'a> {
     /// stopped the run.
     pub(super) fn report(self, session: &mut Session, outcome: Outcome) -> anyhow::Result<Exit> {
         let deliveries = &outcome.deliveries;
-        if outcome.is_closed {
+
+        // If a signal cut closing short, records may be in flight, and would be counted as sent.
+        let is_producer_closed = outcome.is_closed;
+        if is_producer_closed {
             self.print_sent_count(session, deliveries.sent(), outcome.ending.is_err());
         }
 

@@ -257,10 +257,11 @@ impl Schemas {
         let parses_keys = properties
             .get("parse.key")
             .is_some_and(|text| text.trim().eq_ignore_ascii_case("true"));
-        let deletes = options.has("tombstone");
+        let sends_tombstones = options.has("tombstone");
+        // Whether the key and the value need a schema even without a flag of their own.
         let is_needed = [
             format.is_some() && parses_keys,
-            !deletes && (format.is_some() || !has_flags[0]),
+            !sends_tombstones && (format.is_some() || !has_flags[0]),
         ];
 
         let mut choices = [None, None];
@@ -318,7 +319,7 @@ impl Schemas {
 
         if choices[1].is_none()
             && serializers[1].is_none()
-            && !deletes
+            && !sends_tombstones
             && schema_options::has_registry_flag(options)
             && !session.quiet()
         {

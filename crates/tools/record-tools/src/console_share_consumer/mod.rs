@@ -112,7 +112,7 @@ async fn consume(
         }
     };
 
-    let _printing = session.report_lost_brokers(consumer.cluster());
+    let _lost_broker_notices = session.report_lost_brokers(consumer.cluster());
     let mut writer = Writer::start(std::mem::replace(&mut session.out, Box::new(io::sink())));
 
     let mut reading = ReadLoop {
@@ -127,6 +127,7 @@ async fn consume(
 
     let mut end = reading.run(session, &mut writer).await;
     let count = reading.count;
+    // After a stop request, closing gets only a short time.
     let hurry = async {
         stop.wait().await;
         tokio::time::sleep(QUICK_CLOSE_TIMEOUT).await;
@@ -205,7 +206,7 @@ impl ReadLoop<'_> {
 
         self.consumer.subscribe([self.request.topic.as_str()]);
         let mut idle_since = Instant::now();
-        let mut is_told =
+        let mut skips_empty_notice =
             session.compat() || session.quiet() || !session.terminals.stderr || is_missing;
         loop {
             if self.has_reached_limit() {
@@ -227,7 +228,7 @@ impl ReadLoop<'_> {
                 return Err(EndReason::Idle);
             }
 
-            let poll_timeout = if is_told {
+            let poll_timeout = if skips_empty_notice {
                 left
             } else {
                 left.min(NOTICE_DELAY)
@@ -239,8 +240,8 @@ impl ReadLoop<'_> {
             let records = records.map_err(|error| EndReason::Failed(unwrap_client_error(error)))?;
 
             if records.is_empty() {
-                if !is_told && self.count == 0 {
-                    is_told = true;
+                if !skips_empty_notice && self.count == 0 {
+                    skips_empty_notice = true;
                     let group = shell_word(&self.request.group);
                     let topic = shell_word(&self.request.topic);
                     session.warn(format_args!(
@@ -319,11 +320,11 @@ impl ReadLoop<'_> {
         records: &[ShareRecord],
         progress: &mut Progress,
     ) -> Result<(), EndReason> {
-        let mut decided: Vec<(&ShareRecord, AcknowledgeType)> = Vec::new();
+        let mut acknowledgements: Vec<(&ShareRecord, AcknowledgeType)> = Vec::new();
         let already_printed = self.count;
         let mut failed = None;
         let mut bytes = 0;
-        let mut has_come_again = false;
+        let mut is_redelivered = false;
         let stop = self.stop;
 
         for record in records {
@@ -338,7 +339,7 @@ impl ReadLoop<'_> {
             let releases =
                 self.request.acknowledge_type == AcknowledgeType::Release && !session.compat();
             if releases && !self.released.insert((to_print.partition, to_print.offset)) {
-                has_come_again = true;
+                is_redelivered = true;
                 continue;
             }
 
@@ -363,7 +364,7 @@ impl ReadLoop<'_> {
 
             self.count += 1;
             match shown.and_then(|shown| self.request.formatter.write(&shown, &mut self.buffer)) {
-                Ok(()) => decided.push((record, self.request.acknowledge_type)),
+                Ok(()) => acknowledgements.push((record, self.request.acknowledge_type)),
                 Err(error) => {
                     // Kafka's tool prints the columns before the error, and counts the record.
                     if !session.compat() {
@@ -376,7 +377,7 @@ impl ReadLoop<'_> {
                         break;
                     }
                     session.warn(format_args!("rejected: {}", one_line(&error)));
-                    decided.push((record, AcknowledgeType::Reject));
+                    acknowledgements.push((record, AcknowledgeType::Reject));
                 }
             }
 
@@ -395,13 +396,13 @@ impl ReadLoop<'_> {
         }
         progress.add(self.count - already_printed, bytes);
 
-        for (record, acknowledge_type) in decided {
+        for (record, acknowledge_type) in acknowledgements {
             self.consumer
                 .acknowledge(record, acknowledge_type)
                 .map_err(|error| EndReason::Failed(unwrap_client_error(error)))?;
         }
 
-        if has_come_again && failed.is_none() {
+        if is_redelivered && failed.is_none() {
             session.warn(
                 "released records are being redelivered; stopping before they reach the delivery \
                  limit",

@@ -306,18 +306,18 @@ fn config(
     {
         // A fetched but unprinted record uses up a delivery attempt, so small counts are fetched
         // singly. With `--release` they are fetched together, or the first would be redelivered.
-        let usual = config.int("max.poll.records");
-        let at_once = if max >= usual || options.has("release") {
-            max.min(usual)
+        let max_poll_records = config.int("max.poll.records");
+        let records_per_poll = if max >= max_poll_records || options.has("release") {
+            max.min(max_poll_records)
         } else {
             1
         };
-        let at_once = at_once.to_string();
+        let records_per_poll = records_per_poll.to_string();
 
         // In this mode brokers are polled one at a time, so an empty one must respond quickly.
         for (key, value) in [
             ("share.acquire.mode", "record_limit"),
-            ("max.poll.records", at_once.as_str()),
+            ("max.poll.records", records_per_poll.as_str()),
             ("fetch.max.wait.ms", "50"),
         ] {
             config = config.or_default(key, value).map_err(ConnectError::from)?;

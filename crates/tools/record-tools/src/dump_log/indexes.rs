@@ -44,6 +44,8 @@ impl Dump<'_> {
         }
     }
 
+    /// Prints an offset index, and checks that each entry points to the batch with that last
+    /// offset.
     pub(super) fn dump_index(&mut self) -> anyhow::Result<()> {
         let base_offset = self.base_offset()?;
         let log = LogFile::open(&self.sibling(".log"))?;
@@ -113,6 +115,7 @@ impl Dump<'_> {
         Ok(())
     }
 
+    /// Prints a time index, and checks each entry's offset and timestamp against the log.
     pub(super) fn dump_time_index(&mut self) -> anyhow::Result<()> {
         let base_offset = self.base_offset()?;
         let log = LogFile::open(&self.sibling(".log"))?;
@@ -126,6 +129,7 @@ impl Dump<'_> {
         let mut previous = NO_TIMESTAMP;
         for n in 0..time_index.len() {
             let entry = time_index.entry(n)?;
+            // The rest of the file was preallocated and has no entries.
             if entry.offset == base_offset && n > 0 {
                 return Ok(());
             }
@@ -181,6 +185,7 @@ impl Dump<'_> {
                 }
             }
 
+            // Only an entry with a problem gets here.
             self.is_bad = true;
             self.print_time_entry(entry.timestamp, entry.offset)?;
             previous = entry.timestamp;

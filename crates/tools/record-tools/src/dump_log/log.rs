@@ -38,7 +38,8 @@ impl Dump<'_> {
                 self.request.max_bytes, self.file
             ))
         })?;
-        let end = if self.request.max_bytes == i32::MAX {
+        let reads_whole_file = self.request.max_bytes == i32::MAX;
+        let end = if reads_whole_file {
             log.size_bytes()
         } else {
             log.size_bytes().min(limit)
@@ -69,7 +70,7 @@ impl Dump<'_> {
         }
 
         let trailing = end - batches.position();
-        if trailing > 0 && self.request.max_bytes == i32::MAX {
+        if trailing > 0 && reads_whole_file {
             match self.json() {
                 true => self.line("invalidBytesAtEnd", trailing.into())?,
                 false => writeln!(

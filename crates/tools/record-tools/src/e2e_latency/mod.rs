@@ -79,7 +79,7 @@ async fn run_benchmark(session: &mut Session, request: &LatencyArgs) -> anyhow::
         .await
         .map_err(connect::unwrap_client_error)?;
     let producer = connect::connect_with_retry::<Producer>(session, &request.producer).await?;
-    let _printing = session.report_lost_brokers(producer.cluster());
+    let _lost_broker_notices = session.report_lost_brokers(producer.cluster());
 
     if !consumer
         .list_topics()

@@ -129,7 +129,8 @@ impl LatencyArgs {
     pub(super) fn read(session: &mut Session, options: &Options) -> anyhow::Result<LatencyArgs> {
         let words = options.stray();
         let by_name = REQUIRED.iter().any(|name| options.has(name));
-        if !by_name && !matches!(words.len(), 5 | 6) && (session.compat() || !words.is_empty()) {
+        let is_positional = !by_name && (session.compat() || !words.is_empty());
+        if is_positional && !matches!(words.len(), 5 | 6) {
             let usage = "Usage: bootstrap-server topic num-records producer-acks record-size \
                          [optional] command-config";
 
@@ -176,21 +177,21 @@ impl LatencyArgs {
 
         let acks = values.get("producer-acks")?.unwrap_or_default();
         if !["1", "all"].contains(&acks) {
-            let kafkas = "Invalid value for --producer-acks. Latency testing requires synchronous \
-                          acknowledgement. Please use '1' or 'all'.";
-            let ours = format!(
+            let kafka_text = "Invalid value for --producer-acks. Latency testing requires \
+                              synchronous acknowledgement. Please use '1' or 'all'.";
+            let our_text = format!(
                 "--producer-acks takes 1 or all, not '{acks}': the test waits until a record has \
                  arrived"
             );
-            return Err(options.mistake(kafkas, ours).into());
+            return Err(options.mistake(kafka_text, our_text).into());
         }
 
         let records = values.number::<i32>("num-records")?.unwrap_or_default();
         if records <= 0 {
-            let kafkas = "Value for --num-records must be a positive integer.";
+            let kafka_text = "Value for --num-records must be a positive integer.";
             return Err(options
                 .mistake(
-                    kafkas,
+                    kafka_text,
                     format!("--num-records must be at least 1, not {records}"),
                 )
                 .into());
@@ -203,12 +204,12 @@ impl LatencyArgs {
             -1 => None,
             size @ 0.. => Some(size.unsigned_abs() as usize),
             size => {
-                let kafkas = "Value for --record-header-size must be a non-negative integer or -1 \
-                              for null header value.";
-                let ours = format!(
+                let kafka_text = "Value for --record-header-size must be a non-negative integer \
+                                  or -1 for null header value.";
+                let our_text = format!(
                     "--record-header-size must be at least 0, or -1 for a null value, not {size}"
                 );
-                return Err(options.mistake(kafkas, ours).into());
+                return Err(options.mistake(kafka_text, our_text).into());
             }
         };
 

@@ -105,12 +105,12 @@ fn compile_on_current_stack(text: &str, is_condition: bool) -> Result<CompiledFi
 
     let terms = all_terms(&syntax);
     terms.iter().try_for_each(|term| check_stack(term))?;
-    let is_named = |variable: &&str| {
+    let is_used = |variable: &&str| {
         terms
             .iter()
             .any(|term| matches!(term, Term::Var(name) if name == variable))
     };
-    let variables: Vec<&'static str> = VARIABLES.into_iter().filter(is_named).collect();
+    let variables: Vec<&'static str> = VARIABLES.into_iter().filter(is_used).collect();
     let names: Vec<&str> = variables.clone();
     let functions: Vec<(&str, _, _)> = library::functions();
 

@@ -57,8 +57,8 @@ pub(super) fn apply((mut context, input): Cv<'_, Metered>, wanted: RegexOutput) 
         .captures_iter(&text)
         .filter(|captures| !(skips_empty && captures[0].is_empty()));
     let mut parts = Vec::new();
-    let mut done = 0;
-    let mut characters = 0;
+    let mut byte_offset = 0;
+    let mut char_offset = 0;
 
     for captures in matches.take(if flags.contains('g') { usize::MAX } else { 1 }) {
         let Some(whole) = captures.get(0) else {
@@ -66,22 +66,28 @@ pub(super) fn apply((mut context, input): Cv<'_, Metered>, wanted: RegexOutput) 
         };
 
         meter::charge_read(0);
-        let before = &text[done..whole.start()];
-        characters += before.chars().count();
+        let before = &text[byte_offset..whole.start()];
+        char_offset += before.chars().count();
         if wanted != RegexOutput::Matches {
             parts.push(Value::from(before.to_owned()));
         }
 
         if wanted != RegexOutput::Rest {
-            parts.push(groups(&regex, &captures, &text, whole.start(), characters)?);
+            parts.push(groups(
+                &regex,
+                &captures,
+                &text,
+                whole.start(),
+                char_offset,
+            )?);
         }
 
-        characters += whole.as_str().chars().count();
-        done = whole.end();
+        char_offset += whole.as_str().chars().count();
+        byte_offset = whole.end();
     }
 
     if wanted != RegexOutput::Matches {
-        parts.push(Value::from(text[done..].to_owned()));
+        parts.push(Value::from(text[byte_offset..].to_owned()));
     }
 
     Ok(parts.into_iter().collect())
@@ -125,10 +131,11 @@ fn groups(
 }
 
 fn get_or_compile(expression: &str, flags: &str) -> ValR<Rc<Regex>, Value> {
-    let name = format!("{flags}/{expression}");
-    if let Some(regex) = REGEX_CACHE.with_borrow(|kept| {
-        kept.iter()
-            .find(|(known, _)| *known == name)
+    let cache_key = format!("{flags}/{expression}");
+    if let Some(regex) = REGEX_CACHE.with_borrow(|cache| {
+        cache
+            .iter()
+            .find(|(known, _)| *known == cache_key)
             .map(|(_, regex)| Rc::clone(regex))
     }) {
         return Ok(regex);
@@ -166,11 +173,11 @@ fn get_or_compile(expression: &str, flags: &str) -> ValR<Rc<Regex>, Value> {
         }
     };
 
-    REGEX_CACHE.with_borrow_mut(|kept| {
-        if kept.len() == CACHE_SIZE {
-            kept.clear();
+    REGEX_CACHE.with_borrow_mut(|cache| {
+        if cache.len() == CACHE_SIZE {
+            cache.clear();
         }
-        kept.push((name, Rc::clone(&regex)));
+        cache.push((cache_key, Rc::clone(&regex)));
     });
     Ok(regex)
 }

@@ -66,6 +66,7 @@ impl QueryDiagnostics {
         }
     }
 
+    /// Returns the warnings about skipped records and unseen fields. Each starts with `name`.
     pub(super) fn notices(&self, name: &str) -> Vec<String> {
         let mut notices = Vec::new();
         notices.extend(
@@ -94,14 +95,14 @@ impl QueryDiagnostics {
         };
 
         for path in &self.unseen {
-            let (found, parent) = resolve_path(&sample, path);
+            let (depth, parent) = resolve_path(&sample, path);
             let names = members(parent).filter_map(|(name, _)| str::from_utf8(name).ok());
             let near = path
-                .get(found)
+                .get(depth)
                 .and_then(|missing| suggest::closest(missing, names))
                 .map(|near| {
                     let mut meant = path.clone();
-                    near.clone_into(&mut meant[found]);
+                    near.clone_into(&mut meant[depth]);
                     format!("; did you mean {}?", format_path(&meant))
                 });
 

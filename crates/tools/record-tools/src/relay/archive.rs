@@ -96,6 +96,7 @@ impl ArchiveScan {
 
         let flaw = loop {
             let start = position;
+            // `None` means that the frame is invalid or out of place.
             let taken = match (frames::read(file, &mut position)?, &scan.head) {
                 (FrameRead::Frame(HEADER_FRAME, content), None) => {
                     match serde_json::from_slice::<ArchiveHeader>(&content) {
@@ -110,6 +111,7 @@ impl ArchiveScan {
                 }
                 (FrameRead::Frame(GAP_FRAME, content), Some(_)) => scan.add_gap(&content, start),
                 (FrameRead::Frame(TRAILER_FRAME, content), Some(_)) => {
+                    // Nothing may follow the trailer.
                     match (scan.check_trailer(&content), file.read(&mut [0])?) {
                         (Some(description), 0) => return Ok((scan, Ok(description))),
                         _ => None,

@@ -111,6 +111,7 @@ impl FileSink {
                         &format_args!("is a copy of {which} '{}'", other.topic),
                     );
                 }
+                // Continue from the finished file, unless the partial one already has its records.
                 (scan, Ok(_)) if scan.head != kept.head || scan.length > kept.length => {
                     (kept, earlier) = (scan, Some(file))
                 }

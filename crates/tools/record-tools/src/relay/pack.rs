@@ -48,6 +48,8 @@ pub(super) fn pack(
         .or_else(|_| build(piece, max_batch_bytes, false))
 }
 
+/// Passes batches through where possible, and rebuilds the others. With `merges`, small batches are
+/// combined.
 fn build(
     piece: &PartitionChunk,
     max_batch_bytes: usize,
@@ -64,12 +66,12 @@ fn build(
             && header.timestamp_type() == TimestampType::CreateTime
             && header.delete_horizon_ms().is_none();
         let compression = header.compression()?;
-        let small = if compression == Compression::None {
+        let merge_below_bytes = if compression == Compression::None {
             MERGE_PLAIN_BELOW_BYTES
         } else {
             MERGE_COMPRESSED_BELOW_BYTES
         };
-        let is_merged = merges && bytes.len() < small.min(room / 2);
+        let is_merged = merges && bytes.len() < merge_below_bytes.min(room / 2);
 
         if is_as_produced && bytes.len() <= max_batch_bytes && !is_merged {
             packed.close(piece.partition, max_batch_bytes)?;

@@ -62,12 +62,14 @@ impl Period {
         for (partition, (extent, range)) in
             (0..).zip(description.partitions.iter_mut().zip(&narrow))
         {
-            let share =
+            let fraction_kept =
                 (range.end - range.start) as f64 / (extent.end - extent.start).max(1) as f64;
             *extent = PartitionRange {
                 start: range.start,
                 end: range.end,
-                bytes: extent.bytes.map(|bytes| (bytes as f64 * share) as u64),
+                bytes: extent
+                    .bytes
+                    .map(|bytes| (bytes as f64 * fraction_kept) as u64),
             };
             if let Some(gaps) = description.gaps.get_mut(&partition) {
                 gaps.iter_mut()
@@ -87,7 +89,7 @@ async fn offsets_for_time(
     ranges: &[Range<i64>],
     time: i64,
 ) -> anyhow::Result<Vec<i64>> {
-    let mut places: Vec<i64> = ranges.iter().map(|range| range.start).collect();
+    let mut scan_starts: Vec<i64> = ranges.iter().map(|range| range.start).collect();
     if let Some(topic) = source.topic() {
         // Use ListOffsets only as a starting point: it may return an aborted record or a
         // transaction marker, which carries the commit time.
@@ -102,7 +104,7 @@ async fn offsets_for_time(
             }
         };
 
-        places = ranges
+        scan_starts = ranges
             .iter()
             .zip(listed)
             .map(|(range, listed)| within(range, listed.offset))
@@ -112,7 +114,7 @@ async fn offsets_for_time(
     let mut found: Vec<Option<i64>> = vec![None; ranges.len()];
     let mut reader = Reader::new(
         source,
-        places
+        scan_starts
             .into_iter()
             .zip(ranges)
             .map(|(place, range)| place..range.end)

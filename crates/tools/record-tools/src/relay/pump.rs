@@ -78,6 +78,7 @@ pub async fn run_copy(
             source.seek(&sink.positions()).await?;
             let mut round = source.next().await?;
             loop {
+                // Read the next round while this one is written.
                 let (next, written) = tokio::join!(source.next(), sink.write(round, &mut tally));
                 tally.left = source.count_remaining(&sink.positions());
                 show(tally);

@@ -44,6 +44,7 @@ pub(super) fn select_committed(
 ) -> Result<PartitionChunk, BatchError> {
     aborted.sort_unstable();
     let mut aborted = aborted.into_iter().peekable();
+    // The producers whose aborted transaction has begun, until their abort marker.
     let mut aborting = BTreeSet::new();
     let mut piece = PartitionChunk::empty(partition, wanted.start);
     let mut at = 0;

@@ -131,7 +131,7 @@ impl Source {
         };
 
         let mut pieces = Vec::new();
-        let mut starts = Vec::new();
+        let mut log_starts = Vec::new();
         for data in topic.fetch(&wanted, IsolationLevel::ReadCommitted).await? {
             let partition = data.partition_index;
             let unread = self
@@ -140,14 +140,14 @@ impl Source {
                 .context("a broker returned a partition that was not requested")?;
 
             let piece = if data.error_code == ErrorCode::OffsetOutOfRange.code() {
-                if starts.is_empty() {
-                    starts = topic
+                if log_starts.is_empty() {
+                    log_starts = topic
                         .list(OffsetSpec::Earliest, IsolationLevel::ReadUncommitted)
                         .await?;
                 }
 
                 let lost = unread.start
-                    ..starts
+                    ..log_starts
                         .get(partition as usize)
                         .map_or(0, |start| start.offset)
                         .min(unread.end);

@@ -225,17 +225,17 @@ impl TopicSink {
     /// Always reads one round, since a journal restored from backup may be behind the target.
     async fn search(&mut self, partition: i32, range: &Range<i64>) -> anyhow::Result<()> {
         let name = self.topic.partition(partition);
-        let mut seen = self.journal.partition_state(partition).target_end;
+        let mut scanned_to = self.journal.partition_state(partition).target_end;
         let mut unconfirmed_count = self.journal.partition_state(partition).unconfirmed_count();
 
         // Counts the offsets removed by retention or compaction since this copy's last batch.
         let mut removed = 0;
-        while seen.max(range.start) < range.end {
-            let before = seen;
+        while scanned_to.max(range.start) < range.end {
+            let before = scanned_to;
             for data in self
                 .topic
                 .fetch(
-                    &[(partition, seen.max(range.start))],
+                    &[(partition, scanned_to.max(range.start))],
                     IsolationLevel::ReadUncommitted,
                 )
                 .await?
@@ -251,12 +251,12 @@ impl TopicSink {
                             .with_context(|| format!("cannot read {name}"))?
                             .header(),
                     };
-                    if header.next_offset() <= seen {
+                    if header.next_offset() <= scanned_to {
                         continue;
                     }
 
-                    removed += (header.base_offset - seen).max(0);
-                    seen = header.next_offset();
+                    removed += (header.base_offset - scanned_to).max(0);
+                    scanned_to = header.next_offset();
 
                     if header.producer_id == self.journal.notes().producer_id {
                         unconfirmed_count -= self.found(
@@ -273,16 +273,18 @@ impl TopicSink {
 
             // A throttled or stalled broker returns no records, which says nothing about the
             // target.
-            if seen == before {
-                return Err(
-                    RetriableError(format!("{name} returns no records at offset {seen}")).into(),
-                );
+            if scanned_to == before {
+                return Err(RetriableError(format!(
+                    "{name} returns no records at offset {scanned_to}"
+                ))
+                .into());
             } else if unconfirmed_count == 0 {
                 break;
             }
         }
 
-        let unknown = (removed + (range.end - seen).max(0)).min(unconfirmed_count);
+        // Unconfirmed records may have been at the offsets that no longer exist.
+        let unknown = (removed + (range.end - scanned_to).max(0)).min(unconfirmed_count);
         if unknown > 0 && !self.writing.allows_gaps {
             let text = format!("{name} has already removed records that show how far the copy got");
             return Err(Failure::new(text)
@@ -385,6 +387,7 @@ impl TopicSink {
             let partition = piece.partition;
             let packed = pack(&piece, self.writing.max_batch_bytes)?;
             let partition_state = self.journal.partition_state(partition);
+            // Unconfirmed records can be resent only if the source still has exactly those offsets.
             if clamp_ranges(&packed.offsets, 0..partition_state.read)
                 != clamp_ranges(&partition_state.in_doubt, 0..piece.next)
             {
@@ -419,12 +422,15 @@ impl TopicSink {
                     .take(partition, JournalStep::Send { skip, count: 0 })?;
             }
 
-            let mut ahead = 0;
+            let mut queued_records = 0;
             for mut bytes in packed.batches {
                 let mut batch = BatchViewMut::parse(&mut bytes)?;
                 batch.set_base_offset(0);
                 batch.set_partition_leader_epoch(NO_PARTITION_LEADER_EPOCH);
-                let sequence = self.journal.partition_state(partition).sequence(ahead);
+                let sequence = self
+                    .journal
+                    .partition_state(partition)
+                    .sequence(queued_records);
                 batch.set_producer_state(
                     self.journal.notes().producer_id,
                     self.epoch(partition),
@@ -433,7 +439,7 @@ impl TopicSink {
                 );
 
                 let header = batch.header();
-                ahead += i64::from(header.record_count);
+                queued_records += i64::from(header.record_count);
                 queues
                     .entry(partition)
                     .or_default()
@@ -451,9 +457,11 @@ impl TopicSink {
     /// Sends the first batches of each queue, and waits for all responses.
     async fn send(&mut self, queues: &mut Queues) -> anyhow::Result<()> {
         // A request has at most one batch for each partition.
+        // The key is the leader, and the batch's position in its partition's queue.
         let mut requests: BTreeMap<(i32, usize), RequestBatches> = BTreeMap::new();
         for (&index, queue) in queues {
             let (leader, _) = self.topic.leader(index)?;
+            // Pipeline only after the partition has acknowledged a batch in this attempt.
             let count = if self.acknowledged.contains(&index) {
                 MAX_IN_FLIGHT_REQUESTS.min(queue.len())
             } else {
@@ -529,6 +537,7 @@ impl TopicSink {
         Ok(())
     }
 
+    /// Confirms the `sent` batch in the journal, or turns the response into an error.
     fn handle_response(
         &mut self,
         answer: PartitionProduceResponse,
@@ -543,7 +552,7 @@ impl TopicSink {
                 .into_iter()
                 .find_map(|error| error.batch_index_error_message)
                 .or(answer.error_message);
-            let is_of_schema = reason
+            let is_schema_error = reason
                 .as_deref()
                 .is_some_and(validation::is_validation_error);
             let error = ApiError::new(code, reason);
@@ -569,7 +578,7 @@ impl TopicSink {
                      message.timestamp.after.max.ms",
                 ),
                 ErrorCode::MessageTooLarge => advised("raise its max.message.bytes"),
-                ErrorCode::InvalidRecord if is_of_schema => {
+                ErrorCode::InvalidRecord if is_schema_error => {
                     advised("disable the target's schema validation for the copy")
                 }
                 ErrorCode::InvalidRecord => advised(
@@ -584,9 +593,9 @@ impl TopicSink {
             return Err(self.log_append_time_error(partition).into());
         }
 
-        let skip = answer.base_offset - partition_state.target_end;
+        let foreign_offsets = answer.base_offset - partition_state.target_end;
         let begins_epoch = partition_state.epochs > 0 && partition_state.arrived == 0;
-        if skip < 0 || (skip > 0 && (!self.writing.appends || begins_epoch)) {
+        if foreign_offsets < 0 || (foreign_offsets > 0 && (!self.writing.appends || begins_epoch)) {
             // Recovery will determine which producer wrote the records before this batch.
             return Err(RetriableError(format!(
                 "{} has stored a batch at an unexpected offset",
@@ -596,6 +605,11 @@ impl TopicSink {
         }
 
         self.acknowledged.insert(partition);
-        self.confirm_records(partition, skip, sent.record_count.into(), sent.size_bytes())
+        self.confirm_records(
+            partition,
+            foreign_offsets,
+            sent.record_count.into(),
+            sent.size_bytes(),
+        )
     }
 }

@@ -45,6 +45,8 @@ pub(crate) struct Columns {
 }
 
 impl Columns {
+    /// Reads the formatter properties. With `kafka_quirks`, unknown properties and
+    /// `timestamp.format` are silently ignored.
     pub(crate) fn new(
         properties: &BTreeMap<String, String>,
         kafka_quirks: bool,
@@ -195,17 +197,18 @@ impl Columns {
             end_column(out);
         }
 
+        let [key_format, value_format] = *record.shown;
         if self.key {
             self.column(self.key_deserializer, record.key, Layout::OneLine, out)?;
             if self.key_deserializer.is_none() {
-                self.schema_id(record.shown[0], &self.null_literal, out);
+                self.schema_id(key_format, &self.null_literal, out);
             }
             end_column(out);
         }
 
         if self.value {
             self.column(self.value_deserializer, record.value, Layout::Indented, out)?;
-            self.schema_id(record.shown[1], b"null", out);
+            self.schema_id(value_format, b"null", out);
             end_column(out);
         }
         Ok(())
@@ -259,7 +262,8 @@ impl Columns {
 
         if self.value {
             self.column(self.value_deserializer, record.value, Layout::Indented, out)?;
-            self.schema_id(record.shown[1], b"null", out);
+            let [_, value_format] = *record.shown;
+            self.schema_id(value_format, b"null", out);
             out.push(b'\n');
         }
         out.push(b'\n');

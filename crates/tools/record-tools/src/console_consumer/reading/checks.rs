@@ -107,17 +107,17 @@ impl ReadLoop<'_> {
         }
 
         // In a group, other members read the other partitions.
-        let missing: BTreeSet<TopicPartition> = self
+        let assigned_without_end: BTreeSet<TopicPartition> = self
             .unknown_ends
             .iter()
             .filter(|partition| assigned.contains(partition))
             .cloned()
             .collect_set();
 
-        if !missing.is_empty() {
+        if !assigned_without_end.is_empty() {
             let limit = with_latency_allowance(self.consumer.cluster(), ELECTION_TIMEOUT);
             if self.started_at.elapsed() >= limit {
-                return Err(leaderless_error(&missing).into());
+                return Err(leaderless_error(&assigned_without_end).into());
             }
             return Ok(());
         }
@@ -151,6 +151,7 @@ impl ReadLoop<'_> {
         let group = match self.assignment.stable_group().await {
             Ok(Some(group)) => group,
             Ok(None) => return Ok(()),
+            // The assignment may have changed during the request.
             Err(_) if !self.assignment.excludes(&unread) => return Ok(()),
             // A user may not describe a group whose other members read topics hidden from that
             // user.

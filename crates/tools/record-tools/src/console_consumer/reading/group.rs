@@ -75,11 +75,13 @@ impl ReadLoop<'_> {
             }
 
             let record = PrintableRecord::from(record);
+            // `try_print` returns false until the schemas of the record are fetched.
             loop {
                 match self.printer.try_print(session, &record) {
                     Ok(true) => break,
                     Ok(false) => {}
                     Err(end) => {
+                        // An unprintable record that counts as read is not read again.
                         let is_counted = self.request.mode.counts_unprintable_records
                             && matches!(end, EndReason::Failed(_));
                         self.seek_back(&rest[index + usize::from(is_counted)..]);

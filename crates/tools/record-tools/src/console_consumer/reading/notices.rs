@@ -341,7 +341,10 @@ impl ReadLoop<'_> {
             ));
         }
 
-        self.notices.is_screen_empty &= lost == 0 && others.is_empty();
+        let has_warned = lost > 0 || !others.is_empty();
+        if has_warned {
+            self.notices.is_screen_empty = false;
+        }
     }
 
     /// Explains once why nothing was printed, as soon as all partitions were read to their end.

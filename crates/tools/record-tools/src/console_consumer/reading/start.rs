@@ -148,7 +148,10 @@ impl ReadLoop<'_> {
                     }
                 }
             }
-            StartPosition::Configured | StartPosition::Tail(_) => {}
+            // No seek is needed: the consumer finds its own position from its configuration.
+            StartPosition::Configured => {}
+            // Not reached: `begin` calls `print_tail` instead, which assigns and seeks itself.
+            StartPosition::Tail(_) => {}
         }
         Ok(())
     }

@@ -52,6 +52,7 @@ pub(super) async fn read(
                 if record.timestamp < from_ms {
                     continue;
                 }
+                // `--from` only finds the start. Later records may have older timestamps.
                 from_ms = i64::MIN;
 
                 if printer.has_reached_limit()

@@ -110,6 +110,7 @@ impl Editor {
         }
     }
 
+    /// Applies a key press. `first_byte` is its first input byte, which tells CR from LF.
     fn press(&mut self, key: Key<'_>, first_byte: u8) -> Option<Event> {
         // These are not keys, so they neither end a search nor count as the previous key.
         if matches!(key, Key::PasteStart | Key::PasteEnd) {
@@ -126,6 +127,7 @@ impl Editor {
 
         match key {
             Key::Text(text) => self.insert(text),
+            // CR LF ends only one line.
             Key::Enter if first_byte == b'\n' && previous == PreviousKey::CarriageReturn => {}
             Key::Enter => {
                 if first_byte == b'\r' {

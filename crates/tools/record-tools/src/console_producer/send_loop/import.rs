@@ -74,7 +74,7 @@ impl SendLoop<'_> {
             return parsed;
         };
 
-        encoder.has_stored_key = parsed.is_err() && self.args.key.is_none();
+        encoder.is_current_key_raw = parsed.is_err() && self.args.key.is_none();
         parsed.or_else(|error| {
             record_json::read(text, line, [false, self.has_value_schema()]).map_err(|_| error)
         })

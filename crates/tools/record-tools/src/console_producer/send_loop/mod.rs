@@ -230,6 +230,7 @@ impl<'a> SendLoop<'a> {
             self.read_ms = None;
             for item in batch {
                 match item {
+                    // Unless a flag makes each chunk a value, it is parsed like a line.
                     Item::Record { number, value, .. } if splitter.value_flag().is_none() => {
                         // `send_line` advances the line number itself.
                         self.line = number - 1;
@@ -244,6 +245,7 @@ impl<'a> SendLoop<'a> {
                         };
                         self.send_record(session, record, None).await?;
                     }
+                    // The validation pass has already printed it.
                     Item::Warning(_) if self.is_validated => {}
                     Item::Warning(warning) => {
                         self.progress.hide();
@@ -312,7 +314,9 @@ impl<'a> SendLoop<'a> {
                 Err(error) => Err(error),
             };
             self.deliveries.has_sync_failure = sent.is_err();
-            if let (Ok(stored), true) = (&sent, self.args.prints_offsets) {
+            if self.args.prints_offsets
+                && let Ok(stored) = &sent
+            {
                 offset_printer::print(session, line, stored);
             }
             if let Err(error) = sent {

@@ -47,6 +47,8 @@ pub(super) fn is_number(cell: &str) -> bool {
 }
 
 impl Header {
+    /// Builds the columns, renaming empty and duplicate names. `origin` says where the names come
+    /// from, for error messages.
     pub(super) fn new(
         names: &[&str],
         origin: String,

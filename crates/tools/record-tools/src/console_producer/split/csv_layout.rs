@@ -66,6 +66,7 @@ pub(super) fn detect(
     // Read enough bytes to recognize the longest form of the declaration.
     stream.peek("\"sep=;\"".len())?;
     let (declared, length) = match *stream.pending() {
+        // The magic numbers of ZIP (`.xlsx`) and of OLE (`.xls`).
         [b'P', b'K', 3, 4, ..] | [0xd0, 0xcf, 0x11, 0xe0, ..] => {
             bail!("the input is a workbook or ZIP archive; save the sheet as CSV")
         }
@@ -102,6 +103,7 @@ pub(super) fn detect(
     layouts.shared_sort_by_key(|(score, _)| Reverse(*score));
 
     match layouts[..] {
+        // Two separators give equally many matching rows.
         [((best, _), one), ((second, _), other), ..] if best == second => {
             let [one, other] = [one, other].map(|layout| layout.separator.escape_ascii());
             bail!(

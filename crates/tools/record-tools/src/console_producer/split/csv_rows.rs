@@ -13,6 +13,7 @@ use super::csv_header::{Header, is_number, looks_like_data};
 use super::csv_layout::{self, Settings, filled_cells};
 use super::stream::{Item, Stream};
 
+/// Finds the header, and queues a JSON record for each data row.
 pub(super) fn split(
     stream: &mut Stream,
     settings: &Settings,
@@ -65,8 +66,8 @@ pub(super) fn split(
     } else if settings.header_line.is_none() && key_field.is_none() && looks_like_data(&cells) {
         let advice = format!("name the columns with --columns, or add --header-line {line}");
         // Whole numbers and text may be names, but a row of only fractions is data.
-        let is_data = |cell: &&str| is_number(cell) && cell.contains('.');
-        if !names.iter().all(is_data) {
+        let is_fraction = |cell: &&str| is_number(cell) && cell.contains('.');
+        if !names.iter().all(is_fraction) {
             bail!("line {line} looks like data, not column names; {advice} if it is the header");
         }
 
@@ -141,6 +142,7 @@ impl Rows<'_> {
 
             let length = usize::try_from(self.reader.position().byte() - start)?;
             let stream = self.reader.get_mut();
+            // Skip leading line breaks, so that `line` is where the row itself starts.
             let breaks = stream.pending()[..length]
                 .iter()
                 .take_while(|byte| matches!(byte, b'\r' | b'\n'))
