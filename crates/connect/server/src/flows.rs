@@ -74,7 +74,8 @@ impl Flows {
             let url = ports
                 .as_ref()
                 .map_or(NO_URL, BoundListeners::advertised_url);
-            let process = url.split('/').nth(2).map_or_else(
+            // The URL's `host:port` identifies this process, if it has one.
+            let process_id = url.split('/').nth(2).map_or_else(
                 || format!("{}-{}", std::process::id(), SystemClock::new().now_ms()),
                 str::to_owned,
             );
@@ -100,7 +101,7 @@ impl Flows {
                 let leader_client = ports
                     .as_ref()
                     .map(|ports| ports.leader_client(&[&flow.source, &flow.target]));
-                let worker_id = format!("{process}/{}", flow.name());
+                let worker_id = format!("{process_id}/{}", flow.name());
                 let announced = flow.connectors.iter().cloned().collect();
                 let context = HerderContext {
                     worker_id,

@@ -80,8 +80,13 @@ impl Server {
                 Mode::Distributed
             };
             let own = java::without_keys_of_child(&settings.properties);
-            let is_read = |key: &str| rest::is_rest_key(key) || java::is_java_key(key);
-            let config = Arc::new(WorkerConfig::new(mode, own, &is_read, settings.like_kafka)?);
+            let is_read_elsewhere = |key: &str| rest::is_rest_key(key) || java::is_java_key(key);
+            let config = Arc::new(WorkerConfig::new(
+                mode,
+                own,
+                &is_read_elsewhere,
+                settings.like_kafka,
+            )?);
             let java = JavaSettings::new(&config, &settings.properties, rest::is_rest_key)?
                 .map(|java_settings| Arc::new(JavaWorkers::new(java_settings)));
             config
@@ -93,6 +98,7 @@ impl Server {
                 BoundListeners::bind(config.values().originals(), settings.users.as_ref()).await?;
             let plugins = Arc::new(Plugins::new(settings.plugins));
             let url = ports.advertised_url().to_owned();
+            // The worker id is the URL's `host:port`.
             let worker_id = url.split('/').nth(2).unwrap_or_default().to_owned();
             let set_log_level: SetLogLevel =
                 Arc::new(|logger, level| _ = rest::set_level(logger, level));
@@ -113,7 +119,7 @@ impl Server {
                 }
             };
 
-            let (found, cluster_id) = watch::channel(None);
+            let (cluster_id_sender, cluster_id) = watch::channel(None);
             let supervisor = java.clone().map(|java| {
                 let (stop, stopped) = oneshot::channel();
                 (
@@ -142,7 +148,7 @@ impl Server {
             let running = Some(tokio::spawn(run(
                 Arc::clone(&backend),
                 settings.broker_timeout,
-                found,
+                cluster_id_sender,
                 stopped,
             )));
 

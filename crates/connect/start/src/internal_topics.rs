@@ -50,6 +50,7 @@ pub fn main(words: Vec<OsString>) -> ExitCode {
     })
 }
 
+/// Returns the admin client's config and the topics of the worker that the arguments name.
 fn read(
     session: &mut Session,
     words: Vec<OsString>,

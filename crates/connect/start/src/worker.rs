@@ -85,11 +85,11 @@ fn start(
     };
     loggers::start(format, std::io::stderr).map_err(anyhow::Error::msg)?;
 
-    let (own_file, files) = match options.stray() {
+    let (worker_file, files) = match options.stray() {
         [first, others @ ..] if !is_connector_file(first) => (Some(first.as_str()), others),
         files => (None, files),
     };
-    let mut properties = properties(session, options, own_file, like_kafka)?;
+    let mut properties = properties(session, options, worker_file, like_kafka)?;
     let connectors = read_connector_files(session, files)?;
     let is_standalone = options.value("mode")?.map_or_else(
         || defaults::is_standalone(&properties),
@@ -97,7 +97,7 @@ fn start(
     );
     defaults::apply_defaults(&mut properties, is_standalone);
 
-    let broker_timeout = if own_file.is_some() || options.has("from-environment") {
+    let broker_timeout = if worker_file.is_some() || options.has("from-environment") {
         BROKER_TIMEOUT
     } else {
         Duration::ZERO
@@ -142,6 +142,7 @@ fn is_connector_file(path: &str) -> bool {
             .is_ok_and(|file| file.properties.contains_key("connector.class"))
 }
 
+/// Merges the worker's properties from its file, the environment and the command line.
 fn properties(
     session: &mut Session,
     options: &Options,

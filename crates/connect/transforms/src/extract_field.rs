@@ -50,6 +50,7 @@ impl SideTransform for ExtractField {
                 "nested field access"
             };
 
+            // Without a schema, the value is a map.
             let Some(outer) = schema.take() else {
                 if !value.is_null() {
                     value = std::mem::take(common::get_or_insert_null(

@@ -98,6 +98,7 @@ impl InsertField {
             ),
         ];
 
+        // A name that ends in `!` is required. With `?` or no suffix, the field is optional.
         let insertion = |(key, schema, source): (&str, Schema, Source)| {
             let spec = common::optional_string(config, key)?;
             Some((
@@ -114,10 +115,9 @@ impl InsertField {
             return Err(ConnectError::config("No field insertion configured"));
         }
 
-        if let (Some(field), false) = (
-            common::optional_string(config, "static.field"),
-            config.is_set("static.value"),
-        ) {
+        if let Some(field) = common::optional_string(config, "static.field")
+            && !config.is_set("static.value")
+        {
             let reason = format!(
                 "Invalid value null for configuration static.value: No value specified for static \
                  field: {field}"

@@ -39,6 +39,7 @@ pub fn plugins() -> Vec<Plugin> {
         };
     }
 
+    // Adds a transform of the whole record.
     macro_rules! whole {
         ($module:ident::$name:ident, $keys:ident) => {
             add!(
@@ -50,6 +51,7 @@ pub fn plugins() -> Vec<Plugin> {
         };
     }
 
+    // Adds the `$Key` and `$Value` variants of a transform.
     macro_rules! sided {
         ($module:ident::$name:ident, $keys:ident) => {
             sided!($module::$name, $keys, Key);

@@ -27,6 +27,7 @@ pub(super) async fn run(run: &JobContext, config: &ConnectorConfig) -> Result<()
     }
 }
 
+/// Reports the task configs, and again whenever a refresh changes them. Returns only on failure.
 async fn generate_task_configs(run: &JobContext, config: &ConnectorConfig) -> Result<()> {
     let (mut connector, is_source): (Box<dyn Connector>, bool) = match &config.plugin.factory {
         Factory::Source(make) => (make(), true),
@@ -50,6 +51,7 @@ async fn generate_task_configs(run: &JobContext, config: &ConnectorConfig) -> Re
             .task_configs(&own, &context, max_tasks.min(limit + 1))
             .await
         {
+            // `extras` has one entry per task: the properties that it adds to the connector's.
             Ok(extras) if extras.len() > limit => {
                 return Err(ConnectError::config(format!(
                     "the connector generated more than {limit} tasks; lower its tasks.max, or \
@@ -95,6 +97,7 @@ async fn generate_task_configs(run: &JobContext, config: &ConnectorConfig) -> Re
         let Some(interval) = connector.refresh_interval(&own) else {
             return Err(connector.raised_error(&own).await);
         };
+        // Wait for the next refresh, unless the connector fails first.
         if let Ok(error) = tokio::time::timeout(
             interval.max(MIN_REFRESH_INTERVAL),
             connector.raised_error(&own),

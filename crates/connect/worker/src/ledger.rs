@@ -171,7 +171,7 @@ impl TaskLedger {
             return false;
         }
 
-        let is_first = state.known.insert(key.clone(), true) != Some(true);
+        let was_logged = state.known.insert(key.clone(), true) == Some(true);
         if let Some(statuses) = &self.statuses {
             let is_stored = statuses
                 .read()
@@ -196,7 +196,7 @@ impl TaskLedger {
             self.schedule_write(&mut state, !is_stored);
         }
 
-        is_first
+        !was_logged
     }
 
     fn schedule_write(&self, state: &mut State, is_urgent: bool) {
@@ -285,7 +285,9 @@ impl TaskLedger {
 
     /// Returns the records that merge the pending deltas into the stored values.
     fn records(&self, statuses: &StatusStore, unstored: &PendingUpdates) -> Vec<StatusRecord> {
-        let (stored, connector, mut records) = (statuses.read(), self.connector(), Vec::new());
+        let stored = statuses.read();
+        let connector = self.connector();
+        let mut records = Vec::new();
         for (key, entry) in &unstored.entries {
             let old = stored
                 .ledgers
@@ -317,6 +319,7 @@ impl TaskLedger {
                     rows: old.rows.max(snapshot.rows),
                     ..old.clone()
                 },
+                // A snapshot without a stored request was started by a signal.
                 _ => Snapshot {
                     is_signal: old.is_none_or(|old| old.is_signal),
                     ..snapshot.clone()
@@ -325,6 +328,7 @@ impl TaskLedger {
             records.push(of_snapshot(id, Some(next)));
         }
 
+        // Delete all but the newest finished snapshots.
         let is_over = |(id, snapshot): &(&String, &Snapshot)| {
             snapshot.state.has_ended() && !unstored.snapshots.contains_key(*id)
         };
@@ -432,6 +436,7 @@ impl Snapshots for TaskLedger {
                 is_signal: false,
             },
         );
-        self.schedule_write(&mut state, stored != Some(next));
+        let is_urgent = stored != Some(next);
+        self.schedule_write(&mut state, is_urgent);
     }
 }

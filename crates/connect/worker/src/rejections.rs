@@ -51,6 +51,7 @@ impl<'a> RejectionHandler<'a> {
         task: &mut dyn SourceTask,
         batches: &mut [AckedBatch],
     ) -> bool {
+        // The indexes of the rejected records, counted across all batches.
         let mut places = Vec::new();
         let mut start = 0;
         let mut cause = None;
@@ -121,11 +122,11 @@ impl<'a> RejectionHandler<'a> {
     ) -> Result<bool> {
         let mut queue = VecDeque::new();
         let mut gaps = RejectedPartitions::default();
-        for (number, batch) in batches.iter().enumerate() {
+        for (batch_index, batch) in batches.iter().enumerate() {
             queue.extend(
                 gaps.indexes_to_resend(&batch.outcome)
                     .into_iter()
-                    .map(|index| (number, index)),
+                    .map(|index| (batch_index, index)),
             );
         }
 
@@ -137,7 +138,7 @@ impl<'a> RejectionHandler<'a> {
             let places: Vec<(usize, usize)> = queue.drain(..window.min(queue.len())).collect();
             let records = places
                 .iter()
-                .map(|&(number, index)| batches[number].outcome.records[index].clone())
+                .map(|&(batch_index, index)| batches[batch_index].outcome.records[index].clone())
                 .collect();
             let attempt = async { Result::<_>::Ok(writer.send(records).await?.outcome().await) };
 
@@ -152,10 +153,11 @@ impl<'a> RejectionHandler<'a> {
             };
 
             writer.retain_retriable(&mut outcome)?;
-            for (&(number, index), written) in places.iter().zip(&outcome.written) {
-                batches[number].outcome.written[index] = *written;
+            for (&(batch_index, index), written) in places.iter().zip(&outcome.written) {
+                batches[batch_index].outcome.written[index] = *written;
             }
 
+            // Requeue what must be sent again at the front, in its original order.
             for index in RejectedPartitions::default()
                 .indexes_to_resend(&outcome)
                 .into_iter()

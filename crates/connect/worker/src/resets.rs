@@ -97,6 +97,7 @@ impl OffsetResets {
         match error {
             error if self.policy == ResetPolicy::None => return Err(error),
             ConsumerError::NoOffsetForPartition(partitions) => {
+                // A partition that once had an offset has lost it because its topic was re-created.
                 let known = partitions.iter().filter(|partition| {
                     self.placed.contains(*partition) || self.stored.contains(*partition)
                 });

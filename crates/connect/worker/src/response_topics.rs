@@ -56,7 +56,8 @@ impl ResponseTopics {
             }
 
             admin.close();
-            *topic = Some((name, own.string(&key("value.format")) == "json"));
+            let is_json = own.string(&key("value.format")) == "json";
+            *topic = Some((name, is_json));
         }
 
         let properties = config
@@ -86,6 +87,7 @@ impl ResponseTopics {
         let deadline = Instant::now() + WRITE_TIMEOUT;
         let mut deliveries = Vec::new();
 
+        // An `error` of `None` means that the deadline has passed.
         let record_loss = |topic: &str, origin: &Origin, error: Option<ClientError>| {
             let problem = format!(
                 "a response was not written: {}",
@@ -108,7 +110,13 @@ impl ResponseTopics {
             result,
         } in responses
         {
-            let Some((topic, is_json)) = &self.topics[usize::from(result.is_err())] else {
+            let [result_topic, error_topic] = &self.topics;
+            let destination = if result.is_ok() {
+                result_topic
+            } else {
+                error_topic
+            };
+            let Some((topic, is_json)) = destination else {
                 continue;
             };
 

@@ -45,6 +45,7 @@ const OFFSET_RESET_KEY: &str = "auto.offset.reset";
 const TASK_PUT: &str = "TASK_PUT";
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// Runs the task once, until it is stopped or fails. `own` is the plugin's own config.
 pub(super) async fn run(
     run: &JobContext,
     id: &TaskId,
@@ -65,6 +66,7 @@ pub(super) async fn run(
             .unwrap_or_default(),
     );
 
+    // The worker applies the policy itself, so that it can record the skipped offsets.
     properties.insert(OFFSET_RESET_KEY.to_owned(), "none".to_owned());
     let client = config
         .clients()
@@ -258,6 +260,7 @@ impl Sink<'_> {
         }
     }
 
+    /// Polls once, writes the records, and commits if that is due.
     async fn iteration(
         &mut self,
         order: Command,
@@ -398,6 +401,7 @@ impl Sink<'_> {
         Ok(())
     }
 
+    /// Converts and puts a batch. The task gets a `put` even if the batch is empty.
     async fn write(&mut self, batch: &mut Batch) -> Result<(), StopReason> {
         if batch.raw.is_empty() {
             let mut tries = RetryState::unlimited();
@@ -423,6 +427,7 @@ impl Sink<'_> {
         }
 
         let mut records = Vec::with_capacity(batch.raw.len());
+        // Each converted record's index in `batch.raw`. Filtered and bad records leave gaps.
         let mut indexes = Vec::with_capacity(batch.raw.len());
         let mut partition = Arc::new(partition_of(&batch.raw[0]));
         let mut end = batch.raw.len();
@@ -481,7 +486,8 @@ impl Sink<'_> {
         Ok(())
     }
 
-    /// Puts records in order. A rejected range is bisected to find the bad record.
+    /// Puts records in order. A rejected range is bisected to find the bad record. `indexes` has
+    /// each record's index in `batch.raw`.
     async fn put(
         &mut self,
         batch: &mut Batch,
@@ -524,11 +530,14 @@ impl Sink<'_> {
             tries = RetryState::unlimited();
             let is_pending = |at: &usize| progress.done.get(at - range.start) != Some(&true);
             let first_pending = range.clone().find(is_pending).unwrap_or(range.end);
+
+            // The records before `end` are finished. After a fatal error that is the whole range,
+            // and `unwritten` stops each partition at its first pending record.
             let mut end = first_pending;
-            if error
+            let is_fatal = error
                 .as_ref()
-                .is_some_and(|error| error.kind() != ErrorKind::Retriable)
-            {
+                .is_some_and(|error| error.kind() != ErrorKind::Retriable);
+            if is_fatal {
                 end = range.end;
                 for raw in range
                     .clone()

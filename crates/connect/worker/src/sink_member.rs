@@ -414,10 +414,11 @@ impl<'a> Member<'a> {
         }
 
         offsets.retain(|partition, offset| {
-            self.current
+            let is_in_range = self
+                .current
                 .get(partition)
-                .is_some_and(|current| (0..=*current).contains(offset))
-                && (is_awaited || self.committed.get(partition) != Some(offset))
+                .is_some_and(|current| (0..=*current).contains(offset));
+            is_in_range && (is_awaited || self.committed.get(partition) != Some(offset))
         });
         if offsets.is_empty() {
             return Ok(());

@@ -68,6 +68,7 @@ fn is_expiry(error: &ClientError) -> bool {
     error.is(ErrorCode::InvalidProducerIdMapping)
 }
 
+/// Runs the task once, until it is stopped or fails. `own` is the plugin's own config.
 pub(super) async fn run(
     run: &JobContext,
     id: &TaskId,
@@ -113,12 +114,12 @@ pub(super) async fn run(
         "connector" => TransactionBoundary::Connector,
         _ => TransactionBoundary::Poll,
     };
-    let own_interval = "transaction.boundary.interval.ms";
+    let interval_key = "transaction.boundary.interval.ms";
     let interval = match exactly_once
         && boundary == TransactionBoundary::Interval
-        && config.values.is_set(own_interval)
+        && config.values.is_set(interval_key)
     {
-        true => config.values.millis(own_interval),
+        true => config.values.millis(interval_key),
         false => config.worker.values().millis("offset.flush.interval.ms"),
     };
 
@@ -233,10 +234,11 @@ struct Source<'a> {
 }
 
 impl Source<'_> {
+    /// Polls, sends and commits until the task is told to end.
     async fn work(&mut self) -> Result<()> {
         let run = self.run;
         let mut tries = RetryState::unlimited();
-        let mut beginnings = InitialOffsets::new();
+        let mut initial_offsets = InitialOffsets::new();
         let mut must_store = false;
         loop {
             let order = run.control.order();
@@ -253,6 +255,7 @@ impl Source<'_> {
                 Command::SetState(_) => run.reporter.enter(RunState::Running),
             }
 
+            // A partition's initial offset must be stored before the task is polled again.
             if must_store {
                 self.settle().await?;
                 must_store = !self.unstored.is_empty() && self.may_commit();
@@ -267,13 +270,14 @@ impl Source<'_> {
             match self.task.poll().await {
                 Ok(batch) => {
                     tries = RetryState::unlimited();
-                    must_store = beginnings.has_new(&batch);
+                    must_store = initial_offsets.has_new(&batch);
                     if batch.records.is_empty()
                         && batch.offsets.is_empty()
                         && began.elapsed() < MIN_IDLE_INTERVAL
                     {
                         sleep(MIN_IDLE_INTERVAL).await;
                     }
+                    // False means that shutdown interrupted the send.
                     if !self.send(batch).await? {
                         return self.settle().await;
                     }
@@ -346,7 +350,8 @@ impl Source<'_> {
             transaction.is_complete = ends_transaction || (transaction.is_complete && count == 0);
             transaction.records += count;
 
-            if count > 0 && !std::mem::replace(&mut transaction.is_open, true) {
+            if count > 0 && !transaction.is_open {
+                transaction.is_open = true;
                 self.writer
                     .producer
                     .begin_transaction()
@@ -354,7 +359,9 @@ impl Source<'_> {
             }
         }
 
-        self.is_covered &= count == 0;
+        if count > 0 {
+            self.is_covered = false;
+        }
         let Some(sent) = control
             .run_until_deadline(self.writer.send(encoded))
             .await

@@ -103,7 +103,7 @@ impl<'a> Writer<'a> {
         let is_transformed = self.stages.has_transforms();
 
         // A source reports offsets per batch, not per record.
-        let end = LazyLock::new(|| {
+        let batch_offset = LazyLock::new(|| {
             offsets
                 .iter()
                 .next()
@@ -127,13 +127,14 @@ impl<'a> Writer<'a> {
                     .and_then(|encoded| self.check(encoded))
                 {
                     Ok(checked) => encoded = Some(checked),
-                    Err(failure) => match self
-                        .recover(&mut tries, &record.topic, Some(record), failure)
-                        .await?
-                    {
-                        true => continue,
-                        false => break,
-                    },
+                    Err(failure) => {
+                        let should_retry = self
+                            .recover(&mut tries, &record.topic, Some(record), failure)
+                            .await?;
+                        if should_retry {
+                            continue;
+                        }
+                    }
                 }
 
                 break;
@@ -143,7 +144,7 @@ impl<'a> Writer<'a> {
             for discrepancy in self.stages.take_discrepancies() {
                 self.run
                     .ledger
-                    .record(&discrepancy, end.as_ref().map(|end| end as _));
+                    .record(&discrepancy, batch_offset.as_ref().map(|text| text as _));
             }
         }
 
@@ -272,7 +273,7 @@ impl<'a> Writer<'a> {
         let mut deliveries = Vec::with_capacity(records.len());
         let mut refusals = Vec::new();
         let mut bytes = 0;
-        let mut closed = HashMap::<Arc<str>, ClientError>::new();
+        let mut stopped_topics = HashMap::<Arc<str>, ClientError>::new();
         for (index, record) in records.iter().enumerate() {
             deliveries.push(None);
             let Some(record) = record else { continue };
@@ -287,8 +288,8 @@ impl<'a> Writer<'a> {
                 headers,
             } = record;
 
-            if !closed.is_empty()
-                && let Some(error) = closed.get(topic)
+            if !stopped_topics.is_empty()
+                && let Some(error) = stopped_topics.get(topic)
             {
                 refusals.push(RejectedRecord {
                     index,
@@ -325,7 +326,7 @@ impl<'a> Writer<'a> {
                 }
                 Err(error) => {
                     if self.should_retry(topic, &error)? {
-                        closed.insert(topic.clone(), error.clone());
+                        stopped_topics.insert(topic.clone(), error.clone());
                         refusals.push(RejectedRecord {
                             index,
                             partition: None,

@@ -77,6 +77,7 @@ impl Stages {
         !self.transforms.is_empty()
     }
 
+    /// Applies the transforms in order. Returns `None` if one of them drops the record.
     pub(super) fn transform(
         &mut self,
         mut record: Record,
@@ -93,6 +94,7 @@ impl Stages {
                 continue;
             }
 
+            // Remember the null fields, to report those that the transform sets to their default.
             let nulls: Vec<Field> = nulls_with_defaults(&record.value.value).cloned().collect();
             let table = if nulls.is_empty() {
                 String::new()

@@ -26,6 +26,7 @@ pub(super) async fn supervise(run: JobContext) {
     let mut history = RunHistory::default();
     run.reporter.watch_start();
 
+    // `rest` waits while the job is paused or stopped, and returns false on shutdown.
     while run.rest().await {
         let Some(slot) = admit(&run).await else {
             continue;
@@ -53,10 +54,11 @@ pub(super) async fn supervise(run: JobContext) {
         run.reporter
             .fail(&error, &next.map_or_else(str::to_owned, describe_restart));
 
-        let needs_secret =
+        // After these errors, a changed secret also restarts the job.
+        let watches_secrets =
             next == Err(PERMANENT_ERROR_HINT) || (next.is_ok() && error.restarts_slowly());
         let new_secret = async {
-            if !needs_secret {
+            if !watches_secrets {
                 return pending().await;
             }
             // Not `restarts` itself, because these pauses are not failures.

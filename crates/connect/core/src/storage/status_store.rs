@@ -66,7 +66,8 @@ impl Statuses {
                     .jobs
                     .get(&job)
                     .filter(|known| known.state == State::Running);
-                if !(status.state == State::Unassigned && known.is_some_and(has_moved)) {
+                let is_stale = status.state == State::Unassigned && known.is_some_and(has_moved);
+                if !is_stale {
                     self.jobs.insert(job, status);
                 }
             }

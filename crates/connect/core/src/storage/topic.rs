@@ -43,6 +43,7 @@ impl InternalTopic {
         }
     }
 
+    /// Returns false if another client created the topic first.
     async fn create(&self, admin: &Admin) -> Result<bool> {
         let name = &self.name;
         if !self.may_be_created {

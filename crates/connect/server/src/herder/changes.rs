@@ -31,6 +31,8 @@ const STATUS_WAIT: Duration = Duration::from_secs(1);
 type ConfigEditFn<'a> = &'a (dyn Fn(Option<&Properties>) -> Result<Properties> + Sync);
 
 impl Core {
+    /// Stores the config that `edit` derives from the current one. Returns whether the connector is
+    /// new, and its info.
     async fn put_config(
         self: &Arc<Core>,
         name: &str,
@@ -57,13 +59,13 @@ impl Core {
 
             self.validate(name, &config).await?;
             let change = self.begin_change(NOT_LEADER_ERROR).await?;
-            if change
+            let latest_revision = change
                 .configs
                 .connectors
                 .get(name)
-                .map(|latest| latest.revision)
-                == stored.as_ref().map(|stored| stored.revision)
-            {
+                .map(|latest| latest.revision);
+            // Start over if the connector changed during validation.
+            if latest_revision == stored.as_ref().map(|stored| stored.revision) {
                 break (change, stored, config);
             }
         };
@@ -74,9 +76,10 @@ impl Core {
             )));
         }
 
+        // A new connector must not inherit an orphaned target state.
         let sets_state =
             state.is_some() || (stored.is_none() && change.configs.has_target_state(name));
-        let state =
+        let state_records =
             Vec::from_iter(sets_state.then(|| ConfigRecord::TargetState(name.to_owned(), state)));
 
         // An unchanged config only restarts the connector, as in Java. Writing it would force a
@@ -92,7 +95,7 @@ impl Core {
             }),
             false => ConfigRecord::Connector(name.to_owned(), Some(config.clone())),
         };
-        change.write(vec![state, vec![record]]).await?;
+        change.write(vec![state_records, vec![record]]).await?;
 
         let _ = timeout(STATUS_WAIT, self.wait_for_status(name)).await;
 

@@ -56,11 +56,12 @@ impl Core {
             return Ok(());
         }
 
-        let before = configs.fenced.get(name).map_or(0, |fenced| fenced.tasks);
-        let now = connector.task_count();
-        if before > 0 && (before, now) != (1, 1) {
+        let old_count = configs.fenced.get(name).map_or(0, |fenced| fenced.tasks);
+        let new_count = connector.task_count();
+        // A single task that replaces a single task fences it with its own producer.
+        if old_count > 0 && (old_count, new_count) != (1, 1) {
             self.worker
-                .fence_zombies(name, before, &connector.config)
+                .fence_zombies(name, old_count, &connector.config)
                 .await?;
         }
 
@@ -78,7 +79,10 @@ impl Core {
         }
 
         change
-            .write(vec![vec![ConfigRecord::TaskCount(name.to_owned(), now)]])
+            .write(vec![vec![ConfigRecord::TaskCount(
+                name.to_owned(),
+                new_count,
+            )]])
             .await
     }
 

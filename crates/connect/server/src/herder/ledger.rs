@@ -168,6 +168,7 @@ impl Herder {
     ) -> Result<Vec<(String, Snapshot)>> {
         self.connector_info(name).await?;
         let core = self.core().await?;
+        // Storing nothing catches up with the status topic.
         core.store(&[]).await?;
         let mut open = core
             .statuses

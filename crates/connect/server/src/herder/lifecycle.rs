@@ -199,6 +199,7 @@ impl Herder {
         tokio::try_join!(configs, StatusStore::open(&status_topic, &of_statuses))
     }
 
+    /// Runs until `stop` completes or a fatal error occurs, and then halts the jobs.
     async fn work(
         &self,
         core: &Arc<Core>,
@@ -217,6 +218,7 @@ impl Herder {
                 () = stop => Ok(()),
             }
         };
+        // A standalone worker has no group to join.
         let Some((settings, cluster)) = self.cluster.as_deref().zip(cluster) else {
             let result = working.await;
             self.halt(core).await;
@@ -230,6 +232,7 @@ impl Herder {
         let mut group = Group::new(cluster, settings.group.clone());
 
         let keeping = async {
+            // Only the default client id of a worker with a listener contains its address.
             let is_recognizable = self.config.values().optional("client.id").is_none()
                 && self.context.leader_client.is_some();
             let removing = async {

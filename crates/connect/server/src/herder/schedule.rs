@@ -126,6 +126,8 @@ impl Schedule {
         self.slots.remove(job).is_some_and(|slot| slot.must_restart)
     }
 
+    /// Returns the actions that bring the started jobs in line with `configs` and the assignment,
+    /// and records them as begun.
     pub(super) fn plan(&mut self, configs: &ConfigState) -> Vec<JobAction> {
         let mut wanted = self.held.clone().unwrap_or_else(|| configs.jobs());
         wanted.retain(|job| {
@@ -166,12 +168,12 @@ impl Schedule {
                 .range(Job::connector_range(&job.connector))
                 .filter(|(job, _)| job.task.is_some());
 
-            if job.task.is_none()
+            let may_start = job.task.is_none()
                 || (revision <= self.assigned_at
                     && tasks
                         .next()
-                        .is_none_or(|(_, slot)| slot.revision == revision))
-            {
+                        .is_none_or(|(_, slot)| slot.revision == revision));
+            if may_start {
                 let slot = StartedJob {
                     revision,
                     target_state: initial_target_state(&job, configs, &self.announced),

@@ -101,14 +101,17 @@ impl SimCluster {
         }
     }
 
+    /// Lets a random worker take one random step, and checks that no job runs twice.
     fn step(&mut self, has_faults: bool) {
         self.now += Duration::from_millis(100);
         let chosen = self.random.below(self.nodes.len() as u64) as usize;
         let node = &mut self.nodes[chosen];
         match self.random.below(4) {
+            // Read a few config records.
             0 => self
                 .log
                 .feed(&mut node.configs, 1 + self.random.below(8) as usize),
+            // Finish stopping some jobs.
             1 => {
                 for job in node
                     .schedule
@@ -122,6 +125,7 @@ impl SimCluster {
                     node.schedule.stopped(&job);
                 }
             }
+            // Write a connector's task configs. A fault cuts the write short.
             2 => {
                 let is_current = |job: &Job| {
                     job.task.is_none() && node.schedule.runs(job, node.configs.revision_of(job))
@@ -146,6 +150,7 @@ impl SimCluster {
                     self.log.feed(&mut node.configs, usize::MAX);
                 }
             }
+            // Join the group, if a rebalance is due.
             _ => {
                 self.is_rebalancing |= node.schedule.needs_rebalance(&node.configs)
                     || node.rejoin_at.is_some_and(|due| due <= self.now);
@@ -216,7 +221,8 @@ impl SimCluster {
                 ..
             } = Assignment::decode(sent).unwrap();
 
-            if has_faults && self.random.one_in(8) {
+            let is_lost = has_faults && self.random.one_in(8);
+            if is_lost {
                 self.is_rebalancing = true;
             } else {
                 node.schedule.revoke(&revoked);

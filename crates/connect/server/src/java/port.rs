@@ -142,22 +142,16 @@ impl JavaClient {
             .send(request.map_err(|error| (error.to_string(), false))?)
             .await
             .map_err(|error| {
-                (
-                    error.to_string(),
-                    matches!(
-                        error.kind,
-                        HttpErrorKind::TimedOut
-                            | HttpErrorKind::Lost
-                            | HttpErrorKind::InvalidResponse
-                    ),
-                )
+                let may_have_applied = matches!(
+                    error.kind,
+                    HttpErrorKind::TimedOut | HttpErrorKind::Lost | HttpErrorKind::InvalidResponse
+                );
+                (error.to_string(), may_have_applied)
             })?;
 
-        let (status, json) = (
-            response.status(),
-            serde_json::from_slice::<Value>(response.body()).unwrap_or_default(),
-        );
-        let is_connects = if status.is_success() {
+        let status = response.status();
+        let json = serde_json::from_slice::<Value>(response.body()).unwrap_or_default();
+        let is_connect_response = if status.is_success() {
             !json.is_null() || response.body().is_empty()
         } else {
             json["error_code"].is_number()
@@ -173,7 +167,7 @@ impl JavaClient {
                 false,
             )),
             _ if is_rebalance(status, &json) => Ok((StatusCode::CONFLICT, to_conflict_body(json))),
-            _ if is_connects => Ok((status, json)),
+            _ if is_connect_response => Ok((status, json)),
             // A starting worker, or a proxy in front of one, responds like this.
             _ => Err((
                 format!("received HTTP {status}, which is not a Kafka Connect response"),

@@ -94,6 +94,7 @@ impl Process {
     ) -> anyhow::Result<Process> {
         let folder = PrivateDir::new()?;
         let (store, tls) = new_key()?;
+        // The guard leads the JVM's process group, and kills the group when its stdin closes.
         let mut guard = Command::new("/bin/sh");
         guard
             .args(["-c", WATCHDOG_SCRIPT, "ottla-java-guard"])

@@ -138,20 +138,20 @@ fn external_worker_client(properties: &Properties, urls: &str) -> anyhow::Result
         _ => bail!("set {USER} together with {PASSWORD}"),
     };
 
-    let of_tls = properties.iter().filter_map(|(key, value)| {
+    let tls_settings = properties.iter().filter_map(|(key, value)| {
         Some((
             format!("ssl.{}", key.strip_prefix(TLS_PREFIX)?),
             value.clone(),
         ))
     });
-    let of_tls: Vec<(String, String)> = of_tls.collect();
+    let tls_settings: Vec<(String, String)> = tls_settings.collect();
     ensure!(
-        of_tls.is_empty() || urls.iter().all(|url| url.starts_with("https://")),
+        tls_settings.is_empty() || urls.iter().all(|url| url.starts_with("https://")),
         "{TLS_PREFIX}* need a {URL} with https://"
     );
 
-    let tls = (!of_tls.is_empty())
-        .then(|| ClientTls::new(&of_tls.into_iter().collect()))
+    let tls = (!tls_settings.is_empty())
+        .then(|| ClientTls::new(&tls_settings.into_iter().collect()))
         .transpose();
     Ok(JavaClient::new(
         urls,

@@ -223,8 +223,8 @@ impl Supervisor<'_> {
             }
         };
 
-        let what = tokio::select! {
-            what = process.ended() => what,
+        let outcome = tokio::select! {
+            outcome = process.ended() => outcome,
             () = serving => format!("has not answered for {} seconds", LIVENESS_TIMEOUT.as_secs()),
         };
         let cause = match self.process.take() {
@@ -234,8 +234,8 @@ impl Supervisor<'_> {
 
         // Show only startup errors. Later ones may come from a connector and contain secrets.
         match cause.filter(|_| !had_started) {
-            Some(cause) => (format!("{what} at its start: {cause}"), false),
-            None => (what, had_started),
+            Some(cause) => (format!("{outcome} at its start: {cause}"), false),
+            None => (outcome, had_started),
         }
     }
 }

@@ -161,7 +161,7 @@ impl Rest {
             let worker = &*backend.config;
             let worker_id = &*backend.worker_id;
             let cluster_id = backend.cluster_id.borrow().clone();
-            let both = HybridRequest {
+            let hybrid = HybridRequest {
                 herder,
                 java,
                 worker,
@@ -171,7 +171,7 @@ impl Rest {
                 peers: &self.peers,
                 call,
             };
-            if let Some(response) = Box::pin(both.answer(route.handler)).await? {
+            if let Some(response) = Box::pin(hybrid.answer(route.handler)).await? {
                 return Ok(response);
             }
         }

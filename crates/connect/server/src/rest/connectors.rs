@@ -106,6 +106,7 @@ impl Connectors<'_> {
         response
     }
 
+    /// Handles a request for `/connectors/NAME` or a path below it.
     pub(super) async fn one(&self, route: ConnectorRoute) -> Result<Response<Bytes>> {
         let herder = self.herder;
         let name = self.call.path[1].as_str();

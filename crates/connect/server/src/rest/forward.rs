@@ -56,6 +56,7 @@ impl Peers {
             .filter(|parameter| !parameter.starts_with("forward="))
             .collect();
 
+        // The first hop allows one more, and the second allows none.
         query.insert(
             0,
             if may_forward.is_none() {

@@ -62,6 +62,7 @@ pub(super) async fn validate(
         };
         let class_of = |name: &str| plugins.connector(name).ok().map(|plugin| plugin.class);
 
+        // The path may abbreviate the class, or be another name of the same plugin.
         if !short(class).ends_with(&short(name))
             && (class_of(class).is_none() || class_of(class) != class_of(name))
         {

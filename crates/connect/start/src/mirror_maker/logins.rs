@@ -25,8 +25,9 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 /// Logs each source that rejects the credentials, and fails if all do.
 pub(super) async fn check(flows: &[FlowSettings]) -> anyhow::Result<()> {
     let mut tries = JoinSet::new();
-    let mut count = 0;
+    let mut enabled_flows = 0;
     for flow in flows {
+        // A flow's first connector is its `MirrorSourceConnector`.
         let Some((_, config)) = flow
             .connectors
             .first()
@@ -35,7 +36,7 @@ pub(super) async fn check(flows: &[FlowSettings]) -> anyhow::Result<()> {
             continue;
         };
 
-        count += 1;
+        enabled_flows += 1;
         let (Some(client), source) = (source_client(config, &flow.worker), flow.source.clone())
         else {
             continue;
@@ -60,9 +61,10 @@ pub(super) async fn check(flows: &[FlowSettings]) -> anyhow::Result<()> {
     }
 
     let refusals: Vec<(String, String)> = tries.join_all().await.into_iter().flatten().collect();
-    let is_hopeless = count > 0 && refusals.len() == count;
+    let are_all_refused = enabled_flows > 0 && refusals.len() == enabled_flows;
+    // Flows may share a source, so keep one reason for each.
     let reasons: Vec<String> = BTreeMap::from_iter(refusals).into_values().collect();
-    if is_hopeless {
+    if are_all_refused {
         bail!("{}", reasons.join("; "));
     }
 

@@ -306,6 +306,7 @@ impl<'a> Mm2Properties<'a> {
         config
     }
 
+    /// Returns why a key of the file has no effect, or `None` if it is not known to be unused.
     fn unused_key_reason(&self, key: &str, has_rest: bool) -> Option<String> {
         if let Some((source, rest)) = key.split_once("->") {
             let Some((target, own)) = self
@@ -344,7 +345,8 @@ impl<'a> Mm2Properties<'a> {
 
         if let Some((alias, own)) = self.split_alias(key) {
             let is_target = self.pairs.iter().any(|(_, target)| *target == alias);
-            return match ROLES.iter().any(|role| own.starts_with(role)) {
+            let has_role_prefix = ROLES.iter().any(|role| own.starts_with(role));
+            return match has_role_prefix {
                 _ if !is_target && !self.pairs.iter().any(|(source, _)| *source == alias) => {
                     Some(format!("no flow has the cluster {alias}"))
                 }

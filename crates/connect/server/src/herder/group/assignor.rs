@@ -86,13 +86,14 @@ impl Assignor {
         let split = |jobs: &Jobs| -> (Jobs, Jobs) {
             jobs.iter().cloned().partition(|job| (reserved.jobs)(job))
         };
-        let mut sharing = members.clone();
-        let mut held = BTreeMap::new();
+        let mut without_reserved = members.clone();
+        let mut held_reserved = BTreeMap::new();
 
-        for (member, state) in &mut sharing {
+        // Hide the reserved jobs from `assign`, which balances only the shared ones.
+        for (member, state) in &mut without_reserved {
             let (own, shared) = split(&state.held);
             state.held = shared;
-            held.insert(
+            held_reserved.insert(
                 member.clone(),
                 if protocol == Protocol::Eager {
                     Jobs::new()
@@ -102,21 +103,25 @@ impl Assignor {
             );
         }
 
-        let (wanted, shared) = split(configured);
-        let mut assignments = self.assign(protocol, &shared, &sharing, now);
-        let of_others: Jobs = held
+        let (configured_reserved, shared) = split(configured);
+        let mut assignments = self.assign(protocol, &shared, &without_reserved, now);
+        let held_by_others: Jobs = held_reserved
             .iter()
             .filter(|(member, _)| *member != reserved.member)
             .flat_map(|(_, jobs)| jobs.clone())
             .collect();
-        let allowed = &wanted - &of_others;
+        let allowed = &configured_reserved - &held_by_others;
 
         for (member, assignment) in &mut assignments {
             if member == reserved.member {
-                assignment.assigned.extend(&allowed - &held[member]);
-                assignment.revoked.extend(&held[member] - &allowed);
+                assignment
+                    .assigned
+                    .extend(&allowed - &held_reserved[member]);
+                assignment.revoked.extend(&held_reserved[member] - &allowed);
             } else {
-                assignment.revoked.extend(held[member].iter().cloned());
+                assignment
+                    .revoked
+                    .extend(held_reserved[member].iter().cloned());
             }
         }
 
@@ -140,6 +145,7 @@ impl Assignor {
                 result: Assignment::default(),
             })
             .collect();
+        // With the eager protocol, members give up all their jobs before they join.
         let mut holders: BTreeMap<&Job, usize> = BTreeMap::new();
         for job in members
             .values()
@@ -162,6 +168,8 @@ impl Assignor {
             }
         }
 
+        // The jobs of a departed worker wait for it until the deadline. A new member with the same
+        // URL counts as that worker.
         let deadline = self.deadline.unwrap_or(now + self.max_delay);
         let may_wait = protocol != Protocol::Eager && now < deadline;
         let mut free = Vec::new();
@@ -184,6 +192,7 @@ impl Assignor {
         }
         self.deadline = (!waiting.is_empty()).then_some(deadline);
 
+        // Balance connectors and tasks separately. Each free job goes to the least loaded member.
         for of_tasks in [false, true] {
             let is_of_kind = |job: &&Job| job.task.is_some() == of_tasks;
             if waiting.is_empty() {

@@ -167,7 +167,8 @@ impl<'a> Lease<'a> {
         loop {
             sleep(RETRY_PAUSE).await;
             let (own_id, generation) = self.core.membership.borrow().member.clone();
-            if generation >= 0 {
+            let has_joined = generation >= 0;
+            if has_joined {
                 return;
             }
 

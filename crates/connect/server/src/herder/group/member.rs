@@ -93,6 +93,7 @@ impl<'a> Member<'a> {
         true
     }
 
+    /// As the leader, computes each member's encoded assignment.
     async fn assign(
         &mut self,
         response: &JoinGroupResponse,
@@ -120,12 +121,12 @@ impl<'a> Member<'a> {
             );
         }
 
-        let furthest = members
+        let newest_revision = members
             .values()
             .map(|state| state.revision)
             .max()
             .unwrap_or(0);
-        let is_failed = !self.catch_up(furthest).await;
+        let is_failed = !self.catch_up(newest_revision).await;
         let configs = self.core.configs.snapshot();
 
         // Only the leader stores task configs and fences tasks, and followers need REST for that.
@@ -165,7 +166,7 @@ impl<'a> Member<'a> {
 
         let leader = &response.leader;
         let leader_url = &self.core.context.url;
-        let revision = configs.revision.max(furthest);
+        let revision = configs.revision.max(newest_revision);
         let encode = |id: &String| {
             let jobs = assignments.remove(id).unwrap_or_default();
             let assignment = Assignment {
@@ -186,6 +187,7 @@ impl<'a> Member<'a> {
             .collect()
     }
 
+    /// Applies this worker's assignment. An error means that it must rejoin or leave the group.
     async fn accept(
         &mut self,
         generation: i32,
@@ -229,8 +231,12 @@ impl<'a> Member<'a> {
         self.refusal = None;
 
         self.core.membership.send_modify(|group| {
-            let leader = if leader == group.member.0 {
-                self.term += u64::from(!matches!(group.leader, Leader::This { .. }));
+            let (own_id, _) = &group.member;
+            let leader = if leader == *own_id {
+                let was_leader = matches!(group.leader, Leader::This { .. });
+                if !was_leader {
+                    self.term += 1;
+                }
                 Leader::This { term: self.term }
             } else {
                 self.assignor = Assignor::new(self.settings.max_delay);
@@ -240,7 +246,8 @@ impl<'a> Member<'a> {
                 }
             };
 
-            if std::mem::replace(&mut group.leader, leader) != group.leader {
+            let previous = std::mem::replace(&mut group.leader, leader);
+            if previous != group.leader {
                 info!(
                     "the leader of the group {} is {leader_url}",
                     self.settings.group.group_id

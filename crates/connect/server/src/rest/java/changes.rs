@@ -245,9 +245,10 @@ impl HybridRequest<'_> {
         Ok(response(status, &answer))
     }
 
+    /// Applies a change to one connector, in the runtime that has it or that it needs.
     pub(super) async fn change(&self, route: ConnectorRoute) -> Result<Response<Bytes>> {
         let name = self.call.path[1].as_str();
-        let _turn = self.java.turn(name).await;
+        let _name_lock = self.java.turn(name).await;
 
         // Route these to the leader, or another worker could start tasks in the middle of a move.
         if matches!(

@@ -43,6 +43,7 @@ pub(in crate::rest) async fn metrics(
                 .unwrap_or_default()
                 .to_ascii_lowercase();
 
+            // Only a task's status has an id.
             match part["id"].as_u64().map(|task| task.to_string()) {
                 None => connectors.push((
                     Labels::new([("connector", name.as_str()), ("status", &state)]),

@@ -72,7 +72,7 @@ impl HybridRequest<'_> {
             }
         };
 
-        let _turn = self.java.turn(name).await;
+        let _name_lock = self.java.turn(name).await;
         self.herder.require_leader().await?;
         let mut moving = ConnectorMove {
             both: self,
@@ -90,6 +90,7 @@ impl HybridRequest<'_> {
                 "state": state.name(),
             }))
         };
+        // `old` is the connector in the runtime that it leaves, and `new` its copy in the other.
         let (old, new) = match (moving.find(from).await?, moving.find(to).await?) {
             (Some(old), new) => (old, new),
             (None, Some(new)) => return Ok(answer(false, new.state)),
@@ -101,7 +102,7 @@ impl HybridRequest<'_> {
         self.keep_out_of_log(&moving.config).await?;
         moving.check(&old, new.as_ref()).await?;
 
-        let late = || {
+        let timeout_error = || {
             RestError::bad_request(
                 "The old tasks did not stop in time, or the sink's group has other members.",
             )
@@ -109,7 +110,7 @@ impl HybridRequest<'_> {
 
         match timeout_at(deadline, moving.run(&old, new.as_ref()))
             .await
-            .unwrap_or_else(|_| Err(late()))
+            .unwrap_or_else(|_| Err(timeout_error()))
         {
             Ok(state) => Ok(answer(true, state)),
             // Clients silently retry a 409, which would leave the connector stopped.

@@ -24,11 +24,14 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(25);
 const NO_STATUS_MESSAGE: &str = "No Java worker has reported a status";
 
 impl HybridRequest<'_> {
+    /// Handles `GET /connectors` by adding the Java connectors to the native response.
     pub(super) async fn list(&self) -> Result<Response<Bytes>> {
         let mut all = parse_json_body(&self.native().list().await?);
         let connectors = self.java.connectors().await?;
-        if let Some(native) = all.as_array() {
-            let names: BTreeSet<&str> = native
+
+        // Without `?expand`, the response is an array of names. With it, it is an object by name.
+        if let Some(native_names) = all.as_array() {
+            let names: BTreeSet<&str> = native_names
                 .iter()
                 .filter_map(Value::as_str)
                 .chain(connectors.keys().map(String::as_str))
@@ -47,8 +50,9 @@ impl HybridRequest<'_> {
             .filter(|part| wanted.contains(part))
             .collect();
 
-        let host = self.host();
-        let mut live = match &host {
+        // Only the leader runs the child JVM, so a follower forwards the request to it.
+        let jvm_host_url = self.host();
+        let mut live = match &jvm_host_url {
             Some(url) => self.ask_leader(url).await,
             None => self
                 .java
@@ -58,6 +62,7 @@ impl HybridRequest<'_> {
         };
 
         for (name, connector) in &connectors {
+            // If both runtimes have the name, list the native connector.
             if let Some(native) = all.get_mut(name) {
                 native
                     .get_mut("status")
@@ -74,7 +79,8 @@ impl HybridRequest<'_> {
                     .and_then(|all| all.get_mut(name)?.get_mut(part))
                     .map(Value::take)
                 {
-                    Some(answer) if host.is_some() => answer,
+                    // The leader ran this same handler, so it has already sanitized its answer.
+                    Some(answer) if jvm_host_url.is_some() => answer,
                     Some(mut answer) => self
                         .sanitize(&connector.config, &mut answer)
                         .await
