@@ -52,6 +52,7 @@ impl Cascade {
 pub(super) struct Cascades(HashMap<TableId, Vec<Arc<CascadingKey>>>);
 
 impl Cascades {
+    /// Collects the cascading keys of captured tables, and then those of their parents.
     /// `counts` selects the foreign keys that exist on the server.
     pub(super) fn new(
         catalog: &Catalog,
@@ -187,10 +188,10 @@ impl Cascades {
         events: &Events,
     ) -> Result<Vec<Discrepancy>> {
         let mut cascades = vec![first.clone()];
-        let mut done = 0;
+        let mut visited = 0;
         let mut found = Vec::new();
-        while let Some(cascade) = cascades.get(done).cloned() {
-            done += 1;
+        while let Some(cascade) = cascades.get(visited).cloned() {
+            visited += 1;
             let CascadingKey {
                 child,
                 is_captured,

@@ -529,6 +529,7 @@ fn change_columns(
     Ok(new_names)
 }
 
+/// Fills `table` with the old indexes that remain, under their new names, and the added ones.
 fn change_indexes(
     old: &TableDefinition,
     changes: &Changes,
@@ -591,6 +592,7 @@ fn change_indexes(
             return Err("an index has a column that the schema history lacks".to_owned());
         }
 
+        // An unnamed index is named after its first column, with a number if that is taken.
         if index.name.is_empty() {
             let numbered = (2..100).map(|number| format!("{}_{number}", index.columns[0]));
             let plain = Some(index.columns[0].clone()).filter(|name| !same_name(name, PRIMARY));
@@ -613,6 +615,7 @@ fn change_indexes(
         }
     }
 
+    // The columns of a primary key are implicitly NOT NULL.
     if table
         .indexes
         .first()

@@ -361,6 +361,7 @@ impl Settings {
         options.connect_timeout = config.millis("connect.timeout.ms");
 
         options.max_packet = Some(MAX_PACKET_BYTES);
+        // `;;` is an escaped semicolon, which a NUL stands in for during the split.
         let statements = config
             .string("database.initial.statements")
             .replace(";;", "\0");

@@ -71,13 +71,14 @@ impl Dump {
             .as_ref()
             .filter(|_| start.by_gtids)
             .map(ToString::to_string);
-        let nanos = (limit / 4).as_nanos();
+        let period_ns = (limit / 4).as_nanos();
         let state = gtids.as_ref().filter(|_| facts.is_mariadb);
         let state = state.map_or(String::new(), |gtids| {
             format!(", @slave_connect_state = '{gtids}'")
         });
-        let heartbeats =
-            format!("@master_heartbeat_period = {nanos}, @source_heartbeat_period = {nanos}");
+        let heartbeats = format!(
+            "@master_heartbeat_period = {period_ns}, @source_heartbeat_period = {period_ns}"
+        );
         server
             .query(&format!(
                 "SET {heartbeats}, @mariadb_slave_capability = 4{state}"
@@ -330,7 +331,7 @@ pub(super) async fn find_prepared_xa(
     for (file, _) in files
         .into_iter()
         .rev()
-        .filter(|(file, _)| file_number(file) <= place.place().0)
+        .filter(|(file, _)| file_number(file) <= file_number(&place.file))
     {
         let end = if file == place.file {
             place.pos

@@ -120,12 +120,12 @@ pub(super) fn check_against_table_map(
                 .all(|column| column.stored == StorageType::Integer(8))
     };
 
-    if !known.is_versioned
-        && !map
+    let has_expected_columns = known.is_versioned
+        || map
             .columns
             .get(known.columns.len()..)
-            .is_some_and(may_be_hashes)
-    {
+            .is_some_and(may_be_hashes);
+    if !has_expected_columns {
         return Err(format!(
             "its rows have {} columns, and the schema history has {}",
             map.columns.len(),
@@ -169,40 +169,41 @@ pub(super) fn definition_from_table_map(
             && column.name.starts_with("DB_ROW_HASH_")
             && column.stored == StorageType::Integer(8)
     };
-    let visible =
-        &map.columns[..map.columns.len() - map.columns.iter().rev().take_while(is_hash).count()];
+    let hidden_hashes = map.columns.iter().rev().take_while(is_hash).count();
+    let visible = &map.columns[..map.columns.len() - hidden_hashes];
     let mut table = TableDefinition {
         is_versioned: known.is_some_and(|known| known.is_versioned),
         ..TableDefinition::default()
     };
 
     for mapped in visible {
-        let plain = column(mapped, facts);
-        let same = known
+        let from_map = column(mapped, facts);
+        let from_history = known
             .and_then(|known| Some(&known.columns[known.column_index(&mapped.name)?]))
             .filter(|known| matches_storage_type(known, mapped.stored));
         let agrees = |known: &&ColumnDefinition| match known.kind {
             Kind::Json | Kind::Uuid | Kind::Inet4 | Kind::Inet6 | Kind::Year | Kind::Vector => true,
             kind => {
-                known.is_unsigned == plain.is_unsigned
-                    && kind.has_charset() == plain.kind.has_charset()
+                known.is_unsigned == from_map.is_unsigned
+                    && kind.has_charset() == from_map.kind.has_charset()
             }
         };
 
-        table.columns.push(match same.filter(agrees) {
-            Some(same) => ColumnDefinition {
-                is_optional: same.is_optional || plain.is_optional,
-                charset: plain.charset.filter(|name| {
-                    same.kind.has_charset() || same.kind == Kind::Json && !name.starts_with("utf8")
+        table.columns.push(match from_history.filter(agrees) {
+            Some(from_history) => ColumnDefinition {
+                is_optional: from_history.is_optional || from_map.is_optional,
+                charset: from_map.charset.filter(|name| {
+                    from_history.kind.has_charset()
+                        || from_history.kind == Kind::Json && !name.starts_with("utf8")
                 }),
-                name: plain.name,
-                labels: plain.labels,
+                name: from_map.name,
+                labels: from_map.labels,
                 has_exact_labels: true,
-                ..same.clone()
+                ..from_history.clone()
             },
             None => ColumnDefinition {
                 has_exact_labels: true,
-                ..plain
+                ..from_map
             },
         });
     }

@@ -28,16 +28,20 @@ pub(super) async fn locate(
     let is_purged = files
         .first()
         .is_some_and(|(oldest, _)| file_number(oldest) > file_number(&offset.file));
-    let other = offset
+    // The server that the offset is from, if that is not this one.
+    let other_origin = offset
         .origin
         .as_ref()
         .filter(|origin| **origin != facts.origin);
 
     // A server reuses GTIDs after a reset, so on the same server only the file is reliable.
-    let by_gtids = offset.gtids.as_ref().is_some_and(|gtids| match other {
-        Some(_) => !gtids.is_empty(),
-        None => offset.origin.is_none() || is_purged,
-    });
+    let by_gtids = offset
+        .gtids
+        .as_ref()
+        .is_some_and(|gtids| match other_origin {
+            Some(_) => !gtids.is_empty(),
+            None => offset.origin.is_none() || is_purged,
+        });
 
     if let Some(gtids) = offset.gtids.as_ref().filter(|_| by_gtids) {
         if !server
@@ -51,9 +55,9 @@ pub(super) async fn locate(
                  reset"
             )));
         }
-    } else if let Some(other) = other {
+    } else if let Some(other_origin) = other_origin {
         return Ok(Err(format!(
-            "it is another server, {} and not {other}, and there are no GTIDs to locate the \
+            "it is another server, {} and not {other_origin}, and there are no GTIDs to locate the \
              position",
             facts.origin
         )));
@@ -66,7 +70,7 @@ pub(super) async fn locate(
         ));
     }
 
-    if other.is_some() && offset.event > 0 {
+    if other_origin.is_some() && offset.event > 0 {
         // A different server may have split the transaction's rows into different events.
         let problem = format!(
             "another server answers, and the offset {offset} is in the middle of a transaction"

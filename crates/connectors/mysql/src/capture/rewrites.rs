@@ -24,6 +24,7 @@ pub(super) fn keeps_values(
 fn can_hold_old_values(old: &ColumnDefinition, new: &ColumnDefinition, changes: &Changes) -> bool {
     use Kind::*;
 
+    // In strict mode the statement fails rather than change a value that does not fit.
     let is_strict = changes.is_strict;
     let keeps_sign = is_strict || old.is_unsigned || !new.is_unsigned;
     if let Some((old_bits, new_bits)) = old.kind.integer_bits().zip(new.kind.integer_bits()) {
@@ -39,8 +40,8 @@ fn can_hold_old_values(old: &ColumnDefinition, new: &ColumnDefinition, changes: 
     };
 
     // Even strict mode truncates the trailing spaces of a TEXT.
-    let fails_to_cut = is_strict && old.kind != Text && new.kind != Text;
-    let is_long_enough = fails_to_cut || capacity(old) * width <= capacity(new);
+    let rejects_truncation = is_strict && old.kind != Text && new.kind != Text;
+    let is_long_enough = rejects_truncation || capacity(old) * width <= capacity(new);
     let keeps_characters = match (old.charset.as_deref(), new.charset.as_deref()) {
         _ if is_strict || old.charset == new.charset => true,
         (Some(one), Some(other)) if one != "utf8mb4" && same_encoding(one, other) => true,

@@ -206,6 +206,7 @@ impl SchemaChanges {
         )
     }
 
+    /// Describes a column. The values follow the field order of `schema.Column` in `new`.
     fn column(&self, column: &ColumnDefinition, position: i32) -> Value {
         let default = column.default.as_ref().and_then(|default| match default {
             Literal::Text(text) | Literal::Number(text) => Some(text.clone()),

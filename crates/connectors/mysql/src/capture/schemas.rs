@@ -56,14 +56,14 @@ impl Schemas {
     ) -> Result<Schemas> {
         let store = Store::open(settings).await?;
         let mut catalog = Catalog::default();
-        let mut choice = offset.map(Replay::new);
+        let mut replay_state = offset.map(Replay::new);
         let mut problem = None;
         let mut has_snapshot = false;
         let mut lists = None;
 
         let mut take = |bytes: &[u8]| match (
             Entry::parse(bytes, settings.config.string("topic.prefix")),
-            &mut choice,
+            &mut replay_state,
         ) {
             // New table filters count only once a later offset, and so the ledger, is stored.
             (
@@ -78,7 +78,7 @@ impl Schemas {
                     lists = Some(stored);
                 }
             }
-            (Ok(Some(entry)), Some(choice)) => match choice.classify(&entry) {
+            (Ok(Some(entry)), Some(replay_state)) => match replay_state.classify(&entry) {
                 ReplayAction::Skip => {}
                 ReplayAction::Apply => replay(&mut catalog, &entry.sql, facts),
                 ReplayAction::Restart => {

@@ -69,19 +69,21 @@ impl Snapshot {
         )))
     }
 
+    /// Opens the snapshot's transaction and reads the definitions. Returns `None` if DDL has
+    /// changed a captured table in the meantime.
     async fn try_begin(
         settings: &Arc<Settings>,
         facts: &Arc<ServerInfo>,
     ) -> Result<Option<Snapshot>> {
         let mut server = Server::connect(settings).await?;
-        let no_limit = if facts.is_mariadb {
+        let time_limit_variable = if facts.is_mariadb {
             "max_statement_time"
         } else {
             "max_execution_time"
         };
         server
             .query(&format!(
-                "SET {no_limit} = 0, lock_wait_timeout = {}",
+                "SET {time_limit_variable} = 0, lock_wait_timeout = {}",
                 lock_seconds(settings)
             ))
             .await?;
@@ -250,6 +252,9 @@ impl Snapshot {
 
     /// Reads all rows. Full batches are sent with `offset`, and the remainder stays in `output`.
     pub(super) async fn read(mut self, output: &mut Output, offset: Option<&Offset>) -> Result<()> {
+        const NO_SUCH_TABLE: u16 = 1146;
+        const TABLE_DEF_CHANGED: u16 = 1412;
+
         let mut waiting = None;
         let has_rows = self.settings.snapshot_mode() != "no_data";
         output.events.place = ChangePosition::Snapshot;
@@ -277,7 +282,7 @@ impl Snapshot {
                 .server
                 .try_query(
                     &format!("SELECT 1 FROM {} LIMIT 1", quoted(&table)),
-                    &[1146, 1412],
+                    &[NO_SUCH_TABLE, TABLE_DEF_CHANGED],
                 )
                 .await?
                 .is_some();
@@ -333,6 +338,8 @@ impl Snapshot {
         Ok(())
     }
 
+    /// Emits a table's rows. The newest row stays in `waiting`, until it is known whether it is the
+    /// last of its table or of the snapshot.
     async fn read_table(
         &mut self,
         layout: &Arc<Layout>,

@@ -151,7 +151,7 @@ impl Store {
                 .describe_configs(&[ConfigResource::topic(name)], None, false, false)
                 .await;
             let mut entries = described.into_values().flatten().flatten();
-            let is_years = |value: &str| {
+            let is_at_least_five_years = |value: &str| {
                 value
                     .parse::<u64>()
                     .is_ok_and(|number| number >= 5 * 365 * 86_400_000)
@@ -160,7 +160,7 @@ impl Store {
                 topic
                     .configs
                     .get(key)
-                    .is_some_and(|wanted| wanted != value && !is_years(value))
+                    .is_some_and(|wanted| wanted != value && !is_at_least_five_years(value))
             };
 
             if let Some(entry) = entries.find(|entry| {

@@ -52,8 +52,10 @@ pub(super) struct Stream<'a> {
     offset: Offset,
     /// Whether `offset` has yet to be found in this server's files.
     is_seeking: bool,
-    /// The name of the file that is being read, and the time of its creation.
-    file: (Arc<str>, u64),
+    /// The name of the file that is being read.
+    file: Arc<str>,
+    /// The creation time of that file, in seconds.
+    file_created: u64,
     transaction: Transaction,
     /// Cached row layouts. `None` for a table whose rows are skipped.
     layouts: HashMap<TableId, (Arc<MappedTable>, Option<Arc<Layout>>)>,
@@ -89,6 +91,7 @@ impl Stream<'_> {
             offset: start.offset,
             is_seeking: start.by_gtids,
             file: Default::default(),
+            file_created: 0,
             transaction: Transaction::default(),
             layouts: HashMap::new(),
             unseen: UnloggedChanges::new(
@@ -222,7 +225,7 @@ impl Stream<'_> {
             snapshot: Snapshot::False,
             server_id,
             gtid,
-            file: &self.file.0,
+            file: &self.file,
             pos,
             row,
             thread,
@@ -243,7 +246,8 @@ impl Stream<'_> {
     }
 
     fn enter_file(&mut self) {
-        let (name, created) = self.file.clone();
+        let name = self.file.clone();
+        let created = self.file_created;
         (
             self.offset.file,
             self.offset.file_created,
@@ -257,13 +261,14 @@ impl Stream<'_> {
 
     async fn step(&mut self, step: Step, dump: &mut Dump) -> Result<()> {
         match &mut self.output.events.place {
-            ChangePosition::Binlog(file, pos) if Arc::ptr_eq(file, &self.file.0) => *pos = step.pos,
-            place => *place = ChangePosition::Binlog(self.file.0.clone(), step.pos),
+            ChangePosition::Binlog(file, pos) if Arc::ptr_eq(file, &self.file) => *pos = step.pos,
+            place => *place = ChangePosition::Binlog(self.file.clone(), step.pos),
         }
 
         match &step.action {
             Action::File(name) => {
-                self.file = (name.as_str().into(), step.seconds.into());
+                self.file = name.as_str().into();
+                self.file_created = step.seconds.into();
                 if self.is_seeking {
                     return Ok(());
                 }
@@ -275,7 +280,7 @@ impl Stream<'_> {
                 } else if self
                     .offset
                     .file_created
-                    .is_some_and(|created| created != self.file.1)
+                    .is_some_and(|created| created != self.file_created)
                 {
                     return Err(ConnectError::retriable(
                         "the second connection reached a different server",
@@ -289,6 +294,7 @@ impl Stream<'_> {
                     self.watch_cascades(dump).await?;
                 }
             }
+            // Skip a transaction that was already read from another server.
             _ if self.transaction.is_known => self.unseen.forget_empty_tables(),
             Action::Close => self.close(&step),
             Action::Begin(thread) => {
@@ -301,8 +307,8 @@ impl Stream<'_> {
                 let mut repeated = Vec::new();
                 if self.output.events.has_transactions() {
                     let id = self.transaction.gtid.as_ref().map_or_else(
-                        || format!("file={},pos={}", self.file.0, step.pos),
-                        |gtid| gtid.1.clone(),
+                        || format!("file={},pos={}", self.file, step.pos),
+                        |(_, text)| text.clone(),
                     );
                     self.output.events.begin(
                         id,
@@ -453,10 +459,7 @@ impl Stream<'_> {
         }
 
         let of_table = table.map_or(String::new(), |table| format!(" of {table}"));
-        let problem = format!(
-            "the event at {}:{}{of_table} {reason}",
-            self.file.0, step.pos
-        );
+        let problem = format!("the event at {}:{}{of_table} {reason}", self.file, step.pos);
         self.fail_unless_tolerated(
             INCOMPLETE_MODE_KEY,
             &problem,
@@ -488,7 +491,7 @@ impl Stream<'_> {
                 );
             }
             Err(reason) => {
-                let place = format!("{}:{}", self.file.0, step.pos);
+                let place = format!("{}:{}", self.file, step.pos);
                 return Err(ConnectError::failed(format!(
                     "the statement at {place} cannot be read, as {reason}: set {SKIP_DDL_KEY}=true \
                      to skip it"
@@ -598,7 +601,7 @@ impl Stream<'_> {
         unseen
             .iter()
             .for_each(|discrepancy| self.output.events.record(discrepancy));
-        let file = self.file.0.clone();
+        let file = self.file.clone();
         let gtid = self.transaction.gtid.as_ref().map(|(_, text)| text.clone());
 
         let Provenance {
@@ -625,6 +628,7 @@ impl Stream<'_> {
             .schema_change(sql, statement, &self.schemas.catalog, at)
     }
 
+    /// Returns the layout of a table's rows, or `None` if they are skipped.
     async fn layout(&mut self, table: &MappedTable, step: &Step) -> Result<Option<Arc<Layout>>> {
         let MappedTable {
             id, map, number, ..
@@ -670,7 +674,7 @@ impl Stream<'_> {
             Err(reason) => {
                 let problem = format!(
                     "the columns of {id} at {}:{} are unknown: {reason}",
-                    self.file.0, step.pos
+                    self.file, step.pos
                 );
                 self.fail_unless_tolerated(UNKNOWN_TABLE, &problem, suggested_fix)?;
                 self.record_missed_changes(
@@ -710,6 +714,7 @@ impl Stream<'_> {
         Ok(())
     }
 
+    /// Emits the rows of an event. The inner error says why the event cannot be decoded.
     async fn changes(&mut self, layout: &Layout, rows: &Rows, step: &Step) -> Result<Decoded<()>> {
         let id = &rows.table.id;
         let map = &rows.table.map;
@@ -751,7 +756,8 @@ impl Stream<'_> {
                 self.provenance(step, row, query),
             );
 
-            if (step.index, row) < (self.offset.event, self.offset.row) {
+            let was_emitted = (step.index, row) < (self.offset.event, self.offset.row);
+            if was_emitted {
                 self.output
                     .events
                     .change(&layout.table, change, source, &mut Vec::new());

@@ -156,6 +156,8 @@ impl Transactions {
     pub(super) fn push(&mut self, event: &Event) -> Result<()> {
         let header = event.header();
         let end = u64::from(event.header().log_pos());
+        // Rotate (4), format description (15) and heartbeat (27, 41) events may be generated
+        // for the replica, and so do not advance the position.
         let is_in_file = end > 0 && !matches!(header.event_type_raw(), 4 | 15 | 27 | 41);
         if is_in_file {
             self.range = (end.saturating_sub(header.event_size().into()), end);
@@ -326,12 +328,14 @@ impl Transactions {
             self.open(GroupStart::default());
         }
 
+        const CLIENT: usize = 0;
+        const SERVER: usize = 1;
         let charset = |place: usize| {
             query
                 .collations
                 .and_then(|numbers| self.facts.charsets.get(&numbers[place]))
         };
-        let text = charset(0)
+        let text = charset(CLIENT)
             .and_then(|name| Charset::from_name(name))
             .unwrap_or(Charset::Utf8)
             .decode(&query.text);
@@ -354,7 +358,7 @@ impl Transactions {
             text,
             database: query.database,
             sql_mode: query.sql_mode,
-            charset: charset(1).cloned(),
+            charset: charset(SERVER).cloned(),
             may_copy_temporary,
             time_zone: query.time_zone.filter(|zone| !is_utc(zone)),
             outcome: if is_certain {
@@ -367,7 +371,8 @@ impl Transactions {
 
         let xid = |verb: &str| sql.text.strip_prefix(verb).map(str::to_owned);
         if sql.text == "BEGIN" || sql.text.starts_with("XA START ") {
-            self.begin(Some(query.thread), sql.text != "BEGIN");
+            let is_xa = sql.text != "BEGIN";
+            self.begin(Some(query.thread), is_xa);
         } else if sql.text == "COMMIT" {
             self.close();
         } else if sql.text == "ROLLBACK" {
@@ -390,13 +395,11 @@ impl Transactions {
             let mut statement = parse(&sql, self.facts.folds, self.facts.is_mariadb);
 
             // MariaDB does not log a CREATE TABLE for a table that already exists.
-            if let (
-                true,
-                Ok(Statement::CreateTable {
+            if self.facts.is_mariadb
+                && let Ok(Statement::CreateTable {
                     condition: Some(outcome),
                     ..
-                }),
-            ) = (self.facts.is_mariadb, &mut statement)
+                }) = &mut statement
             {
                 *outcome = CreateOutcome::Made;
                 sql.outcome = CreateOutcome::Made;
@@ -480,6 +483,7 @@ impl Transactions {
             event.header().event_type_raw(),
             event.data(),
         );
+        // Report each cascade once per transaction.
         cascades.retain(|cascade| !open.cascades.contains(cascade));
         open.cascades.extend(cascades.iter().cloned());
         cascades

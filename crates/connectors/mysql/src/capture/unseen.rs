@@ -195,12 +195,11 @@ impl DiscrepancyCollector<'_> {
                 partner,
                 ..
             } => {
-                if let Some((trade, partner)) = partner {
-                    self.replaced(
-                        partner,
-                        *trade != PartitionMove::Made && self.unseen.may_have_rows(partner),
-                        *trade != PartitionMove::Absorbed,
-                    )?;
+                if let Some((kind, partner)) = partner {
+                    let loses_rows =
+                        *kind != PartitionMove::Made && self.unseen.may_have_rows(partner);
+                    let gains_rows = *kind != PartitionMove::Absorbed;
+                    self.replaced(partner, loses_rows, gains_rows)?;
                 }
 
                 match new_name {
@@ -316,6 +315,8 @@ impl DiscrepancyCollector<'_> {
         Ok(())
     }
 
+    /// Reports the columns whose values an ALTER TABLE may have changed, and a changed key.
+    /// `new_names` has each old column's new name, or `None` if it was dropped.
     fn columns(
         &mut self,
         table: &TableId,

@@ -326,6 +326,7 @@ impl Converter {
             Kind::Point | Kind::Geometry => {
                 let (srid, wkb) = bytes.split_first_chunk().ok_or(TYPE_MISMATCH)?;
                 let srid = Some(i32::from_le_bytes(*srid)).filter(|srid| *srid != 0);
+                // WKB starts with a byte order mark and a four-byte type.
                 match (
                     self.column.kind,
                     wkb.get(5..).unwrap_or_default().as_chunks().0,

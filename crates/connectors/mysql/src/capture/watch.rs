@@ -52,9 +52,9 @@ pub(super) async fn report_unlogged_tables(
         .all(|name| facts.variable(name) != "OFF");
     let lacks_updates = !logs_updates && is_replica(facts, server).await?;
     let row = server.status(facts).await?.pop().unwrap_or_default();
-    let only = row.get(2).map_or("", String::as_str);
-    let ignored = row.get(3).map_or("", String::as_str);
-    if !lacks_updates && only.is_empty() && ignored.is_empty() {
+    let binlog_do_db = row.get(2).map_or("", String::as_str);
+    let binlog_ignore_db = row.get(3).map_or("", String::as_str);
+    if !lacks_updates && binlog_do_db.is_empty() && binlog_ignore_db.is_empty() {
         return Ok(());
     }
 
@@ -63,10 +63,10 @@ pub(super) async fn report_unlogged_tables(
             list.split(',')
                 .any(|name| fold_case(name, facts.folds) == table.namespace)
         };
-        let is_logged = if only.is_empty() {
-            !is_in(ignored)
+        let is_logged = if binlog_do_db.is_empty() {
+            !is_in(binlog_ignore_db)
         } else {
-            is_in(only)
+            is_in(binlog_do_db)
         };
 
         let (problem, option) = match (is_logged, lacks_updates) {

@@ -86,18 +86,32 @@ pub(super) fn table([tables, columns, indexes]: [Vec<TextRow>; 3]) -> Option<Tab
     })
 }
 
+/// Reads a row of the second query of `describe_queries`.
 fn column(row: &TextRow) -> Column {
-    let limits = field(row, 3).parse().ok().zip(field(row, 4).parse().ok());
-    let digits = field(row, 5).parse().unwrap_or(0);
-    let ty = match field(row, 1) {
-        "bigint" if field(row, 9).contains("unsigned") => SqlType::Unsigned,
+    let column_name = field(row, 0);
+    let data_type = field(row, 1);
+    let max_length = field(row, 2);
+    let precision = field(row, 3);
+    let scale = field(row, 4);
+    let datetime_precision = field(row, 5);
+    let is_nullable = field(row, 6);
+    let has_default = field(row, 7);
+    let extra = field(row, 8);
+    let column_type = field(row, 9);
+    let utc_offset = field(row, 10);
+    let collation = field(row, 11);
+
+    let limits = precision.parse().ok().zip(scale.parse().ok());
+    let digits = datetime_precision.parse().unwrap_or(0);
+    let ty = match data_type {
+        "bigint" if column_type.contains("unsigned") => SqlType::Unsigned,
         "tinyint" | "smallint" | "mediumint" | "int" | "bigint" => SqlType::Integer(64),
         "bit" => SqlType::Bits { is_varying: false },
         "year" => SqlType::Year,
         "decimal" => SqlType::Decimal(limits),
         name @ ("float" | "double") if limits.is_some() => SqlType::ScaledFloat {
             is_single: name == "float",
-            scale: field(row, 4).parse().unwrap_or(0),
+            scale: scale.parse().unwrap_or(0),
         },
         "float" => SqlType::Float32,
         "double" => SqlType::Float64,
@@ -107,13 +121,13 @@ fn column(row: &TextRow) -> Column {
         "datetime" => SqlType::Timestamp(digits),
         "timestamp" => SqlType::SessionTimestamp {
             digits,
-            offset_seconds: field(row, 10).parse().unwrap_or(0),
+            offset_seconds: utc_offset.parse().unwrap_or(0),
         },
         name @ ("enum" | "set") => SqlType::Labels {
-            labels: labels(field(row, 9)),
+            labels: labels(column_type),
             is_set: name == "set",
         },
-        "binary" => SqlType::PaddedBytes(field(row, 2).parse().unwrap_or(0)),
+        "binary" => SqlType::PaddedBytes(max_length.parse().unwrap_or(0)),
         "vector" => SqlType::Vector,
         name if ["geometry", "point", "linestring", "polygon", "collection"]
             .iter()
@@ -122,13 +136,12 @@ fn column(row: &TextRow) -> Column {
             SqlType::Geometry
         }
         name if name.ends_with("char") || name.ends_with("text") => {
-            SqlType::Text(field(row, 2).parse().ok())
+            SqlType::Text(max_length.parse().ok())
         }
         name if name.ends_with("binary") || name.ends_with("blob") => SqlType::Bytes,
         _ => SqlType::Other,
     };
 
-    let extra = field(row, 8);
     let bits = [
         ("tinyint", 8),
         ("smallint", 16),
@@ -136,10 +149,10 @@ fn column(row: &TextRow) -> Column {
         ("int", 32),
     ]
     .into_iter()
-    .find(|(name, _)| *name == field(row, 1));
+    .find(|(name, _)| *name == data_type);
 
     let range = bits.map(|(_, bits)| 1_i64 << bits).map(|count| {
-        if field(row, 9).contains("unsigned") {
+        if column_type.contains("unsigned") {
             (0, count - 1)
         } else {
             (-count / 2, count / 2 - 1)
@@ -149,12 +162,12 @@ fn column(row: &TextRow) -> Column {
     let has_loose_collation = matches!(ty, SqlType::Text(_))
         && !["_nopad_bin", "_0900_bin"]
             .iter()
-            .any(|end| field(row, 11).ends_with(end));
+            .any(|end| collation.ends_with(end));
     Column {
-        name: field(row, 0).to_owned(),
+        name: column_name.to_owned(),
         ty,
-        nullable: field(row, 6) == "YES",
-        has_default: field(row, 7) == "1" || extra.contains("GENERATED"),
+        nullable: is_nullable == "YES",
+        has_default: has_default == "1" || extra.contains("GENERATED"),
         auto_increment: extra.contains("auto_increment"),
         is_computed: extra.contains("VIRTUAL GENERATED") || extra.contains("STORED GENERATED"),
         is_identity: false,

@@ -46,7 +46,7 @@ pub(super) fn options(url: &Url) -> Result<(Options, bool), String> {
         .limit("connectTimeout", Duration::from_millis(1))?
         .unwrap_or(options.connect_timeout);
 
-    let [uses, requires, verifies, trusts] = [
+    let [use_ssl, require_ssl, verify_certificate, trust_certificate] = [
         "useSSL",
         "requireSSL",
         "verifyServerCertificate",
@@ -56,10 +56,10 @@ pub(super) fn options(url: &Url) -> Result<(Options, bool), String> {
 
     options.tls = match (
         parameters.take("sslMode"),
-        uses?,
-        requires?,
-        verifies?,
-        trusts?,
+        use_ssl?,
+        require_ssl?,
+        verify_certificate?,
+        trust_certificate?,
     ) {
         (Some(word), ..) => TlsMode::parse(&word)
             .ok_or("sslMode must be DISABLED, PREFERRED, REQUIRED, VERIFY_CA or VERIFY_IDENTITY")?,

@@ -60,15 +60,34 @@ pub(in crate::capture) fn content(event: &Event) -> Decoded<Content> {
     const THREAD_SPECIFIC: u16 = 0x04;
     const IGNORABLE: u16 = 0x80;
 
+    // Event types.
+    const QUERY: u8 = 2;
+    const ROTATE: u8 = 4;
+    const FORMAT_DESCRIPTION: u8 = 15;
+    const XID: u8 = 16;
+    const EXECUTE_LOAD_QUERY: u8 = 18;
+    const TABLE_MAP: u8 = 19;
+    const INCIDENT: u8 = 26;
+    const HEARTBEAT: u8 = 27;
+    const ROWS_QUERY: u8 = 29;
+    const GTID: u8 = 33;
+    const ANONYMOUS_GTID: u8 = 34;
+    const XA_PREPARE: u8 = 38;
+    const TRANSACTION_PAYLOAD: u8 = 40;
+    const HEARTBEAT_V2: u8 = 41;
+    const GTID_TAGGED: u8 = 42;
+    const MARIADB_GTID: u8 = 162;
+    const MARIADB_QUERY_COMPRESSED: u8 = 165;
+
     let header = event.header();
     let mut cursor = Cursor(event.data());
     Ok(match header.event_type_raw() {
         code if operation(code).is_some() => Content::Rows,
-        code @ (2 | 18 | 165) => Content::Query(Query {
+        code @ (QUERY | EXECUTE_LOAD_QUERY | MARIADB_QUERY_COMPRESSED) => Content::Query(Query {
             is_thread_specific: header.flags_raw() & THREAD_SPECIFIC != 0,
             ..query(code, cursor)?
         }),
-        4 => {
+        ROTATE => {
             let position = cursor.uint_le(8)?;
             let name = cursor.0;
 
@@ -79,23 +98,22 @@ pub(in crate::capture) fn content(event: &Event) -> Decoded<Content> {
                 .is_some_and(|extension| {
                     extension.len() >= 6 && extension.iter().all(u8::is_ascii_digit)
                 });
+            let checksum_bytes = if is_whole { 0 } else { 4 };
             Content::Rotate(
-                String::from_utf8_lossy(
-                    &name[..name.len().saturating_sub(if is_whole { 0 } else { 4 })],
-                )
-                .into_owned(),
+                String::from_utf8_lossy(&name[..name.len().saturating_sub(checksum_bytes)])
+                    .into_owned(),
                 position,
             )
         }
-        15 => Content::Format,
-        16 => Content::Commit,
-        19 => Content::TableMap,
-        26 => Content::Incident,
-        27 | 40 | 41 => Content::Uncounted,
-        29 => Content::RowsQuery(
+        FORMAT_DESCRIPTION => Content::Format,
+        XID => Content::Commit,
+        TABLE_MAP => Content::TableMap,
+        INCIDENT => Content::Incident,
+        HEARTBEAT | TRANSACTION_PAYLOAD | HEARTBEAT_V2 => Content::Uncounted,
+        ROWS_QUERY => Content::RowsQuery(
             String::from_utf8_lossy(cursor.0.get(1..).unwrap_or_default()).into_owned(),
         ),
-        33 | 42 => {
+        GTID | GTID_TAGGED => {
             let read = event
                 .read_event::<GtidEvent>()
                 .map_err(|_| "has a GTID that cannot be read")?;
@@ -114,9 +132,9 @@ pub(in crate::capture) fn content(event: &Event) -> Decoded<Content> {
                 ..GroupStart::default()
             })
         }
-        34 => Content::Opening(GroupStart::default()),
-        38 => Content::XaPrepare(cursor.byte()? != 0),
-        162 => Content::Opening(decode_mariadb_gtid(cursor, header.server_id())?),
+        ANONYMOUS_GTID => Content::Opening(GroupStart::default()),
+        XA_PREPARE => Content::XaPrepare(cursor.byte()? != 0),
+        MARIADB_GTID => Content::Opening(decode_mariadb_gtid(cursor, header.server_id())?),
         // Stop, statement context, GTID list and group replication events.
         3 | 5 | 9 | 11 | 13 | 14 | 17 | 28 | 35..=37 | 160 | 161 | 163 | 164 => Content::Other,
         _ if header.flags_raw() & IGNORABLE != 0 => Content::Other,
@@ -168,6 +186,13 @@ fn query(code: u8, mut cursor: Cursor<'_>) -> Decoded<Query> {
     const LOAD_DATA: u8 = 18;
     const COMPRESSED: u8 = 165;
 
+    // Status variables.
+    const SQL_MODE: u8 = 1;
+    const CHARSET: u8 = 4;
+    const TIME_ZONE: u8 = 5;
+    const UPDATED_DB_NAMES: u8 = 12;
+    const DDL_LOGGED_WITH_XID: u8 = 17;
+
     let thread = cursor.uint_le(4)? as u32;
     let _seconds = cursor.take(4)?;
     let name_length = cursor.byte()?;
@@ -198,6 +223,7 @@ fn query(code: u8, mut cursor: Cursor<'_>) -> Decoded<Query> {
     // The relevant status variables come first, and each type has its own length.
     loop {
         match status.byte() {
+            // Skip the variables that are not needed.
             Ok(16) => _ = status.take(1)?,
             Ok(7 | 8) => _ = status.take(2)?,
             Ok(13) => _ = status.take(3)?,
@@ -206,7 +232,7 @@ fn query(code: u8, mut cursor: Cursor<'_>) -> Decoded<Query> {
             Ok(6) => _ = status.length_prefixed(1)?,
             Ok(11) => _ = (status.length_prefixed(1)?, status.length_prefixed(1)?),
             // The names of the updated databases, omitted if there are too many.
-            Ok(12) => {
+            Ok(UPDATED_DB_NAMES) => {
                 for _ in 0..Some(status.byte()?)
                     .filter(|count| *count <= 16)
                     .unwrap_or(0)
@@ -214,18 +240,18 @@ fn query(code: u8, mut cursor: Cursor<'_>) -> Decoded<Query> {
                     while status.byte()? != 0 {}
                 }
             }
-            Ok(17) => {
+            Ok(DDL_LOGGED_WITH_XID) => {
                 return Ok(Query {
                     has_xid: true,
                     ..query
                 });
             }
-            Ok(5) => {
+            Ok(TIME_ZONE) => {
                 query.time_zone =
                     Some(String::from_utf8_lossy(status.length_prefixed(1)?).into_owned())
             }
-            Ok(1) => query.sql_mode = status.uint_le(8)?,
-            Ok(4) => {
+            Ok(SQL_MODE) => query.sql_mode = status.uint_le(8)?,
+            Ok(CHARSET) => {
                 let client = status.uint_le(2)?;
                 let _connection = status.take(2)?;
                 let server = status.uint_le(2)?;

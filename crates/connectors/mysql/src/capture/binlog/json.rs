@@ -96,6 +96,7 @@ impl Json {
                 (Json::Array(items), PathSegment::Index(index), None) if index < items.len() => {
                     items.remove(index);
                 }
+                // MySQL sorts an object's keys by length first.
                 (Json::Object(members), PathSegment::Key(key), value) => {
                     match (
                         members.binary_search_by(|(other, _)| {

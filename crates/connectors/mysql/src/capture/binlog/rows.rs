@@ -92,7 +92,7 @@ pub(in crate::capture) struct Images<'a> {
     cursor: Cursor<'a>,
     map: &'a TableMap,
     is_partial_update: bool,
-    is_second: bool,
+    is_partial_after_image: bool,
     /// The JSON columns of the last before image, to which partial updates apply.
     old_json: Vec<&'a [u8]>,
 }
@@ -107,7 +107,7 @@ impl<'a> Images<'a> {
             cursor: Cursor(bytes),
             map,
             is_partial_update: event_type == PARTIAL_UPDATE,
-            is_second: false,
+            is_partial_after_image: false,
             old_json: Vec::new(),
         }
     }
@@ -118,9 +118,11 @@ impl<'a> Images<'a> {
 
     pub(in crate::capture) fn read(&mut self) -> Decoded<Vec<Cell<'a>>> {
         let columns = &self.map.columns;
-        let is_second = self.is_second;
-        self.is_second = self.is_partial_update && !is_second;
-        let partial = match is_second && self.cursor.packed()? & 1 == 1 {
+        let is_partial_after_image = self.is_partial_after_image;
+        self.is_partial_after_image = self.is_partial_update && !is_partial_after_image;
+        // Such an image starts with its value options. If their lowest bit is set, a bitmap follows
+        // of the JSON columns that hold changes instead of a value.
+        let partial = match is_partial_after_image && self.cursor.packed()? & 1 == 1 {
             true => self.cursor.take(self.old_json.len().div_ceil(8))?,
             false => &[],
         };
@@ -222,8 +224,8 @@ fn decode_cell<'a>(cursor: &mut Cursor<'a>, column: &MapColumn) -> Decoded<Cell<
             })
         }
         StorageType::Timestamp(None) => Cell::Micros(cursor.uint_le(4)? as i64 * 1_000_000),
-        StorageType::Char(most) | StorageType::VarChar(most) => bytes(
-            cursor.length_prefixed(if most > 255 { 2 } else { 1 })?,
+        StorageType::Char(max_bytes) | StorageType::VarChar(max_bytes) => bytes(
+            cursor.length_prefixed(if max_bytes > 255 { 2 } else { 1 })?,
             column,
         )?,
         StorageType::Blob(width)

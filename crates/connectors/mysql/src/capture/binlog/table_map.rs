@@ -109,29 +109,50 @@ impl TableMap {
 
     /// Applies one optional metadata field. Each field covers only columns of certain types.
     fn add_metadata(&mut self, field: u8, mut values: Cursor<'_>, is_mariadb: bool) -> Decoded<()> {
+        const SIGNEDNESS: u8 = 1;
+        const DEFAULT_CHARSET: u8 = 2;
+        const COLUMN_CHARSET: u8 = 3;
+        const COLUMN_NAME: u8 = 4;
+        const SET_STR_VALUE: u8 = 5;
+        const ENUM_STR_VALUE: u8 = 6;
+        const GEOMETRY_TYPE: u8 = 7;
+        const SIMPLE_PRIMARY_KEY: u8 = 8;
+        const PRIMARY_KEY_WITH_PREFIX: u8 = 9;
+        const ENUM_AND_SET_DEFAULT_CHARSET: u8 = 10;
+        const ENUM_AND_SET_COLUMN_CHARSET: u8 = 11;
+
         let is_listed = |column: &&mut MapColumn| match column.stored {
-            _ if field == 4 => true,
+            _ if field == COLUMN_NAME => true,
             StorageType::Integer(_)
             | StorageType::Float
             | StorageType::Double
             | StorageType::Decimal(..)
-            | StorageType::Year => field == 1,
+            | StorageType::Year => field == SIGNEDNESS,
             StorageType::Char(_)
             | StorageType::VarChar(_)
             | StorageType::Blob(_)
-            | StorageType::Vector(_) => matches!(field, 2 | 3),
-            StorageType::Geometry(_) => field == 7 || is_mariadb && matches!(field, 2 | 3),
-            StorageType::Set(_) => matches!(field, 5 | 10 | 11),
-            StorageType::Enum(_) => matches!(field, 6 | 10 | 11),
+            | StorageType::Vector(_) => matches!(field, DEFAULT_CHARSET | COLUMN_CHARSET),
+            StorageType::Geometry(_) => {
+                field == GEOMETRY_TYPE
+                    || is_mariadb && matches!(field, DEFAULT_CHARSET | COLUMN_CHARSET)
+            }
+            StorageType::Set(_) => matches!(
+                field,
+                SET_STR_VALUE | ENUM_AND_SET_DEFAULT_CHARSET | ENUM_AND_SET_COLUMN_CHARSET
+            ),
+            StorageType::Enum(_) => matches!(
+                field,
+                ENUM_STR_VALUE | ENUM_AND_SET_DEFAULT_CHARSET | ENUM_AND_SET_COLUMN_CHARSET
+            ),
             _ => false,
         };
 
         let mut listed: Vec<_> = self.columns.iter_mut().filter(is_listed).collect();
-        self.has_text_fields |= field == 4;
+        self.has_text_fields |= field == COLUMN_NAME;
 
         match field {
             // A default collation, followed by the columns that use a different one.
-            2 | 10 => {
+            DEFAULT_CHARSET | ENUM_AND_SET_DEFAULT_CHARSET => {
                 let default = values.packed()?;
                 listed
                     .iter_mut()
@@ -141,10 +162,10 @@ impl TableMap {
                     column.collation = Some(values.packed()?);
                 }
             }
-            8 | 9 => {
+            SIMPLE_PRIMARY_KEY | PRIMARY_KEY_WITH_PREFIX => {
                 while !values.0.is_empty() {
                     self.primary_key.push(values.packed()?);
-                    if field == 9 {
+                    if field == PRIMARY_KEY_WITH_PREFIX {
                         let _prefix_length = values.packed()?;
                     }
                 }
@@ -153,17 +174,20 @@ impl TableMap {
                 for (place, column) in listed.into_iter().enumerate() {
                     match field {
                         // This bitmap begins with the highest bit of each byte.
-                        1 => column.is_unsigned = has_bit(values.0, place ^ 7),
-                        3 | 11 => column.collation = Some(values.packed()?),
-                        4 => {
+                        SIGNEDNESS => column.is_unsigned = has_bit(values.0, place ^ 7),
+                        COLUMN_CHARSET | ENUM_AND_SET_COLUMN_CHARSET => {
+                            column.collation = Some(values.packed()?)
+                        }
+                        COLUMN_NAME => {
                             column.name =
                                 String::from_utf8_lossy(values.packed_bytes()?).into_owned()
                         }
-                        5 | 6 => {
+                        SET_STR_VALUE | ENUM_STR_VALUE => {
                             column.labels = (0..values.packed()?)
                                 .map(|_| values.packed_bytes().map(Vec::from))
                                 .collect::<Decoded<_>>()?
                         }
+                        // Of the other fields, only `GEOMETRY_TYPE` lists any columns.
                         _ => column.is_point = values.packed()? == 1,
                     }
                 }

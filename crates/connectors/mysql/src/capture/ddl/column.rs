@@ -205,6 +205,7 @@ fn parse_column_type(name: String, tokens: &mut Tokens<'_>) -> Parsed<ColumnDefi
                 column.labels.push(label);
             }
 
+            // This counts one character per label, and for a SET the commas between them.
             column.length = Some(if kind == Kind::Set {
                 column.labels.len() as u32 * 2 - 1
             } else {
@@ -237,15 +238,14 @@ fn parse_column_type(name: String, tokens: &mut Tokens<'_>) -> Parsed<ColumnDefi
 
     match kind {
         Kind::Decimal => {
-            (column.length, column.scale) = (
-                column.length.filter(|length| *length > 0).or(Some(10)),
-                column.scale.or(Some(0)),
-            )
+            column.length = column.length.filter(|length| *length > 0).or(Some(10));
+            column.scale = column.scale.or(Some(0));
         }
         Kind::Bit => column.length = column.length.or(Some(1)),
         Kind::Float if column.scale.is_none() && column.length > Some(24) => {
             column.kind = Kind::Double
         }
+        // NCHAR, NVARCHAR and the NATIONAL types.
         Kind::Char | Kind::VarChar if spelling.starts_with('N') => {
             column.charset = Some("utf8".to_owned())
         }

@@ -458,7 +458,7 @@ impl Parser<'_> {
         // Find the other affected tables even if an earlier clause cannot be parsed.
         let mut new_name = None;
         let mut partner = None;
-        let trades = [
+        let partition_moves = [
             ("WITH TABLE", PartitionMove::Exchanged),
             ("TO TABLE", PartitionMove::Made),
             ("CONVERT TABLE", PartitionMove::Absorbed),
@@ -470,10 +470,11 @@ impl Parser<'_> {
             } else if self.tokens.eat("RENAME") && !self.tokens.is_any("COLUMN INDEX KEY") {
                 let name = table::new_name(&mut self.tokens)?;
                 new_name = Some(self.id(name));
-            } else if let Some((_, trade)) =
-                trades.iter().find(|(phrase, _)| self.tokens.eat(phrase))
+            } else if let Some((_, kind)) = partition_moves
+                .iter()
+                .find(|(phrase, _)| self.tokens.eat(phrase))
             {
-                partner = Some((*trade, self.table()?));
+                partner = Some((*kind, self.table()?));
             } else {
                 self.tokens.skip();
             }

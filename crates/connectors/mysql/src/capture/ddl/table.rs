@@ -187,11 +187,9 @@ impl Changes {
             } else if is_conditional && name.is_empty() {
                 // MariaDB then checks for an index named after the first column.
                 let mut ahead = tokens.clone();
-                name = if ahead.eat_symbol('(') {
-                    ahead.name()?
-                } else {
-                    name
-                };
+                if ahead.eat_symbol('(') {
+                    name = ahead.name()?;
+                }
             }
 
             self.index(

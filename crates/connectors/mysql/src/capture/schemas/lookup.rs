@@ -186,6 +186,8 @@ impl Schemas {
         place: &Offset,
         events: &Events,
     ) -> Result<bool> {
+        // A check moves `paid_at` ahead by ten times its duration, which limits checks to a tenth
+        // of the time.
         if self.lookups.suspects.is_empty()
             || self.lookups.paid_at > Instant::now() + RECHECK_BUDGET * 10
         {
@@ -238,8 +240,8 @@ impl Schemas {
         events: &Events,
     ) -> Result<Option<Sql>> {
         // MySQL 8 assigns an XID to every statement that creates a database or an InnoDB table.
-        let would_prove = !self.facts.is_mariadb && self.facts.is_at_least(8);
-        let may_have_made = match statement {
+        let logs_xid_on_create = !self.facts.is_mariadb && self.facts.is_at_least(8);
+        let may_have_created = match statement {
             Statement::CreateDatabase { name, .. }
                 if !self.catalog.has_database(name) && self.settings.tracks_database(name)? =>
             {
@@ -262,7 +264,7 @@ impl Schemas {
                 .await?;
 
                 server.close().await;
-                !self.catalog.has_database(name) && !would_prove
+                !self.catalog.has_database(name) && !logs_xid_on_create
             }
             Statement::CreateTable { table, body, .. }
                 if !self.catalog.has_table(table) && self.settings.follows(table)? =>
@@ -274,13 +276,13 @@ impl Schemas {
                 };
                 let has_other_default = self.facts.variable("default_storage_engine") != "InnoDB";
                 !self.catalog.has_table(table)
-                    && (!would_prove || may_have_other_engine || has_other_default)
+                    && (!logs_xid_on_create || may_have_other_engine || has_other_default)
             }
             _ => false,
         };
 
         Ok(
-            (may_have_made && place.place() >= self.lookups.complete_from).then(|| Sql {
+            (may_have_created && place.place() >= self.lookups.complete_from).then(|| Sql {
                 outcome: CreateOutcome::Made,
                 ..sql.clone()
             }),
