@@ -133,20 +133,22 @@ impl Baseline {
         let mut changed = Vec::new();
 
         for row in session.query(&digests).await? {
-            let Some(known) = now.tables.get_mut(&row.number(0)) else {
+            let oid = row.number(0);
+            let Some(known) = now.tables.get_mut(&oid) else {
                 continue;
             };
             known.key = row.number(1);
             known.shape = row.number(2) + i64::from(column_lists);
 
-            let old = before.and_then(|before| before.tables.get(&row.number(0)));
+            let old = before.and_then(|before| before.tables.get(&oid));
             match old.filter(|old| {
                 old.shape == known.shape && old.columns.iter().all(|column| !column.is_unsent)
             }) {
                 Some(old) => {
-                    (known.columns, known.former) = (old.columns.clone(), old.former.clone())
+                    known.columns = old.columns.clone();
+                    known.former = old.former.clone();
                 }
-                None => changed.push(row.number(0)),
+                None => changed.push(oid),
             }
         }
 

@@ -189,14 +189,10 @@ impl Changes {
             .ok_or_else(malformed)
             .inspect_err(|_| out.truncate(start))?;
 
-        self.seen = (
-            lsn,
-            if self.seen.0 == lsn {
-                self.seen.1 + 1
-            } else {
-                1
-            },
-        );
+        // Several changes can share an LSN, so number them within it.
+        let (last_lsn, last_count) = self.seen;
+        let count = if last_lsn == lsn { last_count + 1 } else { 1 };
+        self.seen = (lsn, count);
 
         if let Some(sent) = self.position.partial.filter(|_| self.is_repeating) {
             if self.seen <= (sent.lsn, sent.count.unwrap_or(0)) {
@@ -215,7 +211,7 @@ impl Changes {
             xid,
             kind,
             lsn,
-            count: Some(self.seen.1),
+            count: Some(count),
         });
         Ok(())
     }
@@ -266,6 +262,7 @@ impl Changes {
             .rename_transaction(|| format!("{}:{}", self.provenance.xid.unwrap_or(0), lsn.0));
     }
 
+    /// Appends the records of a row change, and returns its message type for the offset.
     fn row(
         &mut self,
         lsn: Lsn,

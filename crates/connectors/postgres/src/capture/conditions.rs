@@ -95,6 +95,7 @@ fn unpublished_discrepancy(
     )
 }
 
+/// Reports what is still lost of a published leaf, whose changes go to the topic of `receiver`.
 fn check_published(
     coverage: &PublicationView,
     settings: &Settings,

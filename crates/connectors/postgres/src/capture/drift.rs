@@ -376,8 +376,9 @@ impl Comparison<'_> {
                     "it was renamed, so the earlier records have its values under another name",
                 )
             } else if is_altered && is_rewritten && before.is_some() {
-                if before.is_some_and(|old| (1..column.integer_bytes).contains(&old.integer_bytes))
-                {
+                let is_widened_integer = before
+                    .is_some_and(|old| (1..column.integer_bytes).contains(&old.integer_bytes));
+                if is_widened_integer {
                     let fix = self.events.read_again(&known.name);
                     self.events.warn_once(&format!(
                         "the column {} of {} was widened; if a USING clause has changed its \
@@ -480,7 +481,7 @@ impl Comparison<'_> {
         };
 
         let self_and_ancestors: Vec<&PgTable> = coverage.self_and_ancestors(leaf).collect();
-        let has_joined = match has_other_lists {
+        let has_uncaptured_rows = match has_other_lists {
             true => probes::has_rows(self.session, leaf).await?,
             false => {
                 probes::had_rows_before_capture(
@@ -492,7 +493,7 @@ impl Comparison<'_> {
                 .await?
             }
         };
-        if has_joined {
+        if has_uncaptured_rows {
             self.table_added(leaf, known);
             return Ok(());
         }

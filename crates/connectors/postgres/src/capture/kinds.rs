@@ -144,6 +144,7 @@ fn resolve_at_depth(types: &Types, oid: u32, modifier: i32, depth: usize) -> Res
     }
 }
 
+/// `modifier` is the column's `atttypmod`, which is -1 if the type has no length or precision.
 fn resolve_base_type(name: &str, modifier: i32, money_scale: i64) -> ResolvedType {
     let precision = if modifier & 0xffff <= 6 {
         modifier as u8

@@ -62,6 +62,7 @@ impl ReplicationLink {
             ))
             .await?;
 
+        // Wait for CopyBothResponse, which starts the stream.
         while session.next().await?.tag != b'W' {}
 
         // The server would silently start at a later LSN. The slot cannot move while we hold it.
@@ -73,13 +74,13 @@ impl ReplicationLink {
         }
 
         // A responsive server replies within half of its `wal_sender_timeout`.
-        let servers_limit = Duration::from_millis(
+        let wal_sender_timeout = Duration::from_millis(
             u64::try_from(facts.number(0))
                 .ok()
                 .filter(|ms| *ms > 0)
                 .unwrap_or(60_000),
         );
-        let limit = servers_limit.min(settings.limit);
+        let limit = wal_sender_timeout.min(settings.limit);
         let interval = settings
             .config
             .millis("status.update.interval.ms")

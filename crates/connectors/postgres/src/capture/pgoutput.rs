@@ -124,6 +124,7 @@ fn message(mut reader: Reader<'_>) -> Result<Message<'_>> {
             xid: reader.u32()?,
         },
         b'C' => Message::Commit {
+            // Skip the flags and the commit LSN.
             end: Lsn(reader.bytes(9).and_then(|_| reader.u64())?),
         },
         b'O' => Message::Origin {
@@ -158,6 +159,7 @@ fn message(mut reader: Reader<'_>) -> Result<Message<'_>> {
         kind @ (b'I' | b'U' | b'D') => {
             let relation = reader.u32()?;
             let (first, tuple) = tuple(&mut reader)?;
+            // `N` marks a new row, `K` an old key, and `O` a whole old row.
             let change = match (kind, first) {
                 (b'I', b'N') => RowChange::Insert(tuple),
                 (b'U', b'N') => RowChange::Update(None, tuple),
@@ -173,6 +175,7 @@ fn message(mut reader: Reader<'_>) -> Result<Message<'_>> {
             Message::Truncate((0..count).map(|_| reader.u32()).collect::<Result<_>>()?)
         }
         b'M' => Message::Logical {
+            // The flags, followed by the message's LSN.
             is_transactional: reader.bytes(9)?[0] & 1 == 1,
             prefix: reader.text()?,
             content: reader.length_prefixed()?,

@@ -85,6 +85,7 @@ pub(super) async fn plan_startup(
 
     let mut resume = stored;
     let mut loss = None;
+    // Why changes are skipped, if they are. It is recorded in the ledger for every table.
     let mut missed = None;
 
     if let Some(position) = stored {
@@ -141,7 +142,7 @@ pub(super) async fn plan_startup(
         }
     }
 
-    let is_read_next =
+    let takes_snapshot =
         mode == "always" || (resume.is_none() && mode != "no_data" && mode != "never");
 
     let mut catalog = settings.connect().await?;
@@ -157,7 +158,7 @@ pub(super) async fn plan_startup(
 
     publication::ensure_publication(&mut session, settings).await?;
     survey
-        .check_catalog(&mut catalog, settings, changes, is_read_next)
+        .check_catalog(&mut catalog, settings, changes, takes_snapshot)
         .await?;
     catalog.close().await;
 
@@ -177,7 +178,7 @@ pub(super) async fn plan_startup(
             settings.slot()
         );
 
-        if is_read_next {
+        if takes_snapshot {
             context.warn(&problem)
         } else {
             missed = Some(problem)
@@ -209,7 +210,7 @@ pub(super) async fn plan_startup(
         ..Plan::default()
     };
 
-    if is_read_next {
+    if takes_snapshot {
         let lsn = slot::create(&mut session, settings, found.is_some()).await?;
         plan.catch_up = match resume {
             Some(_) => Some(StreamRange::Before(lsn)),

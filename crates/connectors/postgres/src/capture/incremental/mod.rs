@@ -123,7 +123,8 @@ impl Log for Stream<'_> {
             position,
             ..
         } = &mut *self.changes;
-        let mut captured = TableVersion::new(id.clone(), described.0, described.1, forms, events)?;
+        let (attributes, types) = described;
+        let mut captured = TableVersion::new(id.clone(), attributes, types, forms, events)?;
         let mut tuples = Vec::with_capacity(rows.len());
 
         for row in &rows {

@@ -257,6 +257,8 @@ impl Reader for ChunkReader {
         let mut attributes = catalog::attributes(session, facts.number(0)).await?;
         let types = catalog::types(session, &attributes).await?;
 
+        // Per column: its type, its collation, whether it is unique by itself, and whether it is in
+        // the replica identity index.
         let query = format!(
             "SELECT format_type(atttypid, atttypmod), attcollation,
                EXISTS (SELECT FROM pg_index WHERE indrelid = attrelid AND indisunique \
@@ -272,7 +274,7 @@ impl Reader for ChunkReader {
         let details = session.query(&query).await?;
         let narrowing = PublicationFilter::read(session, &settings, facts.number(0)).await?;
         narrowing.choose_key(&mut attributes);
-        let has_index = attributes
+        let is_index_published = attributes
             .iter()
             .zip(&details)
             .all(|(attribute, detail)| narrowing.keeps(attribute) || !detail.flag(3));
@@ -299,14 +301,19 @@ impl Reader for ChunkReader {
             .filter(|&place| attributes[place].key_position.is_some())
             .collect();
         key.shared_sort_by_key(|&place| attributes[place].key_position);
-        let index: Vec<usize> = (0..details.len())
-            .filter(|&place| has_index && details[place].flag(3))
+        let identity_index: Vec<usize> = (0..details.len())
+            .filter(|&place| is_index_published && details[place].flag(3))
             .collect();
-        let identity = if index.is_empty() { key.clone() } else { index };
+        let identity = if identity_index.is_empty() {
+            key.clone()
+        } else {
+            identity_index
+        };
         let columns = attributes.iter().zip(&details).map(column).collect();
 
         // Exclude inheriting tables, whose changes are streamed under their own names.
-        self.from = if facts.text(1) == "p" {
+        let is_partitioned = facts.text(1) == "p";
+        self.from = if is_partitioned {
             name
         } else {
             format!("ONLY {name}")
@@ -361,6 +368,9 @@ impl Reader for ChunkReader {
     }
 
     async fn scan(&mut self, scan: &Scan<'_>) -> Result<ChunkRows<BytesMut>> {
+        const DATA_ROW: u8 = b'D';
+        const READY_FOR_QUERY: u8 = b'Z';
+
         let select = self.select(scan);
         let columns = selected_columns(scan);
         let mut piece = ChunkRows::<BytesMut>::default();
@@ -378,18 +388,19 @@ impl Reader for ChunkReader {
 
         loop {
             let frame = session.next().await?;
-            if frame.tag == b'Z' {
+            if frame.tag == READY_FOR_QUERY {
                 break;
             }
 
             // A copy, because the frame would keep the session's whole buffer alive.
-            if frame.tag == b'D'
+            if frame.tag == DATA_ROW
                 && !piece.push(
                     BytesMut::from(&frame.body[..]),
                     columns.len(),
                     frame.body.len(),
                 )
             {
+                // The chunk is full. Dropping the session abandons the remaining rows.
                 self.session = None;
                 break;
             }
@@ -399,12 +410,9 @@ impl Reader for ChunkReader {
         if let Some(row) = piece.rows.last() {
             let cells = Fields::new(row).data_row()?;
             let text = |column: &usize| {
-                Some(
-                    String::from_utf8_lossy(
-                        (*cells.get(columns.iter().position(|candidate| candidate == column)?)?)?,
-                    )
-                    .into_owned(),
-                )
+                let place = columns.iter().position(|candidate| candidate == column)?;
+                let bytes = (*cells.get(place)?)?;
+                Some(String::from_utf8_lossy(bytes).into_owned())
             };
 
             piece.key = scan
