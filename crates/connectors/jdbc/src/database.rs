@@ -181,19 +181,20 @@ impl Database {
             }
         }
 
+        // `socketTimeout` is in seconds for PostgreSQL, and otherwise in milliseconds.
         let unit = Duration::from_millis(if dialect == Dialect::Postgres {
             1000
         } else {
             1
         });
-        let in_url = url
+        let url_timeout = url
             .parameters
             .limit("socketTimeout", unit)
             .map_err(problem)?
             .filter(|_| !config.is_set("query.timeout.ms"));
         let login = ConnectOptions {
             url,
-            limit: in_url.unwrap_or(config.millis("query.timeout.ms")),
+            limit: url_timeout.unwrap_or(config.millis("query.timeout.ms")),
             creates,
         };
         driver.check(&login).map_err(problem)?;

@@ -82,7 +82,7 @@ impl<'a> Change<'a> {
         let is_from_mysql = header_values("__debezium.context.connectorName")
             .chain(connector)
             .any(|name| matches!(name.as_str(), Some("mysql" | "mariadb")));
-        let events = match event.kind {
+        let trigger_events = match event.kind {
             Kind::Row if event.source.is_some() => ON_INSERT,
             Kind::Row => ON_INSERT | ON_UPDATE,
             Kind::Update if settings.operation == Operation::Insert => ON_INSERT,
@@ -105,7 +105,7 @@ impl<'a> Change<'a> {
                 is_captured: event.is_captured,
                 is_from_cdc,
                 is_from_mysql,
-                events,
+                events: trigger_events,
                 is_whole,
                 removed: header_values(REMOVED_FIELD)
                     .filter_map(Value::as_str)
@@ -282,6 +282,7 @@ impl<'a> KeyOrValue<'a> {
         }
     }
 
+    /// Returns the primary key fields in this key or value.
     fn key(&self, record: &Record, settings: &'a Settings) -> Result<Vec<Entry<'a>>> {
         let part = self.name;
         let pk_mode = settings.words.pk_mode;

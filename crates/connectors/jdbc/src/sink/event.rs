@@ -64,10 +64,10 @@ impl<'a> Event<'a> {
             ));
         }
 
-        let may_be_whole =
+        let may_be_envelope =
             is_named(schema, ".Envelope") || schema.is_none_or(|schema| schema.name.is_none());
         let (true, Some(Value::String(op)), Some(row), Some(source)) = (
-            may_be_whole,
+            may_be_envelope,
             value.get("op"),
             value.get("after"),
             value.get("source"),

@@ -74,6 +74,7 @@ impl ValueConverter<'_> {
     ) -> Result<(Cell, Option<Loss>), ConvertError> {
         match self.fit(entry, column, is_captured, is_in_utc) {
             Ok((Cell::Text(text), loss)) if self.dialect == Dialect::Postgres => {
+                // In JSON, split at escaped backslashes, so that `\\u0000` is not taken for a NUL.
                 let stripped = match column.ty {
                     SqlType::Json => text
                         .split(r"\\")
@@ -88,6 +89,7 @@ impl ValueConverter<'_> {
                 Ok((Cell::Text(stripped), loss))
             }
             Err(SUBSECONDS_LOST) => {
+                // Convert with nanosecond precision, then cut the fraction to the column's digits.
                 let mut finest = column.clone();
                 let kept = match &mut finest.ty {
                     SqlType::Time(digits)
@@ -223,9 +225,10 @@ impl ValueConverter<'_> {
             SqlType::Integer(_) => self.integer(&datum),
             SqlType::Float32 | SqlType::Float64 => self.float(&datum, *ty == SqlType::Float32),
             SqlType::Decimal(limits) => self.decimal(&datum, *limits),
-            SqlType::Text(most) => match self.text(schema, &datum)? {
-                text if most
-                    .is_some_and(|most| text.len() > most && text.chars().count() > most) =>
+            SqlType::Text(max_chars) => match self.text(schema, &datum)? {
+                text if max_chars.is_some_and(|max_chars| {
+                    text.len() > max_chars && text.chars().count() > max_chars
+                }) =>
                 {
                     Err(TOO_LONG)
                 }
@@ -395,6 +398,7 @@ impl ValueConverter<'_> {
         })
     }
 
+    /// Formats a value as text for a date, time or timestamp column.
     fn temporal(&self, datum: &Datum, ty: &SqlType) -> Result<String, ConvertError> {
         if let SqlType::Time(digits) = ty {
             let time = match datum {

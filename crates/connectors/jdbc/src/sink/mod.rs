@@ -240,6 +240,8 @@ impl Task {
         repeated
     }
 
+    /// Handles a record that violates a unique index. It is written again if its key may merge with
+    /// an equal one, deferred if it may wait, and otherwise fails.
     async fn handle_conflict(
         &mut self,
         connection: &mut Connection,
@@ -284,10 +286,10 @@ impl Task {
         self.conflicts
             .complete(&key, &mut change, &settings.placeholder);
 
-        if !may_wait
-            || settings.conflict_timeout.is_zero()
-            || !self.conflicts.defer(key, sunk, &change)
-        {
+        let is_deferred = may_wait
+            && !settings.conflict_timeout.is_zero()
+            && self.conflicts.defer(key, sunk, &change);
+        if !is_deferred {
             return Err(error);
         } else if has_equal_keys {
             self.context.warn(&error.to_string());
@@ -360,8 +362,8 @@ impl Task {
             encoding: settings.encoding,
         };
         let mut plan = TransactionPlan::new(settings, context, fitter, history);
-        let mut named: Option<(&str, TableId)> = None;
-        let mut deleting = after_delete.clone();
+        let mut cached_table: Option<(&str, TableId)> = None;
+        let mut last_was_delete = after_delete.clone();
         let mut written_keys = BTreeSet::new();
         let mut replacements = Vec::new();
 
@@ -370,9 +372,9 @@ impl Task {
             let origin = &sunk.origin;
             let event = Event::from_record(sunk, settings.original)?;
             if settings.naming.uses_source {
-                let follows_delete = deleting.remove(&origin.partition);
+                let follows_delete = last_was_delete.remove(&origin.partition);
                 if event.kind == Kind::Delete {
-                    deleting.insert(origin.partition.clone());
+                    last_was_delete.insert(origin.partition.clone());
                 } else if event.kind == Kind::Tombstone && !follows_delete {
                     plan.losses.add(
                         Loss::TombstoneWithoutTable,
@@ -390,16 +392,17 @@ impl Task {
                 continue;
             }
 
-            named.take_if(|(last, _)| *last != topic || settings.naming.uses_source);
-            let (_, id) = match &mut named {
+            // Reuse the previous record's table if the topic alone determines it.
+            cached_table.take_if(|(last, _)| *last != topic || settings.naming.uses_source);
+            let (_, id) = match &mut cached_table {
                 Some(known) => known,
                 none => none.insert((topic, settings.naming.table_of(topic, event.source)?)),
             };
 
-            if settings.truncates
+            let is_second_source_after_truncate = settings.truncates
                 && event.kind != Kind::Tombstone
-                && truncates.see(id, origin, event.source)
-            {
+                && truncates.see(id, origin, event.source);
+            if is_second_source_after_truncate {
                 context.record(
                     &Loss::SharedTableEmptied.discrepancy(id, None, settings),
                     origin,
@@ -440,6 +443,7 @@ impl Task {
                 conflicts.complete(&row_key(id, &change), &mut change, &settings.placeholder);
             }
 
+            // Plan all deletes first. The rows are written again after the loop.
             if attempt == Attempt::Reinsert {
                 if plan.can_replace(connection, id, &change).await? {
                     plan.add(
@@ -474,7 +478,7 @@ impl Task {
         plan.commit(connection).await?;
         written_keys.iter().for_each(|key| conflicts.resolve(key));
         if attempt == Attempt::First {
-            *after_delete = deleting;
+            *after_delete = last_was_delete;
         }
 
         Ok(())

@@ -72,15 +72,11 @@ impl Naming {
                     ))
                 };
 
-                TableId::parse(
-                    &tables
-                        .iter()
-                        .find(|(known, _)| known == topic)
-                        .ok_or_else(missing)?
-                        .1,
-                )
-                .parts()
-                .to_vec()
+                let (_, table) = tables
+                    .iter()
+                    .find(|(known, _)| known == topic)
+                    .ok_or_else(missing)?;
+                TableId::parse(table).parts().to_vec()
             }
             Rule::Debezium { keeps_dots } => {
                 let topic = if *keeps_dots {
@@ -104,13 +100,12 @@ impl Naming {
         };
 
         let id = TableId::from_parts(parts.iter().map(|part| self.fold_case(part)).collect());
-        if id.parts().len()
-            > if self.dialect == Dialect::Postgres {
-                3
-            } else {
-                2
-            }
-        {
+        let max_parts = if self.dialect == Dialect::Postgres {
+            3
+        } else {
+            2
+        };
+        if id.parts().len() > max_parts {
             return Err(unusable(format!(
                 "{id} has too many parts.{}",
                 self.advice_for_dots()

@@ -56,6 +56,7 @@ impl<'a> TransactionPlan<'a> {
         }
     }
 
+    /// Adds a change to the last run if it fits. Otherwise prepares its table and starts a run.
     pub(super) async fn add(
         &mut self,
         connection: &mut Connection,
@@ -81,7 +82,8 @@ impl<'a> TransactionPlan<'a> {
             });
         }
 
-        let (change, is_whole) = (&change, change.is_whole);
+        let change = &change;
+        let is_whole = change.is_whole;
         if let Some(run) = self.runs.last_mut().filter(|run| run.takes(id, change))
             && run.push(change, fitter, &mut self.losses).is_ok()
         {
@@ -111,6 +113,7 @@ impl<'a> TransactionPlan<'a> {
             });
         }
 
+        // A delete or truncate of a missing table has nothing to do.
         let Some(table) = table else { return Ok(()) };
         let TableHistory {
             documents,
@@ -203,7 +206,7 @@ impl<'a> TransactionPlan<'a> {
 
     pub(super) async fn commit(mut self, connection: &mut Connection) -> Result<()> {
         let dialect = self.settings.dialect;
-        let mut is_off = false;
+        let mut are_rules_off = false;
         let mut written = Ok(());
         for run in &mut self.runs {
             run.check_cleared(connection, &self.history.documents)
@@ -219,9 +222,11 @@ impl<'a> TransactionPlan<'a> {
             })
             .await?;
         for run in &mut self.runs {
-            if is_off != run.rules.are_off {
-                is_off = !is_off;
-                connection.command(switch_sql(dialect, is_off)).await?;
+            if are_rules_off != run.rules.are_off {
+                are_rules_off = run.rules.are_off;
+                connection
+                    .command(switch_sql(dialect, are_rules_off))
+                    .await?;
             }
             written = run
                 .write(connection, &mut self.losses)
@@ -231,8 +236,10 @@ impl<'a> TransactionPlan<'a> {
                 break;
             }
         }
-        // After a retriable error the caller drops the connection.
-        if is_off
+
+        // MySQL's setting outlives the transaction, so restore it. After a retriable error the
+        // caller drops the connection.
+        if are_rules_off
             && dialect == Dialect::Mysql
             && written
                 .as_ref()

@@ -59,6 +59,8 @@ pub(super) struct Replica {
 }
 
 impl Replica {
+    /// Returns whether to turn the table's foreign keys and triggers off for a write, and which
+    /// events then skip a rule. Fails if they must be off but the user may not do that.
     pub(super) async fn decide(
         &mut self,
         connection: &mut Connection,
@@ -91,24 +93,25 @@ impl Replica {
         let is_granted = privilege == Privilege::Granted;
         let keys = foreign_keys(connection, id, dialect).await?;
         let has_keys = !keys.is_empty() || dialect == Dialect::Mysql && is_granted;
-        let mut flags = 0;
+        let mut trigger_flags = 0;
         if dialect == Dialect::Postgres {
+            // Column 1 has each trigger's event bits, with `OVERWRITES` or `RUNS_AFTER`.
             for text in triggers(connection, id, dialect, 1).await? {
-                flags |= text.parse::<u8>().unwrap_or(0);
+                trigger_flags |= text.parse::<u8>().unwrap_or(0);
             }
         }
 
         let mut rules = Rules::default();
         if is_forced {
-            rules.are_off = has_keys || flags != 0;
+            rules.are_off = has_keys || trigger_flags != 0;
         } else if has_keys {
-            rules.skipped = flags & events(is_delete);
+            rules.skipped = trigger_flags & events(is_delete);
             if !is_delete
-                && flags & OVERWRITES != 0
+                && trigger_flags & OVERWRITES != 0
                 && is_granted
                 && change.has_all_columns(table, settings)
             {
-                if flags & RUNS_AFTER != 0 {
+                if trigger_flags & RUNS_AFTER != 0 {
                     return Err(ConnectError::failed(
                         "one trigger would overwrite a value of the source, and another may have \
                          to fire; set replica.mode=always to skip them all, or never to fire them",
@@ -138,6 +141,7 @@ impl Replica {
             self.replicated.clear();
         }
         let is_postgres = dialect == Dialect::Postgres;
+        // Warn once per table of the triggers that fire. Only PostgreSQL can turn them off.
         if self.replicated.insert(id.clone()) && !(is_postgres && rules.are_off) {
             let names = triggers(connection, id, dialect, 0).await?.join(", ");
             let fix = if is_postgres {
@@ -270,9 +274,12 @@ async fn related(
             )
         }
         Dialect::Mysql => {
-            let (own, other) = match is_delete {
-                true => (("unique_", "referenced_"), ("", "")),
-                false => (("", ""), ("unique_", "referenced_")),
+            // The prefixes of the schema and table columns that describe each side of a key.
+            let parent = ("unique_", "referenced_");
+            let child = ("", "");
+            let ((own_schema, own_table), (other_schema, other_table)) = match is_delete {
+                true => (parent, child),
+                false => (child, parent),
             };
             format!(
                 "SELECT CONCAT({is_delete} AND delete_rule NOT IN ('RESTRICT', 'NO ACTION'),
@@ -282,11 +289,11 @@ async fn related(
                      REPLACE({}table_name, '`', '``'), '`')
                  FROM information_schema.referential_constraints
                  WHERE {}constraint_schema = {} AND {}table_name = {name} ORDER BY 1 DESC",
-                other.0,
-                other.1,
-                own.0,
+                other_schema,
+                other_table,
+                own_schema,
                 mysql_database(id),
-                own.1
+                own_table
             )
         }
         Dialect::Sqlite => format!(

@@ -95,7 +95,7 @@ impl<'a> ChangeRun<'a> {
         let is_filled = |column: &Column| {
             column.has_default || column.auto_increment || column.is_computed || column.is_identity
         };
-        let is_left = |column: &&Column| {
+        let must_clear = |column: &&Column| {
             let is_absent = change.is_whole && !columns.contains(&column.name);
             is_absent
                 && column.nullable
@@ -106,7 +106,7 @@ impl<'a> ChangeRun<'a> {
         let cleared = table
             .columns
             .iter()
-            .filter(is_left)
+            .filter(must_clear)
             .map(|column| column.name.clone())
             .collect();
 
@@ -231,7 +231,10 @@ impl<'a> ChangeRun<'a> {
             } else if change.is_captured
                 && let Err(misfit) = check_numeric_text(&entry.value, &column.ty)
             {
-                loss = Some(adjusts.then_some(Loss::RespelledText).ok_or((at, misfit))?);
+                if !adjusts {
+                    return Err((at, misfit));
+                }
+                loss = Some(Loss::RespelledText);
             }
 
             if let Some(loss) = entry.was_null.then_some(Loss::NullReplaced).or(loss) {
@@ -322,7 +325,7 @@ impl<'a> ChangeRun<'a> {
                 .map(|row| layout.update(row, clears_labels))
                 .collect::<Vec<_>>()
         };
-        let clearing = if with_role(ColumnRole::NoLabel).next().is_some() {
+        let label_updates = if with_role(ColumnRole::NoLabel).next().is_some() {
             updates(&rows, true)
         } else {
             Vec::new()
@@ -336,6 +339,7 @@ impl<'a> ChangeRun<'a> {
                 || self.operation == Operation::Upsert && has_placeholder)
         {
             let counts = execute(connection, updates(&rows, false)).await?;
+            // Keep only the rows that the update did not find.
             (rows, origins) = rows
                 .into_iter()
                 .zip(origins)
@@ -361,7 +365,7 @@ impl<'a> ChangeRun<'a> {
             }
         }
 
-        execute(connection, clearing).await.map(drop)
+        execute(connection, label_updates).await.map(drop)
     }
 
     async fn write_batches(&self, rows: Vec<Row>, connection: &mut Connection) -> Result<()> {
@@ -402,6 +406,7 @@ impl<'a> ChangeRun<'a> {
                 .any(|word| word.trim() == name.as_str())
         };
 
+        // MySQL's error 1690 is an overflow, which the guards in `on_conflict` cause on purpose.
         if error.kind() != ErrorKind::Data {
             error
         } else if self.operation == Operation::Upsert

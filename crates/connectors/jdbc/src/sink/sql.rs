@@ -171,7 +171,7 @@ impl StatementLayout<'_> {
         batch_rows: usize,
     ) -> Vec<Statement> {
         let is_delete = operation == Operation::Delete;
-        let most = (MAX_PARAMETERS / self.targets.len()).clamp(
+        let max_rows = (MAX_PARAMETERS / self.targets.len()).clamp(
             1,
             if is_delete {
                 batch_rows.min(MAX_DELETES)
@@ -199,7 +199,7 @@ impl StatementLayout<'_> {
             let key = needs_distinct.then(|| format!("{:?}", &row[..self.key_count]));
             let row_bytes: usize = row.iter().map(Cell::size_bytes).sum();
             if !batch.is_empty()
-                && (batch.len() >= most
+                && (batch.len() >= max_rows
                     || size_bytes + row_bytes > MAX_BYTES
                     || needs_distinct && keys.contains(&key))
             {
@@ -295,6 +295,7 @@ impl StatementLayout<'_> {
         }
     }
 
+    /// Returns the clause that turns an `INSERT` into an upsert.
     fn on_conflict(&self) -> String {
         let (open, close) = self.exactly();
         let loose_keys = || {
@@ -375,7 +376,7 @@ impl StatementLayout<'_> {
                 .filter(|(at, (target, _))| *at >= self.key_count && target.is_assigned())
                 .map(|(_, pair)| pair)
         };
-        let push_comparison_param = || {
+        let compared = || {
             cells()
                 .filter(|(at, (target, _))| *at < self.key_count || target.column.is_identity)
                 .map(|(_, pair)| pair)
@@ -390,11 +391,11 @@ impl StatementLayout<'_> {
             sql.parameter();
         });
 
-        let mut is_bare = sql.parameters == 0;
+        let mut has_no_assignment = sql.parameters == 0;
         for clearing in self.clear_assignments() {
-            sql.add(if is_bare { "" } else { "," });
+            sql.add(if has_no_assignment { "" } else { "," });
             sql.add(&clearing);
-            is_bare = false;
+            has_no_assignment = false;
         }
 
         // A row with only a key and a placeholder must still be checked for existence.
@@ -402,13 +403,13 @@ impl StatementLayout<'_> {
             .non_key_columns()
             .iter()
             .find(|target| target.role == ColumnRole::Unavailable)
-            .filter(|_| is_bare)
+            .filter(|_| has_no_assignment)
         {
             sql.add(&format!("{0}={0}", self.name(kept)));
         }
 
         sql.add(" WHERE ");
-        sql.each(push_comparison_param(), " AND ", |sql, (target, _)| {
+        sql.each(compared(), " AND ", |sql, (target, _)| {
             sql.equals(&target.column)
         });
         let cell = |(target, cell): (&TargetColumn, &Cell)| {
@@ -421,10 +422,7 @@ impl StatementLayout<'_> {
 
         Statement {
             sql: sql.text,
-            parameters: assigned()
-                .chain(push_comparison_param())
-                .map(cell)
-                .collect(),
+            parameters: assigned().chain(compared()).map(cell).collect(),
         }
     }
 }

@@ -204,8 +204,9 @@ impl SchemaEvolver<'_> {
         }
 
         for entry in others {
+            let takes_constraints = !change.is_captured;
             parts.push(
-                self.definition(entry, !change.is_captured, !change.is_captured)
+                self.definition(entry, takes_constraints, takes_constraints)
                     .await?,
             );
         }

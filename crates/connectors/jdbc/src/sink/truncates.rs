@@ -113,6 +113,7 @@ impl Truncates {
         Ok(self.other_sources(table, &settings.naming, feed, &others, may_be_merged))
     }
 
+    /// Returns why a truncate must be skipped, if the table may also hold another source's rows.
     /// `others` are the connector's other topics.
     fn other_sources(
         &self,

@@ -308,7 +308,7 @@ impl Settings {
 
         let query = config.optional("query").or(config.optional("query.masked"));
         let suffix = config.string("query.suffix");
-        let limits = suffix
+        let has_limit = suffix
             .split_whitespace()
             .any(|word| ["limit", "fetch"].contains(&word.to_ascii_lowercase().as_str()));
         let lists = [
@@ -340,7 +340,7 @@ impl Settings {
                 "set either a query or lists of tables",
             ),
             (
-                mode == "timestamp" && limits,
+                mode == "timestamp" && has_limit,
                 "query.suffix",
                 "a limit would lose rows that have the timestamp of the last one; use \
                  mode=timestamp+incrementing",

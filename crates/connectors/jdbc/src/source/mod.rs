@@ -93,12 +93,12 @@ impl Connector for JdbcSource {
         }
 
         let tables = self.tables.as_deref().unwrap_or_default();
-        let count = tables.len().min(max_tasks);
-        let share = |task: usize| {
+        let task_count = tables.len().min(max_tasks);
+        let task_config = |task: usize| {
             let names: Vec<String> = tables
                 .iter()
                 .skip(task)
-                .step_by(count)
+                .step_by(task_count)
                 .map(|id| id.quoted(Dialect::Postgres))
                 .collect();
             Properties::from([(
@@ -106,7 +106,7 @@ impl Connector for JdbcSource {
                 serde_json::Value::from(names).to_string(),
             )])
         };
-        Ok((0..count).map(share).collect())
+        Ok((0..task_count).map(task_config).collect())
     }
 
     fn refresh_interval(&self, config: &Config) -> Option<Duration> {

@@ -237,6 +237,7 @@ struct TimestampSql {
     has_date: bool,
 }
 
+/// Builds the expression for a row's timestamp: the first of the named columns that is not null.
 fn timestamp_sql(
     names: &[String],
     columns: &[Column],

@@ -183,6 +183,7 @@ impl Reader {
         .await?;
 
         let mut columns = connection.query(&query.sql).await?;
+        // Drop the position columns that the query appends.
         columns.truncate(columns.len().saturating_sub(query.added()));
 
         for column in &mut columns {
@@ -213,7 +214,10 @@ impl Reader {
                 continue;
             };
 
-            if cut.1.is_some()
+            // If the task is not being polled, end the query at a position that the next one can
+            // resume from.
+            let has_position = cut.1.is_some();
+            if has_position
                 && tokio::time::timeout(IDLE_QUERY_TIMEOUT, self.batches.reserve())
                     .await
                     .is_err()

@@ -155,6 +155,7 @@ fn decimal_schema(limits: Option<(u32, i32)>, mapping: &str) -> Schema {
     })
 }
 
+/// Converts a cell to a value of `schema`. Returns `None` if it does not fit.
 fn value(cell: Cell, ty: &SqlType, schema: &Schema, settings: &Settings) -> Option<Value> {
     if cell == Cell::Null {
         return schema.optional.then_some(Value::Null);

@@ -142,12 +142,13 @@ impl ValueConverter<'_> {
         };
 
         let (order, rest) = wkb.split_first().ok_or(NOT_WKB)?;
-        let read = if *order == 1 {
+        let is_little_endian = *order == 1;
+        let read = if is_little_endian {
             u32::from_le_bytes
         } else {
             u32::from_be_bytes
         };
-        let write = if *order == 1 {
+        let write = if is_little_endian {
             u32::to_le_bytes
         } else {
             u32::to_be_bytes
