@@ -247,7 +247,8 @@ pub(crate) fn json_map(entries: &[(&str, serde_json::Value)]) -> JsonMap {
         .collect()
 }
 
-/// Validates user-supplied offsets. `keys` are the expected source partition keys.
+/// Validates user-supplied offsets. `keys` are the expected source partition keys. Unless
+/// `is_position`, the offset must be 0. Returns true, which `alter_offsets` reports as recognized.
 pub(crate) fn check_offsets(
     offsets: &[(JsonMap, Option<JsonMap>)],
     keys: &[&str],
@@ -278,7 +279,12 @@ pub(crate) fn check_offsets(
             )));
         }
 
-        let lowest = -i64::from(offset.contains_key(FROM_LATEST));
+        // A start at the end of an empty partition is stored as -1.
+        let lowest = if offset.contains_key(FROM_LATEST) {
+            -1
+        } else {
+            0
+        };
         let (allowed, kind) = if is_position {
             (
                 lowest..MAX_OFFSET,

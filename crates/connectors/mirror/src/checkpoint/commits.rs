@@ -39,12 +39,8 @@ pub(super) async fn commit(
         ..
     } in checkpoints
     {
-        if committed
-            .remove(partition)
-            .transpose()?
-            .flatten()
-            .is_none_or(|present| present.offset < pair.downstream)
-        {
+        let current = committed.remove(partition).transpose()?.flatten();
+        if current.is_none_or(|current| current.offset < pair.downstream) {
             offsets.insert(
                 partition.clone(),
                 OffsetAndMetadata {

@@ -110,11 +110,12 @@ impl Connector for MirrorCheckpoint {
         for group in names {
             // Keep the group on error, so that its task reports the problem.
             let offsets = source.list_group_offsets(&group, None, false).await;
-            if offsets.is_ok_and(|offsets| {
+            let reads_no_mirrored_topic = offsets.is_ok_and(|offsets| {
                 !offsets
                     .keys()
                     .any(|partition| flow.selects_topic(&partition.topic))
-            }) {
+            });
+            if reads_no_mirrored_topic {
                 continue;
             } else if group.contains(',') {
                 context.warn(&format!(
@@ -210,6 +211,7 @@ impl SourceTask for Task {
             return Ok(batch);
         };
 
+        // The channel closes when the loop ends, so report its error, if it has one.
         let Some(checkpoints) = received else {
             self.rounds
                 .join_next()

@@ -152,6 +152,7 @@ impl CheckpointLoop {
                     progress.record_round(&group, now, untranslated);
                 }
 
+                // Emit only the checkpoints that have changed, and remember them as written.
                 checkpoints.retain(|checkpoint| {
                     emits
                         && self.written.insert(
@@ -165,16 +166,12 @@ impl CheckpointLoop {
                 }
             }
 
-            next_checkpoints = if emits {
-                now + interval
-            } else {
-                next_checkpoints
-            };
-            next_commits = if commits {
-                commit_interval.map(|interval| now + interval)
-            } else {
-                next_commits
-            };
+            if emits {
+                next_checkpoints = now + interval;
+            }
+            if commits {
+                next_commits = commit_interval.map(|interval| now + interval);
+            }
         }
     }
 
@@ -280,6 +277,8 @@ impl CheckpointLoop {
         })
     }
 
+    /// Computes a group's checkpoints. `originals` and `copies` are the offset ranges of the source
+    /// and the target partitions.
     async fn translate_group(
         &mut self,
         group: &str,
@@ -386,6 +385,7 @@ impl CheckpointLoop {
         all
     }
 
+    /// Translates a source offset with the offset syncs, and between syncs by comparing the logs.
     /// `partitions` are the source and the target partition.
     async fn translate(
         &mut self,
@@ -393,21 +393,19 @@ impl CheckpointLoop {
         partitions: [&TopicPartition; 2],
         offset: i64,
     ) -> Option<i64> {
-        let (before, after) = match self.runs.get(partitions[0])?.translate(offset) {
+        let [original, copy] = partitions;
+        let (before, after) = match self.runs.get(original)?.translate(offset) {
             Translation::Exact(downstream) => return Some(downstream),
             Translation::Between { before, after } => (before, after),
         };
 
         // The last checkpoint remains usable after compaction has removed its syncs.
-        let last = self
-            .written
-            .get(&(group.to_owned(), partitions[1].clone()))
-            .copied();
+        let last = self.written.get(&(group.to_owned(), copy.clone())).copied();
         let last = last.filter(|last| {
             last.upstream <= offset && after.is_some_and(|after| last.downstream <= after)
         });
         let start = before.or(last)?;
-        let key = (partitions[0].clone(), offset);
+        let key = (original.clone(), offset);
         let known = self
             .searches
             .iter()
@@ -430,11 +428,11 @@ impl CheckpointLoop {
             self.comparing_time += began.elapsed();
             let warn = |error: &_| {
                 self.context.warn(&format!(
-                    "{error}; the group {group} may read some records of {} again",
-                    partitions[1]
+                    "{error}; the group {group} may read some records of {copy} again"
                 ))
             };
-            search.is_over = !result.inspect_err(warn).unwrap_or(false);
+            let ran_out_of_time = result.inspect_err(warn).unwrap_or(false);
+            search.is_over = !ran_out_of_time;
         }
 
         self.searches[0].insert(key, search);

@@ -141,17 +141,17 @@ impl Connector for MirrorSource {
             self.began.insert(TOPICS, began);
         }
 
-        let has_configs = self.begin_if_due(&flow, CONFIGS);
-        let has_acls = self.begin_if_due(&flow, ACLS);
+        let are_configs_due = self.begin_if_due(&flow, CONFIGS);
+        let are_acls_due = self.begin_if_due(&flow, ACLS);
 
         let topics = self.topics.get_or_insert_default();
-        if has_configs {
+        if are_configs_due {
             clusters
                 .sync_configs(topics, &mut self.memory, context)
                 .await;
         }
 
-        if has_acls && let Err(error) = clusters.sync_acls().await {
+        if are_acls_due && let Err(error) = clusters.sync_acls().await {
             context.warn(&format!(
                 "{error}; grant the right, or set {ACLS}.enabled=false"
             ));

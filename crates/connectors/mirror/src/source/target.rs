@@ -147,7 +147,7 @@ impl<'a> Clusters<'a> {
             created.contains(name) || existing.contains_key(&flow.remote_topic(name))
         });
 
-        let mut uncopied = names.len() - counts.len();
+        let mut incomplete_topics = names.len() - counts.len();
         for (name, count) in &mut counts {
             let remote = flow.remote_topic(name);
             let Some(present) = existing.get(&remote).filter(|present| **present < *count) else {
@@ -175,11 +175,11 @@ impl<'a> Clusters<'a> {
                         .to_string(),
                 );
                 *count = *present;
-                uncopied += 1;
+                incomplete_topics += 1;
             }
         }
 
-        ConnectorMetrics::set(flow, context, uncopied);
+        ConnectorMetrics::set(flow, context, incomplete_topics);
         Ok(counts)
     }
 
@@ -309,7 +309,7 @@ impl<'a> Clusters<'a> {
     ) {
         let flow = self.flow;
         let remote_names: Vec<_> = topics.keys().map(|name| flow.remote_topic(name)).collect();
-        let mut of_target = describe_topic_configs(&self.target, remote_names).await;
+        let mut target_configs = describe_topic_configs(&self.target, remote_names).await;
         let mut changes = BTreeMap::new();
         for (resource, entries) in
             describe_topic_configs(&self.source, topics.keys().cloned().collect::<Vec<_>>()).await
@@ -321,10 +321,10 @@ impl<'a> Clusters<'a> {
             let remote = ConfigResource::topic(flow.remote_topic(&resource.name));
 
             // Without permission to describe the target's configs, all are written.
-            let present = of_target.remove(&remote).and_then(Result::ok);
-            let followed = memory.entry(resource.name).or_default();
+            let present = target_configs.remove(&remote).and_then(Result::ok);
+            let history = memory.entry(resource.name).or_default();
             let mut operations = Vec::new();
-            for (name, value) in followed.wanted(flow, &entries, present.as_deref()) {
+            for (name, value) in history.wanted(flow, &entries, present.as_deref()) {
                 let old = present
                     .as_deref()
                     .map(|present| topic_level_value(present, &name));
@@ -355,7 +355,7 @@ impl<'a> Clusters<'a> {
                 of_copy,
                 of_source,
             } in
-                followed.divergent_configs(flow, &entries, present.as_deref().unwrap_or_default())
+                history.divergent_configs(flow, &entries, present.as_deref().unwrap_or_default())
             {
                 context.warn(&format!(
                     "{} in the cluster {} keeps its own {name}={of_copy}, while its source has \

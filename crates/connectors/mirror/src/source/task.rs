@@ -175,24 +175,26 @@ impl Task {
         &mut self,
         offsets: &Offsets,
     ) -> Result<Vec<TopicPartition>, ConsumerError> {
-        let mut new = Vec::new();
+        let mut without_offset = Vec::new();
         for index in 0..self.partitions.len() {
             let stored = offsets.get(&self.source_partition(index));
-            let is_start = stored.is_some_and(|stored| stored.contains_key(FROM_LATEST));
+            let is_from_latest = stored.is_some_and(|stored| stored.contains_key(FROM_LATEST));
+            // A start at the end of an empty partition is stored as -1.
+            let lowest = if is_from_latest { -1 } else { 0 };
             let last = stored
                 .and_then(|stored| stored.get("offset")?.as_i64())
-                .filter(|last| *last >= -i64::from(is_start));
+                .filter(|last| *last >= lowest);
             let stored_id = stored.and_then(|stored| stored.get(TOPIC_ID)?.as_str());
             let partition = &mut self.partitions[index];
 
             match (last, stored_id.zip(partition.topic_id.as_deref())) {
-                (None, _) => new.push(partition.id.clone()),
+                (None, _) => without_offset.push(partition.id.clone()),
                 (_, Some((stored, present))) if stored != present => {
                     self.restart_recreated_topic(index)?
                 }
                 (Some(last), _) => {
                     partition.next = last.saturating_add(1);
-                    partition.skips_old = is_start;
+                    partition.skips_old = is_from_latest;
                     self.consumer.seek(&partition.id, partition.next)?;
                     partition.topic_id = partition.topic_id.take().or(stored_id.map(str::to_owned));
                 }
@@ -204,11 +206,11 @@ impl Task {
             .properties(Side::Source, ClientKind::Consumer)
             .remove("auto.offset.reset");
         match reset.as_deref().map(str::trim) {
-            _ if new.is_empty() => Ok(new),
+            _ if without_offset.is_empty() => Ok(without_offset),
             Some("latest") => {
-                self.consumer.seek_to_end(&new)?;
+                self.consumer.seek_to_end(&without_offset)?;
                 let deadline = Instant::now() + LOOKUP_TIMEOUT;
-                for id in &new {
+                for id in &without_offset {
                     let partition = &mut self.partitions[self.indexes[id]];
                     partition.skips_old = true;
                     partition.needs_start_offset = true;
@@ -217,8 +219,11 @@ impl Task {
                 }
                 Ok(Vec::new())
             }
-            Some("none") => Err(ConsumerError::NoOffsetForPartition(new)),
-            _ => self.consumer.seek_to_beginning(&new).map(|()| new),
+            Some("none") => Err(ConsumerError::NoOffsetForPartition(without_offset)),
+            _ => self
+                .consumer
+                .seek_to_beginning(&without_offset)
+                .map(|()| without_offset),
         }
     }
 
@@ -276,13 +281,11 @@ impl Task {
         self.consumer.cluster().expire_topic(&id.topic);
         let topic = self.consumer.partitions_for(&id.topic).await?;
         let partition = &mut self.partitions[index];
-        if !topic.id.is_zero()
-            && partition
-                .topic_id
-                .replace(topic.id.to_string())
-                .is_some_and(|old| old != topic.id.to_string())
-        {
-            return self.restart_recreated_topic(index);
+        if !topic.id.is_zero() {
+            let old_id = partition.topic_id.replace(topic.id.to_string());
+            if old_id.is_some_and(|old| old != topic.id.to_string()) {
+                return self.restart_recreated_topic(index);
+            }
         }
 
         let start = self
@@ -351,6 +354,7 @@ impl Task {
         recovered.map_err(|error| self.flow.failure(Side::Source, "read", &error))
     }
 
+    /// Turns consumed records into a batch, and queues their offset ranges for `written`.
     fn convert(&mut self, records: Vec<ConsumerRecord>) -> SourceBatch {
         let mut batch = SourceBatch::default();
         let mut spans = Vec::<InFlightRange>::new();
@@ -498,10 +502,9 @@ impl Task {
                 let position = position?;
                 let partition = &mut self.partitions[index];
                 self.progress.lanes()[index].advance(position, Instant::now());
-                if 0 < partition.next
-                    && partition.next < position
-                    && std::mem::replace(&mut partition.passed, position) != position
-                {
+                let has_skipped = 0 < partition.next && partition.next < position;
+                if has_skipped && partition.passed != position {
+                    partition.passed = position;
                     offsets.insert(
                         self.source_partition(index),
                         self.source_offset(index, position),
@@ -642,15 +645,14 @@ impl SourceTask for Task {
                     from = if written.offset > 0 { upstream } else { 0 };
                 }
 
-                if syncs.note(
-                    index,
-                    OffsetRun {
-                        from,
-                        upstream,
-                        downstream: written.offset,
-                        count: 1,
-                    },
-                ) {
+                let run = OffsetRun {
+                    from,
+                    upstream,
+                    downstream: written.offset,
+                    count: 1,
+                };
+                let is_sync_due = syncs.note(index, run);
+                if is_sync_due {
                     syncs.send(index).await;
                 }
                 from = upstream + 1;
