@@ -197,7 +197,8 @@ fn from_json(json: Json) -> Result<Bson> {
                 };
             }
 
-            let current = match (
+            // Rewrite the legacy forms of Extended JSON. Anything but a type wrapper is a document.
+            let wrapper = match (
                 members.get("$binary"),
                 members.get("$type"),
                 members.get("$regex"),
@@ -225,7 +226,7 @@ fn from_json(json: Json) -> Result<Bson> {
                 }
             };
 
-            match (current["$date"].as_i64(), current["$date"].as_str()) {
+            match (wrapper["$date"].as_i64(), wrapper["$date"].as_str()) {
                 (Some(ms), _) => DateTime::from_millis(ms).into(),
                 (_, Some(text)) => match text.parse::<jiff::Timestamp>() {
                     Ok(moment) => DateTime::from_millis(moment.as_millisecond()).into(),
@@ -234,7 +235,7 @@ fn from_json(json: Json) -> Result<Bson> {
                         .map_err(|_| ConnectError::data(error))?
                         .into(),
                 },
-                _ => serde_json::from_value(current).map_err(|error| {
+                _ => serde_json::from_value(wrapper).map_err(|error| {
                     ConnectError::data(format!("it is not Extended JSON: {error}"))
                 })?,
             }

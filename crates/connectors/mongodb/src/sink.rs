@@ -236,11 +236,12 @@ impl Task {
         (database, collection): Namespace<'_>,
         statements: &[Statement],
     ) -> Result<(usize, Option<ConnectError>)> {
-        let (command, list) = statements[0].command;
+        let (command, list_field) = statements[0].command;
         let mut bytes = 0;
         let fits = |statement: &&Statement| {
             bytes += statement.bytes + 8;
-            statement.command.0 == command && bytes <= MAX_BYTES + 8
+            let (name, _) = statement.command;
+            name == command && bytes <= MAX_BYTES + 8
         };
         let documents: Vec<_> = statements
             .iter()
@@ -252,7 +253,7 @@ impl Task {
 
         let request = doc! {
             command: collection,
-            list: documents,
+            list_field: documents,
             "ordered": true,
             "writeConcern": self.concern.clone(),
         };
@@ -308,11 +309,11 @@ impl Task {
         let mut namespaces = HashMap::<Namespace<'_>, Vec<Statement>>::new();
         for (index, record) in records.iter().enumerate() {
             let statement = self.statement(index, record);
-            progress.done.push(
-                statement
-                    .as_ref()
-                    .map_or_else(|error| error.kind() == ErrorKind::Data, Option::is_none),
-            );
+            // A rejected record, or one without a statement, needs no write.
+            let is_done = statement
+                .as_ref()
+                .map_or_else(|error| error.kind() == ErrorKind::Data, Option::is_none);
+            progress.done.push(is_done);
 
             match statement {
                 Ok(statement) => namespaces

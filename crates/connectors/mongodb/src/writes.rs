@@ -202,6 +202,7 @@ impl Strategy {
         })
     }
 
+    /// Computes a document's `_id` according to the id strategy.
     fn id(&self, record: &SinkRecord, value: &Document) -> Result<Bson> {
         let key = || to_document(&record.record.key).map_err(|error| error.context("the key"));
         let source = if matches!(self.id, IdStrategy::InKey | IdStrategy::PartialKey) {

@@ -299,6 +299,7 @@ impl EnvelopeBuilder {
         ))
     }
 
+    /// Takes an event's `updateDescription`, and converts it with the field rules applied.
     fn update(&self, event: &mut Document, collection: &Collection) -> Result<Value> {
         let Some(Bson::Document(mut description)) = event.remove("updateDescription") else {
             return Ok(Value::Null);
@@ -590,6 +591,7 @@ impl Format for EnvelopeBuilder {
             return Ok(());
         };
 
+        // Only the stub of an oversized event gets here without an operation.
         let Some(op) = op else {
             let problem =
                 "a change of a document above cursor.oversize.skip.threshold was left out";

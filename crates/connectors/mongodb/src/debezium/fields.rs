@@ -29,6 +29,7 @@ pub(super) struct Rule {
     lacks_database: bool,
 }
 
+/// Parses `field.renames` if `renames` is set, and otherwise `field.exclude.list`.
 pub(super) fn rules(list: &str, renames: bool) -> Result<Vec<Rule>, String> {
     let rules_of = |entry: &str| -> Result<Vec<Rule>, String> {
         let invalid = || {
@@ -93,12 +94,13 @@ pub(super) fn rules(list: &str, renames: bool) -> Result<Vec<Rule>, String> {
         } else {
             parts.len() - 1
         };
-        let misread = (1..parts.len())
+        // These rules detect an entry that was written without its database name.
+        let without_database = (1..parts.len())
             .filter(|_| !name.contains('*'))
             .map(|start| rule(start, true));
         (2..=last_start)
             .map(|start| rule(start, false))
-            .chain(misread)
+            .chain(without_database)
             .collect()
     };
 

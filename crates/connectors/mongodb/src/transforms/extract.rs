@@ -303,6 +303,7 @@ impl Transformation for ExtractNewDocumentState {
 
         let id = parse(id_text(&record.key.value).unwrap_or_default())?;
         let table = collection_of(&event, &record.topic);
+        // Anything but an envelope is a tombstone by now.
         let Value::Struct(envelope) = &event else {
             let delete = |reference: &FieldReference| Header {
                 key: reference.name.clone(),

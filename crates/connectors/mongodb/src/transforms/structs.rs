@@ -114,10 +114,9 @@ impl StructConverter {
             Bson::Document(document) => {
                 let mut plain = Document::new();
                 for (name, value) in document {
-                    if plain
-                        .insert(self.adjustment.field(&name), self.plain(value, lose)?)
-                        .is_some()
-                    {
+                    let replaced =
+                        plain.insert(self.adjustment.field(&name), self.plain(value, lose)?);
+                    if replaced.is_some() {
                         return Err(name_collision_error());
                     }
                 }
@@ -246,6 +245,7 @@ fn convert(value: Bson, schema: &SchemaRef, budget: &mut SizeBudget) -> Result<V
         (Bson::Int32(number), Type::Int64) => i64::from(number).into(),
         (Bson::Int32(number), Type::Float64) => f64::from(number).into(),
         (Bson::Int32(number), _) => number.into(),
+        // A double holds integers exactly only up to 2^53.
         (Bson::Int64(number), Type::Float64) if number.unsigned_abs() > 1 << 53 => {
             return Err(ConnectError::data(MIXED_ARRAY));
         }
