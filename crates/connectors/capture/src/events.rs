@@ -162,7 +162,7 @@ impl Events {
         ];
         envelope.extend(["ts_ms", "ts_us", "ts_ns"].map(|name| long(name, true)));
 
-        let facts = [
+        let context_headers = [
             ("connectorLogicalName", prefix),
             ("taskId", "0"),
             ("connectorName", flavor.connector),
@@ -184,7 +184,7 @@ impl Events {
             source,
             envelope,
             headers: if config.boolean("extended.headers.enabled") {
-                facts.into()
+                context_headers.into()
             } else {
                 Vec::new()
             },
@@ -435,6 +435,7 @@ impl Events {
                 out,
             ),
             Change::Truncate => {
+                // Warn the sink that a transform may route other tables to the same topic.
                 let mark = || Header {
                     key: SHARED_TOPIC_HEADER.to_owned(),
                     data: Data::new(Schema::shared(Type::Boolean, false), true),
@@ -459,6 +460,7 @@ impl Events {
                 let key = table.key(&new);
                 let before = table.value(old);
                 let after = table.value(new);
+                // A change of the key becomes a delete of the old key and a create of the new one.
                 if values(&old_key) != values(&key) {
                     let header = |key: &str, value: &Value| {
                         Some(Header {
@@ -470,13 +472,13 @@ impl Events {
                         })
                     };
 
-                    let to = header("__debezium.newkey", &key);
-                    let from = header("__debezium.oldkey", &old_key);
+                    let new_key_header = header("__debezium.newkey", &key);
+                    let old_key_header = header("__debezium.oldkey", &old_key);
 
                     self.emit(
                         table,
                         Event {
-                            header: to,
+                            header: new_key_header,
                             ..event("d", old_key, before, Value::Null, source.clone())
                         },
                         out,
@@ -485,7 +487,7 @@ impl Events {
                     self.emit(
                         table,
                         Event {
-                            header: from,
+                            header: old_key_header,
                             ..event("c", key, Value::Null, after, source)
                         },
                         out,
@@ -508,6 +510,7 @@ impl Events {
         }
     }
 
+    /// Appends an event's record and, for a delete, its tombstone, unless the operation is skipped.
     fn emit(&mut self, table: &Table, event: Event, out: &mut Vec<Record>) {
         let Event {
             op,

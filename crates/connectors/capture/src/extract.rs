@@ -244,6 +244,7 @@ impl ExtractNewRecordState {
     }
 }
 
+/// Locates the rows and the added fields in an envelope schema, and builds the output schema.
 fn layout(
     envelope: &Schema,
     deletes: DeleteMode,
@@ -339,13 +340,12 @@ impl Transformation for ExtractNewRecordState {
             .collect();
 
         let is_delete = envelope[layout.after].is_null();
-        let Value::Struct(row) = std::mem::take(
-            &mut envelope[if is_delete {
-                layout.before
-            } else {
-                layout.after
-            }],
-        ) else {
+        let row_index = if is_delete {
+            layout.before
+        } else {
+            layout.after
+        };
+        let Value::Struct(row) = std::mem::take(&mut envelope[row_index]) else {
             // A truncate has neither row. A delete without its old row still has its key.
             let op = schema
                 .index_of("op")
@@ -409,6 +409,7 @@ impl Transformation for ExtractNewRecordState {
                     *value = field.schema.default.clone().unwrap_or_default();
                 }
 
+                // `__deleted` comes before the fields of `add.fields`, as in `layout`.
                 values.extend(
                     (deletes == DeleteMode::Rewrite)
                         .then(|| is_delete.to_string().into())

@@ -154,6 +154,7 @@ impl Transformation for ByLogicalTableRouter {
                 .insert(record.topic.clone(), self.route(&record.topic)?);
         }
 
+        // A cached `None` means that the topic is not rerouted.
         let Some(Some(route)) = self.routes.get_mut(&record.topic) else {
             return Ok(Some(record));
         };

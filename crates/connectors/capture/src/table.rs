@@ -220,6 +220,7 @@ impl TableRules {
         Ok(missing)
     }
 
+    /// Returns a column's schema in events, with any source type parameters, and its mask.
     fn mapped(
         &self,
         id: &TableId,
@@ -244,6 +245,7 @@ impl TableRules {
                     schema = schema.with_parameter("masked", "true");
                     schema.default = None;
                 }
+                // The column's values are never longer than the limit.
                 Mask::Truncate(limit)
                     if column
                         .length

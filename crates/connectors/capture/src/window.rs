@@ -110,6 +110,8 @@ impl Window {
 }
 
 impl OpenWindow {
+    /// Records a streamed change to a row. `may_skip` says that the change may have no event. An
+    /// error means that the chunk must be read again.
     fn note(
         &mut self,
         table: &Table,
@@ -128,7 +130,7 @@ impl OpenWindow {
                 .ok_or(RereadReason::OtherColumns)?,
         };
 
-        let name = |row: &[Value]| {
+        let key = |row: &[Value]| {
             row_key_string(
                 self.identity
                     .iter()
@@ -137,15 +139,15 @@ impl OpenWindow {
             )
         };
 
-        let old_name = old.map(name);
-        let new_name = new.map(name);
-        if let Some(name) = old_name.filter(|name| Some(name) != new_name.as_ref()) {
-            self.put(name, RowChange::Superseded);
+        let old_key = old.map(key);
+        let new_key = new.map(key);
+        if let Some(key) = old_key.filter(|key| Some(key) != new_key.as_ref()) {
+            self.put(key, RowChange::Superseded);
         }
 
-        if let (Some(name), Some(row)) = (new_name, new) {
+        if let (Some(key), Some(row)) = (new_key, new) {
             let lacks_values = row.iter().any(|value| placeholder.matches(value));
-            let touch = match self.touched.get_mut(&name) {
+            let change = match self.touched.get_mut(&key) {
                 _ if !lacks_values && !may_skip => RowChange::Superseded,
                 // The chunk's value may be older than a value that was already emitted.
                 Some(RowChange::Superseded) if lacks_values => RowChange::Superseded,
@@ -168,7 +170,7 @@ impl OpenWindow {
                     RowChange::Newer(values)
                 }
             };
-            self.put(name, touch);
+            self.put(key, change);
         }
 
         self.places = Some((table.envelope.clone(), places));

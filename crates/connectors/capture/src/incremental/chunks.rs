@@ -253,6 +253,7 @@ impl<R: Reader> Chunks<R> {
         }
     }
 
+    /// Starts the next query: a table lookup or a chunk read. Closes the reader if neither is due.
     fn begin(&mut self, log: &mut impl Log<Reader = R>, now: Instant) {
         if now < self.not_before {
             return;
@@ -273,7 +274,7 @@ impl<R: Reader> Chunks<R> {
             job,
             table,
             plan,
-            room,
+            room: row_limit,
             ..
         }) = &self.active
         {
@@ -285,7 +286,7 @@ impl<R: Reader> Chunks<R> {
 
             let mut reader = self.reader.take().unwrap_or_else(|| log.reader());
             let floor = log.floor();
-            let limit = self.snapshots.config().count(CHUNK_SIZE).min(*room);
+            let limit = self.snapshots.config().count(CHUNK_SIZE).min(*row_limit);
             let job = job.clone();
             let table = table.clone();
             let plan = plan.clone();
@@ -414,6 +415,7 @@ impl<R: Reader> Chunks<R> {
         Ok(())
     }
 
+    /// Emits a chunk's rows, reconciled with the changes that were streamed while it was read.
     fn send(
         &mut self,
         chunk: Chunk<R::Row>,
@@ -441,10 +443,10 @@ impl<R: Reader> Chunks<R> {
         } = log.convert(&active.table, described, &plan.columns, chunk.rows)?;
         let rows = window.reconcile(rows);
 
-        if self
+        let is_job_current = self
             .snapshots
-            .advance(&active.job.id, rows.len(), chunk.cursor)
-        {
+            .advance(&active.job.id, rows.len(), chunk.cursor);
+        if is_job_current {
             // Reuse equal schemas, because converters cache by schema pointer.
             let is_same =
                 table.envelope == plan.table.envelope && table.key_schema == plan.table.key_schema;

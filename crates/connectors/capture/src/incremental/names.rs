@@ -54,6 +54,7 @@ pub(super) struct ResolvedJobs {
     pub(super) failures: Vec<(SnapshotRequest, String)>,
 }
 
+/// Turns a command into one job per matching table, and a failure per name that cannot be used.
 pub(super) fn resolve(order: &SnapshotCommand, captured: &[CapturedTable]) -> ResolvedJobs {
     let tables: Vec<(String, &CapturedTable)> = captured
         .iter()
@@ -72,7 +73,7 @@ pub(super) fn resolve(order: &SnapshotCommand, captured: &[CapturedTable]) -> Re
     let mut resolved = ResolvedJobs::default();
 
     let mut taken = HashSet::new();
-    let mut names = Vec::new();
+    let mut matched_names = Vec::new();
 
     let mut numbers = 1..;
     let mut request = |table: &str| {
@@ -93,7 +94,7 @@ pub(super) fn resolve(order: &SnapshotCommand, captured: &[CapturedTable]) -> Re
             Vec::new()
         });
         for (name, table) in found {
-            names.push(name);
+            matched_names.push(name);
 
             // An expression may match a table and its partitions.
             let parts = table.parts.iter().filter(|part| taken.insert(*part));
@@ -132,14 +133,14 @@ pub(super) fn resolve(order: &SnapshotCommand, captured: &[CapturedTable]) -> Re
     }
 
     // Reject a condition that matches no table, or the snapshot would emit unfiltered rows.
-    if let Some((_, idle)) = conditions
+    if let Some((_, unmatched)) = conditions
         .iter()
-        .find(|(tables, _)| !names.iter().any(|name| tables.matches(name)))
+        .find(|(tables, _)| !matched_names.iter().any(|name| tables.matches(name)))
     {
         let problem = format!(
             "the signal has a condition for {}, which is none of its tables: use the qualified \
              name",
-            idle.tables
+            unmatched.tables
         );
         resolved.failures.extend(
             resolved

@@ -69,7 +69,7 @@ impl Plan {
         }
 
         // Prefer the table's own key, because `message.key.columns` need not be unique.
-        let checked = if definition.key.is_empty() {
+        let fallback = if definition.key.is_empty() {
             &order
         } else {
             &table.key_columns
@@ -77,7 +77,7 @@ impl Plan {
         let is_in_events = |columns: &&Vec<usize>| {
             !columns.is_empty() && columns.iter().all(|&column| table.needs(column))
         };
-        let identity = [&definition.identity, &table.key_columns, checked]
+        let identity = [&definition.identity, &table.key_columns, fallback]
             .into_iter()
             .find(is_in_events)
             .cloned()

@@ -191,6 +191,7 @@ async fn read_next_chunk<R: Reader>(
                 .all(|key| key.len() == plan.order.len())
     };
 
+    // Without a usable cursor, start over, and read up to the current maximum key.
     let (after, last) = match job.cursor.as_ref().filter(is_usable) {
         Some(cursor) => (Some(&cursor.after), cursor.last.clone()),
         None => {

@@ -198,13 +198,12 @@ fn parse_execute_snapshot(data: &JsonMap) -> Result<Action, String> {
         ..SnapshotCommand::default()
     };
 
-    Ok(Action::Execute(
-        order,
-        data.keys()
-            .filter(|key| !FIELDS.contains(&key.as_str()))
-            .cloned()
-            .collect(),
-    ))
+    let unknown_fields = data
+        .keys()
+        .filter(|key| !FIELDS.contains(&key.as_str()))
+        .cloned()
+        .collect();
+    Ok(Action::Execute(order, unknown_fields))
 }
 
 fn check_type(data: &JsonMap) -> Result<(), String> {

@@ -486,6 +486,7 @@ async fn simulate(seed: u64) {
 
         let is_over = world.lock().outcome.is_some();
         match random.below(300) {
+            // Kill and restart the task. With exactly-once, its uncommitted records vanish.
             0 => {
                 topic.truncate(if is_exactly_once {
                     committed
@@ -494,12 +495,14 @@ async fn simulate(seed: u64) {
                 });
                 (stream, chunks) = Stream::start(&world, &config, &stored, has_placeholders);
             }
+            // Commit the offsets.
             1..20 => {
                 (stored, committed) = (stream.offsets(), topic.len());
                 // The task may be killed before it is notified.
                 if !random.one_in(10) {
                     stream.snapshots.stored(&stored);
                 }
+                // Finish once the offset holds nothing but `pos` and the stream has caught up.
                 if is_over
                     && stored.get(&partition()).unwrap().len() == 1
                     && stream.position == world.lock().log.len()

@@ -385,7 +385,8 @@ impl Snapshots {
             Ok(Action::Pause) => state.queue.is_paused = true,
             Ok(Action::Resume) => state.queue.is_paused = false,
             Ok(Action::Stop(names)) => {
-                if !self.stop(state, id, &names) {
+                let has_stopped_any = self.stop(state, id, &names);
+                if !has_stopped_any {
                     refuse("none of its tables is being read");
                 }
             }

@@ -143,7 +143,7 @@ impl Columns {
             envelope: has_envelope.then(Vec::new),
         };
 
-        let may_lack = if config.is_set(ON_MISSING_KEY) {
+        let ignores_missing = if config.is_set(ON_MISSING_KEY) {
             config.string(ON_MISSING_KEY) == "ignore"
         } else {
             !config.boolean(LEGACY_ON_MISSING_KEY)
@@ -156,7 +156,7 @@ impl Columns {
         } in self
             .additional
             .iter()
-            .filter(|field| !may_lack || row.index_of(&field.column).is_some())
+            .filter(|field| !ignores_missing || row.index_of(&field.column).is_some())
         {
             let place = find(column, PLACEMENT)?;
             match placement {
