@@ -237,11 +237,11 @@ fn check_invoke_response(reply: &Reply) -> Result<(), SendError> {
         }
 
         // A startup failure of the function is not caused by a record.
-        let is_of_function = kind.is_empty()
+        let is_startup_failure = kind.is_empty()
             || ["Runtime.", "Sandbox.", "Extension."]
                 .iter()
                 .any(|prefix| kind.starts_with(prefix));
-        if is_of_function {
+        if is_startup_failure {
             return Err(ConnectError::failed(message).into());
         }
 

@@ -134,11 +134,14 @@ pub(crate) fn open(config: &Config, context: Context) -> ConfigResult<Box<dyn St
 
     let key = config.optional("s3.sse.kms.key.id");
     let mut encryption = config.optional("s3.ssea.name");
-    if key.is_some() && encryption.replace("aws:kms") == Some("AES256") {
-        return Err(problem(
-            "s3.sse.kms.key.id",
-            "it needs s3.ssea.name=aws:kms",
-        ));
+    if key.is_some() {
+        if encryption == Some("AES256") {
+            return Err(problem(
+                "s3.sse.kms.key.id",
+                "it needs s3.ssea.name=aws:kms",
+            ));
+        }
+        encryption = Some("aws:kms");
     }
 
     let headers = [
@@ -146,7 +149,7 @@ pub(crate) fn open(config: &Config, context: Context) -> ConfigResult<Box<dyn St
         ("x-amz-server-side-encryption", encryption),
         ("x-amz-server-side-encryption-aws-kms-key-id", key),
     ];
-    let of_retries = context.clone();
+    let retry_context = context.clone();
 
     let options = S3Options {
         bucket: name.to_owned(),
@@ -174,7 +177,7 @@ pub(crate) fn open(config: &Config, context: Context) -> ConfigResult<Box<dyn St
             call_timeout: Duration::MAX,
             retries: config.count("s3.part.retries"),
             first_pause: config.millis("s3.retry.backoff.ms"),
-            on_retry: Box::new(move |line| of_retries.warn(&line)),
+            on_retry: Box::new(move |line| retry_context.warn(&line)),
         },
         login_name: CREDENTIALS_HINT.to_owned(),
         region_name: "s3.region".to_owned(),

@@ -209,6 +209,7 @@ impl Service {
 }
 
 impl SigningScope {
+    /// Returns the request's URL and its headers, including the SigV4 signature.
     fn sign(
         &self,
         call: AwsRequest,

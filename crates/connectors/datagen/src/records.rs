@@ -53,7 +53,7 @@ impl RecordGenerator {
         };
         let value = config.string(source);
 
-        let (text, usual_key) = match source {
+        let (text, default_key_field) = match source {
             QUICKSTART => quickstarts::find(value)
                 .map(|quickstart| (quickstart.schema.to_owned(), Some(quickstart.key_field)))
                 .map_err(problem)?,
@@ -74,7 +74,7 @@ impl RecordGenerator {
             })?;
 
         let mut records = RecordGenerator::from_schema(&*schema).map_err(problem)?;
-        if let Some(field) = config.optional(KEY_FIELD).or(usual_key) {
+        if let Some(field) = config.optional(KEY_FIELD).or(default_key_field) {
             let missing = || {
                 ConfigProblem::new(
                     KEY_FIELD,

@@ -162,6 +162,8 @@ fn reread_byte_count(at: u64) -> usize {
     usize::try_from(at).map_or(TAIL_BYTES, |at| at.min(TAIL_BYTES))
 }
 
+/// Reads from position `at` into `bytes`. `tail` holds the bytes last seen before `at`, which are
+/// read again to detect a rewritten file.
 fn read_chunk(
     path: &str,
     open: Option<Arc<File>>,
@@ -169,15 +171,15 @@ fn read_chunk(
     tail: &[u8],
     mut bytes: Vec<u8>,
 ) -> io::Result<ReadResult> {
-    let named = match std::fs::metadata(path) {
+    let at_path = match std::fs::metadata(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => None,
         other => Some(other?),
     };
-    let file = match (open, &named) {
+    let file = match (open, &at_path) {
         (Some(file), _) => file,
         (None, None) => return Ok(ReadResult::Missing),
         // Opening a pipe would wait for its writer, and a pipe has no positions.
-        (None, Some(named)) if !named.is_file() => {
+        (None, Some(at_path)) if !at_path.is_file() => {
             return Err(io::Error::other("it is not a regular file"));
         }
         (None, Some(_)) => Arc::new(File::open(path)?),
@@ -186,8 +188,8 @@ fn read_chunk(
     let opened = file.metadata()?;
 
     // While the new file is empty, the writer may still be writing to the rotated one.
-    let has_successor = named.is_some_and(|named| {
-        (named.dev(), named.ino()) != (opened.dev(), opened.ino()) && named.len() > 0
+    let has_successor = at_path.is_some_and(|at_path| {
+        (at_path.dev(), at_path.ino()) != (opened.dev(), opened.ino()) && at_path.len() > 0
     });
     if opened.len() < at || (opened.len() == at && has_successor) {
         return Ok(ReadResult::Replaced);

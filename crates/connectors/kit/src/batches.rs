@@ -155,6 +155,7 @@ impl BatchTask {
         }
     }
 
+    /// Collects the next request from the records that are not done yet.
     fn next_batch(&mut self, records: &[SinkRecord]) -> Result<Batch> {
         let state = &self.state;
         let mut batch = Batch {
@@ -225,6 +226,7 @@ impl BatchTask {
                     let Some(error) = self.handle_failure(failure, items.len())? else {
                         return Ok(());
                     };
+                    // Only a batch of one record is rejected. Larger ones are split first.
                     let index = places[0];
                     unfit.insert(0, Rejection { index, error });
                 }

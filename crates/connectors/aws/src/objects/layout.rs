@@ -51,6 +51,7 @@ impl Layout {
         let by_time = |duration_ms: i64, pattern: &str| {
             let format = joda_format(pattern, config.string("locale"))
                 .map_err(|reason| problem("path.format", &reason))?;
+            // Format a sample time, to reject a bad pattern before the first record.
             path(&format, 0, &ZoneId::UTC).map_err(|reason| problem("path.format", &reason))?;
             Ok(Partitioner::Time {
                 duration_ms,
@@ -240,6 +241,7 @@ impl Layout {
             return Err(ConnectError::data("the record's folder name is too long"));
         }
 
+        // An empty `topics.dir` has left a leading slash.
         Ok(if self.topics_dir.is_empty() {
             folder.split_off(1)
         } else {

@@ -31,24 +31,29 @@ pub(super) fn project(
             .map(|item| project(item, from, to, is_older))
             .collect::<Option<_>>()
             .map(Value::Array),
-        (Value::Struct(row), Type::Struct(own), Type::Struct(fields))
-            if own.iter().all(|field| to.index_of(&field.name).is_some()) =>
+        (Value::Struct(row), Type::Struct(from_fields), Type::Struct(to_fields))
+            if from_fields
+                .iter()
+                .all(|field| to.index_of(&field.name).is_some()) =>
         {
-            let values = fields.iter().map(|field| match from.index_of(&field.name) {
-                Some(at) => project(
-                    row.get(&field.name)?,
-                    &own[at].schema,
-                    &field.schema,
-                    is_older,
-                ),
-                // The field may have been dropped instead, and then its default would be invented.
-                None if field.schema.default.is_some() && !is_older => None,
-                None => field
-                    .schema
-                    .default
-                    .clone()
-                    .or(field.schema.optional.then_some(Value::Null)),
-            });
+            let values = to_fields
+                .iter()
+                .map(|field| match from.index_of(&field.name) {
+                    Some(at) => project(
+                        row.get(&field.name)?,
+                        &from_fields[at].schema,
+                        &field.schema,
+                        is_older,
+                    ),
+                    // The field may have been dropped instead, and then its default would be
+                    // invented.
+                    None if field.schema.default.is_some() && !is_older => None,
+                    None => field
+                        .schema
+                        .default
+                        .clone()
+                        .or(field.schema.optional.then_some(Value::Null)),
+                });
             Some(Struct::new(to.clone(), values.collect::<Option<_>>()?).into())
         }
         _ => None,

@@ -122,7 +122,7 @@ impl ObjectTask {
         };
         let folder = self.layout.folder(given, time_ms)?;
 
-        let ends_before = |open: &OpenPartition| {
+        let must_rotate_first = |open: &OpenPartition| {
             let is_new_object = !open.spool.has(&folder);
             offset <= open.last_offset
                 || self.interval_ms.is_some_and(|interval_ms| {
@@ -132,7 +132,10 @@ impl ObjectTask {
                     && (self.rotates_per_period || open.spool.object_count() >= self.max_objects))
         };
 
-        let continued = self.open.get(partition).filter(|open| !ends_before(open));
+        let continued = self
+            .open
+            .get(partition)
+            .filter(|open| !must_rotate_first(open));
         let projected = continued
             .filter(|open| self.projects && !is_same_schema(&open.schema, &data.schema))
             .and_then(|open| {
@@ -181,8 +184,9 @@ impl ObjectTask {
 
         let open = self.open.get_mut(partition).expect("it was just added");
         self.memory_bytes += open.spool.append(folder, offset, bytes);
-        (open.last_offset, open.records, open.bytes) =
-            (offset, open.records + 1, open.bytes + bytes.len() as u64);
+        open.last_offset = offset;
+        open.records += 1;
+        open.bytes += bytes.len() as u64;
         if open.records >= self.flush_size || open.bytes >= MAX_OPEN_BYTES {
             self.rotate(partition).await?;
         }

@@ -105,7 +105,7 @@ struct Endpoint {
 }
 
 impl Endpoint {
-    /// Sends a request. If the token is rejected, refreshes it once.
+    /// Sends a request, or a `DELETE` if there is no body. Refreshes a rejected token once.
     async fn request(&mut self, url: &str, body: Option<&Bytes>) -> Result<Reply> {
         let Settings {
             client,
@@ -177,6 +177,7 @@ impl Endpoint {
 
 #[async_trait]
 impl BatchDestination for Endpoint {
+    /// Returns `None` for a skipped tombstone. An item without a body becomes a `DELETE`.
     fn prepare(&mut self, given: &SinkRecord) -> Result<Option<BatchItem>> {
         let settings = &self.settings;
         let record = &given.record;

@@ -110,6 +110,7 @@ impl Oauth {
             ))
         };
         let token = bearer(json[&self.property].as_str().ok_or_else(missing)?)?;
+        // Renew the token after four fifths of its lifetime.
         let due = json["expires_in"]
             .as_u64()
             .and_then(|seconds| Instant::now().checked_add(Duration::from_secs(seconds) / 5 * 4));

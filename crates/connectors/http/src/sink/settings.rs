@@ -314,14 +314,14 @@ impl Settings {
             separator = ",".to_owned();
         }
 
-        let any_name = [("ssl.endpoint.identification.algorithm", "")];
+        let no_hostname_check = [("ssl.endpoint.identification.algorithm", "")];
         let tls = client_tls(
             config,
             "https.",
             if config.boolean("https.host.verifier.enabled") {
                 &[]
             } else {
-                &any_name
+                &no_hostname_check
             },
         )?;
 
