@@ -194,18 +194,14 @@ impl Balancer {
         let mut scope = balancer.scope(now, cluster);
 
         // Traffic comes from a short sample, so it keeps the higher skew threshold.
+        let threshold = if resumes {
+            Threshold::Active
+        } else {
+            Threshold::Low
+        };
         scope
             .gates
-            .extend([LoadMetric::Bytes, LoadMetric::Replicas].map(|measure| {
-                (
-                    measure,
-                    if resumes {
-                        Threshold::Active
-                    } else {
-                        Threshold::Low
-                    },
-                )
-            }));
+            .extend([LoadMetric::Bytes, LoadMetric::Replicas].map(|measure| (measure, threshold)));
 
         let mut plan = planner::plan(cluster, &scope);
         balancer.queue.clone_from(&plan.moves);
@@ -389,6 +385,8 @@ impl Balancer {
         round
     }
 
+    /// Records since when each broker has been absent, and reports a newly stopped broker that a
+    /// running move copies to. All timers restart while too many brokers are down.
     fn track_absent_brokers(
         &mut self,
         now: Duration,
@@ -609,7 +607,7 @@ impl Balancer {
         round
             .events
             .extend(stalled.into_iter().map(|name| Event::Stalled {
-                needs: self.needs(cluster, &name),
+                needs: self.required_rate(cluster, &name),
                 name,
             }));
     }
@@ -641,6 +639,8 @@ impl Balancer {
             .then_some(Cause::Healing)
     }
 
+    /// Reports a move as given up. The partition backs off, unless the cause is a broker going down
+    /// or returning, or a repair.
     fn abandon_move(&mut self, now: Duration, one: Move, cause: Cause, round: &mut RoundOutput) {
         if matches!(cause, Cause::Down(_) | Cause::Returned(_) | Cause::Healing) {
             self.cooldown_until.remove(&one.name);
@@ -661,9 +661,10 @@ impl Balancer {
     }
 
     /// Returns the total produce rate of all moves that share a throttle with partition `name`.
-    fn needs(&self, cluster: &Cluster, name: &PartitionName) -> u64 {
+    fn required_rate(&self, cluster: &Cluster, name: &PartitionName) -> u64 {
+        // A throttle side is a broker id and whether that broker sends the copy.
         let mut rates = BTreeMap::<(i32, bool), u64>::new();
-        let mut own = Vec::new();
+        let mut own_sides = Vec::new();
         for running in self
             .running
             .values()
@@ -687,12 +688,13 @@ impl Balancer {
                 {
                     let rate = rates.entry(side).or_default();
                     *rate = rate.saturating_add(partition.rate);
-                    own.extend((running.one.name == *name).then_some(side));
+                    own_sides.extend((running.one.name == *name).then_some(side));
                 }
             }
         }
 
-        own.iter()
+        own_sides
+            .iter()
             .filter_map(|side| rates.get(side))
             .copied()
             .max()

@@ -68,6 +68,8 @@ pub(crate) struct BalancedRange {
 }
 
 impl BalancedRange {
+    /// Returns the range within 5% of the mean load. For byte metrics it is at least `TINY_BYTES`
+    /// wide.
     pub(crate) fn from_loads(
         measure: LoadMetric,
         loads: impl Iterator<Item = i64>,
@@ -133,15 +135,15 @@ pub(crate) fn find_best_swap<T: Copy>(
     busy: &[(i64, T)],
     quiet: &[(i64, T)],
     gap: i64,
-    may: impl Fn(T, T) -> bool,
+    may_swap: impl Fn(T, T) -> bool,
 ) -> Option<(i64, T, T)> {
     let mut best: Option<(i64, T, T)> = None;
     for &(high, one) in busy {
         for &(low, other) in quiet {
             let gain = high - low;
-            let is_better =
-                best.is_none_or(|(most, ..)| (gap - 2 * gain).abs() < (gap - 2 * most).abs());
-            if gain > high / 4 && gain <= max_transfer(gap) && is_better && may(one, other) {
+            let is_better = best
+                .is_none_or(|(best_gain, ..)| (gap - 2 * gain).abs() < (gap - 2 * best_gain).abs());
+            if gain > high / 4 && gain <= max_transfer(gap) && is_better && may_swap(one, other) {
                 best = Some((gain, one, other));
             }
         }

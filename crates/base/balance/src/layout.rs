@@ -40,14 +40,14 @@ pub struct PlanScope {
 impl PlanScope {
     /// Returns the scope for a plan that only detects significant skew.
     pub fn skew_detection_only() -> PlanScope {
-        let far = [
+        let high_threshold_metrics = [
             LoadMetric::LeaderTraffic,
             LoadMetric::Bytes,
             LoadMetric::Traffic,
             LoadMetric::Replicas,
             LoadMetric::Directories,
         ];
-        let gates = far
+        let gates = high_threshold_metrics
             .map(|measure| (measure, Threshold::High))
             .into_iter()
             .chain([(LoadMetric::Leaders, Threshold::Active)]);
@@ -555,13 +555,13 @@ impl<'a> Layout<'a> {
     /// Returns a volume of the broker that stays within `percent` usage with the replica: its
     /// current volume, or else the emptiest.
     pub(crate) fn volume_for(&self, at: usize, node: usize, percent: i64) -> Option<usize> {
-        let takes = |volume: &usize| {
+        let has_room = |volume: &usize| {
             self.spaces[*volume].is_open
                 && self.spaces[*volume].room(percent) >= self.parts[at].size
         };
         match self.nodes[node].volumes.as_slice() {
-            [only] => Some(*only).filter(takes),
-            all => all.iter().copied().filter(takes).min_by_key(|volume| {
+            [only] => Some(*only).filter(has_room),
+            all => all.iter().copied().filter(has_room).min_by_key(|volume| {
                 (
                     !self.volumes_before(at).contains(volume),
                     self.spaces[*volume].fullness(),

@@ -165,11 +165,10 @@ impl LeaderCounts {
                     return;
                 };
 
-                if (
-                    tally.of_topic[from] - tally.of_topic[to],
-                    tally.totals[from] - tally.totals[to],
-                ) >= (1, 2)
-                {
+                let topic_gap = tally.of_topic[from] - tally.of_topic[to];
+                let total_gap = tally.totals[from] - tally.totals[to];
+                // A topic gap of 1 only changes sides, so then the totals must improve.
+                if (topic_gap, total_gap) >= (1, 2) {
                     tally.of_topic[from] -= 1;
                     tally.of_topic[to] += 1;
                     tally.transfer_leadership(layout, at, to, LoadMetric::Leaders);

@@ -200,6 +200,7 @@ fn find_destination_replica<'a>(
     one: &Move,
     copy: &Destination,
 ) -> Option<(&'a Directory, &'a StoredReplica)> {
+    // In a move within one broker, only the target directory holds the copy.
     let is_meant = |directory: &&Directory| {
         !one.from.contains(&copy.broker) || copy.directory.as_ref() == Some(&directory.path)
     };
@@ -240,10 +241,10 @@ pub(crate) fn source_dirs(
     at: usize,
     one: &Move,
 ) -> Vec<(PartitionName, i32, String)> {
-    let shifts = one.copies.iter().filter(|copy| {
+    let directory_moves = one.copies.iter().filter(|copy| {
         find_destination_replica(cluster, at, one, copy).is_some_and(|(_, stored)| stored.is_future)
     });
-    let way_back = |copy: &Destination| {
+    let to_source_dir = |copy: &Destination| {
         let has_replica = |directory: &&Directory| {
             directory
                 .replicas
@@ -257,7 +258,7 @@ pub(crate) fn source_dirs(
             .filter(|directory| !directory.is_cordoned)?;
         Some((one.name.clone(), copy.broker, directory.path.clone()))
     };
-    shifts.filter_map(way_back).collect()
+    directory_moves.filter_map(to_source_dir).collect()
 }
 
 /// Returns the reason to cancel a running move, if it has failed or is no longer needed.
@@ -315,6 +316,7 @@ pub(crate) enum MoveStage {
     Missing(Cause),
 }
 
+/// Returns how far a started move has progressed, judging by the state of partition `at`.
 pub(crate) fn stage(cluster: &Cluster, at: usize, one: &Move) -> MoveStage {
     let partition = &cluster.partitions[at];
     match &partition.target {
@@ -334,6 +336,7 @@ pub(crate) fn stage(cluster: &Cluster, at: usize, one: &Move) -> MoveStage {
             None if !cluster.is_running(copy.broker) => {
                 return MoveStage::Missing(Cause::Down(copy.broker));
             }
+            // The broker is running, but its log directories are unknown.
             None if cluster.directories(copy.broker).is_empty() => return MoveStage::Copying,
             None => return MoveStage::Missing(Cause::Changed),
         }

@@ -154,19 +154,19 @@ fn find_skew(
 
 /// Balances a metric if that has already started, or if a dry run shows enough gain.
 fn rebalance(layout: &mut Layout<'_>, measure: LoadMetric, threshold_for: &mut Threshold) {
-    let step = |layout: &mut Layout<'_>| match measure {
+    let balance = |layout: &mut Layout<'_>| match measure {
         LoadMetric::LeaderTraffic => leaders::balance_traffic(layout),
         _ => replica_balance::balance_replicas(layout, measure),
     };
     match *threshold_for {
         Threshold::Off => {}
-        Threshold::Active => step(layout),
+        Threshold::Active => balance(layout),
         Threshold::High | Threshold::Low => {
             let Some((before, mean)) = find_skew(layout, measure, *threshold_for) else {
                 return;
             };
             let mut trial = layout.clone();
-            step(&mut trial);
+            balance(&mut trial);
             let after = loads(&trial, measure, true);
             if layout.peers().any(|node| {
                 threshold_for.is_worth_balancing(measure, mean, before[node], after[node])
@@ -197,16 +197,16 @@ pub(crate) fn place_replicas(
     layout: &mut Layout<'_>,
     scope: &PlanScope,
 ) -> repair::UnfixedProblems {
-    let mut left = repair::UnfixedProblems::new();
+    let mut unfixed = repair::UnfixedProblems::new();
     let mut gates = REPLICA_MEASURES.map(|measure| scope.threshold_for(measure));
     repeat_until_stable(layout, |layout| {
-        left = repair::replace_lost_replicas(layout, scope);
-        left.append(&mut repair::free_disk_space(layout, scope));
+        unfixed = repair::replace_lost_replicas(layout, scope);
+        unfixed.append(&mut repair::free_disk_space(layout, scope));
         if layout.pause.is_some() {
             return;
         }
 
-        left.append(&mut repair::spread_over_racks(layout));
+        unfixed.append(&mut repair::spread_over_racks(layout));
         let [bytes, traffic, replicas] = &mut gates;
         rebalance(layout, LoadMetric::Bytes, bytes);
         rebalance(layout, LoadMetric::Traffic, traffic);
@@ -222,7 +222,7 @@ pub(crate) fn place_replicas(
         }
     });
 
-    left
+    unfixed
 }
 
 /// Runs the steps that reorder replicas.
@@ -416,9 +416,10 @@ fn to_move(layout: &Layout<'_>, at: usize, elects: bool) -> Option<Move> {
     })
 }
 
-fn collect_problems(layout: &Layout<'_>, left: repair::UnfixedProblems) -> Vec<PlanProblem> {
+/// Groups the problems by kind and cause, each with its number of partitions and the first of them.
+fn collect_problems(layout: &Layout<'_>, unfixed: repair::UnfixedProblems) -> Vec<PlanProblem> {
     let mut all: BTreeMap<(ProblemKind, Cause), Option<(usize, usize)>> = BTreeMap::new();
-    for (reason, cause, at) in left {
+    for (reason, cause, at) in unfixed {
         let partitions = all
             .entry((ProblemKind::Unfixed(reason), cause))
             .or_default();

@@ -139,12 +139,12 @@ fn find_replacement_volume(
     }
 }
 
-/// Returns the best volume on another broker, in a rack that has at most `most` other replicas.
+/// Returns the best volume on another broker, in a rack with at most `max_in_rack` other replicas.
 fn other_broker_volume(
     layout: &Layout<'_>,
     at: usize,
     from: usize,
-    most: usize,
+    max_in_rack: usize,
 ) -> Result<usize, Cause> {
     layout.move_blocker(at).map_or(Ok(()), Err)?;
     let offline = &layout.cluster.partitions[at].offline;
@@ -152,6 +152,7 @@ fn other_broker_volume(
     let mut cause = Cause::NoBroker;
     for node in layout.peers() {
         let load = load(layout, at, node);
+        // Candidates rank by rack count, then load. Skip a broker that loses even in an empty rack.
         if best.is_some_and(|best| best < (0, load, 0))
             || layout.holds(at, node)
             || offline.contains(&layout.nodes[node].id)
@@ -161,7 +162,7 @@ fn other_broker_volume(
 
         let rack_count = layout.rack_count(at, from, layout.nodes[node].rack);
         match layout.volume_for(at, node, layout.disk_limit.target_percent()) {
-            Some(_) if rack_count > most => cause = Cause::Racks,
+            Some(_) if rack_count > max_in_rack => cause = Cause::Racks,
             Some(volume) => {
                 best = Some(best.map_or((rack_count, load, volume), |best| {
                     (rack_count, load, volume).min(best)

@@ -105,12 +105,13 @@ fn find_move_blocker(layout: &Layout<'_>, at: usize) -> Option<Cause> {
     layout.move_blocker(at).or(layout.parts[at].exemption)
 }
 
+/// Returns the movable replicas on each broker, among the partitions that `is_wanted` accepts.
 fn candidates_by_broker(
     layout: &Layout<'_>,
     measure: LoadMetric,
     is_wanted: impl Fn(usize) -> bool,
 ) -> Vec<Vec<Candidate>> {
-    let mut shelves = vec![Vec::new(); layout.nodes.len()];
+    let mut by_broker = vec![Vec::new(); layout.nodes.len()];
     for at in (0..layout.parts.len())
         .filter(|at| is_wanted(*at) && find_move_blocker(layout, *at).is_none())
     {
@@ -121,9 +122,9 @@ fn candidates_by_broker(
         };
         layout
             .replica_brokers(at)
-            .for_each(|node| shelves[node].push(item));
+            .for_each(|node| by_broker[node].push(item));
     }
-    shelves
+    by_broker
 }
 
 /// Moves replicas between peers to even out `measure`, in passes with ever looser rules.
@@ -233,6 +234,8 @@ impl BalancePass {
         }
     }
 
+    /// Returns whether a move preserves the metrics that are balanced before the current one:
+    /// bytes, then traffic.
     fn keeps_earlier_goals(
         &self,
         layout: &Layout<'_>,

@@ -40,8 +40,11 @@ impl ProduceRateMeter {
 
         let elapsed = now.saturating_sub(seen.at).as_secs_f64();
         if elapsed > 0.0 {
-            let record = size as f64 / offsets.end.saturating_sub(offsets.start).max(1) as f64;
-            let latest = offsets.end.saturating_sub(seen.end) as f64 * record / elapsed;
+            let mean_record_bytes =
+                size as f64 / offsets.end.saturating_sub(offsets.start).max(1) as f64;
+            let latest_rate =
+                offsets.end.saturating_sub(seen.end) as f64 * mean_record_bytes / elapsed;
+            // A moving average over `RATE_WINDOW`, or over the time observed if shorter.
             let weight = (elapsed
                 / now
                     .saturating_sub(seen.first_at)
@@ -50,7 +53,7 @@ impl ProduceRateMeter {
             .min(1.0);
             *seen = RateSample {
                 first_at: seen.first_at,
-                rate: seen.rate + weight * (latest - seen.rate),
+                rate: seen.rate + weight * (latest_rate - seen.rate),
                 ..fresh
             };
         }
