@@ -57,12 +57,12 @@ impl<'a> Value<'a> {
     /// Reads a sequence of tagged fields. Tags must be increasing, which rules out duplicates.
     pub(crate) fn fields(self) -> Option<Fields<'a>> {
         let mut fields = Fields([None; 13]);
-        let mut next = CONTEXT;
+        let mut min_tag = CONTEXT;
         for item in self.items()? {
-            if !(next..CONTEXT + 31).contains(&item.tag) {
+            if !(min_tag..CONTEXT + 31).contains(&item.tag) {
                 return None;
             }
-            next = item.tag + 1;
+            min_tag = item.tag + 1;
             if let Some(field) = fields.0.get_mut(usize::from(item.tag - CONTEXT)) {
                 *field = Some(
                     Value::read(item.content)

@@ -7,6 +7,7 @@ use std::path::Path;
 /// Large enough for a cache with a thousand of Active Directory's largest tickets.
 pub(crate) const MAX_FILE_BYTES: usize = 64 << 20;
 
+/// Reads a whole file, failing if it is larger than `max_bytes`.
 pub(crate) fn read_file(path: &Path, max_bytes: usize) -> io::Result<Vec<u8>> {
     // Reject FIFOs: opening one can block, and it cannot be reread.
     if std::os::unix::fs::FileTypeExt::is_fifo(&path.metadata()?.file_type()) {

@@ -190,6 +190,7 @@ fn parse_entry(mut record: Cursor<'_>) -> Option<RawEntry<'_>> {
     let short_version = record.u8()?;
     let enctype = i64::from(record.u16()? as i16);
     let key = record.read_u16_prefixed()?;
+    // A 32-bit key version may follow, and replaces the 8-bit one unless it is zero.
     let version = record
         .u32()
         .filter(|version| *version != 0)

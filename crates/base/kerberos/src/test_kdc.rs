@@ -249,6 +249,7 @@ impl Realm {
         self.reply(request).unwrap_or_else(|code| self.error(code))
     }
 
+    /// Encodes a KRB-ERROR with `code`, and a hint of the encryption type and salt.
     pub(crate) fn error(&self, code: i64) -> Vec<u8> {
         let hint = asn1::fields(&[
             (0, asn1::int(ENCTYPE as i64)),
@@ -426,6 +427,7 @@ pub(crate) fn encode_cache_ticket(ticket: &Credential) -> Vec<u8> {
     ]
     .concat();
 
+    // The zeros: not user-to-user, no addresses, no authorization data, and no second ticket.
     [
         &head[..],
         &[0],

@@ -25,6 +25,7 @@ pub(crate) fn parse_file(bytes: &[u8]) -> Option<Contents> {
         .u16()
         .filter(|version| matches!(version, 0x0503 | 0x0504))?;
     if version == 0x0504 {
+        // Skip the header fields.
         file.read_u16_prefixed()?;
     }
     let owner = read_principal(&mut file)?;
@@ -46,6 +47,7 @@ pub(crate) fn read_principal(bytes: &mut Cursor<'_>) -> Option<Principal> {
     })
 }
 
+/// Reads one credential. `repeats_enctype` is for version 3, which stores the key type twice.
 pub(crate) fn read_ticket(bytes: &mut Cursor<'_>, repeats_enctype: bool) -> Option<CachedTicket> {
     let client = read_principal(bytes)?;
     let service = read_principal(bytes)?;

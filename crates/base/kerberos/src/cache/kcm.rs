@@ -28,6 +28,7 @@ pub(super) fn read(socket: &str, name: &str) -> io::Result<Contents> {
     } else {
         name.into()
     };
+    // Requests take the name with exactly one terminating NUL.
     let name = [
         name.split(|byte| *byte == 0).next().unwrap_or_default(),
         &[0],
@@ -61,14 +62,14 @@ fn call(daemon: &mut UnixStream, operation: u8, arguments: &[u8]) -> io::Result<
         &[&[2, 0, 0, operation], arguments].concat(),
     ))?;
 
-    let mut number = || {
+    let mut read_u32 = || {
         let mut bytes = [0; 4];
         daemon
             .read_exact(&mut bytes)
             .map(|()| u32::from_be_bytes(bytes))
     };
-    let len = number()?;
-    let status = number()?;
+    let len = read_u32()?;
+    let status = read_u32()?;
     if status != 0 || len > MAX_REPLY_BYTES {
         return Err(io::Error::other(format!(
             "the KCM daemon failed with status {} and {len} bytes",
@@ -78,5 +79,6 @@ fn call(daemon: &mut UnixStream, operation: u8, arguments: &[u8]) -> io::Result<
 
     let mut reply = vec![0; len as usize];
     daemon.read_exact(&mut reply)?;
+    // The reply starts with the status of the operation itself, where zero is success.
     Ok(reply.strip_prefix(&[0; 4]).map(<[u8]>::to_vec))
 }

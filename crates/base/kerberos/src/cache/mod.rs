@@ -108,11 +108,11 @@ fn read_cache_file(path: &Path) -> io::Result<Contents> {
 
 /// Reads the cache of principal `wanted` from a `DIR:` collection, or else the primary cache.
 fn read_cache_directory(folder: &Path, wanted: Option<&Principal>) -> io::Result<Contents> {
-    let named = read_file(&folder.join("primary"), 1 << 20)
+    let primary_name = read_file(&folder.join("primary"), 1 << 20)
         .map(|name| String::from_utf8_lossy(&name).trim_end().to_owned());
     let primary = read_cache_file(
         &folder.join(
-            named
+            primary_name
                 .ok()
                 .filter(|name| name.starts_with("tkt") && !name.contains('/'))
                 .as_deref()

@@ -113,6 +113,8 @@ impl Config {
         Ok(config)
     }
 
+    /// Parses the `libdefaults` setting `name`, if it is set. `expected` describes a valid value
+    /// for the error message.
     fn setting(
         &self,
         name: &str,

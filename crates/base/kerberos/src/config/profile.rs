@@ -173,6 +173,7 @@ fn is_included(name: &str) -> bool {
                 .all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte)))
 }
 
+/// Returns a value without its quotes and escapes or, if it is not quoted, without its comment.
 fn unquoted(value: &str) -> String {
     let Some(quoted) = value.strip_prefix('"') else {
         // Strip trailing comments. MIT and Java keep them in the value, which is never intended.

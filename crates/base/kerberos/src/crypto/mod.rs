@@ -191,6 +191,8 @@ impl Key {
         )
     }
 
+    /// Derives `len` key bytes for `constant`: with the HMAC counter KDF of RFC 8009, or for the
+    /// SHA-1 types with DK of RFC 3961.
     fn derive(&self, constant: &[u8], len: usize) -> Vec<u8> {
         if !self.enctype.is_sha1() {
             return self.hmac(

@@ -52,6 +52,7 @@ impl Context {
         [&header, message, &checksum].concat()
     }
 
+    /// Verifies the peer's next wrap token and returns its message.
     pub fn unwrap(&mut self, token: &[u8]) -> Result<Vec<u8>, Error> {
         let refused =
             |cause: &str| Error::new(format!("the peer's GSS-API token {cause}; connect again"));
@@ -81,7 +82,9 @@ impl Context {
         Ok(message)
     }
 
+    /// Returns the message of a sealed or signed wrap token, or `None` if it fails verification.
     fn open(&self, mut header: [u8; HEADER_LEN], body: &[u8], usage: Usage) -> Option<Vec<u8>> {
+        // The EC (extra count) and RRC (right rotation count) fields of the header.
         let [extra, rotation] =
             [4, 6].map(|at| usize::from(u16::from_be_bytes([header[at], header[at + 1]])));
         let mut body = body.to_vec();
@@ -95,6 +98,7 @@ impl Context {
             let message = &padded[..padded.len().checked_sub(extra)?];
             return bool::from(copy[..].ct_eq(&header)).then(|| message.to_vec());
         }
+        // In a signed token, `extra` is the checksum length, and is zero in the signed header.
         header[4..6].fill(0);
         let (message, checksum) = body.split_at(body.len().checked_sub(extra)?);
         self.key

@@ -85,6 +85,7 @@ impl Initiator {
             reply.and_then(|reply| KrbError::read(token::unframe(token::ERROR, reply)?))
         {
             return Err(match error.code {
+                // KRB_AP_ERR_SKEW
                 37 => clock_skew(&service.to_string(), error.server_time - time.secs),
                 code => Error::new(format!(
                     "{service} refuses the ticket with Kerberos error {code}; see its log"

@@ -110,17 +110,19 @@ impl ReplayCache {
         Ok(())
     }
 
+    /// Evicts the authenticators that are older than the allowed clock skew. `now` is in seconds.
     fn sweep(&mut self, now: i64) {
-        let limit = (now - self.skew_secs) * 1_000_000;
+        let cutoff_micros = (now - self.skew_secs) * 1_000_000;
         self.swept_at = now;
         self.clients.retain(|_, seen| {
             while let Some(&(oldest, _)) = seen
                 .authenticators
                 .first()
-                .filter(|(micros, _)| *micros < limit)
+                .filter(|(micros, _)| *micros < cutoff_micros)
             {
                 seen.authenticators.pop_first();
-                (self.floor, self.len) = (self.floor.max(oldest), self.len - 1);
+                self.floor = self.floor.max(oldest);
+                self.len -= 1;
             }
             !seen.authenticators.is_empty()
         });

@@ -57,6 +57,7 @@ pub(super) async fn lookup_srv(
         };
 
         let answer = tokio::time::timeout(TIMEOUT, ask).await.ok().flatten();
+        // The first two bytes are the query id, which the answer must repeat.
         if let Some(found) = answer
             .filter(|answer| answer.starts_with(&query[..2]))
             .and_then(|answer| parse(&answer))
@@ -136,16 +137,16 @@ pub(crate) fn parse(message: &[u8]) -> Option<Vec<(String, u16)>> {
 
 /// Reads a DNS name, following compression pointers into `message`, which may form a loop.
 fn read_name<'a>(start: &mut Cursor<'a>, message: &'a [u8]) -> Option<String> {
-    let mut elsewhere = None;
+    let mut pointer_target = None;
     let mut labels = Vec::new();
     for _ in 0..128 {
-        let rest = elsewhere.as_mut().unwrap_or(&mut *start);
+        let rest = pointer_target.as_mut().unwrap_or(&mut *start);
         match rest.u8()? {
             0 => return Some(labels.join(".")),
             len @ 1..64 => labels.push(str::from_utf8(rest.take(len.into())?).ok()?),
             high => {
                 let offset = u16::from_be_bytes([high.checked_sub(0xc0)?, rest.u8()?]);
-                elsewhere = Some(Cursor(message.get(offset.into()..)?));
+                pointer_target = Some(Cursor(message.get(offset.into()..)?));
             }
         }
     }

@@ -190,16 +190,16 @@ impl KdcClient {
         service: &str,
         host: &str,
     ) -> Result<Credential, Error> {
-        let mapped = self.config.realm_of_host(host);
-        let first = mapped.unwrap_or(&granting.client.realm);
+        let mapped_realm = self.config.realm_of_host(host);
+        let first_realm = mapped_realm.unwrap_or(&granting.client.realm);
         let result = self
-            .follow_referrals(granting, Principal::service(service, host, first))
+            .follow_referrals(granting, Principal::service(service, host, first_realm))
             .await;
         match (
             result,
             self.config
                 .default_realm()
-                .filter(|realm| mapped.is_none() && *realm != first),
+                .filter(|realm| mapped_realm.is_none() && *realm != first_realm),
         ) {
             (Err(error), Some(realm)) if error.kind == Kind::UnknownService => self
                 .follow_referrals(granting, Principal::service(service, host, realm))
@@ -209,6 +209,8 @@ impl KdcClient {
         }
     }
 
+    /// Gets a ticket for `service`, following referrals to other realms. `home` is the TGT of the
+    /// client's own realm.
     async fn follow_referrals(
         &self,
         home: &Credential,
@@ -268,6 +270,7 @@ impl KdcClient {
                 .service
                 .granted_realm()
                 .ok_or_else(|| reply_mismatch_error(&granting.service, "service"))?;
+            // Skip the realms up to the one that the current TGT is for.
             ahead = &ahead[ahead
                 .iter()
                 .rposition(|realm| realm.eq_ignore_ascii_case(here))
@@ -329,6 +332,8 @@ impl KdcClient {
         credential_from_reply(reply, &plain, &request, client)
     }
 
+    /// Returns the AP-REQ that authenticates a TGS request: the TGT, and an authenticator with a
+    /// checksum of the request body.
     fn proof(&self, granting: &Credential, request: &KdcRequest<'_>) -> Result<Vec<u8>, Error> {
         let key = &granting.key;
         let authenticator = Authenticator {
@@ -349,6 +354,7 @@ impl KdcClient {
         ))
     }
 
+    /// Parses the answer to a request of message type `request`. A KRB-ERROR becomes an error.
     fn reply(
         &self,
         answer: &[u8],

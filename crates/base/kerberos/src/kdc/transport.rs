@@ -69,18 +69,18 @@ impl Transport {
 
     /// Returns a KDC's reply or its error message.
     pub(crate) async fn send(&self, realm: &str, request: &[u8]) -> Result<Vec<u8>, Error> {
-        let is_short = request.len() <= self.config.udp_preference_limit;
+        let prefers_udp = request.len() <= self.config.udp_preference_limit;
         let last = self.last.lock().get(realm).cloned();
-        let proven = match last {
+        let last_successful = match last {
             Some(LastResult::Failed(at, error)) if at.elapsed() < FAILURE_TTL => return Err(error),
-            Some(LastResult::AnsweredBy(KdcAttempt::Ask(address, _))) if !is_short => {
+            Some(LastResult::AnsweredBy(KdcAttempt::Ask(address, _))) if !prefers_udp => {
                 Some(KdcAttempt::Ask(address, Protocol::Tcp))
             }
             Some(LastResult::AnsweredBy(step)) => Some(step),
             _ => None,
         };
 
-        let protocols = if is_short {
+        let protocols = if prefers_udp {
             [Protocol::Udp, Protocol::Tcp]
         } else {
             [Protocol::Tcp, Protocol::Udp]
@@ -90,7 +90,7 @@ impl Transport {
             Ok(steps) => {
                 self.race(
                     realm,
-                    proven.into_iter().chain(steps).collect(),
+                    last_successful.into_iter().chain(steps).collect(),
                     request.into(),
                 )
                 .await
@@ -276,6 +276,8 @@ fn parse_kdc_entry(entry: &str, protocol: Protocol) -> Option<KdcAttempt> {
     ))
 }
 
+/// Resolves a KDC host, or sends `request` to one address. Over UDP, the request is resent after
+/// each `max_wait`.
 async fn run_attempt(
     step: &KdcAttempt,
     request: &[u8],
@@ -302,6 +304,7 @@ async fn run_attempt(
         }
     };
 
+    // A reply's message type is one more than its request's.
     let is_reply = || {
         Value::read(&answer)
             .and_then(|reply| {

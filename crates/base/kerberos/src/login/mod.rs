@@ -245,6 +245,8 @@ impl Login {
         })
     }
 
+    /// Stores a ticket with its refresh time, and returns it. Starts background renewal if the
+    /// ticket is renewable and a ticket cache is among the sources.
     fn cache_ticket(&self, purpose: &TicketKind, ticket: Credential) -> Credential {
         let RefreshPolicy {
             window_factor,
@@ -254,9 +256,9 @@ impl Login {
         let chance = random::<1>().map_or(0.0, |[byte]| f64::from(byte) / 255.0);
 
         // Reserve the last 5% of the lifetime for the request and for clock skew.
-        let part = (window_factor + jitter * chance).clamp(0.0, 0.95);
+        let lifetime_fraction = (window_factor + jitter * chance).clamp(0.0, 0.95);
         let due_ms = ticket.times.start * 1000
-            + ((ticket.times.end - ticket.times.start) as f64 * 1000.0 * part) as i64;
+            + ((ticket.times.end - ticket.times.start) as f64 * 1000.0 * lifetime_fraction) as i64;
         let held = CachedTicket {
             ticket: ticket.clone(),
             due_ms: due_ms.max(self.next_attempt_ms(&ticket)),
@@ -270,14 +272,15 @@ impl Login {
         });
         state.tickets.insert(purpose.clone(), held);
 
-        let renews = self
+        let has_cache_source = self
             .0
             .sources
             .iter()
             .any(|source| matches!(source, Source::Cache { .. }));
+        // Reap a finished renewal task, so that `is_empty` means that none is running.
         while state.renewer.try_join_next().is_some() {}
 
-        if renews && ticket.is_renewable() && state.renewer.is_empty() {
+        if has_cache_source && ticket.is_renewable() && state.renewer.is_empty() {
             state
                 .renewer
                 .spawn(run_renewal_loop(Arc::downgrade(&self.0)));
@@ -286,6 +289,8 @@ impl Login {
         ticket
     }
 
+    /// Gets a service ticket. Logs in again if the KDC rejects the TGT as stale, and tries the
+    /// canonical host name if the service is unknown and krb5.conf allows that.
     async fn fetch(&self, service: &str, host: &str) -> Result<Credential, Error> {
         let mut granting = self.replace(&TicketKind::Granting, None).await?;
         let mut result = self.0.kdcs.service_ticket(&granting, service, host).await;
