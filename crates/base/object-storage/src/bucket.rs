@@ -190,6 +190,7 @@ impl Bucket {
         Ok(())
     }
 
+    /// Checks with a read whether `condition` currently holds for `key`.
     async fn holds(&self, key: &str, condition: &Condition) -> Result<bool> {
         let holds = match condition {
             Condition::Absent => self.head(key).await.map(|_| false),
@@ -263,6 +264,7 @@ impl Bucket {
         Ok(*self.conditions.get_or_try_init(|| self.verdict()).await? != ConditionSupport::Missing)
     }
 
+    /// Probes whether the store honours conditional writes, retrying an inconclusive probe.
     async fn verdict(&self) -> Result<ConditionSupport> {
         for _ in 0..PROBE_ATTEMPTS {
             let key = format!("{PROBE_KEY_PREFIX}{}", crate::unique_suffix());
@@ -319,19 +321,23 @@ impl Bucket {
         Ok(())
     }
 
+    /// Tests conditional writes on the new object `key`: those whose condition holds must succeed,
+    /// and outdated ones must fail.
     async fn probe(&self, key: &str) -> Result<ConditionSupport> {
         self.put_if(key, "1".into(), Condition::Absent).await?;
         // Callers get their versions from reads, whose ETag a proxy may change or drop.
-        let first = Condition::Unchanged(self.get_versioned(key, MAX_VERSIONED_BYTES).await?.1);
-        let (support, first) = match self.put_if(key, "2".into(), first.clone()).await {
-            Err(error) if error.may_reject_condition() => {
-                let unquoted = first.with_unquoted_etag();
-                self.put_if(key, "2".into(), unquoted.clone()).await?;
-                (ConditionSupport::UnquotedEtags, unquoted)
-            }
-            written => written.map(|_| (ConditionSupport::Standard, first))?,
-        };
-        for outdated in [Condition::Absent, first] {
+        let first_version =
+            Condition::Unchanged(self.get_versioned(key, MAX_VERSIONED_BYTES).await?.1);
+        let (support, first_version) =
+            match self.put_if(key, "2".into(), first_version.clone()).await {
+                Err(error) if error.may_reject_condition() => {
+                    let unquoted = first_version.with_unquoted_etag();
+                    self.put_if(key, "2".into(), unquoted.clone()).await?;
+                    (ConditionSupport::UnquotedEtags, unquoted)
+                }
+                written => written.map(|_| (ConditionSupport::Standard, first_version))?,
+            };
+        for outdated in [Condition::Absent, first_version] {
             match self.put_if(key, "3".into(), outdated).await {
                 Err(error) if error.may_reject_condition() => {}
                 other => return other.map(|_| ConditionSupport::Missing),

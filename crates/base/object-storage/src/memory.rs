@@ -139,6 +139,7 @@ impl Memory {
         self.0.lock().requests[operation as usize]
     }
 
+    /// Counts a request and runs `work` for it, applying any injected fault.
     async fn serve<T>(
         &self,
         operation: Operation,

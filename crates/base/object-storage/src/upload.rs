@@ -40,6 +40,8 @@ impl Upload {
         }
     }
 
+    /// Writes `data`, or finishes the upload for `None`. After a failure or a cancellation, all
+    /// later calls fail.
     async fn step(&mut self, data: Option<Bytes>) -> Result<()> {
         let writer = std::mem::replace(
             &mut self.writer,

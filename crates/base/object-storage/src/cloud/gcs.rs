@@ -163,9 +163,10 @@ fn source(settings: &mut Settings, is_emulator: bool) -> Result<Option<Source>> 
     )))
 }
 
+/// Parses a credentials file, and checks that it has the fields that its type requires.
 fn parse(text: &str) -> Result<Value, String> {
     let json = tokens::json(text);
-    let fields: &[&str] = match json["type"].as_str() {
+    let required_fields: &[&str] = match json["type"].as_str() {
         Some("service_account") => &["client_email", "private_key"],
         Some("authorized_user") => &["client_id", "client_secret", "refresh_token"],
         Some(other) => {
@@ -177,7 +178,10 @@ fn parse(text: &str) -> Result<Value, String> {
         None if json["access_token"].is_string() => &[],
         None => &["type"],
     };
-    match fields.iter().find(|field| !json[**field].is_string()) {
+    match required_fields
+        .iter()
+        .find(|field| !json[**field].is_string())
+    {
         Some(field) => Err(format!("expected JSON with the field {field}")),
         None => Ok(json),
     }

@@ -72,6 +72,7 @@ impl Cloud {
         })
     }
 
+    /// Reads an object, retrying while the result contradicts a recent write of this process.
     async fn read(
         &self,
         key: &str,
@@ -163,6 +164,7 @@ impl Cloud {
             .map_err(convert_error)
     }
 
+    /// Lists every page under `prefix`. Returns the objects and the common prefixes.
     async fn pages(
         &self,
         prefix: &str,
@@ -170,14 +172,16 @@ impl Cloud {
     ) -> Result<(Vec<Object>, Vec<String>)> {
         let mut objects = Vec::new();
         let mut folders = Vec::new();
-        let mut tokens = BTreeSet::new();
+        let mut seen_tokens = BTreeSet::new();
         loop {
             let page = self.page(prefix, options.clone()).await?;
             objects.extend(page.result.objects.into_iter().map(object));
             folders.extend(page.result.common_prefixes.into_iter().map(String::from));
             match page.page_token.filter(|token| !token.is_empty()) {
                 None => return Ok((objects, folders)),
-                Some(token) if tokens.insert(token.clone()) => options.page_token = Some(token),
+                Some(token) if seen_tokens.insert(token.clone()) => {
+                    options.page_token = Some(token)
+                }
                 Some(_) => {
                     return Err(unavailable(
                         "the server repeats a page of the list; check the endpoint",

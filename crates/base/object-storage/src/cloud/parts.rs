@@ -74,7 +74,8 @@ impl MultipartWriter {
         ))
     }
 
-    async fn begin_sending(&mut self, (part, share): (Buffer, MemoryPermit)) -> Result<()> {
+    /// Sends a part in the background. The first part creates the multipart upload.
+    async fn begin_sending(&mut self, (part, permit): (Buffer, MemoryPermit)) -> Result<()> {
         let cloud = Arc::clone(&self.cloud);
         let path = path(&self.key)?;
         let id = match self.id.take() {
@@ -93,7 +94,7 @@ impl MultipartWriter {
                 .api
                 .put_part(&path, &id, number, part.freeze().into())
                 .await;
-            drop(share);
+            drop(permit);
             Ok((number, sent.map_err(convert_error)?))
         });
 
@@ -145,21 +146,22 @@ impl Writer for MultipartWriter {
             if let Some(full) = self.filling.take_if(|(part, _)| part.len() == part_bytes) {
                 self.begin_sending(full).await?;
             }
-            let (mut part, share) = match self.filling.take() {
+            let (mut part, permit) = match self.filling.take() {
                 Some(filling) => filling,
                 None => self.new_part().await?,
             };
             let room = part_bytes - part.len();
             part.extend_from_slice(&data.split_to(room.min(data.len())));
-            self.filling = Some((part, share));
+            self.filling = Some((part, permit));
         }
         Ok(())
     }
 
     async fn finish(&mut self) -> Result<()> {
         let last = self.filling.take();
+        // Without an upload id, no part was sent yet, so one request writes the whole object.
         let Some(id) = self.id.clone() else {
-            let (whole, _share) = last.unzip();
+            let (whole, _permit) = last.unzip();
             return self
                 .cloud
                 .put(&self.key, whole.unwrap_or_default().freeze(), None)

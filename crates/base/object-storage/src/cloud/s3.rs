@@ -239,7 +239,9 @@ struct S3 {
 impl Dialect for S3 {
     async fn sign(&self, request: &mut HttpRequest, body: &Bytes) -> Result<()> {
         let query = request.uri().query().unwrap_or_default();
-        if (request.method() == Method::PUT && query.is_empty()) || query.starts_with("uploads") {
+        let creates_object =
+            (request.method() == Method::PUT && query.is_empty()) || query.starts_with("uploads");
+        if creates_object {
             for (name, value) in &self.headers {
                 request
                     .headers_mut()

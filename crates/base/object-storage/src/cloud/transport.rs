@@ -208,6 +208,7 @@ impl Transport {
         Ok(response.into_body())
     }
 
+    /// Sends `request` with an empty body to the URL of the object `key`.
     async fn about(&self, key: &str, request: Builder) -> Result<Response<Bytes>> {
         let url = format!(
             "{}/{}",
@@ -304,6 +305,7 @@ impl Shared {
         }
     }
 
+    /// Tries the request with a CRC, and falls back to `usual` if the server rejects or ignores it.
     async fn attempt_with_crc(
         self: &Arc<Self>,
         with_crc: &Request<Bytes>,
@@ -409,6 +411,8 @@ impl Shared {
         Ok(response)
     }
 
+    /// Reads a response body. Excess bytes are dropped if only the first ones are expected, and are
+    /// otherwise an error.
     async fn read(
         &self,
         mut body: Incoming,

@@ -86,6 +86,7 @@ impl Root {
             .ok_or_else(|| self.check().err().unwrap_or_else(not_found))
     }
 
+    /// Reads `range` of an object, cut off at its end, into the buffer `data`.
     pub(super) fn read(
         &self,
         key: &str,
@@ -116,6 +117,7 @@ impl Root {
         Ok(work)
     }
 
+    /// Creates a temporary file for a write, and removes stale ones.
     pub(super) fn begin(&self) -> Result<TempFile> {
         let work = self.work_folder()?;
         let path = work.join(format!("{}.tmp", crate::unique_suffix()));
@@ -150,6 +152,7 @@ impl Root {
         Ok(unfinished)
     }
 
+    /// Syncs a temporary file and renames it to `key`, if `condition` holds.
     pub(super) fn finish(
         &self,
         unfinished: &TempFile,
@@ -187,6 +190,7 @@ impl Root {
             .map_err(convert_io_error)?;
         lock.lock().map_err(convert_io_error)?;
 
+        // `Absent` depends only on whether the object exists, so it needs no content.
         let end = if matches!(condition, Condition::Absent) {
             0
         } else {

@@ -38,6 +38,7 @@ impl Directory {
         }
     }
 
+    /// Runs `work` on one of a limited number of blocking threads, with a timeout.
     async fn run<T: Send + 'static>(
         &self,
         key: &str,
