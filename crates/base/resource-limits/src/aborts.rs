@@ -12,11 +12,12 @@ use rustix::io::ioctl_fionbio;
 use signal_hook::consts::{SIGABRT, SIGTERM};
 use signal_hook::low_level::pipe;
 
-/// Calls `look` on SIGABRT, and delays the abort until it returns. `look` must not hang.
-pub(crate) fn install_abort_hook(look: impl FnOnce() + Send + 'static) -> io::Result<()> {
+/// Calls `on_abort` on SIGABRT, and delays the abort until it returns. `on_abort` must not hang.
+pub(crate) fn install_abort_hook(on_abort: impl FnOnce() + Send + 'static) -> io::Result<()> {
     let (mut notices, notify) = io::pipe()?;
+    // The handler writes to this pipe, which is filled first, so it blocks until the drain starts.
     let (mut drain, mut full) = io::pipe()?;
-    let of_handler = full.try_clone()?;
+    let handler_end = full.try_clone()?;
     ioctl_fionbio(&full, true)?;
     for size in [4096, 1] {
         while full.write(&[0; 4096][..size]).is_ok() {}
@@ -25,15 +26,16 @@ pub(crate) fn install_abort_hook(look: impl FnOnce() + Send + 'static) -> io::Re
         .name("aborts".to_owned())
         .spawn(move || {
             if notices.read_exact(&mut [0]).is_ok() {
-                look();
+                on_abort();
             }
             while drain.read_exact(&mut [0; 4096]).is_ok() {}
         })?;
-    let held = pipe::register(SIGABRT, notify).and_then(|_| pipe::register(SIGABRT, of_handler));
+    let registered =
+        pipe::register(SIGABRT, notify).and_then(|_| pipe::register(SIGABRT, handler_end));
     // A SIGABRT sent by another process must still terminate this process.
     signal_hook::flag::register_conditional_default(SIGABRT, Arc::new(AtomicBool::new(true)))?;
     // Registering made the pipe non-blocking, but the handler must block on it.
-    held.and_then(|_| Ok(ioctl_fionbio(&full, false)?))
+    registered.and_then(|_| Ok(ioctl_fionbio(&full, false)?))
 }
 
 /// Returns whether a signal mask identifies the aborting thread. A thread that is spawning another

@@ -116,6 +116,7 @@ impl CrashMarkers {
         self.folder.join(&self.version)
     }
 
+    /// Writes a marker, which stays locked for as long as the returned value lives.
     pub(crate) fn write(&self, reason: &str) -> io::Result<CrashMarker> {
         let create = |path: &Path| DirBuilder::new().recursive(true).mode(0o700).create(path);
         create(&self.root.path)?;
@@ -137,7 +138,8 @@ impl CrashMarkers {
 
     /// Returns a quarantine if the last two crashes were at most [`CRASH_WINDOW`] apart.
     pub(crate) fn verdict(&self) -> Option<Quarantine> {
-        let end = |path: PathBuf| {
+        // A marker that is still locked belongs to a live process, so it is no crash.
+        let read_crash = |path: PathBuf| {
             let file = File::open(&path)
                 .ok()
                 .filter(|file| file.try_lock_shared().is_ok())?;
@@ -155,14 +157,14 @@ impl CrashMarkers {
             .filter(|_| self.root.is_trusted())?
             .flatten()
             .map(|entry| entry.path());
-        let mut ends: Vec<_> = paths
+        let mut crashes: Vec<_> = paths
             .filter(|path| path.with_extension("") == self.stem())
-            .filter_map(end)
+            .filter_map(read_crash)
             .collect();
-        ends.shared_sort();
+        crashes.shared_sort();
 
-        let (later, second) = ends.pop()?;
-        let (earlier, first) = ends.pop()?;
+        let (later, second) = crashes.pop()?;
+        let (earlier, first) = crashes.pop()?;
         (later.duration_since(earlier).ok()? < CRASH_WINDOW).then(|| Quarantine {
             reasons: [first, second],
             folder: self.folder.clone(),

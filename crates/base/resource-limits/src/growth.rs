@@ -39,15 +39,15 @@ impl MemorySurge {
         self.start.is_some()
     }
 
+    /// Records a sample. Enough growth starts or extends a surge, and a quiet period or a drop
+    /// below its start ends it.
     pub(crate) fn note(&mut self, now: Sample) {
-        if now.pages
-            >= self.last.pages
-                + if self.is_in_progress() {
-                    self.step / 4
-                } else {
-                    self.step
-                }
-        {
+        let min_growth = if self.is_in_progress() {
+            self.step / 4
+        } else {
+            self.step
+        };
+        if now.pages >= self.last.pages + min_growth {
             self.start = self.start.or(Some(now));
             self.last = now;
         } else if now.at.duration_since(self.last.at) > QUIET_PERIOD

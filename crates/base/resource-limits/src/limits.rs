@@ -31,7 +31,7 @@ pub(crate) fn allocation_limit() -> Option<usize> {
 /// memory. Without `/proc`, only rlimits apply.
 pub fn memory_limit() -> usize {
     let read = |path: &Path| std::fs::read_to_string(path).unwrap_or_default();
-    let machine = read(Path::new("/proc/meminfo")).lines().find_map(|line| {
+    let physical = read(Path::new("/proc/meminfo")).lines().find_map(|line| {
         let kilobytes: usize = line
             .strip_prefix("MemTotal:")?
             .split_whitespace()
@@ -42,7 +42,8 @@ pub fn memory_limit() -> usize {
     });
 
     let groups = read(Path::new("/proc/self/cgroup"));
-    let of_groups = groups.lines().flat_map(|line| {
+    let cgroup_limits = groups.lines().flat_map(|line| {
+        // Only cgroup v1 names the controller; the line of v2 starts with `0::`.
         let (root, file, group) = match line.split_once(":memory:") {
             Some((_, group)) => (
                 "/sys/fs/cgroup/memory",
@@ -63,8 +64,8 @@ pub fn memory_limit() -> usize {
         })
     });
 
-    of_groups
-        .chain(machine)
+    cgroup_limits
+        .chain(physical)
         .chain(allocation_limit())
         .min()
         .unwrap_or(usize::MAX)

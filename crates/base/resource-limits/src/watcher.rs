@@ -37,6 +37,7 @@ pub(crate) fn start() {
             return;
         };
 
+        // Delay an abort until the watcher has handled it, for at most `ABORT_WAIT`.
         let _ = aborts::install_abort_hook(move || {
             let began = Instant::now();
             IS_ABORTING.store(true, Ordering::SeqCst);
