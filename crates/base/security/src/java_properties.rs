@@ -111,9 +111,9 @@ pub(crate) fn get(name: &str) -> Result<Option<&'static SystemProperty>, Setting
 
 /// Rejects the TLS system properties that ottla cannot apply.
 pub(crate) fn check_for_tls() -> Result<(), SettingError> {
-    let obeyed = [JAAS_FILE, TRUSTSTORE, TRUSTSTORE_PASSWORD, NAMED_GROUPS];
-    let obeyed = [
-        &obeyed[..],
+    let supported = [JAAS_FILE, TRUSTSTORE, TRUSTSTORE_PASSWORD, NAMED_GROUPS];
+    let supported = [
+        &supported[..],
         &PROTOCOLS,
         &CIPHER_SUITES,
         &REVOCATION,
@@ -127,13 +127,13 @@ pub(crate) fn check_for_tls() -> Result<(), SettingError> {
                 .iter()
                 .any(|beginning| name.starts_with(beginning))
         };
-        let is_usual = |(known, usual): &(&str, &[&str])| {
+        let has_allowed_value = |(known, usual): &(&str, &[&str])| {
             known == name && usual.iter().any(|usual| usual.eq_ignore_ascii_case(value))
         };
         begins_with(&SECURITY_PREFIXES)
             && !begins_with(&IGNORED_PREFIXES)
-            && !obeyed.contains(&name.as_str())
-            && !ALLOWED_VALUES.iter().any(is_usual)
+            && !supported.contains(&name.as_str())
+            && !ALLOWED_VALUES.iter().any(has_allowed_value)
     };
 
     let refused: Vec<String> = all()?

@@ -216,6 +216,7 @@ impl AsyncRead for ReadAhead {
             }
         }
 
+        // A read that fills the buffer suggests more data, so the next one reads in bulk.
         *expects_more = buffer.remaining() == 0;
         Poll::Ready(Ok(()))
     }

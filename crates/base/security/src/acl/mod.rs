@@ -166,6 +166,7 @@ impl Authorizer {
                         denying.min_by_key(|acl| acl.rank()).unwrap_or(acl),
                     );
                 }
+                // The resource has ACLs, so `allow.everyone.if.no.acl.found` does not apply.
                 None if decision == Decision::DefaultAllow => decision = Decision::DefaultDeny,
                 None => {}
             }

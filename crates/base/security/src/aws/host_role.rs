@@ -64,11 +64,11 @@ async fn fetch_container_credentials() -> Result<AwsCredentials, String> {
         ));
     }
 
-    let of_file = variable("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE")
+    let file_token = variable("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE")
         .map(|path| text_file::read(Path::new(&path)))
         .transpose()?;
     let mut request = Request::get(url);
-    if let Some(token) = of_file.or(variable("AWS_CONTAINER_AUTHORIZATION_TOKEN")) {
+    if let Some(token) = file_token.or(variable("AWS_CONTAINER_AUTHORIZATION_TOKEN")) {
         request = request.header("authorization", token.trim());
     }
     parse_credentials(&send_without_proxy(request).await?)
@@ -87,15 +87,17 @@ fn is_agent(url: &str) -> bool {
 }
 
 /// Fetches the instance role's credentials. Only IMDSv2 is supported.
-async fn fetch_instance_credentials(named: Option<&str>) -> Result<AwsCredentials, String> {
-    if named.is_none()
+async fn fetch_instance_credentials(
+    endpoint_override: Option<&str>,
+) -> Result<AwsCredentials, String> {
+    if endpoint_override.is_none()
         && variable("AWS_EC2_METADATA_DISABLED")
             .is_some_and(|value| value.eq_ignore_ascii_case("true"))
     {
         return Err("AWS_EC2_METADATA_DISABLED is true".to_owned());
     }
 
-    let service = named
+    let service = endpoint_override
         .map(str::to_owned)
         .or(variable(METADATA_ENDPOINT))
         .unwrap_or_else(|| METADATA_SERVICE.to_owned());
@@ -111,6 +113,7 @@ async fn fetch_instance_credentials(named: Option<&str>) -> Result<AwsCredential
         ))
         .header("x-aws-ec2-metadata-token", token.trim())
     };
+    // Without a role name, the service responds with the name of the instance's role.
     let role = send_without_proxy(request("")).await?;
     parse_credentials(&send_without_proxy(request(role.trim())).await?)
 }

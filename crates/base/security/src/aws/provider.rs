@@ -209,6 +209,7 @@ impl Provider {
         })
     }
 
+    /// Runs the `credential_process` command `words`, and rejects expired credentials.
     async fn run(&self, words: &[String], now_ms: i64) -> Result<AwsCredentials, String> {
         let printed = |what: &str| format!("{} printed {what}", runner::program_name(words));
         let runner = self

@@ -83,27 +83,28 @@ impl Signer<'_> {
                 value.split_ascii_whitespace().collect::<Vec<_>>().join(" ")
             )
         };
-        let lines: String = headers.iter().map(line).collect();
+        let canonical_headers: String = headers.iter().map(line).collect();
         let canonical = format!(
-            "{method}\n{path}\n{}\n{lines}\n{}\n{}",
+            "{method}\n{path}\n{}\n{canonical_headers}\n{}\n{}",
             query_string(query),
             signed_header_names(headers),
             sha256(body)
         );
-        let text = format!(
+        let string_to_sign = format!(
             "{ALGORITHM}\n{}\n{}\n{}",
             self.time(),
             self.scope(),
             sha256(canonical.as_bytes())
         );
 
+        // The first four rounds derive the signing key, and the last one signs with it.
         let mut key = format!("AWS4{}", self.credentials.secret_access_key.expose()).into_bytes();
         for part in [
             self.date().as_str(),
             self.region,
             self.service,
             "aws4_request",
-            &text,
+            &string_to_sign,
         ] {
             key = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), part.as_bytes())
                 .as_ref()

@@ -214,6 +214,7 @@ fn action_form(action: &str) -> Form {
     }
 }
 
+/// Returns the form that assumes `role`, with one extra field `name` if it has a `value`.
 fn role_form(action: &str, role: &Role, name: &'static str, value: Option<&str>) -> Form {
     let fields = [
         ("RoleArn", Some(role.arn.as_str())),

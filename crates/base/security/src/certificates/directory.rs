@@ -250,6 +250,7 @@ impl Directory {
         }
     }
 
+    /// Revokes the certificates and the password of `holder`. Fails if it has neither.
     fn revoke(&mut self, holder: &str) -> Result<(), CertificatesError> {
         let has_certificate = self.state.ledger.revoke(holder);
         let is_user = self.state.passwords.remove(holder).is_some();
@@ -273,10 +274,10 @@ impl Directory {
     #[doc(hidden)]
     pub fn revocation_warnings(&self, revoked: &[&str]) -> Vec<String> {
         let incomplete = &self.state.ledger.incomplete;
-        let unknown = revoked
+        let unrecorded = revoked
             .iter()
             .filter(|holder| incomplete.iter().any(|name| name == **holder));
-        let unknown = unknown.map(|holder| {
+        let unrecorded = unrecorded.map(|holder| {
             format!(
                 "an older release issued certificates for {holder} and recorded only the last: if \
                  an earlier one has leaked, start over with a new directory"
@@ -284,7 +285,7 @@ impl Directory {
         });
         let folder = self.server_folder();
         let properties = fs::read(folder.join("server.properties")).unwrap_or_default();
-        let unread = (!revoked.is_empty()
+        let crl_unused = (!revoked.is_empty()
             && !text::decode(&properties).contains("ssl.crl.location"))
         .then(|| {
             format!(
@@ -293,7 +294,7 @@ impl Directory {
                 folder.display()
             )
         });
-        unknown.chain(unread).collect()
+        unrecorded.chain(crl_unused).collect()
     }
 
     /// Returns the names and addresses in the nodes' certificate.

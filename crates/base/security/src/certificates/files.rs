@@ -164,6 +164,7 @@ pub(super) fn client_properties(state: &State, user: &str, password: &Secret) ->
 
     let mut instances: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for (key, url) in state.services.iter().chain(&state.instances) {
+        // The key of an instance is the service's name, a space and the node id.
         let name = key.split(' ').next().unwrap_or_default();
         let urls = instances.entry(name).or_default();
         if !urls.contains(&url.as_str()) {

@@ -92,6 +92,8 @@ impl Runner {
         output.inspect(|_| *self.taken.lock() = Some(run))
     }
 
+    /// Returns a running or recent run of the command whose result this runner has not taken yet,
+    /// or else starts one on a new thread.
     fn join_or_start(&self, words: &[String]) -> Result<SharedRunResult, String> {
         check_allowed()?;
         let (mut runs, taken) = (LATEST_RUNS.lock(), self.taken.lock());

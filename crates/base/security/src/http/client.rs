@@ -150,11 +150,11 @@ impl ClientInner {
             response_bytes,
             ..
         } = self.limits;
-        let again = (request.method() == Method::GET).then(|| request.clone());
-        let (response, began) = match (self.begin(request, false).await, again) {
+        let retry = (request.method() == Method::GET).then(|| request.clone());
+        let (response, began) = match (self.begin(request, false).await, retry) {
             // The server may have just closed the pooled connection. Retry only read-only requests.
-            (Err(error), Some(again)) if error.kind == HttpErrorKind::Lost => {
-                self.begin(again, false).await?
+            (Err(error), Some(retry)) if error.kind == HttpErrorKind::Lost => {
+                self.begin(retry, false).await?
             }
             (begun, _) => begun?,
         };
@@ -171,8 +171,8 @@ impl ClientInner {
         {
             Ok(body) => Ok(Response::from_parts(head, body.to_bytes())),
             Err(error) if error.is::<LengthLimitError>() => {
-                let whole = Some(response_bytes).filter(|bytes| bytes % (1 << 20) == 0);
-                let limit = whole.map_or_else(
+                let whole_mib = Some(response_bytes).filter(|bytes| bytes % (1 << 20) == 0);
+                let limit = whole_mib.map_or_else(
                     || format!("{response_bytes} bytes"),
                     |bytes| format!("{} MiB", bytes >> 20),
                 );
@@ -278,6 +278,7 @@ impl ClientInner {
         Ok(())
     }
 
+    /// Converts an error of hyper's client, using the first of its causes that is recognized.
     fn failure(&self, error: &legacy::Error) -> HttpError {
         for cause in std::iter::successors(error.source(), |&cause| cause.source()) {
             if let Some(own) = cause.downcast_ref::<HttpError>() {

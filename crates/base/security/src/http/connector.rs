@@ -206,7 +206,7 @@ async fn race_connections(
     mut preferred: ConnectFuture<'_>,
     mut other: ConnectFuture<'_>,
 ) -> Result<HttpConnection, HttpError> {
-    let (result, is_preferred) = match timeout(FALLBACK_DELAY, &mut preferred).await {
+    let (result, preferred_ended_first) = match timeout(FALLBACK_DELAY, &mut preferred).await {
         Ok(result) => (result, true),
         Err(_) => tokio::select! {
             biased;
@@ -219,7 +219,7 @@ async fn race_connections(
         Ok(link) => return Ok(link),
         Err(error) => error,
     };
-    let last = if is_preferred {
+    let last = if preferred_ended_first {
         other.await
     } else {
         preferred.await

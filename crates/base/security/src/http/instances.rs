@@ -72,6 +72,8 @@ impl Instances {
         self.send_path(HttpClient::open, request).await
     }
 
+    /// Sends `request`, whose URI is only a path, to the instances. Returns the last response, or
+    /// else an error that lists each instance's failure.
     async fn send_path<Body>(&self, send: SendFn<Body>, request: Request<Bytes>) -> Outcome<Body> {
         let mut requests = Vec::new();
         for url in &self.urls {

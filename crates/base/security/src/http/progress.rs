@@ -43,11 +43,12 @@ impl SendProgress {
                 .ok()
                 .flatten();
             let sample = (self.written_bytes.load(Ordering::Relaxed), queued);
-            unchanged = if last.replace(sample) == Some(sample) {
-                unchanged + 1
+            if last == Some(sample) {
+                unchanged += 1;
             } else {
-                0
-            };
+                unchanged = 0;
+            }
+            last = Some(sample);
         }
     }
 }

@@ -293,7 +293,8 @@ pub fn is_no_proxy_host(list: &str, host: &str, port: u16) -> bool {
             Err(_) => is_in_domain(host, name.trim_start_matches('*')),
         }
     };
-    (is_loopback(host) && !items().any(|item| item == PROXY_LOOPBACK_ENTRY)) || items().any(matches)
+    let is_exempt_loopback = is_loopback(host) && !items().any(|item| item == PROXY_LOOPBACK_ENTRY);
+    is_exempt_loopback || items().any(matches)
 }
 
 fn is_in_network(address: IpAddr, network: &str) -> bool {

@@ -116,6 +116,7 @@ impl JaasContext {
             .map_err(|problem| SettingError(format!("the JAAS file {}: {problem}", path.display())))
     }
 
+    /// Fails if a module is disallowed, or is not for PLAIN, SCRAM, OAUTHBEARER or MSK IAM.
     fn new(modules: Vec<LoginModule>) -> Result<JaasContext, String> {
         modules
             .iter()
@@ -166,6 +167,7 @@ fn expand(mut value: &str, java_options: &JavaOptions) -> Option<Secret> {
     while let Some((before, rest)) = value.split_once("${")
         && let Some((name, after)) = rest.split_once('}')
     {
+        // In Java, `${/}` stands for the file separator.
         expanded.extend([
             before,
             if name == "/" {

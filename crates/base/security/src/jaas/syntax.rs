@@ -80,6 +80,7 @@ impl<'a> Parser<'a> {
         }
     }
 
+    /// Parses one login module: `CLASS FLAG key=value ... ;`. The flag is checked, but not kept.
     fn module(&mut self) -> Result<LoginModule, String> {
         const FLAG: &str = "the word required";
         let class = self.value("the class of a login module")?;
@@ -175,6 +176,7 @@ fn unquote(text: &str) -> Option<(String, &str)> {
 fn unescape(chars: &mut std::str::Chars<'_>) -> Option<char> {
     let text = chars.as_str();
     Some(match chars.next()? {
+        // An octal escape, of at most `\377`.
         first @ '0'..='7' => {
             let digits = text
                 .chars()

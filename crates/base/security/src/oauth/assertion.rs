@@ -97,6 +97,7 @@ impl Signer {
         })
     }
 
+    /// Builds and signs an assertion. Claims of the template override the configured ones.
     fn sign(&self, now_seconds: i64) -> Result<Secret, String> {
         let template = self
             .template_file

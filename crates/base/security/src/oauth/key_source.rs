@@ -101,6 +101,8 @@ impl Drop for KeySource {
     }
 }
 
+/// Reloads the keys after each interval, or when `reload` is notified, with a pause after each
+/// attempt. A failed attempt is retried after only that pause.
 async fn refresh(
     location: JwksLocation,
     timing: RefreshTiming,

@@ -74,6 +74,7 @@ impl Validator {
         settings: &Settings,
         module: &LoginModule,
     ) -> Result<Validator, SettingError> {
+        // Only rejects an unsupported class.
         JWT_VALIDATOR.read(settings)?;
         if strimzi::broker::is_handler_configured(settings) {
             let rules = Rules::Strimzi(strimzi::broker::Rules::new(settings, module).await?);
@@ -136,29 +137,29 @@ impl Validator {
             return Ok(warnings);
         }
 
-        for (claim, expected, allowance) in [
+        for (claim, expected_key, allow_unverified_key) in [
             ("audience", AUDIENCE, UNVERIFIED_AUDIENCE),
             ("issuer", ISSUER, UNVERIFIED_ISSUER),
         ] {
-            let is_allowed = settings.boolean(allowance, false)?;
-            if !settings.list(expected).is_empty() {
+            let is_allowed = settings.boolean(allow_unverified_key, false)?;
+            if !settings.list(expected_key).is_empty() {
                 continue;
             }
 
-            warnings.push(match settings.text(allowance) {
+            warnings.push(match settings.text(allow_unverified_key) {
                 None => {
                     format!(
                         "OAUTHBEARER has no expected {claim}, which Apache Kafka 4.4 requires: set \
-                         {expected}, or {allowance}=true"
+                         {expected_key}, or {allow_unverified_key}=true"
                     )
                 }
                 Some(_) if is_allowed => format!(
-                    "OAUTHBEARER accepts tokens with any {claim}, because {expected} is not set"
+                    "OAUTHBEARER accepts tokens with any {claim}, because {expected_key} is not set"
                 ),
                 Some(_) => {
                     return Err(settings.error(
-                        allowance,
-                        format!("the value false needs an {claim} to verify; set {expected}"),
+                        allow_unverified_key,
+                        format!("the value false needs an {claim} to verify; set {expected_key}"),
                     ));
                 }
             });

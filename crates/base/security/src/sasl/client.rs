@@ -327,7 +327,7 @@ fn password_command(
     mechanism: Mechanism,
     settings: &Settings,
 ) -> Result<Option<PasswordCommand>, SettingError> {
-    let (used, scram) = match mechanism {
+    let (usable_command, scram) = match mechanism {
         Mechanism::Plain => (Some(PASSWORD_COMMAND), None),
         Mechanism::Scram(scram) => (Some(PASSWORD_COMMAND), Some(scram)),
         _ => (
@@ -336,7 +336,7 @@ fn password_command(
             None,
         ),
     };
-    command::reject_unused(settings, used)?;
+    command::reject_unused(settings, usable_command)?;
     PasswordCommand::new(settings, scram)
 }
 

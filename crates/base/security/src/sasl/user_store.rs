@@ -159,6 +159,8 @@ impl UserStore {
             return None;
         }
 
+        // Skip the slow key derivation if this password last matched a credential that still
+        // exists.
         let fingerprint = self.fingerprint(user, password);
         let last_login = self.verified.lock().get(user).cloned();
         if last_login.is_some_and(|(key, known)| {

@@ -29,6 +29,7 @@ pub(super) fn decrypt(
     let derivation =
         || parse_or_corrupt(|| Pkcs12Kdf::new(&SHA1, password, &algorithm.item(1)?.items()?));
     let plain = match parse_or_corrupt(|| algorithm.item(0)?.oid())?.as_str() {
+        // In order: PBES2, PKCS12 with 3DES, with RC2-128 and with RC2-40, and the scheme of JKS.
         "1.2.840.113549.1.5.13" => pbes2(algorithm)?.decrypt(password, data).ok(),
         "1.2.840.113549.1.12.1.3" => derivation()?.decrypt::<des::TdesEde3>(24, data),
         "1.2.840.113549.1.12.1.5" => derivation()?.decrypt::<rc2::Rc2>(16, data),

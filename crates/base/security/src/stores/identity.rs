@@ -20,16 +20,16 @@ pub struct Identity {
 
 impl Identity {
     pub(super) fn new(key: &[u8], chain: Vec<Certificate>) -> Result<Identity, StoreError> {
-        let own = chain.first().ok_or(StoreError::NoCertificate)?;
-        if !own.public_key.is_supported() {
+        let leaf = chain.first().ok_or(StoreError::NoCertificate)?;
+        if !leaf.public_key.is_supported() {
             return Err(StoreError::UnsupportedKey);
         }
 
-        let mismatch = || StoreError::KeyMismatch(own.subject.to_string());
+        let mismatch = || StoreError::KeyMismatch(leaf.subject.to_string());
         let load = |key| PROVIDER.key_provider.load_private_key(key).ok();
         let key = match elliptic_curve_secret(key) {
             Some(secret) => {
-                load(with_public_key(secret, &own.public_key.bits)).ok_or_else(mismatch)?
+                load(with_public_key(secret, &leaf.public_key.bits)).ok_or_else(mismatch)?
             }
             None => load(PrivateKeyDer::try_from(key.to_vec()).map_err(|_| StoreError::Damaged)?)
                 .ok_or(StoreError::UnsupportedKey)?,
@@ -37,7 +37,7 @@ impl Identity {
 
         if key
             .public_key()
-            .is_none_or(|public_key| public_key.as_ref() != own.public_key.der)
+            .is_none_or(|public_key| public_key.as_ref() != leaf.public_key.der)
         {
             return Err(mismatch());
         }
@@ -59,14 +59,15 @@ impl Identity {
 
 /// Returns the private scalar of an EC key in SEC1 or PKCS#8 format.
 fn elliptic_curve_secret(key: &[u8]) -> Option<&[u8]> {
-    let of_sec1 = |key| {
+    let sec1_secret = |key| {
         Value::read(key)?
             .item(1)
             .filter(|secret| secret.tag == OCTET_STRING)
             .map(|secret| secret.content)
     };
-    of_sec1(key).or_else(|| {
-        of_sec1(
+    // PKCS#8 wraps the SEC1 structure in its third item.
+    sec1_secret(key).or_else(|| {
+        sec1_secret(
             Value::read(key)?
                 .item(2)
                 .filter(|inner| inner.tag == OCTET_STRING)?

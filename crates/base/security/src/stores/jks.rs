@@ -10,6 +10,7 @@ use crate::x509::certificate::Certificate;
 const KEY_ENTRY: u32 = 1;
 const CERTIFICATE_ENTRY: u32 = 2;
 
+/// Parses a keystore, and verifies its checksum if there is a password.
 pub(super) fn read(bytes: &[u8], password: Option<&str>) -> Result<Store, StoreError> {
     let (store, rest) = parse_or_corrupt(|| read_entries(bytes))?;
     let checksum = parse_or_corrupt(|| rest.get(..SHA1_OUTPUT_LEN))?;
@@ -29,6 +30,7 @@ pub(super) fn read(bytes: &[u8], password: Option<&str>) -> Result<Store, StoreE
 
 /// Parses the keystore entries. Also returns the remaining bytes.
 fn read_entries(bytes: &[u8]) -> Option<(Store, &[u8])> {
+    // Skip the magic number.
     let input = &mut bytes.get(4..)?;
     input.try_get_u32().ok().filter(|version| *version == 2)?;
 

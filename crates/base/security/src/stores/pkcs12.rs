@@ -18,6 +18,7 @@ const LOCAL_KEY_ID: &str = "1.2.840.113549.1.9.21";
 const TRUSTED_BY_JAVA: &str = "2.16.840.1.113894.746875.1.1";
 
 pub(super) fn read(bytes: &[u8], password: Option<&str>) -> Result<Store, StoreError> {
+    // The items of the file are its version, its content and an optional MAC.
     let file = parse_or_corrupt(|| Value::read(bytes))?;
     if file.item(0).and_then(Value::number) != Some(3) {
         return Err(StoreError::UnknownFormat);
@@ -67,6 +68,8 @@ struct Bags {
 }
 
 impl Bags {
+    /// Adds a `SafeBag`: its type, value and optional attributes. Returns `None` if it is
+    /// malformed.
     fn add(&mut self, bag: Value<'_>) -> Option<()> {
         let mut attributes = Attributes::default();
         for attribute in bag.item(2).and_then(Value::items).unwrap_or_default() {
@@ -97,6 +100,7 @@ impl Bags {
     }
 
     fn into_store(mut self) -> Store {
+        // A store with no keys and no trust attributes is a truststore, as OpenSSL writes it.
         let trusts_all = self.keys.is_empty()
             && self
                 .with(|attributes| attributes.is_trusted)

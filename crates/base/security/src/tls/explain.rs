@@ -117,6 +117,7 @@ fn describe_certificate_error(error: &CertificateError) -> String {
     }
 }
 
+/// Returns the end of a sentence that says why the peer sent `alert` about this side's certificate.
 fn likely_cause(alert: Alert, own: &Certificate, side: Side) -> String {
     match keys::certificate_problem(own, side) {
         Some(problem) => format!(", which {problem}"),

@@ -29,6 +29,7 @@ fn can_sign(identity: &Identity, schemes: &[SignatureScheme]) -> bool {
 
 impl ResolvesServerCert for Keys {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        // The most serious drawback comes first, and `false` sorts before `true`.
         let drawbacks = |identity: &&Identity| {
             let own = identity.certificate();
             let is_for_another_host = hello

@@ -73,6 +73,8 @@ impl Link<'_> {
         }
     }
 
+    /// Installs newly accepted stores on both sides. Without any, only brings the outgoing side up
+    /// to date.
     fn install(&self, taken: Option<TlsStores>) -> Result<(), SettingError> {
         if let Some((incoming, new)) = self.incoming.zip(taken.clone()) {
             incoming.install(new, &self.settings)?;

@@ -86,6 +86,8 @@ impl TlsStores {
         })
     }
 
+    /// Returns the truststore, or else the system's CAs. Fails if a Java property demands
+    /// revocation checks but there are no CRLs.
     pub(super) fn trust_for_peers(&self) -> Result<Arc<Trust>, SettingError> {
         let trust = self
             .trust

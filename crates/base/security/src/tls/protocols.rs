@@ -215,11 +215,11 @@ impl<'a> ConfiguredNames<'a> {
     fn from_settings(
         settings: &'a Settings,
         key: &str,
-        of_java: &str,
+        system_property: &str,
     ) -> Result<ConfiguredNames<'a>, SettingError> {
         let names = settings.list(key);
         if names.is_empty() {
-            ConfiguredNames::from_system_property(of_java)
+            ConfiguredNames::from_system_property(system_property)
         } else {
             Ok(ConfiguredNames {
                 property: settings.name(key),
@@ -275,6 +275,7 @@ fn select<T: Copy>(
     Ok(selected)
 }
 
+/// Rejects settings that name Java plug-ins, and warns of those that only affect a JVM.
 fn check_java_settings(
     settings: &Settings,
     warnings: &mut Vec<String>,

@@ -145,6 +145,7 @@ impl<'a> RawStore<'a> {
         [&self.key, &self.chain, &self.trust, &self.lists]
     }
 
+    /// Hashes the stores, their passwords and the setting for partial CRLs, to detect changes.
     pub(super) fn fingerprint(&self) -> Fingerprint {
         let stores = self
             .all()
@@ -272,21 +273,25 @@ impl<'a> RawStore<'a> {
         )
     }
 
+    /// Parses a store and extracts a value with `take`. `password_key` names the password property.
+    /// Errors say which property to fix.
     fn decode<T>(
         &self,
         source: &StoreSource<'_>,
-        password: &str,
+        password_key: &str,
         take: impl FnOnce(Store) -> Result<T, StoreError>,
     ) -> Result<T, SettingError> {
         let settings = self.settings;
-        Store::read(&source.bytes, settings.text(password))
+        Store::read(&source.bytes, settings.text(password_key))
             .and_then(take)
             .map_err(|error| {
                 let problem = match error {
-                    StoreError::Password if settings.text(password).is_none() => {
-                        format!("is encrypted: set {password}")
+                    StoreError::Password if settings.text(password_key).is_none() => {
+                        format!("is encrypted: set {password_key}")
                     }
-                    StoreError::Password => format!("{error}: check {}", settings.name(password)),
+                    StoreError::Password => {
+                        format!("{error}: check {}", settings.name(password_key))
+                    }
                     StoreError::KeyPassword if settings.text(KEY_PASSWORD).is_none() => {
                         format!("has an encrypted key: set {KEY_PASSWORD}")
                     }
@@ -388,6 +393,8 @@ pub(super) fn revocation_property() -> Result<Option<&'static SystemProperty>, S
         .find(|option| option.is_true()))
 }
 
+/// Rejects an unsupported store type, and a password without a store. `store` is `keystore` or
+/// `truststore`, and `is_set` says whether it is configured.
 fn check_type_and_password(
     settings: &Settings,
     store: &str,

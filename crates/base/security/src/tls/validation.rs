@@ -265,6 +265,7 @@ fn check_own_certificate(keys: &Keys, side: Side) -> Result<(), String> {
         let issuers = identity.chain[1..]
             .iter()
             .filter(|link| link.subject == own.issuer && !link.is_self_issued());
+        // There is a problem only if every copy of the issuer has one.
         let problem = issuers
             .map(|issuer| issuer.date_problem(now()))
             .min_by_key(Option::is_some)
@@ -308,6 +309,7 @@ fn check_crls(new: &TlsStores) -> Result<(), SettingError> {
     let refuse =
         |problem: String| Err(SettingError(format!("{}: {problem}", revocation::PROPERTY)));
 
+    // Refuse only if all lists have expired.
     if let Some(ends) = lists
         .iter()
         .map(|list| list.expiry_before(now()))

@@ -96,6 +96,7 @@ impl ClientVerifier {
             .certificates
             .iter()
             .map(|trusted| &trusted.subject.der);
+        // Each name has a two-byte length prefix in the certificate request.
         let fits = names.clone().map(|name| 2 + name.len()).sum::<usize>() <= MAX_AUTHORITIES_BYTES;
         let authorities = if fits {
             names.cloned().map(DistinguishedName::from).collect()

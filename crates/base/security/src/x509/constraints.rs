@@ -136,6 +136,8 @@ impl<'a> Constraints<'a> {
         names.into_iter().try_for_each(|name| self.check_name(name))
     }
 
+    /// Checks one name against the subtrees of its own form. A comparison yields `None` if it is
+    /// not supported.
     fn check_name(&self, name: GeneralName<'_>) -> Result<(), String> {
         let has_its_form =
             |base: &&GeneralName<'_>| base.form == name.form && base.kind() == name.kind();
@@ -185,6 +187,7 @@ impl<'a> GeneralName<'a> {
     fn text(self) -> Option<String> {
         let bytes = match self.form {
             OTHER => {
+                // Skip the type id, which the tagged value follows.
                 Value::read(&self.content[Value::read(self.content)?.encoded.len()..])?
                     .item(0)?
                     .content
@@ -222,6 +225,7 @@ impl<'a> GeneralName<'a> {
                     .and_then(|bytes| Ipv6Addr::from(bytes).to_ipv4_mapped());
                 let mapped = mapped.map(|address| address.octets());
                 let address = mapped.as_ref().map_or(self.content, |octets| &octets[..]);
+                // The constraint is an IPv4 or IPv6 address followed by its mask.
                 let (network, mask) = [8, 32]
                     .contains(&base.content.len())
                     .then(|| base.content.split_at(base.content.len() / 2))?;
@@ -283,6 +287,7 @@ fn matches_mailbox(mailbox: &str, base: &str) -> Option<bool> {
     })
 }
 
+/// Returns a URI's host if it is a DNS name, and `None` for an IP address or a URI without a host.
 fn host_of_uri(uri: &str) -> Option<&str> {
     let authority = uri
         .split_once(':')?

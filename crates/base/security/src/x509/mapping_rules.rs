@@ -31,6 +31,7 @@ impl MappingRules {
         while !rest.is_empty() {
             let fields = split_rule(rest);
             let tail = fields.map_or(rest, |(_, _, tail)| tail);
+            // `word` is the case flag after a rule's fields, or else the whole entry.
             let (word, next) = tail.split_once(',').unwrap_or((tail, ""));
             let rule = sanitize_for_log(&rest[..rest.len() - tail.len() + word.len()]);
             match (fields, word.trim_end()) {

@@ -9,6 +9,7 @@ use super::trust::Trust;
 pub type CrlIssuers = BTreeMap<String, bool>;
 
 impl Trust {
+    /// Returns the issuer of each CRL, and whether the truststore has a certificate of that name.
     pub(crate) fn issuers_with_crl(&self) -> CrlIssuers {
         let mut listed = CrlIssuers::new();
         for list in &self.revocations.lists {

@@ -152,6 +152,8 @@ pub(crate) fn oid_of(keyword: &str) -> Option<&'static str> {
         .map(|(oid, _)| *oid)
 }
 
+/// Formats `KEYWORD=text`, or the hex of the encoded value if the keyword or string type is
+/// unknown.
 fn attribute_text(oid: &str, value: Value<'_>) -> String {
     let keyword = KEYWORDS
         .iter()
@@ -192,6 +194,7 @@ fn decode_string(value: Value<'_>) -> Option<String> {
     }
 }
 
+/// Escapes the special characters of an attribute value, and its leading and trailing blanks.
 fn escape(text: &str) -> String {
     const BLANKS: [char; 2] = [' ', '\r'];
     let between_blanks =

@@ -135,6 +135,7 @@ impl CrlScope {
         let mut scope = CrlScope::default();
         for field in Value::read(encoded)?.items()? {
             match (field.tag, field.content) {
+                // The names of the distribution point.
                 (0xa0, _) => {
                     scope.points = field
                         .item(0)?
@@ -143,7 +144,9 @@ impl CrlScope {
                         .map(|name| name.encoded.to_vec())
                         .collect()
                 }
+                // A flag that is false restricts nothing.
                 (0x81 | 0x82 | 0x84 | 0x85, [0]) => {}
+                // onlyContainsUserCerts and onlyContainsCACerts.
                 (0x81 | 0x82, _) => scope.is_for_authorities = Some(field.tag == 0x82),
                 _ => return None,
             }

@@ -224,6 +224,7 @@ impl PathSearch<'_> {
         Err(first_problem.unwrap_or_else(|| self.trust.unknown_issuer_message(last)))
     }
 
+    /// Checks that `issuer` signed `certificate`, charging the budget of signature checks.
     fn check_signature(
         &mut self,
         certificate: &Certificate,

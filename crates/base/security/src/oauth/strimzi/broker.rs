@@ -192,6 +192,8 @@ impl Rules {
     }
 }
 
+/// Returns the claims that may hold the user's name, in order of preference, each with the prefix
+/// to put before its value.
 fn username_claims(options: &Options) -> Result<Vec<(String, String)>, SettingError> {
     let mut names = Vec::new();
     for (claim, prefix) in [

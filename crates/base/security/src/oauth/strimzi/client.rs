@@ -117,6 +117,7 @@ fn retriever(
         Some(name) => retriever_for_grant(settings, module, options, name)?,
         None => Retriever::new(settings, module)?,
     };
+    // Strimzi lets an option replace the name of the `client_credentials` grant.
     for (name, value) in &mut retriever.form.fields {
         if let ("grant_type", "client_credentials", Some(grant)) = (
             *name,

@@ -196,6 +196,8 @@ impl GssapiClient {
             })
     }
 
+    /// Gets a service ticket for `host`. If the KDC refuses it for good, tries the name from a
+    /// reverse lookup of the host, and remembers that name.
     async fn ticket(&self, login: &Login, host: &str) -> Result<Credential, CredentialError> {
         let service = &self.options.service;
         let known_name = self.state().names.get(host).cloned();
@@ -336,6 +338,7 @@ enum Stage {
 }
 
 impl GssapiExchange {
+    /// Handles the broker's reply. Returns the next message, or `None` once authenticated.
     pub(crate) fn step(&mut self, reply: &[u8]) -> Result<Option<Vec<u8>>, String> {
         match std::mem::replace(&mut self.stage, Stage::Ended) {
             Stage::AwaitsProof(initiator) => {

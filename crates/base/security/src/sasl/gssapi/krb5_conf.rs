@@ -35,7 +35,7 @@ pub(super) fn load() -> Result<Arc<Config>, SettingError> {
 
 /// Splits a colon-separated KDC list, keeping `host:port` pairs together.
 fn split_kdcs(text: &str) -> Vec<&str> {
-    let is_port = |rest: &str| {
+    let starts_with_port = |rest: &str| {
         rest.split(':')
             .next()
             .is_some_and(|word| word.parse::<u16>().is_ok())
@@ -43,7 +43,7 @@ fn split_kdcs(text: &str) -> Vec<&str> {
     let ends = text
         .match_indices(':')
         .map(|(at, _)| at)
-        .filter(|at| !is_port(&text[at + 1..]));
+        .filter(|at| !starts_with_port(&text[at + 1..]));
     let mut start = 0;
     ends.chain([text.len()])
         .map(|end| &text[std::mem::replace(&mut start, end + 1)..end])

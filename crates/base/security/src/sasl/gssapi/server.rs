@@ -141,6 +141,7 @@ pub fn check_gssapi(settings: &Settings, listener: &str) -> Result<(), SettingEr
 }
 
 impl AcceptedClient {
+    /// Offers the security layers on the first call, and checks the choice on the second.
     pub(crate) fn step(mut self: Box<Self>, message: &[u8]) -> Result<HandshakeStep, Refusal> {
         if !self.has_offered_layers {
             if !message.is_empty() {

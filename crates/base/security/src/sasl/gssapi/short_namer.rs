@@ -111,6 +111,7 @@ impl TranslationRule {
             .and_then(Result::ok)
             .ok_or(EXPECTED)?
             .groups;
+        // The groups are 1: N, 2: FORMAT, 3: PATTERN, 4: FROM, 5: TO, 6: `g`, and 7: the case.
         let group = |number: usize| groups[number];
         let parts = group(1)
             .and_then(|digits| digits.parse().ok())

@@ -64,6 +64,7 @@ impl ScramClient {
     /// Returns the client proof and the expected server signature.
     fn compute_proof(&self, first: ServerFirst<'_>, auth_message: &str) -> (Vec<u8>, hmac::Tag) {
         let mut keys = self.keys.lock();
+        // Drop the cached keys if they were derived with another salt or iteration count.
         keys.take_if(|keys| {
             keys.user.salt != first.salt || keys.user.iterations != first.iterations
         });
@@ -91,6 +92,8 @@ pub(in crate::sasl) struct ScramExchange {
 }
 
 impl ScramExchange {
+    /// Handles the broker's reply. Returns the next message, or `None` once the broker's signature
+    /// is verified.
     pub(in crate::sasl) fn step(&mut self, reply: &[u8]) -> Result<Option<Vec<u8>>, String> {
         let reply = String::from_utf8_lossy(reply);
         if let Some(error) = reply.strip_prefix("e=") {

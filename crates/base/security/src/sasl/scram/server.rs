@@ -61,6 +61,8 @@ impl ScramServer {
         let first = ClientFirst::parse(message)
             .ok_or_else(|| self.refusal("the first SCRAM message is malformed"))?;
         check_authorization_id(&first.authorization_id, &first.user)?;
+        // Unknown users and delegation tokens get a generated salt, so the challenge does not
+        // reveal who exists.
         let made_up = (
             self.fake_salt(&first)
                 .map_err(|reason| self.refusal(reason))?,
@@ -197,6 +199,7 @@ impl ScramServer {
 
         let salt = self.fake_salt(first)?;
         let mut known = self.token_users.lock();
+        // Before the cache grows, drop the tokens that no longer exist.
         if known.len() == known.capacity() && !known.contains_key(id) {
             known.retain(|id, _| users.token(id).is_some());
         }
