@@ -28,9 +28,11 @@ pub(crate) fn log_change(service: &str, who: &dyn Display, what: &str) {
     info!("{service}: {who}: {}", truncated(what));
 }
 
+/// Logs a denied request, unless the rate limit is exceeded. The next line counts those left out.
 pub(crate) fn log_denial(service: &str, who: &dyn Display, what: &str, why: &str) {
     let left_out = {
         let ((paid_at, left_out), now) = (&mut *DENIAL_LIMITER.lock(), Instant::now());
+        // Each logged denial moves this time one interval ahead, up to a burst beyond now.
         let paid = paid_at.map_or(now, |at| at.max(now));
         if paid > now + DENIAL_INTERVAL * DENIAL_BURST {
             *left_out += 1;

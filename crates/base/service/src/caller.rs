@@ -212,7 +212,7 @@ impl Caller {
         };
         loop {
             tokio::time::sleep(PERMISSION_RECHECK_INTERVAL).await;
-            let now = match user.renewed().await {
+            let renewed = match user.renewed().await {
                 Ok(Some(user)) => self
                     .clone()
                     .with_permissions(Permissions::ClusterAcls(user)),
@@ -225,7 +225,7 @@ impl Caller {
 
             if let Err(denied) = topics
                 .iter()
-                .try_for_each(|topic| now.require(operation, Resource::topic(topic)))
+                .try_for_each(|topic| renewed.require(operation, Resource::topic(topic)))
             {
                 return denied;
             }

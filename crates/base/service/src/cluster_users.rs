@@ -152,9 +152,9 @@ impl ClusterUsers {
         user: &str,
         password: &Secret,
     ) -> Result<Option<ClusterUser>, ClientError> {
-        let is_typable = |text: &str| !text.is_empty() && !text.contains('\0');
-        if !is_typable(user)
-            || !is_typable(password.expose())
+        let is_well_formed = |text: &str| !text.is_empty() && !text.contains('\0');
+        if !is_well_formed(user)
+            || !is_well_formed(password.expose())
             || !self.accepts(user, password).await?
         {
             return Ok(None);
@@ -254,6 +254,7 @@ impl ClusterUsers {
         }))
     }
 
+    /// Returns an authorizer with the cluster's ACLs, which are cached for `ACL_CACHE_TTL`.
     pub async fn acls(&self) -> Result<Arc<Authorizer>, ClientError> {
         let wanted_at = Instant::now();
         let mut known = self.acls.lock().await;

@@ -90,6 +90,7 @@ pub(crate) async fn answer(
         }
         "/health" => probe_response(observed.unhealthy()),
         "/serving" => probe_response(observed.unhealthy().or_else(|| observed.not_serving())),
+        // `/ready`
         _ => {
             let objection = observed
                 .unhealthy()

@@ -180,6 +180,7 @@ impl Exposition {
         self.text
     }
 
+    /// Writes a metric family whose samples are called `name`, or nothing if there are no samples.
     fn family<L: Borrow<Labels>>(
         &mut self,
         family: &str,

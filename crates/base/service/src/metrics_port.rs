@@ -96,6 +96,7 @@ impl Api for MetricsApi {
     }
 
     fn answer(&self, request: Request<Bytes>) -> Pending<'_, Response<Bytes>> {
+        // The HTTP server itself answers `/metrics` and the other probes.
         if request.method() == Method::GET
             && request.uri().path() == CAN_STOP
             && let Some(waiting) = self.0.wait_until_can_stop()

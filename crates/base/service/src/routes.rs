@@ -105,6 +105,7 @@ pub fn segments(path: &str) -> Vec<&str> {
         .collect()
 }
 
+/// Matches path segments against a pattern, where `*` is any one segment and `**` is all the rest.
 fn matches_pattern(pattern: &str, path: &[impl AsRef<str>]) -> bool {
     let mut path = path.iter();
     for wanted in pattern.split_terminator('/') {

@@ -127,6 +127,7 @@ impl<Key: Eq + Hash> FairSemaphore<Key> {
         }
     }
 
+    /// Waits for a permit within the holder's own limit, and then within the overall limit.
     pub async fn take(&self, holder: Key) -> FairPermit {
         let queue = {
             let mut own = self.own.lock();

@@ -129,6 +129,7 @@ impl Throttle {
         checked
     }
 
+    /// Runs `work` on the history for `key`, creating it if needed, and marks it as recently used.
     fn with_record<T>(
         &self,
         key: &(ClientKey, u64),

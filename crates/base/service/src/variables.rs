@@ -12,6 +12,8 @@ pub fn properties(prefix: &str) -> BTreeMap<String, String> {
     )
 }
 
+/// Converts the variables with `prefix` to properties: `_` becomes `.`, `__` becomes `_`, and `___`
+/// becomes `-`.
 fn properties_from_vars(
     prefix: &str,
     variables: impl Iterator<Item = (String, String)>,

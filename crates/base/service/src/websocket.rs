@@ -76,6 +76,7 @@ pub fn accept(request: &mut Request<Bytes>) -> Option<(Response<Bytes>, mpsc::Se
     Some((response, sender))
 }
 
+/// Sends the messages and answers pings, until either side closes the connection.
 async fn run(upgrade: OnUpgrade, mut messages: mpsc::Receiver<Message>) -> io::Result<()> {
     let (reader, mut writer) = split(TokioIo::new(upgrade.await.map_err(io::Error::other)?));
     let (pings, mut pinged) = mpsc::channel(1);
@@ -85,6 +86,7 @@ async fn run(upgrade: OnUpgrade, mut messages: mpsc::Receiver<Message>) -> io::R
             read = &mut reading => return write(&mut writer, CLOSE, &read?).await,
             Some(ping) = pinged.recv() => write(&mut writer, PONG, &ping).await?,
             message = messages.recv() => {
+                // 1000 is the status code for a normal closure.
                 match message.unwrap_or(Message::Close(1000, String::new())) {
                     Message::Text(text) => write(&mut writer, TEXT, &text).await?,
                     Message::Close(code, reason) => break (code, reason),
@@ -104,6 +106,8 @@ async fn run(upgrade: OnUpgrade, mut messages: mpsc::Receiver<Message>) -> io::R
     timeout(CLOSE_TIMEOUT, reading).await?.map(drop)
 }
 
+/// Writes one unfragmented frame. The length markers 126 and 127 announce a 16-bit and a 64-bit
+/// length.
 async fn write(
     writer: &mut (impl AsyncWrite + Unpin),
     opcode: u8,
@@ -137,12 +141,14 @@ async fn read_until_close(
             length => u64::from(length),
         };
         let opcode = first & 0x0f;
-        if second & 0x80 == 0 || (opcode >= CLOSE && length > MAX_CONTROL_BYTES as u64) {
+        let is_masked = second & 0x80 != 0;
+        let is_control = opcode >= CLOSE;
+        if !is_masked || (is_control && length > MAX_CONTROL_BYTES as u64) {
             return Err(io::ErrorKind::InvalidData.into());
         }
 
         let mask = reader.read_u32().await?.to_be_bytes();
-        if opcode < CLOSE {
+        if !is_control {
             copy(&mut (&mut reader).take(length), &mut sink()).await?;
             continue;
         }

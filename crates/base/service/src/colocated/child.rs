@@ -67,6 +67,7 @@ pub fn command(name: &str, format: LogFormat) -> io::Result<(Command, UnixStream
         gone => gone?,
     };
     let (own, theirs) = UnixStream::pair()?;
+    // Queue this process's stdin on the socket, for `take_socket` in the child.
     let input = io::stdin();
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
     let passed = [input.as_fd()];
@@ -248,6 +249,8 @@ async fn serve(colocated: &ColocatedService, node: &UnixStream) -> anyhow::Resul
     failure.map_or(Ok(()), |failure| bail!(failure))
 }
 
+/// Executes the node's commands, and answers each with a report. Exits the process if the node is
+/// gone.
 async fn handle_commands(
     commands: BufReader<ReadHalf<tokio::net::UnixStream>>,
     mut signals: StopSignals,
@@ -256,7 +259,7 @@ async fn handle_commands(
     mut stop: Option<oneshot::Sender<()>>,
 ) {
     let mut commands = commands.lines();
-    let mut told = 0;
+    let mut reported_loggers = 0;
     loop {
         let line = tokio::select! {
             line = commands.next_line() => line,
@@ -283,8 +286,9 @@ async fn handle_commands(
             Some(ServiceCommand::Ping) | None => {}
         }
 
+        // Send the names of the loggers only if their number has changed.
         let seen = Some(loggers().seen())
-            .filter(|seen| std::mem::replace(&mut told, seen.len()) != seen.len());
+            .filter(|seen| std::mem::replace(&mut reported_loggers, seen.len()) != seen.len());
         let _ = reports.send(Report::Alive(seen.unwrap_or_default()));
         let _ = reports.send(Report::FailedConnectors(FAILED_CONNECTORS.lock().clone()));
     }

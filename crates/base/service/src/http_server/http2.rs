@@ -99,16 +99,17 @@ pub(super) async fn complete_upgrade(upgrade: OnUpgrade) -> io::Result<Box<dyn S
     let mut stream = TokioIo::new(upgrade.await.map_err(io::Error::other)?);
     let mut start = vec![0; PREFACE.len() + FRAME_HEAD_BYTES];
     stream.read_exact(&mut start).await?;
-    let settings = start[PREFACE.len()..][..3]
+    // The client's first frame is SETTINGS, and a frame starts with its 24-bit length.
+    let settings_bytes = start[PREFACE.len()..][..3]
         .iter()
         .fold(0, |length, byte| length << 8 | usize::from(*byte));
-    if !start.starts_with(PREFACE) || settings > MAX_SETTINGS_BYTES {
+    if !start.starts_with(PREFACE) || settings_bytes > MAX_SETTINGS_BYTES {
         return Err(io::Error::new(
             io::ErrorKind::InvalidData,
             "the client did not switch to HTTP/2",
         ));
     }
-    start.resize(start.len() + settings, 0);
+    start.resize(start.len() + settings_bytes, 0);
     stream
         .read_exact(&mut start[PREFACE.len() + FRAME_HEAD_BYTES..])
         .await?;

@@ -254,6 +254,7 @@ impl Server {
             .await;
     }
 
+    /// Serves a listener until the server stops, then waits for its connections to end.
     async fn accept(self: Arc<Self>, Listener { socket, tls }: Listener) {
         let mut renewal = JoinSet::new();
         if let Some(tls) = tls.clone() {

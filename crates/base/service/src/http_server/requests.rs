@@ -334,6 +334,8 @@ impl Server {
         response
     }
 
+    /// Runs the handler and writes the audit log. Unless the request only reads, it runs in its own
+    /// task, so that a disconnect cannot cancel it.
     pub(super) async fn call(
         &self,
         AdmittedRequest {

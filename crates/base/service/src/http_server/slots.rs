@@ -84,8 +84,8 @@ impl ConnectionSlots {
                         },
                     );
 
-                    (occupants.next, occupants.unauthenticated) =
-                        (number + 1, occupants.unauthenticated + 1);
+                    occupants.next = number + 1;
+                    occupants.unauthenticated += 1;
                     return Arc::new(Slot {
                         pool: Arc::clone(self),
                         number,
@@ -102,6 +102,9 @@ impl ConnectionSlots {
 }
 
 impl SlotTable {
+    /// Tells at most one idle connection to close: the longest idle one of the client that has the
+    /// most candidates. `is_full` is false if only the limit on unauthenticated connections is
+    /// reached.
     fn evict_idle(&self, is_full: bool, newcomer: &ClientKey) {
         let idle = || {
             self.by_number
@@ -110,13 +113,15 @@ impl SlotTable {
         };
 
         // A few new unauthenticated connections are probably just about to send a request.
-        let are_many = self.unauthenticated * 8 > self.by_number.len();
+        let has_many_unauthenticated = self.unauthenticated * 8 > self.by_number.len();
         let is_silent = |slot: &SlotState| {
             !slot.is_admitted && slot.idle_since.elapsed() > EVICTION_GRACE_PERIOD * 10
         };
-        let of_admitted =
-            is_full && !are_many && !idle().any(is_silent) && idle().any(|slot| slot.is_admitted);
-        let candidates = || idle().filter(|slot| slot.is_admitted == of_admitted);
+        let evicts_admitted = is_full
+            && !has_many_unauthenticated
+            && !idle().any(is_silent)
+            && idle().any(|slot| slot.is_admitted);
+        let candidates = || idle().filter(|slot| slot.is_admitted == evicts_admitted);
         let mut counts = HashMap::<&ClientKey, usize>::new();
         candidates().for_each(|slot| *counts.entry(&slot.holder).or_default() += 1);
 

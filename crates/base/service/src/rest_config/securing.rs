@@ -103,21 +103,21 @@ pub fn check_unread_variables(
     properties: &Properties,
     advice: &str,
 ) -> anyhow::Result<()> {
-    let asks = |key: &str, value: &str| {
+    let enables_login = |key: &str, value: &str| {
         matches!(
             key,
             "authentication.method" | "authentication.password.file" | "rest.extension.classes"
         ) && !matches!(value.trim().to_ascii_uppercase().as_str(), "" | "NONE")
     };
-    let is_decided = properties
+    let is_login_configured = properties
         .iter()
-        .any(|(key, value)| asks(key, value) || key == "authentication.method");
+        .any(|(key, value)| enables_login(key, value) || key == "authentication.method");
 
     match variables::properties(prefix)
         .into_iter()
-        .find(|(key, value)| asks(key, value))
+        .find(|(key, value)| enables_login(key, value))
     {
-        Some((key, _)) if !is_decided => {
+        Some((key, _)) if !is_login_configured => {
             let variable = key.to_ascii_uppercase().replace('.', "_");
             bail!(
                 "{prefix}{variable} asks for a login, but is not read here; {advice}, or unset it"
