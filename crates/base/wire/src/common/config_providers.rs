@@ -263,6 +263,7 @@ fn pattern((key, value): (String, String)) -> Result<Pattern, ProviderError> {
     })
 }
 
+/// Parses a list of absolute, existing paths. Returns `None` for an empty value.
 fn allowed_paths((key, value): (String, String)) -> Result<Option<Vec<PathBuf>>, ProviderError> {
     if value.is_empty() {
         return Ok(None);

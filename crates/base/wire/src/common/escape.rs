@@ -133,6 +133,7 @@ pub fn quote_csv_text(text: &str) -> String {
             .starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠'])
     };
     if text.split(';').skip(1).any(is_formula) {
+        // Only a cell with a leading apostrophe may contain escapes, so convert a plain one first.
         let escaped = if cell == text {
             format!("'{}", text.replace('\\', r"\\"))
         } else {

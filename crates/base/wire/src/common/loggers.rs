@@ -241,6 +241,7 @@ pub fn logger_name(module_path: &str) -> Cow<'_, str> {
     }
 }
 
+/// Returns the logger's name for a module path as it was before the moves in `RELOCATED`.
 fn name_of_original_path(module_path: &str) -> Cow<'_, str> {
     let (owner, path) = module_path.split_once("::").unwrap_or((module_path, ""));
     if let Some(connector) = module_path.strip_prefix(CONNECTOR_CRATE) {
@@ -268,6 +269,7 @@ pub fn module_path(logger: &str) -> Cow<'_, str> {
     relocated.max().map_or(path, |(_, current)| current.into())
 }
 
+/// Returns the module path that a logger stands for, as it was before the moves in `RELOCATED`.
 fn original_path(logger: &str) -> Cow<'_, str> {
     let Some(path) = logger.strip_prefix("ottla::") else {
         return logger.into();

@@ -142,6 +142,8 @@ pub fn place(
     Ok(placements)
 }
 
+/// Returns the replicas of one partition, going through the racks from `offset`. The first is the
+/// leader, from the first rack that has an unfenced broker.
 fn place_partition(
     racks: &mut [Rack],
     offset: usize,

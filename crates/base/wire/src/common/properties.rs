@@ -184,6 +184,7 @@ fn split(line: &str) -> (&str, &str) {
     (&line[..end], value)
 }
 
+/// Resolves backslash escapes. Returns `None` for a malformed `\u` escape.
 fn unescape(text: &str) -> Option<String> {
     let mut result = String::with_capacity(text.len());
     let mut units: Vec<u16> = Vec::new();

@@ -30,15 +30,16 @@ impl Encoding {
         }
     }
 
-    /// Decodes and drains UTF-16 from `bytes`, leaving a partial character unless `is_all`.
-    fn take_utf16(self, bytes: &mut Vec<u8>, is_all: bool) -> String {
+    /// Decodes and drains UTF-16 from `bytes`, leaving a partial character unless `is_at_end`.
+    fn take_utf16(self, bytes: &mut Vec<u8>, is_at_end: bool) -> String {
         let unit = |pair: &[u8]| match self {
             Encoding::Utf16BigEndian => u16::from_be_bytes([pair[0], pair[1]]),
             _ => u16::from_le_bytes([pair[0], pair[1]]),
         };
         let mut units: Vec<u16> = bytes.chunks_exact(2).map(unit).collect();
 
-        if !is_all
+        // Leave a trailing high surrogate until its pair arrives.
+        if !is_at_end
             && units
                 .last()
                 .is_some_and(|last| (0xd800..0xdc00).contains(last))
@@ -46,8 +47,14 @@ impl Encoding {
             units.pop();
         }
 
-        let cut_off = is_all && bytes.len() % 2 == 1;
-        bytes.drain(..if is_all { bytes.len() } else { units.len() * 2 });
+        let cut_off = is_at_end && bytes.len() % 2 == 1;
+        bytes.drain(
+            ..if is_at_end {
+                bytes.len()
+            } else {
+                units.len() * 2
+            },
+        );
         let mut text: String = char::decode_utf16(units)
             .map(|character| character.unwrap_or(char::REPLACEMENT_CHARACTER))
             .collect();
@@ -142,9 +149,9 @@ impl<R: Read> Read for Utf8Reader<R> {
             let read = self.input.read(&mut self.raw[start..]);
             self.raw.truncate(start + *read.as_ref().unwrap_or(&0));
 
-            let is_all = read? == 0;
+            let is_at_end = read? == 0;
             if self.encoding.is_none()
-                && let Some((encoding, mark)) = Encoding::detect(&self.raw, is_all)
+                && let Some((encoding, mark)) = Encoding::detect(&self.raw, is_at_end)
             {
                 self.raw.drain(..mark);
                 self.encoding = Some(encoding);
@@ -153,9 +160,9 @@ impl<R: Read> Read for Utf8Reader<R> {
             self.ready = io::Cursor::new(match self.encoding {
                 None => continue,
                 Some(Encoding::Bytes) => std::mem::take(&mut self.raw),
-                Some(encoding) => encoding.take_utf16(&mut self.raw, is_all).into_bytes(),
+                Some(encoding) => encoding.take_utf16(&mut self.raw, is_at_end).into_bytes(),
             });
-            if is_all && self.ready.get_ref().is_empty() {
+            if is_at_end && self.ready.get_ref().is_empty() {
                 return Ok(0);
             }
         }

@@ -163,7 +163,7 @@ impl TopicOwner {
             "connect_configs",
             "connect-cluster-configs",
         ];
-        let is_workers = usual.iter().any(|name| topic.ends_with(name))
+        let belongs_to_worker = usual.iter().any(|name| topic.ends_with(name))
             || if stem.contains("connect") || stem.contains("mirrormaker") {
                 has_all_connect_topics(stem, exists)
             } else {
@@ -171,7 +171,7 @@ impl TopicOwner {
                     .iter()
                     .all(|(_, [default, _])| exists(&format!("{stem}{default}")))
             };
-        is_workers.then_some(owner)
+        belongs_to_worker.then_some(owner)
     }
 
     /// Returns whether the topic's records can contain passwords.

@@ -364,7 +364,8 @@ impl Reader {
         self.counted_fields(count, unknown, |_, _| Ok(false))
     }
 
-    /// Reads tagged fields whose count has been read.
+    /// Reads tagged fields whose count has been read. `known` decodes a field and returns true, or
+    /// returns false to have it kept in `unknown`.
     fn counted_fields(
         &mut self,
         count: u32,
@@ -551,6 +552,8 @@ impl Writer {
         self.copied.push(value as u8);
     }
 
+    /// Writes a length, where `None` is null: in a flexible version as a varint of the length plus
+    /// one, and otherwise as `classic`.
     fn put_len(
         &mut self,
         len: Option<usize>,

@@ -20,11 +20,11 @@ pub fn fixed(value: f64, places: usize) -> String {
         .collect();
     let mut digits: Vec<u8> = whole.bytes().chain(kept.bytes()).collect();
 
-    if fraction
+    let rounds_up = fraction
         .as_bytes()
         .get(places)
-        .is_some_and(|digit| *digit >= b'5')
-    {
+        .is_some_and(|digit| *digit >= b'5');
+    if rounds_up {
         let nines = digits
             .iter()
             .rev()
@@ -62,6 +62,8 @@ pub fn float(value: f32) -> String {
     format_shortest(value)
 }
 
+/// Formats like Java's `toString`: always with a decimal point, and in scientific notation below
+/// 10^-3 and from 10^7.
 fn format_shortest(value: impl Into<f64> + Copy + Display + UpperExp) -> String {
     let wide: f64 = value.into();
     if let Some(name) = non_finite_name(wide) {

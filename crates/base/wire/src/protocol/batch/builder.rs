@@ -533,6 +533,7 @@ fn body_size<'h>(
         size += nullable_size(Some(key)) + nullable_size(value);
         count += 1;
     }
+    // The 1 is the attributes byte.
     size += 1
         + varlong_size(timestamp_delta)
         + varint_size(offset_delta)

@@ -386,17 +386,17 @@ impl<'a> RecordCursor<'a> {
         }
 
         self.read += 1;
-        let last = self.read == self.count;
+        let is_last = self.read == self.count;
         let result = match &mut self.source {
             Source::Ended(error) => return error.take().map(Err),
             Source::Plain(cursor) => match plain(cursor) {
-                Ok(_) if last && cursor.remaining() > 0 => {
+                Ok(_) if is_last && cursor.remaining() > 0 => {
                     Err(StreamError::Invalid(TRAILING_BYTES_ERROR))
                 }
                 result => result.map_err(StreamError::Invalid),
             },
             Source::Stream(stream) => match streamed(stream) {
-                Ok(value) if last => stream.ensure_end().map(|()| value),
+                Ok(value) if is_last => stream.ensure_end().map(|()| value),
                 result => result,
             },
         };
@@ -472,6 +472,7 @@ impl Stream<'_> {
         usize::try_from(self.varint()?).map_err(|_| NEGATIVE_LENGTH.into())
     }
 
+    /// Reads the body of the next record into `buffer`, replacing its content.
     fn body(&mut self, buffer: &mut Vec<u8>, max_record_bytes: usize) -> Result<(), StreamError> {
         let len = self.length()?;
         if len > max_record_bytes {

@@ -42,7 +42,7 @@ pub(super) fn compress_into(input: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
 
         let len = lz4_flex::block::compress_into(block, &mut out[start..])
             .map_err(|error| invalid_data(error.to_string()))?;
-        let stored = if len < block.len() {
+        let length_word = if len < block.len() {
             out.truncate(start + len);
             len as u32
         } else {
@@ -50,9 +50,10 @@ pub(super) fn compress_into(input: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
             out.extend_from_slice(block);
             block.len() as u32 | UNCOMPRESSED
         };
-        out[length_at..start].copy_from_slice(&stored.to_le_bytes());
+        out[length_at..start].copy_from_slice(&length_word.to_le_bytes());
     }
 
+    // A block length of zero ends the frame.
     out.extend_from_slice(&[0; 4]);
     Ok(())
 }
@@ -80,7 +81,8 @@ impl<'a> Decoder<'a> {
         Self::open(input, false)
     }
 
-    fn open(mut input: &'a [u8], check: bool) -> io::Result<Self> {
+    /// Parses the frame header. `verifies_header` says whether its checksum must match.
+    fn open(mut input: &'a [u8], verifies_header: bool) -> io::Result<Self> {
         if u32::from_le_bytes(take_array(&mut input)?) != MAGIC {
             return Err(invalid_data("not an lz4 frame"));
         }
@@ -97,6 +99,7 @@ impl<'a> Decoder<'a> {
             ));
         }
 
+        // Bits 4 to 6 encode the block size, from 4 (64 KB) to 7 (4 MB). The others are reserved.
         if block_descriptor & 0x8f != 0 || block_descriptor >> 4 < 4 {
             return Err(invalid_data("invalid block size of an lz4 frame"));
         }
@@ -107,7 +110,7 @@ impl<'a> Decoder<'a> {
 
         let checksummed = &descriptor[..descriptor.len() - input.len()];
         let [checksum] = take_array(&mut input)?;
-        if check && checksum != header_checksum(checksummed) {
+        if verifies_header && checksum != header_checksum(checksummed) {
             return Err(invalid_data("lz4 frame descriptor checksum mismatch"));
         }
 

@@ -16,6 +16,7 @@ const MAX_EXPANSION: usize = 22;
 
 pub(super) fn compress_into(input: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
     out.extend_from_slice(&MAGIC);
+    // The version, and then the oldest compatible version.
     out.extend_from_slice(&VERSION.to_be_bytes());
     out.extend_from_slice(&VERSION.to_be_bytes());
     let mut encoder = snap::raw::Encoder::new();

@@ -38,6 +38,7 @@ pub(super) struct FastPathLimitations {
 }
 
 impl FastPathLimitations {
+    /// Returns whether `text` has a feature on which the engine's anchors may disagree with Java's.
     pub(super) fn cover(self, text: &[u8]) -> bool {
         static RARE: LazyLock<Option<Regex>> = LazyLock::new(|| Regex::new(RARE_TERMINATOR).ok());
         static DISPUTED: LazyLock<Option<Regex>> =

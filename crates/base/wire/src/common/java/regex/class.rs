@@ -103,6 +103,7 @@ fn parse_member(reader: &mut Reader) -> Result<String, InvalidRegex> {
     }
 }
 
+/// Reads one character or escape of a class. `is_in_range` means that it is a bound of a range.
 fn parse_element(reader: &mut Reader, is_in_range: bool) -> Result<Escaped, InvalidRegex> {
     // As a bound of a range, `\v` has its older meaning, the vertical tab.
     if is_in_range

@@ -158,6 +158,7 @@ impl Regex {
         Some((place.end + width, MatchMode::Part))
     }
 
+    /// Returns the variant for a match mode and precision, compiling it on first use.
     fn program(
         &self,
         extent: MatchMode,

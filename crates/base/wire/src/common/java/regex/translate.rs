@@ -142,6 +142,7 @@ impl Translator {
         Ok(all)
     }
 
+    /// Parses one alternative: the atoms up to the next `|` or `)`, or the end.
     fn sequence(&mut self) -> Result<Fragment, InvalidRegex> {
         let mut all = Fragment::maybe_empty("");
         let mut can_end_at_line_start = false;
@@ -226,9 +227,9 @@ impl Translator {
             _ => atom.text,
         };
 
-        let mode = ["?", "+"]
+        let lazy_or_possessive = ["?", "+"]
             .into_iter()
-            .find(|mode| self.reader.eat(mode))
+            .find(|suffix| self.reader.eat(suffix))
             .unwrap_or_default();
         if max == Some(0) {
             // Avoid `{0}`, which can make the engine misnumber later groups.
@@ -237,7 +238,7 @@ impl Translator {
 
         let max = max.map(|max| max.to_string()).unwrap_or_default();
         Ok(Fragment {
-            text: format!("{body}{{{min},{max}}}{mode}"),
+            text: format!("{body}{{{min},{max}}}{lazy_or_possessive}"),
             can_be_empty: atom.can_be_empty || min == 0,
             has_choices,
         })
