@@ -351,6 +351,8 @@ impl CompactedTopic {
     }
 }
 
+/// Passes each fetched batch's records from `position` on to `apply`, and advances `position`. A
+/// control batch is passed without records.
 fn apply_batches(
     bytes: &Bytes,
     position: &mut ReadPosition,
@@ -358,6 +360,7 @@ fn apply_batches(
 ) -> Result<(), BatchError> {
     for batch in Batches::new(bytes) {
         let batch = match batch {
+            // A fetch may end in a partial batch, but not begin with one.
             Err(BatchError::Truncated { position: 1.., .. }) => break,
             batch => batch?,
         };

@@ -88,6 +88,7 @@ impl Credentials {
         })
     }
 
+    /// Loads what `protocol` needs. `mechanism` is called only if the protocol uses SASL.
     fn with(
         protocol: SecurityProtocol,
         settings: &Settings,

@@ -221,6 +221,8 @@ impl Metadata {
         self.with_partition(partition, leader, old.leader_epoch)
     }
 
+    /// Returns a copy in which one partition has this leader and epoch, or `None` if the topic is
+    /// unknown.
     fn with_partition(
         &self,
         topic_partition: &TopicPartition,
@@ -308,6 +310,8 @@ pub(super) fn partition_metadata(partition: &MetadataResponsePartition) -> Parti
     }
 }
 
+/// Converts a topic of a response, keeping each partition of `old` that has a newer leader epoch or
+/// that the response lacks at its end.
 fn topic_metadata(
     name: String,
     topic: &MetadataResponseTopic,

@@ -91,6 +91,8 @@ impl OutageLog {
         self.log_failure(server.to_owned(), warning, waited.unwrap_or_default());
     }
 
+    /// Warns once per cause if the outage has lasted long enough, and otherwise logs at debug
+    /// level. `waited` is how long the failed attempt took.
     fn log_failure(&self, server: String, warning: String, waited: Duration) {
         let mut all = self.outages.lock();
         let outage = all.entry(server).or_insert_with(|| Outage {

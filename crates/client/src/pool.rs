@@ -91,6 +91,7 @@ impl Slots {
         self.0.lock()
     }
 
+    /// Returns a broker's open connections, and when a request to it last timed out.
     fn contact(&self, broker: i32) -> BrokerConnections {
         let mut contact = BrokerConnections::default();
         for use_ in [Use::General, Use::Coordinator, Use::Fetch] {
@@ -315,7 +316,10 @@ impl Pool {
         }
     }
 
+    /// Stores a new connection in its slot, and starts a task that signals `broken` if the peer or
+    /// the network closes it.
     fn keep(&self, place: (i32, Use), server: &(String, u16), connection: Connection) {
+        let (broker, _) = place;
         self.outages.broker_reached(&format_address(server));
         let ended = connection.watch_close(self.max_idle);
         let broken = Arc::clone(&self.broken);
@@ -323,12 +327,12 @@ impl Pool {
         tokio::spawn(async move {
             if ended.await {
                 if let Some(slots) = slots.upgrade() {
-                    slots.contact(place.0).close_if_suspect(Use::General);
+                    slots.contact(broker).close_if_suspect(Use::General);
                 }
                 broken.notify_one();
             }
         });
-        let timed_out_at = self.slots.contact(place.0).timed_out_at;
+        let timed_out_at = self.slots.contact(broker).timed_out_at;
         let mut slots = self.slots.lock();
         let slot = slots.entry(place).or_default();
         slot.timed_out_at = timed_out_at;
@@ -397,7 +401,7 @@ where
     let mut waiting = attempts.into_iter().peekable();
     let mut running = JoinSet::new();
     let mut errors = Vec::new();
-    let mut launch = Instant::now();
+    let mut next_start = Instant::now();
     loop {
         tokio::select! {
             biased;
@@ -407,13 +411,13 @@ where
                     Some(Ok(Err(error))) => errors.push(error),
                     Some(Err(_)) | None => {}
                 }
-                launch = Instant::now();
+                next_start = Instant::now();
             }
-            () = sleep_until(launch), if waiting.peek().is_some() => {
+            () = sleep_until(next_start), if waiting.peek().is_some() => {
                 if let Some(attempt) = waiting.next() {
                     running.spawn(attempt);
                 }
-                launch = Instant::now() + CONNECT_STAGGER_DELAY;
+                next_start = Instant::now() + CONNECT_STAGGER_DELAY;
             }
             else => return Err(errors),
         }

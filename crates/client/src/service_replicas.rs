@@ -70,18 +70,18 @@ async fn expected_brokers(admin: &Admin, broker: i32) -> i16 {
         .remove(&resources[0])
         .and_then(Result::ok)
         .unwrap_or_default();
-    let [of_offsets, of_topics] = keys.map(|key| {
+    let [offsets_factor, default_factor] = keys.map(|key| {
         let entry = entries.iter().find(|entry| entry.name == key);
         entry
             .and_then(|entry| entry.value.as_ref()?.parse::<i16>().ok())
             .unwrap_or(0)
     });
-    if of_offsets <= of_topics {
-        return of_offsets;
+    if offsets_factor <= default_factor {
+        return offsets_factor;
     }
 
     // Three is the default for offsets, so it proves nothing alone.
     let quorum = admin.describe_metadata_quorum().await;
     let voters = quorum.map_or(0, |quorum| quorum.voters.len() as i16);
-    of_offsets.min(of_topics.max(voters))
+    offsets_factor.min(default_factor.max(voters))
 }

@@ -21,9 +21,10 @@ impl Admin {
             .run_with_retries("listConfigResources", || async {
                 let connection = call.cluster.any_connection().await?;
                 let version = connection.version_of::<ListConfigResourcesRequest>()?;
-                let of_old =
+                // Older versions have no filter, and list only client metrics.
+                let is_type_implied =
                     version < MIN_VERSION_WITH_TYPES && type_ == ConfigResourceType::ClientMetrics;
-                let resource_types = if of_old {
+                let resource_types = if is_type_implied {
                     Vec::new()
                 } else {
                     vec![type_ as i8]

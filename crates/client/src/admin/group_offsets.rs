@@ -37,6 +37,7 @@ pub fn offsets_of_groups<'a>(
             );
         }
 
+        // Coordinators that are too old for batching get one request per group.
         let mut unsupported = groups.to_vec();
         unsupported.retain(|group| {
             matches!(

@@ -148,10 +148,10 @@ fn list_groups_request(
     let mut types: &[GroupType] = &filter.types;
     if !types.is_empty() && version < TYPES_FILTER_VERSION {
         // Older brokers have only classic groups, so omit a filter that includes that type.
-        let of_consumers = types
+        let are_consumer_types = types
             .iter()
             .all(|type_| matches!(type_, GroupType::Classic | GroupType::Consumer));
-        if !of_consumers || !types.contains(&GroupType::Classic) {
+        if !are_consumer_types || !types.contains(&GroupType::Classic) {
             let names: Vec<&str> = types.iter().map(|type_| type_.name()).collect();
             return too_old(
                 TYPES_FILTER_VERSION,
@@ -313,18 +313,18 @@ impl Admin {
             .await?;
 
             let metadata = call.cluster.metadata();
-            let mut connecting = JoinSet::new();
+            let mut requests = JoinSet::new();
             for broker in metadata.brokers.keys().copied() {
                 let call = call.clone();
                 let filter = filter.clone();
-                connecting.spawn(async move {
+                requests.spawn(async move {
                     (broker, call.list_groups_on_broker(broker, &filter).await)
                 });
             }
 
             let mut listed = ListedGroups::default();
             let mut seen = BTreeMap::new();
-            for (broker, outcome) in connecting.join_all().await {
+            for (broker, outcome) in requests.join_all().await {
                 match outcome {
                     Err(error) => listed.errors.push((broker, error)),
                     Ok(groups) => seen.extend(
@@ -511,6 +511,7 @@ impl Admin {
         .await
     }
 
+    /// Sends one DescribeGroups request to each coordinator. `groups` is keyed by broker id.
     async fn describe_classic_round(
         &self,
         groups: BTreeMap<i32, Vec<String>>,

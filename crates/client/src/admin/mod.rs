@@ -235,17 +235,17 @@ impl Admin {
         let mut pending: Vec<K> = items.into_iter().collect();
         while !pending.is_empty() {
             let mut outcomes = round(pending.clone()).await;
-            let mut again = Vec::new();
-            let mut last = ClientError::from(ErrorCode::UnknownServerError);
+            let mut to_retry = Vec::new();
+            let mut last_error = ClientError::from(ErrorCode::UnknownServerError);
             for item in pending {
                 match outcomes.remove(&item) {
-                    None => again.push(item),
+                    None => to_retry.push(item),
                     Some(Err(error)) if self.should_retry(&error, attempts.failures()) => {
                         self.cluster
                             .recover(&error, item.topic(), item.coordinator())
                             .await;
-                        last = error;
-                        again.push(item);
+                        last_error = error;
+                        to_retry.push(item);
                     }
                     Some(outcome) => {
                         done.insert(item, outcome);
@@ -253,9 +253,9 @@ impl Admin {
                 }
             }
 
-            pending = again;
+            pending = to_retry;
             if !pending.is_empty()
-                && let Err(error) = attempts.pause(to_retriable(last)).await
+                && let Err(error) = attempts.pause(to_retriable(last_error)).await
             {
                 done.extend(pending.drain(..).map(|item| (item, Err(error.clone()))));
             }
@@ -395,6 +395,7 @@ impl Admin {
     ) -> (BTreeMap<i32, Vec<K>>, Results<K, T>) {
         let mut coordinators: BTreeMap<i32, Vec<K>> = BTreeMap::new();
         let mut failed = BTreeMap::new();
+        // All items of a call have the same kind of coordinator.
         let Some((kind, _)) = items.first().and_then(K::coordinator) else {
             return (coordinators, failed);
         };

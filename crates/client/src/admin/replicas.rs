@@ -127,16 +127,18 @@ impl Admin {
     }
 }
 
+/// Extracts the records of each partition. `topic_name` resolves a topic id, and topics that it
+/// does not know are left out.
 fn read(
     response: FetchResponse,
-    name: impl Fn(Uuid) -> Option<String>,
+    topic_name: impl Fn(Uuid) -> Option<String>,
 ) -> Results<TopicPartition, ReplicaRecords> {
     let mut results = BTreeMap::new();
     for topic in response.responses {
         let name = if topic.topic_id.is_zero() {
             Some(topic.topic)
         } else {
-            name(topic.topic_id)
+            topic_name(topic.topic_id)
         };
         let Some(name) = name else { continue };
 

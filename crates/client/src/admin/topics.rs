@@ -302,6 +302,7 @@ impl Admin {
         Ok(found)
     }
 
+    /// Describes topics with a Metadata request. Returns each topic's name, id and outcome.
     async fn describe_by_metadata(
         &self,
         topics: Vec<MetadataRequestTopic>,
@@ -310,6 +311,7 @@ impl Admin {
         let version = connection.version_of::<MetadataRequest>()?;
         let request = MetadataRequest {
             topics: Some(topics),
+            // Before version 4, a request cannot forbid auto-creation.
             allow_auto_topic_creation: version < 4,
             ..Default::default()
         };
@@ -501,14 +503,15 @@ const DELETE_BY_STATE_VERSION: i16 = 6;
 /// The first CreateTopics version with default partition and replica counts (Kafka 2.4).
 const MIN_VERSION_WITH_DEFAULTS: i16 = 4;
 
+/// Fails if a topic relies on the broker's defaults, which this request version cannot express.
 fn check_defaults(topics: &[NewTopic], version: i16) -> Result<(), ClientError> {
-    let needs = |topic: &&NewTopic| {
+    let needs_defaults = |topic: &&NewTopic| {
         topic.replicas_assignments.is_empty()
             && (topic.num_partitions.is_none() || topic.replication_factor.is_none())
     };
     let names: Vec<&str> = topics
         .iter()
-        .filter(needs)
+        .filter(needs_defaults)
         .map(|topic| topic.name.as_str())
         .collect();
     if names.is_empty() || version >= MIN_VERSION_WITH_DEFAULTS {

@@ -153,6 +153,8 @@ impl Cluster {
         connection.until(self.deadline).guarded(guard)
     }
 
+    /// Returns a pooled or new connection to `broker`, within the deadline. Reports failures to the
+    /// outage log.
     async fn connection_to(
         &self,
         pool: &Pool,
@@ -194,6 +196,8 @@ impl Cluster {
         Arc::clone(&self.inner.pool.outages.reachability)
     }
 
+    /// Reports a failed connect to the outage log, unless it was an authentication failure or
+    /// proves no outage.
     pub(crate) fn note_failure(&self, server: &(String, u16), failures: &ConnectFailures) {
         if failures.authentication().is_some() || !failures.failures.iter().any(proves_outage) {
             return;
@@ -355,18 +359,18 @@ impl Cluster {
             return false;
         }
         let lost = self.inner.pool.outages.lost.borrow().clone();
-        let mut all = true;
+        let mut all_succeeded = true;
         for broker in self.metadata().brokers.values() {
             let server = u16::try_from(broker.port)
                 .map(|port| pool::format_address(&(broker.host.clone(), port)));
             if server.is_ok_and(|server| lost.contains_key(&server)) {
-                all &= self
+                all_succeeded &= self
                     .connection_to(&self.inner.pool, broker, Use::General)
                     .await
                     .is_ok();
             }
         }
-        all
+        all_succeeded
     }
 
     /// Closes all connections; calls in progress fail.

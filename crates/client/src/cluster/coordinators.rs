@@ -151,6 +151,7 @@ impl Cluster {
         })
     }
 
+    /// Caches `broker` as the key's coordinator, updates its address if needed, and returns its id.
     fn remember_coordinator(&self, kind: CoordinatorKind, key: &str, broker: Broker) -> i32 {
         let id = broker.id;
         let is_known = self

@@ -112,7 +112,7 @@ impl Cluster {
                 && connection
                     .version_of::<ApiVersionsRequest>()
                     .is_ok_and(|version| version >= API_VERSIONS_WITH_IDS);
-            let mut verdict = None;
+            let mut id_check_result = None;
 
             if check.checks_node_id && compares_ids && !check.proxied().contains(broker) {
                 let request = ApiVersionsRequest {
@@ -124,14 +124,15 @@ impl Cluster {
                     .send_within(&request, limit)
                     .await
                     .map_err(|error| to_connect_error(error.into()))?;
-                verdict = Some(ErrorCode::from_code(response.error_code));
+                id_check_result = Some(ErrorCode::from_code(response.error_code));
             }
 
-            if verdict != Some(ErrorCode::None) {
+            // Unless the broker confirmed both ids, compare the cluster id here.
+            if id_check_result != Some(ErrorCode::None) {
                 verify_cluster_id(&cluster_id, &describe(&connection, limit).await?)?;
             }
 
-            if verdict == Some(ErrorCode::RebootstrapRequired) {
+            if id_check_result == Some(ErrorCode::RebootstrapRequired) {
                 self.accept_proxy(check, broker, &cluster_id, limit).await?;
             }
 

@@ -526,14 +526,15 @@ impl Cluster {
 
         // With a mapped address, the name does not say where the socket is connected.
         let has_mappings = !self.inner.pool.credentials().address_map.0.is_empty();
-        let same = |host: &str| {
+        let is_same_host = |host: &str| {
             has_same_ip(host) || (!has_mappings && host.eq_ignore_ascii_case(connection.host()))
         };
         let mut matching = response
             .brokers
             .iter()
-            .filter(|broker| broker.port == i32::from(port) && same(&broker.host));
+            .filter(|broker| broker.port == i32::from(port) && is_same_host(&broker.host));
 
+        // Only if exactly one broker matches, and its address is not remapped.
         if let (Some(broker), None) = (matching.next(), matching.next())
             && self
                 .inner

@@ -134,6 +134,7 @@ impl Cluster {
         request: &SharedRequest,
         auto_create: AutoCreate,
     ) -> Result<(), ClientError> {
+        // From here on, callers add their topics to a new request.
         self.inner.refreshes.next.lock()[auto_create as usize] = Weak::new();
         let names: Vec<String> = request.names.lock().iter().cloned().collect();
 

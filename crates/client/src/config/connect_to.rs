@@ -44,6 +44,7 @@ impl AddressMap {
         Ok(AddressMap(Arc::new(map)))
     }
 
+    /// Merges `connect.to` with its overrides, which win.
     pub(super) fn from_properties<'a>(
         property: impl Fn(&str) -> Option<&'a str>,
     ) -> Result<AddressMap, ConfigError> {

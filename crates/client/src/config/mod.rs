@@ -306,14 +306,16 @@ impl ClientConfigBuilder {
             .map(String::as_str)
     }
 
+    /// Lets the chooser, if any, select a profile. A profile with addresses replaces the properties
+    /// from the environment.
     fn choose_profile(&mut self) -> Result<(), ConfigError> {
         let Some(choose) = self.chooser.take() else {
             return Ok(());
         };
 
-        let named = self.addresses(|source| source < Source::Environment);
+        let explicit_addresses = self.addresses(|source| source < Source::Environment);
         let profile = choose(
-            named,
+            explicit_addresses,
             self.addresses(|source| source == Source::Environment),
         );
         let profile = profile.map_err(|reason| ConfigError::rule("profile", reason))?;
@@ -392,7 +394,7 @@ impl ClientConfigBuilder {
         let mut merged: BTreeMap<String, (String, Source)> = BTreeMap::new();
         for (source, values) in self.given {
             for (key, value) in values {
-                let own_name = !ALIASES.iter().any(|(alias, _)| *alias == key);
+                let is_own_name = !ALIASES.iter().any(|(alias, _)| *alias == key);
                 let name = ALIASES
                     .iter()
                     .find(|(alias, _)| *alias == key)
@@ -400,7 +402,7 @@ impl ClientConfigBuilder {
                 match merged.get(&name) {
                     // The sources come in order of precedence, so the earlier one wins. Within one
                     // source Kafka's own name wins over an alias.
-                    Some((_, earlier)) if *earlier < source || !own_name => {}
+                    Some((_, earlier)) if *earlier < source || !is_own_name => {}
                     _ => {
                         merged.insert(name, (value, source));
                     }

@@ -279,8 +279,9 @@ impl ClientConfig {
         }
     }
 
+    /// Rejects the properties that do not apply to the group protocol in use.
     pub(super) fn check_consumer(&mut self) -> Result<(), ConfigError> {
-        let (circumstance, others): (_, &[&str]) = match self.string("group.protocol") {
+        let (circumstance, inapplicable): (_, &[&str]) = match self.string("group.protocol") {
             _ if self.of_share_group => ("using a share group.", SHARE_GROUP_UNSUPPORTED),
             Some(protocol) if protocol.eq_ignore_ascii_case("consumer") => {
                 ("group.protocol=CONSUMER", CONSUMER_UNSUPPORTED)
@@ -288,7 +289,7 @@ impl ClientConfig {
             _ => ("group.protocol=CLASSIC", CLASSIC_UNSUPPORTED),
         };
 
-        let unsupported: Vec<&str> = others
+        let unsupported: Vec<&str> = inapplicable
             .iter()
             .copied()
             .filter(|key| self.is_set(key))

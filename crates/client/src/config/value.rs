@@ -26,6 +26,7 @@ pub(super) fn parse(definition: &Definition, text: &str) -> Result<Value, Config
     })
 }
 
+/// Parses `text` as a value of type `ty`, without running the validator.
 pub(super) fn parse_type(key: &str, ty: Type, text: &str) -> Result<Value, ConfigError> {
     let read = |trimmed: &str| match Value::parse(ty, trimmed) {
         Ok(Value::List(items)) => Ok(Value::List(

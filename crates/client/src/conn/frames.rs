@@ -21,6 +21,8 @@ const MIN_READ_BYTES: usize = 16 << 10;
 /// A frame with at least this many bytes outstanding gets a dedicated buffer.
 const LARGE_FRAME_BYTES: usize = 128 << 10;
 
+/// Writes the queued requests in order, waiting out throttling and renewing the SASL session. A
+/// failure closes the connection.
 pub(super) async fn write_frames(
     mut writer: Writer,
     mut queue: mpsc::UnboundedReceiver<OutgoingRequest>,
@@ -150,6 +152,7 @@ async fn read_frame(
         fill(socket, buffer, size).await?;
         return Ok(buffer.split_to(size).freeze());
     }
+    // A large frame is read into a pooled buffer.
     let mut own = pool.take(size.min(READ_AHEAD_BYTES) + MIN_READ_BYTES);
     own.extend_from_slice(buffer);
     buffer.clear();
@@ -163,7 +166,7 @@ async fn read_frame(
     Ok(frame)
 }
 
-/// Reads until `buffer` holds `wanted` bytes.
+/// Reads until `buffer` holds `wanted` bytes. `Err(Ok(()))` means that the peer closed the socket.
 async fn fill(
     socket: &mut ReadHalf,
     buffer: &mut BytesMut,

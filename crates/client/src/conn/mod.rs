@@ -215,6 +215,8 @@ impl Shared {
         }
     }
 
+    /// Assigns a correlation id and registers the request. The receiver gets the response or,
+    /// without `has_answer`, empty bytes once the request is written.
     fn prepare(
         &self,
         request: EncodedRequest,
@@ -857,10 +859,10 @@ impl Connection {
         // Ignore a send error: the connection has closed, which already fails the request.
         let _ = self.handle.outgoing.send(outgoing);
         // The request timeout starts after any throttling ends. The call's deadline still applies.
-        let by_itself = self.throttled_until().unwrap_or_else(Instant::now) + limit;
-        let deadline = self
-            .deadline
-            .map_or(by_itself, |of_call| of_call.min(by_itself));
+        let request_deadline = self.throttled_until().unwrap_or_else(Instant::now) + limit;
+        let deadline = self.deadline.map_or(request_deadline, |call_deadline| {
+            call_deadline.min(request_deadline)
+        });
         Ok(PendingCall {
             connection: self.clone(),
             receiver: Some(receiver),

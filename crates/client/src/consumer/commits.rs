@@ -297,6 +297,7 @@ impl Committer {
             // Remove the tasks of the commits that have finished.
             while self.sent.try_join_next().is_some() {}
 
+            // Only a commit with a time limit and a waiting caller is retried.
             match (commit.limit, commit.done.take()) {
                 (Some(limit), Some(mut done)) => tokio::select! {
                     biased;
@@ -318,6 +319,7 @@ impl Committer {
             return commit.finish(&self.shared, Ok(()));
         }
 
+        // Commits queued before the coordinator proved unreachable fail without another attempt.
         if let Some((at, error)) = &self.unreachable
             && commit.requested_at <= *at
         {

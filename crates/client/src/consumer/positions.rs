@@ -84,6 +84,7 @@ impl Consumer {
         self.seek_to(partitions, SeekTarget::BeforeEnd(count))
     }
 
+    /// Seeks `partitions` to `target`, or all assigned partitions if the list is empty.
     fn seek_to(
         &self,
         partitions: &[TopicPartition],

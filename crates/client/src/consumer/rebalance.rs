@@ -26,6 +26,8 @@ const MAX_CANCELLED_HOOKS: u32 = 3;
 const MAX_CANCELLED_HOOK_TIME: Duration = Duration::from_secs(3);
 
 impl State {
+    /// Records the start of a poll, which acknowledges the last returned event and may allow a
+    /// pending rebalance.
     pub(super) fn begin_poll(&mut self, has_hook: bool) {
         if let Some(event) = self.returned_event.take() {
             self.hook_succeeded(&event);

@@ -45,29 +45,29 @@ pub(super) async fn resolve_offsets(
     leader: i32,
     queries: &[OffsetQuery],
 ) -> Result<ResolvedOffsets, ClientError> {
-    let first = queries.iter().map(|query| match query.target {
+    let first_lookups = queries.iter().map(|query| match query.target {
         SeekTarget::Beginning => (query, EARLIEST),
         SeekTarget::End | SeekTarget::BeforeEnd(_) => (query, LATEST),
         SeekTarget::Time(timestamp) => (query, timestamp.max(0)),
     });
-    let mut found = list_offsets(shared, leader, first).await?;
+    let mut found = list_offsets(shared, leader, first_lookups).await?;
 
     // A tail seek also needs the log start, and a timestamp without a match needs the log end.
-    let mut second = Vec::new();
+    let mut second_lookups = Vec::new();
     for query in queries {
         match (query.target, found.get(&query.partition)) {
-            (SeekTarget::BeforeEnd(_), Some(Ok(_))) => second.push((query, EARLIEST)),
-            (SeekTarget::Time(_), Some(Ok(..0))) => second.push((query, LATEST)),
+            (SeekTarget::BeforeEnd(_), Some(Ok(_))) => second_lookups.push((query, EARLIEST)),
+            (SeekTarget::Time(_), Some(Ok(..0))) => second_lookups.push((query, LATEST)),
             _ => {}
         }
     }
-    if second.is_empty() {
+    if second_lookups.is_empty() {
         return Ok(found);
     }
 
-    let others = list_offsets(shared, leader, second.iter().copied()).await?;
-    for (query, _) in second {
-        let other = others
+    let second_results = list_offsets(shared, leader, second_lookups.iter().copied()).await?;
+    for (query, _) in second_lookups {
+        let other = second_results
             .get(&query.partition)
             .copied()
             .unwrap_or(Err(ErrorCode::UnknownServerError));

@@ -531,6 +531,7 @@ impl State {
     }
 
     /// Gives a partition a new position and serial, and drops its buffered records and its error.
+    /// Returns false if the partition is not assigned.
     fn restart(
         &mut self,
         partition: &TopicPartition,

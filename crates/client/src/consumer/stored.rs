@@ -33,6 +33,8 @@ impl Consumer {
         self.store(&partition, next, Some(record))
     }
 
+    /// Stores `next` for later commits. It is silently ignored if it is outside the accepted range,
+    /// or if `record` is from an earlier assignment of the partition.
     fn store(
         &self,
         partition: &TopicPartition,

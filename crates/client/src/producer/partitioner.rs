@@ -239,6 +239,7 @@ impl StickyPartitioner {
 
 impl PartitionWeights {
     /// Gives shorter queues more weight. Returns `None` if a uniform choice is as good.
+    /// `queues` has pairs of a partition and its queue length.
     fn from_queues(queues: &[(i32, usize)], all: usize) -> Option<PartitionWeights> {
         let longest = queues.iter().map(|(_, length)| *length).max()?;
         let equally_loaded =

@@ -298,7 +298,8 @@ impl Sequences {
         }
     }
 
-    /// Replaces a batch with its parts, which share its sequences.
+    /// Replaces a batch with its parts, which share its sequences. Each part is a batch id and
+    /// a record count.
     pub(super) fn split(&mut self, batch: u64, parts: &[(u64, i32)]) {
         let Some(at) = self.position(batch) else {
             return;

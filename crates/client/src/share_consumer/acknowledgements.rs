@@ -50,6 +50,8 @@ impl Acknowledgements {
         self.set(first, last, GAP);
     }
 
+    /// Sets the type of the offsets `first..=last`, overriding the overlapped parts of other
+    /// ranges.
     fn set(&mut self, first: i64, last: i64, acknowledge_type: i8) {
         let overlapping = self
             .ranges
@@ -108,6 +110,7 @@ impl Acknowledgements {
         let mut batches: Vec<Batch> = Vec::new();
         for (&first_offset, &(last_offset, acknowledge_type)) in &self.ranges {
             let length = last_offset - first_offset + 1;
+            // A batch has either one type per offset, or a single type for all of them.
             let types = vec![
                 acknowledge_type;
                 if length < MIN_OFFSETS_FOR_OWN_BATCH {

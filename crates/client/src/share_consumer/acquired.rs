@@ -43,6 +43,7 @@ impl AcquiredRecordIter {
         mut acquired: Vec<AcquiredRecords>,
     ) -> AcquiredRecordIter {
         acquired.shared_sort_by_key(|range| range.first_offset);
+        // Trim overlaps, so that the ranges are disjoint and ascending.
         let mut ranges = VecDeque::new();
         let mut end = 0;
         for range in acquired {

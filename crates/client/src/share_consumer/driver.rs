@@ -651,14 +651,15 @@ impl Driver {
     ) {
         for outgoing in sent {
             let outcome = outcomes.get(&outgoing.origin.0.key()).cloned();
-            let silent = || {
+            let missing = || {
                 Err(ApiError::new(
                     ErrorCode::InvalidRecordState,
                     Some(MISSING_FROM_RESPONSE.to_owned()),
                 )
                 .into())
             };
-            self.shared.settle(outgoing, outcome.unwrap_or_else(silent));
+            self.shared
+                .settle(outgoing, outcome.unwrap_or_else(missing));
         }
     }
 

@@ -116,6 +116,8 @@ impl InFlight {
         })
     }
 
+    /// Removes the acknowledged records and returns their acknowledgements. Records whose locks are
+    /// being renewed are set aside until the result arrives.
     pub(super) fn take_acknowledged(&mut self) -> Vec<(PartitionAndBroker, Acknowledgements)> {
         let mut taken = Vec::new();
         self.batches.retain(|origin, batch| {

@@ -99,6 +99,7 @@ impl HeartbeatProtocol for Membership {
     fn turn(&mut self) -> MemberAction<BTreeSet<String>> {
         let subscription = {
             let state = self.shared.state();
+            // The poll interval cannot run out during a poll.
             self.idle_at = state
                 .last_poll
                 .filter(|_| state.polls == 0)

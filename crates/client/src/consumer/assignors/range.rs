@@ -117,6 +117,7 @@ pub(super) fn assign(topics: &TopicRacks, members: &[Member]) -> Assignment {
                 .iter()
                 .map(|member| member.id.as_str())
                 .collect();
+            // If no member has a rack, a count of zero leaves the topic to the final pass.
             let count = if topic.has_racks {
                 topic.racks.len()
             } else {

@@ -474,6 +474,8 @@ impl Driver {
         }
     }
 
+    /// Handles the result of a metadata refresh. `names` is `None` if the topics were not requested
+    /// by name.
     fn finish_metadata(
         &mut self,
         names: Option<BTreeSet<String>>,

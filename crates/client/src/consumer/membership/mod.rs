@@ -237,7 +237,7 @@ impl Membership {
         let metadata = self.shared.cluster.metadata();
         let mut resolved = Partitions::new();
         let mut named = BTreeSet::new();
-        let mut complete = true;
+        let mut is_complete = true;
 
         for (id, partitions) in &target.partitions {
             if let Some(topic) = metadata.topic_by_id(*id) {
@@ -252,10 +252,10 @@ impl Membership {
                     );
                     resolved.insert(*id, partitions.clone());
                 }
-                None => complete = false,
+                None => is_complete = false,
             }
         }
-        (resolved, named, complete)
+        (resolved, named, is_complete)
     }
 
     /// Returns whether the pending assignment has topic ids whose names are yet to be requested.

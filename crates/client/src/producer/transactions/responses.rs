@@ -173,6 +173,7 @@ impl Transactions {
         job.done.complete(Err(error));
     }
 
+    /// Stores the new producer id and epoch. `Ok(true)` means that the call is complete.
     fn on_init_producer_id(
         &mut self,
         job: &Job,
@@ -262,6 +263,8 @@ impl Transactions {
         Ok(true)
     }
 
+    /// Queues the TxnOffsetCommit that follows. Returns `Ok(false)`, because that request completes
+    /// the call.
     fn on_add_offsets(
         &mut self,
         job: &Job,
@@ -344,6 +347,7 @@ impl Transactions {
         follow_up
     }
 
+    /// Ends the transaction. Returns `Ok(false)` if the call must still await an epoch bump.
     fn on_end_txn(
         &mut self,
         job: &Job,
@@ -389,7 +393,8 @@ fn is_common_error(code: ErrorCode) -> bool {
     ) || ClientError::from(code).recovery().is_retriable()
 }
 
-/// Returns the default action for a coordinator error code.
+/// Returns the default action for a coordinator error code. `unexpected` builds the message for an
+/// unhandled code from the code's own text.
 fn classify(code: ErrorCode, unexpected: impl Fn(&str) -> String) -> ErrorAction {
     match code {
         ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable => {
@@ -407,6 +412,7 @@ fn classify(code: ErrorCode, unexpected: impl Fn(&str) -> String) -> ErrorAction
     }
 }
 
+/// Returns the action after the lookup of the coordinator for `job` has failed.
 fn no_coordinator(error: ClientError, job: &Job) -> ErrorAction {
     match error.code() {
         _ if error.recovery().is_retriable() => ErrorAction::FindCoordinator,

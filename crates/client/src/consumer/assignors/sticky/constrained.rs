@@ -86,11 +86,11 @@ impl<'a> Builder<'a> {
         owned: Vec<TopicPartition>,
         assigned: &mut BTreeSet<TopicPartition>,
     ) {
-        let (far, mut kept): (Vec<_>, Vec<_>) = owned
+        let (off_rack, mut kept): (Vec<_>, Vec<_>) = owned
             .into_iter()
             .partition(|partition| self.racks.is_off_rack(member, partition));
         self.maybe_revoked
-            .extend(far.into_iter().map(|partition| (partition, member)));
+            .extend(off_rack.into_iter().map(|partition| (partition, member)));
         kept.shared_sort_by(|a, b| (a.partition, &a.topic).cmp(&(b.partition, &b.topic)));
         kept.retain(|partition| !self.disputed.contains(partition));
 

@@ -61,6 +61,7 @@ impl<'a> Movements<'a> {
         set.most = set.most.max(set.partitions.len());
     }
 
+    /// Removes a partition's recorded move, and returns its source and destination members.
     fn forget(&mut self, partition: &TopicPartition) -> Option<(&'a str, &'a str)> {
         let pair = self.of_partition.remove(partition)?;
         if let Some(pairs) = self.by_topic.get_mut(&partition.topic) {
@@ -254,7 +255,7 @@ impl<'a> Builder<'a> {
     }
 
     /// Assigns a partition to the subscribed member with the fewest partitions. `near` restricts
-    /// this to members in the partition's racks.
+    /// this to members in the partition's racks. Returns false if no member qualifies.
     fn place(&mut self, partition: &TopicPartition, near: bool) -> bool {
         let fits = |(_, member): &&(usize, &'a str)| {
             self.wants(member, &partition.topic)
@@ -274,6 +275,8 @@ impl<'a> Builder<'a> {
         true
     }
 
+    /// Places the unassigned partitions, then moves partitions while that improves the balance.
+    /// Unless partitions were `revoked`, it first tries moving only the newly placed ones.
     fn balance(
         &mut self,
         previous_owners: &HashMap<TopicPartition, (&'a str, i32)>,
@@ -281,7 +284,7 @@ impl<'a> Builder<'a> {
         mut unassigned: Vec<TopicPartition>,
         revoked: bool,
     ) {
-        let initial = self.order.last().is_none_or(|(count, _)| *count == 0);
+        let is_first_assignment = self.order.last().is_none_or(|(count, _)| *count == 0);
         let mut to_place = unassigned.clone();
         if self.racks.matter() {
             to_place.retain(|partition| !self.place(partition, true));
@@ -299,10 +302,10 @@ impl<'a> Builder<'a> {
             .copied()
             .filter(|member| !self.can_change(member))
             .collect();
-        let mut aside = Vec::new();
+        let mut fixed_assignments = Vec::new();
         for member in fixed {
             self.order.remove(&(self.count(member), member));
-            aside.extend(self.current.remove_entry(member));
+            fixed_assignments.extend(self.current.remove_entry(member));
         }
 
         // Keep a copy, to undo the moves if they do not improve the balance.
@@ -312,11 +315,14 @@ impl<'a> Builder<'a> {
             self.reassign(&unassigned, previous_owners);
         }
         let moved = self.reassign(&all, previous_owners);
-        if !initial && moved && imbalance_score(&self.current) >= imbalance_score(&current) {
+        if !is_first_assignment
+            && moved
+            && imbalance_score(&self.current) >= imbalance_score(&current)
+        {
             self.current = current;
             self.owner = owner;
         }
-        self.current.extend(aside);
+        self.current.extend(fixed_assignments);
     }
 
     /// Returns whether no member could take a partition from one that has at least two more.
@@ -356,7 +362,7 @@ impl<'a> Builder<'a> {
         partitions: &[TopicPartition],
         previous_owners: &HashMap<TopicPartition, (&'a str, i32)>,
     ) -> bool {
-        let mut any = false;
+        let mut has_moved = false;
         loop {
             let mut modified = false;
             for partition in partitions {
@@ -389,9 +395,9 @@ impl<'a> Builder<'a> {
                 }
             }
 
-            any |= modified;
+            has_moved |= modified;
             if !modified {
-                return any;
+                return has_moved;
             }
         }
     }

@@ -55,14 +55,14 @@ impl<'a> Racks<'a> {
 
         let mut racks = Racks::default();
         for (topic, partitions) in topics {
-            for (partition, near) in partitions.iter().enumerate() {
+            for (partition, replica_racks) in partitions.iter().enumerate() {
                 let count = of_members
                     .values()
-                    .filter(|rack| near.contains(**rack))
+                    .filter(|rack| replica_racks.contains(**rack))
                     .count();
                 let partition = TopicPartition::new(topic.as_str(), partition as i32);
                 racks.members_in_rack.insert(partition.clone(), count);
-                racks.of_partitions.insert(partition, near);
+                racks.of_partitions.insert(partition, replica_racks);
             }
         }
 
@@ -235,6 +235,8 @@ fn transferring_partitions(
     added
 }
 
+/// Returns a member's earlier partitions and generation: from its subscription if cooperative, and
+/// from its user data if eager.
 fn previous_assignment(member: &Member, kind: Kind) -> PreviousAssignment {
     match kind {
         Kind::Cooperative => {
