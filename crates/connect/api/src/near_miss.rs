@@ -30,16 +30,16 @@ fn normalize_key(name: &str) -> Vec<u8> {
 
 /// Returns the number of differing characters if two names differ by a single typo.
 fn typo_distance(a: &[u8], b: &[u8]) -> Option<usize> {
-    let before = a.iter().zip(b).take_while(|(a, b)| a == b).count();
-    let a = &a[before..];
-    let b = &b[before..];
-    let after = a
+    let common_prefix = a.iter().zip(b).take_while(|(a, b)| a == b).count();
+    let a = &a[common_prefix..];
+    let b = &b[common_prefix..];
+    let common_suffix = a
         .iter()
         .rev()
         .zip(b.iter().rev())
         .take_while(|(a, b)| a == b)
         .count();
-    match (&a[..a.len() - after], &b[..b.len() - after]) {
+    match (&a[..a.len() - common_suffix], &b[..b.len() - common_suffix]) {
         ([], extra) | (extra, []) => Some(extra.len()).filter(|size| *size <= MAX_TYPO_CHARS),
         ([_], [_]) => Some(1),
         ([first, second], swapped) if swapped == [*second, *first] => Some(1),

@@ -108,6 +108,7 @@ pub(crate) async fn run(
     )
 }
 
+/// Returns the connectors' names in sorted order, and their configs in the same order.
 async fn fetch_connectors(client: &Client) -> anyhow::Result<(Vec<String>, Vec<Properties>)> {
     // A starting worker may list only some connectors. This request waits until it has all.
     client.find(&connector_path("any", "")).await?;

@@ -65,6 +65,8 @@ pub(crate) async fn measure_sink_lags(
     Ok(())
 }
 
+/// Returns a group's total lag in `topics`, counted from the committed offset or the log start,
+/// whichever is later.
 async fn fetch_group_lag(admin: &Admin, group: &str, topics: &[&str]) -> Result<i64, ClientError> {
     let mut partitions = Vec::new();
     for topic in topics {

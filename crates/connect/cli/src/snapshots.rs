@@ -113,6 +113,8 @@ pub(crate) async fn cancel(
     Ok(Exit::SUCCESS)
 }
 
+/// Requests snapshots of `tables`, waits briefly for the connector to take them up, and reports
+/// their states.
 pub(crate) async fn run(
     session: &mut Session,
     client: &Client,

@@ -127,6 +127,7 @@ fn state_cell(state: &str) -> TableCell {
     )
 }
 
+/// Fetches the config, status and progress of the connectors in `names`, or of all if it is empty.
 async fn fetch(client: &Client, names: &[String]) -> anyhow::Result<Vec<Connector>> {
     let mut names = names.to_vec();
     let mut expanded = Value::Null;
@@ -147,9 +148,9 @@ async fn fetch(client: &Client, names: &[String]) -> anyhow::Result<Vec<Connecto
     for name in &names {
         let progress = all_progress[name].clone();
         connectors.push(match expanded.get(name) {
-            Some(both) => Connector {
-                info: both.get("info").unwrap_or(&both["status"]).clone(),
-                status: both["status"].clone(),
+            Some(entry) => Connector {
+                info: entry.get("info").unwrap_or(&entry["status"]).clone(),
+                status: entry["status"].clone(),
                 progress,
             },
             None => {

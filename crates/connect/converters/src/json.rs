@@ -113,6 +113,7 @@ impl JsonConverter {
         Ok(converter)
     }
 
+    /// Parses the JSON text of a schema, with caching. Returns `None` for `null`.
     fn schema(&mut self, text: &str) -> Result<Option<SchemaRef>> {
         if let Some((text, schema)) = self.read.get_key_value(text) {
             self.last_read = Some((text.clone(), schema.clone()));
@@ -159,6 +160,8 @@ impl JsonConverter {
         Ok(Data { schema, value })
     }
 
+    /// Parses an object that has exactly the fields `schema` and `payload`. A schema whose text
+    /// equals `last_read` is not parsed again.
     fn parse_envelope<'a>(&mut self, text: &'a str) -> Result<(Option<SchemaRef>, Json<'a>)> {
         let mut parser = Parser::new(text, DIALECT);
         let mut schema = None;

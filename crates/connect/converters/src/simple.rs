@@ -78,7 +78,7 @@ impl Encoding {
 
     /// Invalid bytes become U+FFFD, as in Java.
     fn decode(self, bytes: &[u8]) -> String {
-        let wide = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
+        let decode_utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
             let (pairs, odd) = bytes.as_chunks();
             String::from_utf16_lossy(
                 &pairs
@@ -105,10 +105,10 @@ impl Encoding {
                 str::to_owned,
             ),
             (Encoding::Utf16, [0xff, 0xfe, rest @ ..]) | (Encoding::Utf16Le, rest) => {
-                wide(rest, u16::from_le_bytes)
+                decode_utf16(rest, u16::from_le_bytes)
             }
             (Encoding::Utf16, [0xfe, 0xff, rest @ ..])
-            | (Encoding::Utf16 | Encoding::Utf16Be, rest) => wide(rest, u16::from_be_bytes),
+            | (Encoding::Utf16 | Encoding::Utf16Be, rest) => decode_utf16(rest, u16::from_be_bytes),
             _ => bytes.iter().map(character).collect(),
         }
     }

@@ -276,6 +276,7 @@ impl<'a> Tokens<'a> {
     }
 }
 
+/// Parses a date, a time or a timestamp, telling them apart by their length.
 fn parse_time(text: &str) -> Option<Data> {
     let text = text.replace("\\:", ":");
     match text.encode_utf16().count() {
@@ -299,9 +300,9 @@ fn parse_time(text: &str) -> Option<Data> {
 fn to_narrowest_number(number: BigDecimal) -> Data {
     let text = decimal::float_text(&number);
     let scale = number.fractional_digit_count();
-    let narrow = text.parse().unwrap_or(f32::INFINITY);
-    let wide = text.parse().unwrap_or(f64::INFINITY);
-    let may_be_long = (1.0..1e19).contains(&wide.abs());
+    let as_f32 = text.parse().unwrap_or(f32::INFINITY);
+    let as_f64 = text.parse().unwrap_or(f64::INFINITY);
+    let may_be_long = (1.0..1e19).contains(&as_f64.abs());
     let whole = if text.starts_with("0e") {
         Some(0)
     } else {
@@ -315,8 +316,8 @@ fn to_narrowest_number(number: BigDecimal) -> Data {
         Some(whole) if i16::try_from(whole).is_ok() => typed_data(Type::Int16, whole as i16),
         Some(whole) if i32::try_from(whole).is_ok() => typed_data(Type::Int32, whole as i32),
         Some(whole) => typed_data(Type::Int64, whole),
-        None if scale != 0 && narrow.is_finite() => typed_data(Type::Float32, narrow),
-        None if scale != 0 && wide.is_finite() => typed_data(Type::Float64, wide),
+        None if scale != 0 && as_f32.is_finite() => typed_data(Type::Float32, as_f32),
+        None if scale != 0 && as_f64.is_finite() => typed_data(Type::Float64, as_f64),
         None => Data::new(Schema::decimal(scale as i32), number),
     }
 }
@@ -358,6 +359,8 @@ fn to_common_schema(items: Vec<Data>) -> Option<(Option<SchemaRef>, Vec<Value>)>
     Some((Some(schema), values))
 }
 
+/// Converts an item to its collection's common schema. Returns `None` for a null, or a value that
+/// cannot be converted.
 fn widen_to_schema(value: Value, schema: &Schema) -> Option<Value> {
     Some(match (value.as_i64(), &schema.ty, schema.logical()) {
         _ if value.is_null() => return None,

@@ -140,6 +140,8 @@ impl Plugins {
             .filter(move |plugin| accepts(PluginType::from_spec(plugin)))
     }
 
+    /// Finds a plugin by its class name, or else by an unambiguous short name. `interface` names
+    /// the wanted kind of plugin in the error.
     fn search(
         &self,
         name: &str,

@@ -39,6 +39,8 @@ fn without_numbers(message: &str) -> String {
     )
 }
 
+/// Returns the root cause from a dead letter's headers, or why it is unknown, in at most 1000
+/// characters.
 fn error_message(record: &ConsumerRecord) -> String {
     // Java's own message often only says that a converter has failed.
     let inner = header(record, "exception.stacktrace")
@@ -83,6 +85,7 @@ pub async fn count_by_cause(queue: &mut Queue, skips_resent: bool) -> anyhow::Re
                 .map_or_else(|| MISSING.to_owned(), |stage| excerpt(&*stage));
             let mut message = error_message(record);
             let mut key = (stage.clone(), without_numbers(&message));
+            // Further causes are counted together under an empty key.
             if causes.len() >= MAX_CAUSES && !causes.contains_key(&key) {
                 key = Default::default();
                 stage = MISSING.to_owned();

@@ -94,6 +94,7 @@ impl Queue {
         connector: &str,
     ) -> anyhow::Result<Queue> {
         let info = client.connector(connector).await?;
+        // Fail before connecting if the connector has no dead letter queue.
         dead_letter_topic(&info)?;
         let config = admin_config(session, options, None)?;
         let admin: Admin = connect_with_retry(session, &config).await?;
@@ -153,6 +154,7 @@ impl Queue {
                 .list_group_offsets(&self.group, Some(&self.unread), false)
                 .await?
             {
+                // The commit's metadata is the topic id, so offsets of a deleted queue are ignored.
                 if let Some(committed) =
                     committed?.filter(|committed| committed.metadata == self.topic_id)
                 {

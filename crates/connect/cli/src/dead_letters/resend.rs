@@ -42,6 +42,7 @@ const MAX_WARNINGS: usize = 10;
 struct Deduplicator(HashSet<(i64, u64)>);
 
 impl Deduplicator {
+    /// Remembers the original record of a dead letter, and returns whether it was seen recently.
     fn is_repeat(&mut self, record: &ConsumerRecord) -> bool {
         let Some(offset) = header(record, "offset").and_then(|offset| offset.parse::<i64>().ok())
         else {

@@ -143,6 +143,8 @@ impl RegistryConverter {
         (self.choice == SchemaChoice::Latest).then_some(LATEST_SCHEMA_TTL)
     }
 
+    /// Returns the registry's schema for writing records of `schema` to `topic`. It is cached by
+    /// the schema's address, and then by its text.
     async fn target(
         &mut self,
         topic: &str,
@@ -160,7 +162,7 @@ impl RegistryConverter {
             (SchemaChoice::Latest, SubjectNameStrategy::TopicName) => String::new(),
             _ => registry::text(self.schema_type, schema.map(Arc::as_ref), self.options)?,
         };
-        let weight = text.len();
+        let cache_weight = text.len();
         let key = (
             topic.to_owned(),
             schema.and_then(|schema| schema.name.clone()),
@@ -172,7 +174,7 @@ impl RegistryConverter {
             None => {
                 let target = Arc::new(self.fetch_target(topic, &key.2, key.1.as_deref()).await?);
                 self.by_text
-                    .insert(key, target.clone(), weight, self.cache_ttl());
+                    .insert(key, target.clone(), cache_weight, self.cache_ttl());
                 target
             }
         };
@@ -180,7 +182,7 @@ impl RegistryConverter {
         self.by_address.insert(
             address,
             (schema.cloned(), target.clone()),
-            weight,
+            cache_weight,
             self.cache_ttl(),
         );
         Ok(target)
@@ -276,6 +278,8 @@ impl RegistryConverter {
         })
     }
 
+    /// Builds the codec for a schema, which must have the type of this converter. `path` has the
+    /// indexes of a Protobuf message.
     fn plan(
         &self,
         parsed: &dyn ottla_schema::Schema,
@@ -294,6 +298,8 @@ impl RegistryConverter {
         }
     }
 
+    /// Returns the schema that a record with this id was written with, from the cache or the
+    /// registry.
     async fn writer(&mut self, topic: &str, id: SchemaId) -> Result<Arc<WriterSchema>> {
         let found = match self.writers.get(topic, id) {
             Some(found) => found.cloned(),
@@ -330,6 +336,8 @@ impl RegistryConverter {
         })
     }
 
+    /// Returns the cached or new codec for `writer`. `path` has the indexes of a Protobuf message,
+    /// and is empty for other types.
     fn reader(&self, writer: &WriterSchema, path: &[i32]) -> Result<Arc<dyn ValueCodec>> {
         let mut plans = writer.plans.lock();
         if let Some(plan) = plans.get(path) {

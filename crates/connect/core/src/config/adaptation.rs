@@ -34,9 +34,9 @@ impl AdaptedConfig {
         given: &Properties,
     ) -> AdaptedConfig {
         let mut this = AdaptedConfig::unchanged(given);
-        for (shows_age, key, value) in old_defaults(connector.class, given) {
+        for (legacy_key, key, value) in old_defaults(connector.class, given) {
             this.defaults
-                .entry(shows_age)
+                .entry(legacy_key)
                 .or_default()
                 .push(format!("{key}={value}"));
             this.properties.insert(key, value);

@@ -153,6 +153,9 @@ impl Clients<'_> {
             .collect()
     }
 
+    /// Returns one client's properties. A producer or consumer inherits the worker's security
+    /// settings only if it is given no address or security setting of its own, and the worker is
+    /// not set to behave like Kafka's.
     fn merge_properties(
         &self,
         kind: ClientKind,
@@ -243,6 +246,7 @@ impl Clients<'_> {
         defaults
     }
 
+    /// Returns why a connector may not override this client property, or `None` if it may.
     fn override_denial_reason(&self, key: &str, value: &str) -> Option<String> {
         let values = self.worker.values();
         let policy = values.string("connector.client.config.override.policy");
@@ -337,6 +341,7 @@ pub(super) fn is_only_for_workers(key: &str) -> bool {
     key.ends_with(".command") || key.starts_with("config.providers")
 }
 
+/// Returns whether setting this property has no effect on a worker's client of this kind.
 pub(super) fn is_ignored_property(kind: ClientKind, key: &str, value: &str) -> bool {
     // A worker chooses the offsets to commit, and sets `delivery.timeout.ms`, which overrides this.
     if ["enable.auto.offset.store", "message.timeout.ms"].contains(&key) {

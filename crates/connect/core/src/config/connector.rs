@@ -165,6 +165,8 @@ impl ConnectorConfig {
         }
     }
 
+    /// Creates the transforms in order, each with its predicate, if any, and the result of the
+    /// predicate for which it applies.
     pub fn transforms(&self) -> Result<Vec<Transform>> {
         let config = self.values.originals();
         let mut transforms = Vec::new();

@@ -128,6 +128,7 @@ impl ConfigInfos {
         }
     }
 
+    /// Adds an error, under the key's old name if the config uses that.
     pub(super) fn add(&mut self, mut problem: ConfigProblem) {
         if let Some(old) = self.old_names.get(&problem.key) {
             problem = ConfigProblem::new(

@@ -77,7 +77,7 @@ pub(super) fn adapt_providers(properties: &mut Properties) -> Vec<String> {
         .map(str::to_owned)
         .collect();
     let mut kept = Vec::new();
-    let mut lacking = Vec::new();
+    let mut removed = Vec::new();
 
     for name in names {
         let key = format!("{PROVIDERS_KEY}.{name}.class");
@@ -86,11 +86,11 @@ pub(super) fn adapt_providers(properties: &mut Properties) -> Vec<String> {
             .map_or("", |class| class.trim())
             .to_owned();
 
-        if let Some((_, twin)) = PROVIDER_EQUIVALENTS
+        if let Some((_, equivalent)) = PROVIDER_EQUIVALENTS
             .iter()
             .find(|(original, _)| *original == class)
         {
-            properties.insert(key, (*twin).to_owned());
+            properties.insert(key, (*equivalent).to_owned());
         }
 
         let reference = format!("${{{name}:");
@@ -100,14 +100,14 @@ pub(super) fn adapt_providers(properties: &mut Properties) -> Vec<String> {
                 .iter()
                 .any(|beginning| class.starts_with(beginning))
         {
-            true => lacking.push(name),
+            true => removed.push(name),
             false => kept.push(name),
         }
     }
 
-    if !lacking.is_empty() {
+    if !removed.is_empty() {
         properties.insert(PROVIDERS_KEY.to_owned(), kept.join(","));
     }
 
-    lacking
+    removed
 }

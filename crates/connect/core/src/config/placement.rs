@@ -79,10 +79,10 @@ pub fn lacks_other_class(worker: &WorkerConfig, plugins: &Plugins, config: &Prop
                 || text.matches('.').count() > 2)
     };
 
-    let of_plugins = plugin_class_keys(plugins, config);
+    let plugin_keys = plugin_class_keys(plugins, config);
     let names_class = |key: &String| {
         key != "connector.class"
-            && !of_plugins.contains(key)
+            && !plugin_keys.contains(key)
             && config[key].split(',').map(str::trim).any(is_class)
     };
     let keys: Vec<&String> = config.keys().filter(|key| names_class(key)).collect();

@@ -71,6 +71,7 @@ impl Redactor {
         }
     }
 
+    /// Replaces the secrets in `message`. A short secret is replaced only as a whole word.
     pub fn redact(&self, message: &str) -> String {
         if self.0.is_empty() {
             return message.to_owned();
@@ -126,6 +127,8 @@ impl ResolvedConfig {
         self.redact_masked_values(&shown)
     }
 
+    /// Adds the secrets that `shown` masks to the redactor, also in their percent-decoded, base64
+    /// and JSON-escaped forms.
     pub(super) fn redact_masked_values(mut self, shown: &Properties) -> ResolvedConfig {
         let is_user = |key: &str| key.ends_with("user") || key.ends_with("username");
         let users: Vec<_> = self

@@ -89,7 +89,8 @@ pub fn restore_secrets(plugins: &Plugins, config: &mut Properties, stored: &Prop
     restore_hidden(config, stored, &hide_secrets(plugins, stored));
 }
 
-/// Restores masked values. `hidden` is the masked form of `stored`.
+/// Restores masked values. `hidden` is the masked form of `stored`. Restores nothing if a
+/// connection key has changed, because the secrets could then go to another server.
 pub(super) fn restore_hidden(config: &mut Properties, stored: &Properties, hidden: &Properties) {
     let is_changed =
         |key: &String| config.get(key) != hidden.get(key) && config.get(key) != stored.get(key);

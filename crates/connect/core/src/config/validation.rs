@@ -64,7 +64,7 @@ async fn validate_here(
             .map_err(redacted)?;
 
     if infos.errors().is_empty() {
-        let asked = catch_panic(run_connector_checks(
+        let checks = catch_panic(run_connector_checks(
             find_connector_plugin(plugins, &resolved.properties)?,
             &adapted,
         ));
@@ -75,7 +75,7 @@ async fn validate_here(
             )]
         };
 
-        let problems = match tokio::time::timeout(VALIDATION_TIMEOUT, asked).await {
+        let problems = match tokio::time::timeout(VALIDATION_TIMEOUT, checks).await {
             Ok(Ok(problems)) => problems,
             Ok(Err(error)) => failure(error.to_string()),
             Err(_) => failure(format!(
@@ -177,7 +177,7 @@ impl<'a> Validation<'a> {
         this.check_all(plugin, resolved);
         remarks
             .into_iter()
-            .for_each(|add_diagnostic| this.add_diagnostic(add_diagnostic));
+            .for_each(|remark| this.add_diagnostic(remark));
         let infos = this.infos;
         Ok((infos, properties))
     }

@@ -268,12 +268,13 @@ fn ignored_key_reason(key: &str) -> Option<&'static str> {
         .map(|(_, reason)| *reason)
 }
 
+/// Returns a warning if a key of the worker config has no effect.
 fn ignored_key_warning(definition: &ConfigDef, key: &str) -> Option<String> {
     if let Some(reason) = ignored_key_reason(key) {
         return Some(format!("{key} has no effect: {reason}"));
     }
 
-    let is_of = |kind| {
+    let is_client_property = |kind| {
         ottla_client::internal::properties(kind)
             .iter()
             .any(|(name, _)| *name == key)
@@ -286,7 +287,7 @@ fn ignored_key_warning(definition: &ConfigDef, key: &str) -> Option<String> {
     } else {
         definition.has(key)
     };
-    if is_defined || is_security_key(key) || is_of(ClientKind::Admin) {
+    if is_defined || is_security_key(key) || is_client_property(ClientKind::Admin) {
         return None;
     }
 
@@ -294,9 +295,9 @@ fn ignored_key_warning(definition: &ConfigDef, key: &str) -> Option<String> {
         ", because the worker is distributed".to_owned()
     } else if ConfigDef::new(DISTRIBUTED).has(key) {
         ", because the worker is standalone".to_owned()
-    } else if is_of(ClientKind::Producer) {
+    } else if is_client_property(ClientKind::Producer) {
         format!(" on connectors; did you mean producer.{key}?")
-    } else if is_of(ClientKind::Consumer) {
+    } else if is_client_property(ClientKind::Consumer) {
         format!(" on connectors; did you mean consumer.{key}?")
     } else {
         let similar = closest(key, definition.keys().iter().map(|key| key.facts().name));

@@ -63,6 +63,8 @@ impl Reader {
         }
     }
 
+    /// Applies one record of the config topic to `state`, or reports lost records if its offset is
+    /// before the current revision.
     fn read(&self, state: &mut ConfigState, record: &ConsumerRecord) {
         if record.offset < state.revision {
             return self.notify(ConfigEvent::LostRecords);

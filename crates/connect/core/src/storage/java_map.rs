@@ -22,6 +22,7 @@ const END: &[u8] = b"x";
 pub(super) fn encode(entries: &Entries) -> Vec<u8> {
     let number = |number: usize| (number as u32).to_be_bytes();
     let buckets = (entries.len() * 2).next_power_of_two().max(16);
+    // A `HashMap` writes its resize threshold, bucket count and size before the entries.
     let mut bytes = [
         MAP_HEADER,
         &number(buckets / 4 * 3),
@@ -56,6 +57,7 @@ pub(super) fn encode(entries: &Entries) -> Vec<u8> {
 
 /// Returns `None` for any other format, or truncated input.
 pub(super) fn decode(bytes: &[u8]) -> Option<Entries> {
+    // Skip the resize threshold and the bucket count.
     let rest = bytes
         .strip_prefix(MAP_HEADER)?
         .get(4..)?

@@ -99,6 +99,8 @@ fn read(path: &Path) -> io::Result<Entries> {
     }
 }
 
+/// Applies `changes` to the file under a lock, and replaces it atomically. A value of `None`
+/// removes its key.
 fn write(path: &Path, changes: Vec<KeyValue>) -> io::Result<()> {
     let folder = path
         .parent()

@@ -44,13 +44,15 @@ fn set_or_remove<K: Ord, V>(
 ) {
     match value {
         Some(value) => drop(all.entry(connector).or_default().insert(key, value)),
-        None if all
-            .get_mut(&connector)
-            .is_some_and(|own| own.remove(&key).is_some() && own.is_empty()) =>
-        {
-            drop(all.remove(&connector))
+        None => {
+            let Some(values) = all.get_mut(&connector) else {
+                return;
+            };
+            let was_present = values.remove(&key).is_some();
+            if was_present && values.is_empty() {
+                all.remove(&connector);
+            }
         }
-        None => {}
     }
 }
 
@@ -186,9 +188,9 @@ impl StatusStore {
     /// Creates or checks the topic, and reads it to its end.
     pub async fn open(topic: &InternalTopic, clients: &LogClients) -> Result<StatusStore> {
         let statuses = watch::Sender::<Statuses>::default();
-        let of_log = statuses.clone();
+        let log_statuses = statuses.clone();
         let apply = move |records: &[ConsumerRecord]| {
-            of_log.send_modify(|statuses| {
+            log_statuses.send_modify(|statuses| {
                 for ConsumerRecord {
                     topic,
                     partition,
@@ -283,6 +285,8 @@ impl StatusStore {
             .await;
     }
 
+    /// Writes the queued records to the status topic. After a retriable error they are tried again,
+    /// and after any other they are dropped.
     pub async fn run_write_loop(self: Arc<StatusStore>) {
         let Some(log) = &self.log else { return };
         let mut unwritten = self.unwritten.subscribe();

@@ -410,8 +410,8 @@ pub(in crate::config) fn old_defaults(
 ) -> Vec<(String, String, String)> {
     let is_old = is_debezium_1(class, config);
     let mut defaults = Vec::new();
-    let mut add = |shows_age: &str, key: &str, value: &str| {
-        defaults.push((shows_age.to_owned(), key.to_owned(), value.to_owned()))
+    let mut add = |legacy_key: &str, key: &str, value: &str| {
+        defaults.push((legacy_key.to_owned(), key.to_owned(), value.to_owned()))
     };
 
     if is_old {
@@ -467,7 +467,7 @@ fn without_delete_mode(config: &Properties) -> impl Iterator<Item = (String, &st
 fn skipped_truncates(class: &str, config: &Properties) -> Option<(String, String, String)> {
     const MODE: &str = "truncate.handling.mode";
     const SKIPPED: &str = "skipped.operations";
-    let shows_age = match config
+    let legacy_key = match config
         .get(MODE)
         .filter(|_| class.starts_with(POSTGRES_PACKAGE))
     {
@@ -481,7 +481,7 @@ fn skipped_truncates(class: &str, config: &Properties) -> Option<(String, String
         .filter(|code| *code != "none")
         .chain(["t"])
         .collect();
-    Some((shows_age.to_owned(), SKIPPED.to_owned(), codes.join(",")))
+    Some((legacy_key.to_owned(), SKIPPED.to_owned(), codes.join(",")))
 }
 
 /// Adds compatibility notes on implicit state: the slot's plugin, and version-specific defaults.
