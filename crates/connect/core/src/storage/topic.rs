@@ -122,6 +122,7 @@ impl InternalTopic {
         }
     }
 
+    /// Fails unless the topic's cleanup policy is `compact` alone, or this user may not read it.
     async fn check(&self, admin: &Admin) -> Result<()> {
         let name = &self.name;
         match self.cleanup_policy(admin).await {
