@@ -143,10 +143,11 @@ impl NewConnector {
     /// /connectors/NAME` response. Also returns warnings.
     pub fn from_file(bytes: &[u8]) -> Result<(NewConnector, Vec<String>), String> {
         let (config, warnings) = if let Some(content) = json_in_file(bytes) {
-            if parse_fields(content.as_bytes(), "It")?
+            let has_nested_config = parse_fields(content.as_bytes(), "It")?
                 .get("config")
-                .is_some_and(|config| config.get().starts_with('{'))
-            {
+                .is_some_and(|config| config.get().starts_with('{'));
+            if has_nested_config {
+                // A `GET` response also has the keys `tasks` and `type`.
                 let connector = NewConnector::from_request(content.as_bytes(), &["tasks", "type"])?;
                 return if connector.name.is_empty() {
                     Err(MISSING_NAME_ERROR.to_owned())
@@ -220,7 +221,7 @@ pub fn parse_offsets(json: &[u8]) -> Result<Vec<(JsonMap, Option<JsonMap>)>, Str
         );
     };
 
-    let entry = |entry: &Value| match (entry.get("partition"), entry.get("offset")) {
+    let parse_entry = |entry: &Value| match (entry.get("partition"), entry.get("offset")) {
         (Some(Value::Object(partition)), Some(Value::Object(offset))) => {
             Ok((partition.clone(), Some(offset.clone())))
         }
@@ -230,7 +231,7 @@ pub fn parse_offsets(json: &[u8]) -> Result<Vec<(JsonMap, Option<JsonMap>)>, Str
                 .to_owned(),
         ),
     };
-    entries.iter().map(entry).collect()
+    entries.iter().map(parse_entry).collect()
 }
 
 /// Reads the body of `POST /connectors/NAME/snapshots`.

@@ -94,6 +94,7 @@ pub fn has_only_references(key: &str, value: &str) -> bool {
     let (before, last) = value.split_at(at);
     let is_user =
         |user: &str| is_reference(user) || (key.ends_with("user.info") && !user.contains(':'));
+    // A URL whose login ends with a reference, and that has no literal password.
     let is_url = value.contains("://") && value.contains("}@") && password_ranges(value).is_empty();
     is_url
         || (is_reference(last)
@@ -158,6 +159,7 @@ pub fn password_ranges(text: &str) -> Vec<Range<usize>> {
 
     found.retain(|range| !range.is_empty() && !is_reference(&text[range.clone()]));
     found.shared_sort_by_key(|range| range.start);
+    // Merge overlapping ranges.
     found.dedup_by(|next, last| {
         let overlaps = next.start <= last.end;
         if overlaps {
@@ -169,6 +171,7 @@ pub fn password_ranges(text: &str) -> Vec<Range<usize>> {
     found
 }
 
+/// Returns the ranges of the values of secret URL parameters.
 /// A question mark or a semicolon may begin a parameter, but only `&` ends its value.
 fn secret_parameters(url: &str) -> Vec<Range<usize>> {
     let mut found = Vec::new();
@@ -199,8 +202,10 @@ fn is_token(name: &str, value: &str) -> bool {
             .any(|known| name.eq_ignore_ascii_case(known))
 }
 
+/// Returns the range of the password in `user:password@host`. `url` starts after the `://`.
 fn password_before_host(url: &str, is_jdbc: bool) -> Option<Range<usize>> {
     let ends_authority = |c: char| c == '?' || c == '/' && !is_jdbc;
+    // The user may be a `${provider:key}` reference, whose colons do not start the password.
     let user_start = if url.starts_with("${") {
         url.find('}')?
     } else {
@@ -214,6 +219,7 @@ fn password_before_host(url: &str, is_jdbc: bool) -> Option<Range<usize>> {
         .next()
         .is_some_and(|authority| authority.contains('@'));
     let is_port = after_digits.len() < rest.len() && after_digits.starts_with(['/', ',', '?', ';']);
+    // The colon may instead start a port or be part of the path.
     let is_in_path = url[user_start..colon].contains('/');
     // Use the last `@`, because the password may contain an unescaped one.
     rest.rfind('@')

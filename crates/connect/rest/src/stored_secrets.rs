@@ -28,9 +28,9 @@ pub fn is_non_secret_key(key: &str) -> bool {
 
 /// Masks the secrets in a record of a config topic. Returns `None` if there is nothing to mask.
 pub fn without_stored_secrets(key: &[u8], value: &[u8]) -> Option<Vec<u8>> {
-    if value.is_empty()
-        || !(key == b"session-key" || key.starts_with(b"connector-") || key.starts_with(b"task-"))
-    {
+    let may_hold_secrets =
+        key == b"session-key" || key.starts_with(b"connector-") || key.starts_with(b"task-");
+    if value.is_empty() || !may_hold_secrets {
         return None;
     }
 
