@@ -184,6 +184,8 @@ impl Flows {
     }
 }
 
+/// Runs a flow's worker until `stopped` fires or a connector config is rejected. `started` is
+/// dropped once the connectors are stored, and gets a message if the worker ends before that.
 async fn run(
     flow: &FlowSettings,
     config: &WorkerConfig,
@@ -193,20 +195,20 @@ async fn run(
 ) -> anyhow::Result<()> {
     let mut started = Some(started);
     let mut refusal = None;
-    let found = tokio::select! {
-        found = cluster_id(config, BROKER_TIMEOUT) => found,
+    let connected = tokio::select! {
+        connected = cluster_id(config, BROKER_TIMEOUT) => connected,
         _ = stopped.changed() => return Ok(()),
     };
-    let until = async {
+    let until_stopped_or_refused = async {
         tokio::select! {
             error = reconcile_configs(flow, herder, &mut started) => refusal = Some(error),
             _ = stopped.changed() => {}
         }
     };
-    let result = match found {
-        Ok(_) => herder.run(Box::pin(until)).await,
+    let result = match connected {
+        Ok(_) => herder.run(Box::pin(until_stopped_or_refused)).await,
         Err(error) => {
-            drop(until);
+            drop(until_stopped_or_refused);
             Err(error.context(format!("cannot connect to the cluster {}", flow.target)))
         }
     };
@@ -227,6 +229,8 @@ async fn reconcile_configs(
     herder.ready().await;
     loop {
         match configure(flow, herder, started.is_some()).await {
+            // The connectors are stored, so startup is over: release the tasks that waited for
+            // them.
             Ok(true) if started.is_some() => {
                 flow.connectors
                     .iter()

@@ -174,6 +174,7 @@ impl Server {
         })
     }
 
+    /// Completes with the cause when the worker ends by itself. Later calls never complete.
     pub fn failed(&mut self) -> Pending<'_, anyhow::Error> {
         Box::pin(async move {
             let Some(running) = &mut self.running else {
@@ -203,7 +204,7 @@ impl Server {
                     let parts = info
                         .tasks
                         .iter()
-                        .map(|task| &task.1)
+                        .map(|(_, status)| status)
                         .chain([&info.connector]);
                     // A part that needs a manual restart has no time, and so comes first.
                     let earliest = parts
@@ -348,6 +349,7 @@ impl Server {
     }
 }
 
+/// Waits for the brokers, sends their cluster id to `found`, then runs the herder until stopped.
 async fn run(
     backend: Arc<Backend>,
     broker_timeout: Duration,
@@ -394,10 +396,13 @@ pub(crate) async fn cluster_id(
             Err(error) if began.elapsed() >= max_wait => {
                 bail!("{error}; name the brokers with --bootstrap-server or bootstrap.servers")
             }
-            Err(error) if !std::mem::replace(&mut has_warned, true) => warn!(
-                "{error}; trying again for up to {} ms",
-                max_wait.as_millis()
-            ),
+            Err(error) if !has_warned => {
+                has_warned = true;
+                warn!(
+                    "{error}; trying again for up to {} ms",
+                    max_wait.as_millis()
+                );
+            }
             Err(_) => sleep(RETRY_BACKOFF).await,
         }
     }

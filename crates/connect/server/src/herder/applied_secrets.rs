@@ -57,19 +57,19 @@ impl AppliedSecrets {
         let previous = self
             .of_connectors
             .insert(name.to_owned(), (revision, fingerprint))
-            .filter(|(of, _)| *of == revision);
+            .filter(|(previous_revision, _)| *previous_revision == revision)
+            .map(|(_, previous_fingerprint)| previous_fingerprint);
         let noted = self
             .of_tasks
             .get(name)
             .filter(|noted| noted.tasks_revision == tasks_revision)
             .and_then(|noted| noted.fingerprint);
 
-        if previous
-            .map(|(_, previous)| previous)
+        let have_changed = previous
             .into_iter()
             .chain(noted)
-            .any(|older| older != fingerprint)
-        {
+            .any(|older| older != fingerprint);
+        if have_changed {
             self.of_tasks.insert(
                 name.to_owned(),
                 TaskSecrets {

@@ -185,6 +185,7 @@ impl Core {
             .map_err(|_| timeout_error(CONFIG_TIMEOUT))??)
     }
 
+    /// Removes the connector's tasks, marks it as stopped, and waits for its local jobs to stop.
     async fn stop_connector(self: &Arc<Core>, name: &str) -> Result<()> {
         let change = self
             .begin_change("Only the leader can transition connectors to the STOPPED state.")
@@ -213,6 +214,7 @@ impl Core {
         Ok(())
     }
 
+    /// Returns the stored connector. Fails unless this worker leads and the connector is stopped.
     async fn stopped_connector(&self, name: &str) -> Result<Arc<StoredConnector>> {
         let ConfigChange { configs, .. } = self
             .begin_change("Only the leader can process external offsets modification requests")
@@ -270,12 +272,12 @@ impl Herder {
             Ok(config)
         };
 
-        Ok(self
+        let (_is_new, info) = self
             .core()
             .await?
             .put_config(name, &edit, None, true)
-            .await?
-            .1)
+            .await?;
+        Ok(info)
     }
 
     pub(crate) async fn delete_connector(&self, name: &str) -> Result<()> {

@@ -35,19 +35,19 @@ impl ConfigChange {
 impl Core {
     /// Succeeds on the leader. A follower awaits any rebalance, then returns a forward error.
     pub(super) async fn require_leader(&self, reason: &'static str) -> Result<()> {
-        let is_known = |group: &Membership| {
+        let knows_leader = |group: &Membership| {
             group.term().is_some() || (group.is_member() && !group.is_rebalancing)
         };
         let _ = timeout(
             CONFIG_TIMEOUT,
-            self.membership.subscribe().wait_for(is_known),
+            self.membership.subscribe().wait_for(knows_leader),
         )
         .await;
 
         let group = self.membership.borrow();
         match &group.leader {
-            Leader::This { .. } if is_known(&group) => Ok(()),
-            Leader::Other { url } if is_known(&group) => Err(HerderError::Forward {
+            Leader::This { .. } if knows_leader(&group) => Ok(()),
+            Leader::Other { url } if knows_leader(&group) => Err(HerderError::Forward {
                 url: url.clone(),
                 reason,
             }),

@@ -39,7 +39,8 @@ impl Herder {
         let core = self.core().await?;
         core.store(&[]).await?;
 
-        let is_meant = |key: &&EntryKey| tables.is_empty() || tables.contains(&key.table.as_str());
+        let is_selected =
+            |key: &&EntryKey| tables.is_empty() || tables.contains(&key.table.as_str());
         let (count, records) = {
             let stored = core.statuses.read();
             let keys = stored
@@ -47,7 +48,7 @@ impl Herder {
                 .get(name)
                 .into_iter()
                 .flat_map(BTreeMap::keys)
-                .filter(is_meant);
+                .filter(is_selected);
             let records: Vec<_> = keys
                 .map(|key| StatusRecord::Entry(name.to_owned(), key.clone(), None))
                 .collect();
@@ -57,7 +58,7 @@ impl Herder {
                     .ledger_of(name)
                     .iter()
                     .map(|(key, _)| key)
-                    .filter(is_meant)
+                    .filter(is_selected)
                     .count(),
                 records,
             )

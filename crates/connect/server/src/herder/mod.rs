@@ -142,6 +142,7 @@ impl Herder {
         }
     }
 
+    /// Without a known leader, a worker is starting until its first generation, and then unhealthy.
     pub(crate) fn health(&self) -> Health {
         match &*self.phase.borrow() {
             Phase::Starting(reason) => Health::Starting(reason.clone()),

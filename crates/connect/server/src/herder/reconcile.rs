@@ -147,6 +147,8 @@ impl Core {
         }
     }
 
+    /// Retries until the connector's task configs are stored. Returns `name`, to identify the
+    /// future.
     async fn publish(&self, name: String) -> String {
         let backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(10));
         let mut attempts = 0;
@@ -156,7 +158,9 @@ impl Core {
                 break;
             }
             // The first attempts often fail during a leader change.
-            if let (Err(error), 2..) = (stored, attempts) {
+            if let Err(error) = stored
+                && attempts >= 2
+            {
                 let message = format!("cannot store the task configs of {name}: {error}");
                 warn!("{message}; trying again");
                 if !self.worker.config().like_kafka() {
@@ -213,6 +217,7 @@ impl Core {
         }
     }
 
+    /// Removes the statuses of jobs, and the active topics of connectors, that have no config.
     pub(super) fn purge_deleted_statuses(&self) {
         let (statuses, configs) = (self.statuses.read(), self.configs.snapshot());
         let jobs: Vec<_> = statuses
@@ -258,11 +263,12 @@ impl Core {
                 let group = membership.borrow_and_update();
                 group.term().is_some() && !group.is_rebalancing
             };
-            let pause = match if leads {
+            let next_due = if leads {
                 self.lead().await
             } else {
                 Ok(Duration::MAX)
-            } {
+            };
+            let pause = match next_due {
                 Ok(pause) => pause,
                 Err(HerderError::Failed(error)) => {
                     warn!("{error}; trying again");

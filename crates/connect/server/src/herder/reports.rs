@@ -67,6 +67,7 @@ impl StatusReporter {
         }
     }
 
+    /// Stores a local job's new status, or removes the status if the job no longer has a config.
     fn report(&self, job: Job, report: Report) {
         let state = match report.state {
             RunState::Unassigned => State::Unassigned,
@@ -96,7 +97,8 @@ impl StatusReporter {
 
         // An evicted worker learns of its eviction through failures, and then stops its jobs.
         let may_be_stale = state == State::Unassigned || !self.membership.borrow().is_member();
-        if !(may_be_stale && self.statuses.read().is_outdated(&job, &status)) {
+        let is_superseded = may_be_stale && self.statuses.read().is_outdated(&job, &status);
+        if !is_superseded {
             self.statuses.put(StatusRecord::Job(job, Some(status)));
         }
     }
@@ -155,13 +157,13 @@ impl StatusListener for StatusReporter {
     }
 
     fn on_topic(&self, task: &TaskId, topic: &str) {
-        if !self
+        let is_known = self
             .statuses
             .read()
             .topics
             .get(&task.connector)
-            .is_some_and(|topics| topics.contains(topic))
-        {
+            .is_some_and(|topics| topics.contains(topic));
+        if !is_known {
             let discovery = Some(TopicFirstUse {
                 task: task.task,
                 timestamp: SystemClock::new().now_ms(),

@@ -49,8 +49,8 @@ impl Core {
                 .start_connector(&job.connector, connector.config.clone(), state);
         };
 
-        let is_fenced = self.worker.config().exactly_once() && self.is_source(connector);
-        let gate = is_fenced.then(|| {
+        let needs_fencing = self.worker.config().exactly_once() && self.is_source(connector);
+        let gate = needs_fencing.then(|| {
             Arc::new(FencingGate::new(
                 self,
                 job.clone(),
@@ -68,6 +68,7 @@ impl Core {
         );
     }
 
+    /// Stops a job in the background, then tells the schedule, which may start it again.
     fn stop(self: &Arc<Core>, job: Job) {
         let core = Arc::clone(self);
         tokio::spawn(async move {

@@ -189,6 +189,7 @@ impl Schedule {
     }
 }
 
+/// Returns the state in which a job starts. A task whose config is about to be replaced is paused.
 fn initial_target_state(
     job: &Job,
     configs: &ConfigState,

@@ -47,9 +47,9 @@ impl RequestSigner {
             })
         };
 
-        let one = |key: &str| find(key, config.string(key));
-        let key_algorithm = one("inter.worker.key.generation.algorithm")?;
-        let signs_with = one("inter.worker.signature.algorithm")?;
+        let configured = |key: &str| find(key, config.string(key));
+        let key_algorithm = configured("inter.worker.key.generation.algorithm")?;
+        let signs_with = configured("inter.worker.signature.algorithm")?;
         let key = "inter.worker.verification.algorithms";
         let accepts = config
             .list(key)
@@ -62,7 +62,8 @@ impl RequestSigner {
             "inter.worker.key.size must be between 40 and 65536 bits"
         );
 
-        let key_bytes = bits.map_or(key_algorithm.2, |bits| (bits as usize).div_ceil(8));
+        let (_, _, default_key_bytes) = *key_algorithm;
+        let key_bytes = bits.map_or(default_key_bytes, |bits| (bits as usize).div_ceil(8));
         Ok(RequestSigner {
             key_algorithm,
             key_bytes,
@@ -74,9 +75,10 @@ impl RequestSigner {
 
     /// Returns how long the leader may keep this key.
     pub(super) fn time_left(&self, key: Option<&SessionKey>, now_ms: i64) -> Duration {
-        match key.filter(|key| {
-            key.algorithm == self.key_algorithm.0 && key.bytes.len() == self.key_bytes
-        }) {
+        let (algorithm_name, ..) = *self.key_algorithm;
+        let usable =
+            key.filter(|key| key.algorithm == algorithm_name && key.bytes.len() == self.key_bytes);
+        match usable {
             None => Duration::ZERO,
             Some(_) if self.key_ttl_ms == 0 => Duration::MAX,
             Some(key) => Duration::from_millis(

@@ -74,6 +74,7 @@ impl SimCluster {
             5 if self.nodes.len() > 1 => {
                 let gone = self.random.below(self.nodes.len() as u64) as usize;
                 self.nodes.remove(gone);
+                // The first node is the leader, and its successor has no assignor state.
                 if gone == 0 {
                     self.assignor = Assignor::new(self.max_delay);
                 }

@@ -68,31 +68,33 @@ fn pem_to_der(pem: &str) -> anyhow::Result<Vec<u8>> {
         .context("the generated key is not valid PEM")
 }
 
+/// Encodes a JKS file with a private key and its certificate, and the trusted authority.
 fn encode_keystore(key: &[u8], certificate: &[u8], authority: &[u8]) -> anyhow::Result<Vec<u8>> {
     let password: Vec<u8> = PASSWORD.encode_utf16().flat_map(u16::to_be_bytes).collect();
     let number = |number: u32| number.to_be_bytes().to_vec();
     let name = |name: &str| [&(name.len() as u16).to_be_bytes()[..], name.as_bytes()].concat();
     let sized = |bytes: &[u8]| [&number(bytes.len() as u32)[..], bytes].concat();
-    let head =
+    let entry_header =
         |kind: u32, alias: &str| [number(kind), name(alias), 0_u64.to_be_bytes().to_vec()].concat();
     let x509 = |der: &[u8]| [name("X.509"), sized(der)].concat();
 
-    let of_key = [
-        head(KEY_ENTRY, "worker"),
+    let key_entry = [
+        entry_header(KEY_ENTRY, "worker"),
         sized(&encrypt_private_key(key, &password)?),
-        number(1),
+        number(1), // The length of the certificate chain.
         x509(certificate),
     ]
     .concat();
-    let of_authority = [head(TRUSTED_ENTRY, "authority"), x509(authority)].concat();
+    let authority_entry = [entry_header(TRUSTED_ENTRY, "authority"), x509(authority)].concat();
     let mut store = [
         number(MAGIC),
         number(VERSION),
-        number(2),
-        of_key,
-        of_authority,
+        number(2), // The number of entries.
+        key_entry,
+        authority_entry,
     ]
     .concat();
+    // The JKS format prescribes this phrase in its integrity digest.
     store.extend(sha1(&[&password, b"Mighty Aphrodite", &store]));
     Ok(store)
 }

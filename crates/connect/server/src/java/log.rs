@@ -82,7 +82,8 @@ struct LogLineParser {
 }
 
 impl LogLineParser {
-    /// Returns the line without its level.
+    /// Returns the line without its level. Remembers the level for lines that have none, and the
+    /// last unindented error line as the cause.
     fn read<'a>(&mut self, line: &'a str) -> &'a str {
         let (level, text) = match line.split_once(' ') {
             Some(("FATAL" | "ERROR" | "SEVERE", text)) => (Level::ERROR, text),

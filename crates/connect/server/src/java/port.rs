@@ -95,13 +95,13 @@ impl JavaClient {
         body: &Value,
     ) -> Result<(StatusCode, Value), Unavailable> {
         let mut reasons = Vec::new();
-        let (later, sooner) = self
+        let (before_first, from_first) = self
             .urls
             .split_at(self.first.load(Ordering::Relaxed) % self.urls.len());
-        for url in sooner.iter().chain(later) {
+        for url in from_first.iter().chain(before_first) {
             match self.send_to(url, method, target, body).await {
                 Ok(answer) => return Ok(answer),
-                Err((reason, true)) if !method.is_safe() => {
+                Err((reason, may_have_arrived)) if may_have_arrived && !method.is_safe() => {
                     return Err(Unavailable(format!(
                         "Java's worker at {url}: {reason}; the request may still take effect"
                     )));

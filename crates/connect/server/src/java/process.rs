@@ -230,6 +230,7 @@ fn worker_file(settings: &ChildSettings, url: &str, store: &Path) -> String {
     to_properties_text(&properties)
 }
 
+/// Returns the JVM's options. Writes log configs to `folder`, unless `LOG_VARIABLE` is set.
 fn jvm_options(folder: &PrivateDir) -> anyhow::Result<Vec<String>> {
     let variable = |name: &str| {
         std::env::var(name)

@@ -24,6 +24,8 @@ impl JavaWorkers {
         }
     }
 
+    /// Returns the password keys of a config's connector and of its plugins that only Java has, or
+    /// `None` if those of any class are unknown.
     async fn passwords_in(
         &self,
         plugins: &Plugins,
@@ -60,6 +62,8 @@ impl JavaWorkers {
         Ok(())
     }
 
+    /// Registers for redaction the secrets in the child's properties and in all stored connectors.
+    /// Returns `None`, and registers nothing, if any of them cannot be read.
     pub(super) async fn register_stored_secrets(
         &self,
         worker: &WorkerConfig,

@@ -155,16 +155,15 @@ impl Supervisor<'_> {
         }
     }
 
+    /// Runs the child, and restarts it with backoff whenever it exits.
     async fn keep_running(&mut self, settings: &ChildSettings) -> Infallible {
         let mut failures = 0_u32;
         loop {
             let began = Instant::now();
             let (what, had_started) = self.run_once(settings).await;
-            failures = if had_started && began.elapsed() >= BACKOFF_RESET_UPTIME {
-                0
-            } else {
-                failures
-            };
+            if had_started && began.elapsed() >= BACKOFF_RESET_UPTIME {
+                failures = 0;
+            }
 
             let pause = Backoff::new(MIN_BACKOFF, MAX_BACKOFF).pause(failures);
             failures = failures.saturating_add(1);

@@ -265,6 +265,7 @@ impl JavaWorkers {
         result
     }
 
+    /// Replaces the cached connector list with the one that the Java workers report.
     async fn fetch_connectors(&self) -> Result<()> {
         let port = self.port()?;
         let mut connectors = list_connectors(&port).await?;
@@ -357,6 +358,7 @@ impl JavaWorkers {
         self.stored_connector(&store.snapshot(), name)
     }
 
+    /// Looks up a connector in the latest state of the Java group, rather than in the cache alone.
     pub(crate) async fn find(&self, name: &str) -> Result<Option<JavaConnector>> {
         if self.is_child() {
             let refreshed = timeout(CHANGE_TIMEOUT, self.store().await?.refresh())
@@ -367,6 +369,7 @@ impl JavaWorkers {
             return Ok(self.known(name));
         }
         if !is_addressable(name) {
+            // The name cannot appear in a URL path, so look for it in the full list.
             return self.poll().await.map(|()| self.cached_connector(name));
         }
         let info = timeout(READ_TIMEOUT, self.port()?.info(name))
@@ -379,20 +382,20 @@ impl JavaWorkers {
     /// Returns all plugins, falling back to the cached list.
     pub(crate) async fn plugins(&self) -> Result<Value> {
         const TARGET: &str = "/connector-plugins?connectorsOnly=false";
-        let last = self.memory.lock().plugins.clone();
-        let answer = if last.is_some() {
+        let cached = self.memory.lock().plugins.clone();
+        let answer = if cached.is_some() {
             self.read(TARGET).await
         } else {
             self.send(&Method::GET, TARGET, &Value::Null).await
         };
         match answer {
             Ok((StatusCode::OK, plugins)) => Ok(self.memory.lock().plugins.insert(plugins).clone()),
-            Ok((status, _)) => last.ok_or_else(|| {
+            Ok((status, _)) => cached.ok_or_else(|| {
                 Unavailable(format!(
                     "Java's worker answers with HTTP {status} when asked for plugins"
                 ))
             }),
-            Err(reason) => last.ok_or(reason),
+            Err(reason) => cached.ok_or(reason),
         }
     }
 

@@ -32,18 +32,19 @@ pub(crate) async fn exclude_old_tasks(
     let clients = resolved.clients(worker);
 
     let excluding = async {
+        // The type may be unknown, and then both the sink and the source steps apply.
         if kind != Some(PluginType::Source) {
             wait_for_empty_group(clients, name).await?;
         }
 
         if kind != Some(PluginType::Sink) && worker.exactly_once() {
             // Also use `tasks.max`, because an already stopped connector reports no tasks.
-            let most = config
+            let tasks_max = config
                 .get("tasks.max")
                 .and_then(|count| count.trim().parse::<u32>().ok())
                 .unwrap_or(1)
                 .min(MAX_TASKS);
-            let ids: Vec<String> = (0..task_count.max(most))
+            let ids: Vec<String> = (0..task_count.max(tasks_max))
                 .map(|task| format!("{group}-{name}-{task}"))
                 .collect();
             fence(clients, name, &ids).await?;

@@ -81,7 +81,7 @@ impl Rest {
 
     async fn respond(&self, request: &Request<Bytes>) -> Result<Response<Bytes>> {
         let call = Call::new(request)?;
-        let late = |_| {
+        let timed_out = |_| {
             let state = self
                 .unready()
                 .map(|state| format!(" {state}"))
@@ -94,7 +94,7 @@ impl Rest {
 
         let mut response = match timeout(REQUEST_TIMEOUT, self.route(&call))
             .await
-            .map_err(late)?
+            .map_err(timed_out)?
         {
             Err(RestError::Forward(url)) => self.peers.forward(&url, &call).await?,
             response => response?,
@@ -287,7 +287,7 @@ impl MonitoredServer for Rest {
                 herders, format,
             )));
         }
-        let text = self
+        let native_metrics = self
             .backend()
             .map(|backend| metrics::render_metrics(&backend.herder, &backend.worker_id, format));
         Box::pin(async move {
@@ -296,8 +296,10 @@ impl MonitoredServer for Rest {
                     herder,
                     java: Some(java),
                     ..
-                }) => java::metrics(herder, java, format).await + &text.unwrap_or_default(),
-                _ => text.unwrap_or_default(),
+                }) => {
+                    java::metrics(herder, java, format).await + &native_metrics.unwrap_or_default()
+                }
+                _ => native_metrics.unwrap_or_default(),
             }
         })
     }

@@ -175,11 +175,13 @@ impl RestConfig<'_> {
             .chain([CLIENT_AUTH, "ssl.key.location", "ssl.certificate.location"])
             .collect();
         for key in self.0.keys() {
-            let own = [TLS_PREFIX, ADMIN_TLS_PREFIX]
+            let unprefixed = [TLS_PREFIX, ADMIN_TLS_PREFIX]
                 .into_iter()
                 .find_map(|prefix| key.strip_prefix(prefix));
-            if let Some(own) = own.filter(|own| own.starts_with("ssl.") && !known.contains(own)) {
-                let advice = closest(own, known.iter().copied())
+            if let Some(unprefixed) = unprefixed
+                .filter(|unprefixed| unprefixed.starts_with("ssl.") && !known.contains(unprefixed))
+            {
+                let advice = closest(unprefixed, known.iter().copied())
                     .map(|similar| format!("; did you mean {similar}?"))
                     .unwrap_or_default();
                 warn!("{key} has no effect{advice}");
@@ -324,6 +326,8 @@ impl RestConfig<'_> {
         own.filter(|(key, _)| key.starts_with("ssl.")).collect()
     }
 
+    /// Returns the TLS config for requests to other workers, or `None` if no listener has TLS and
+    /// `rest.advertised.listener` is unset.
     pub(super) fn client_tls(
         &self,
         endpoints: &[Endpoint],
@@ -343,7 +347,7 @@ impl RestConfig<'_> {
 
     /// Returns the URL under which other workers reach this one, such as `http://host:8083/`.
     pub(super) fn advertised_url(&self, endpoints: &[Endpoint]) -> anyhow::Result<String> {
-        let with = |scheme: &str| {
+        let endpoint_with = |scheme: &str| {
             endpoints
                 .iter()
                 .find(|endpoint| endpoint.scheme() == scheme)
@@ -354,14 +358,14 @@ impl RestConfig<'_> {
             .map(str::to_ascii_lowercase)
             .as_deref()
         {
-            None => with("http").unwrap_or(&endpoints[0]).scheme(),
+            None => endpoint_with("http").unwrap_or(&endpoints[0]).scheme(),
             Some("http") => "http",
             Some("https") => "https",
             Some(other) => bail!("rest.advertised.listener is {other:?}; it takes http or https"),
         };
 
         // No listener may have this scheme if a proxy terminates TLS.
-        let own = with(scheme).unwrap_or(&endpoints[0]);
+        let own = endpoint_with(scheme).unwrap_or(&endpoints[0]);
         let port = self.text("rest.advertised.port").map(|port| {
             port.parse()
                 .map_err(|_| anyhow!("rest.advertised.port is not a port"))

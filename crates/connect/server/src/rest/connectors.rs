@@ -63,6 +63,7 @@ impl Connectors<'_> {
             .collect()
     }
 
+    /// Returns one connector's entry in the response to `GET /connectors?expand=…`.
     async fn expand(
         &self,
         name: &str,

@@ -24,6 +24,7 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Progress counters by connector name and task number.
 type Tasks = BTreeMap<String, BTreeMap<String, Value>>;
 
+/// Returns the local progress, merged with that of the other workers unless `forward` is given.
 pub(super) async fn cluster_progress(
     herder: &Herder,
     worker_id: &str,

@@ -245,6 +245,7 @@ impl Assignor {
     }
 }
 
+/// Balances tasks if `of_tasks`, and otherwise connectors.
 /// Revokes each member's jobs in excess of its share of `total`. Jobs assigned in this round have
 /// not started, so they can be reassigned immediately.
 fn revoke_excess<'a>(

@@ -82,6 +82,7 @@ impl<'a> Lease<'a> {
             let end = {
                 let group = membership.borrow_and_update();
                 group
+                    // An unknown leader means that the jobs have already been given up.
                     .lease
                     .filter(|_| !matches!(group.leader, Leader::Unknown(_)))
             };
@@ -101,6 +102,8 @@ impl<'a> Lease<'a> {
         }
     }
 
+    /// Sends heartbeats while this worker has a generation, and renews the lease on each reply that
+    /// confirms its membership.
     async fn send_heartbeats(&self) {
         let mut pause = self.group.heartbeat_interval;
         loop {
@@ -127,6 +130,7 @@ impl<'a> Lease<'a> {
                 )
                 .await
             {
+                // This generation is over, so the lease is not renewed.
                 Err(error)
                     if error.is(ErrorCode::IllegalGeneration)
                         || error.is(ErrorCode::UnknownMemberId) => {}
@@ -138,6 +142,7 @@ impl<'a> Lease<'a> {
                         .recover(&error, None, coordinator)
                         .await;
                 }
+                // Success, or a rebalance in progress: this worker is still a member.
                 _ => self.renew(sent),
             }
         }

@@ -89,7 +89,7 @@ impl Assignment {
     /// Like Java, accepts any version and decodes whichever fields are present.
     pub(crate) fn decode(bytes: Bytes) -> Result<Assignment, DecodeError> {
         let mut reader = Reader::new(bytes);
-        reader.i16()?;
+        let _version = reader.i16()?;
         Ok(Assignment {
             is_failed: reader.i16()? != 0,
             leader: reader.string(false, "leader")?,
@@ -128,7 +128,7 @@ impl WorkerState {
 
     pub(crate) fn decode(bytes: Bytes) -> Result<WorkerState, DecodeError> {
         let mut reader = Reader::new(bytes);
-        reader.i16()?;
+        let _version = reader.i16()?;
         let url = reader.string(false, "url")?;
         let revision = reader.i64()?.max(0);
         let held = if reader.remaining() == 0 {
@@ -167,6 +167,7 @@ fn write_jobs(writer: &mut Writer, jobs: &Jobs) -> Result<(), EncodeError> {
     })
 }
 
+/// Reads a list of connectors with their task ids. A negative id stands for the connector itself.
 fn read_jobs(reader: &mut Reader) -> Result<Jobs, DecodeError> {
     let mut jobs = Jobs::new();
     let mut name_bytes = 0_usize;
@@ -174,6 +175,8 @@ fn read_jobs(reader: &mut Reader) -> Result<Jobs, DecodeError> {
         reader.nullable_array(false, |reader| {
             let connector = reader.string(false, "connector")?;
             let tasks = reader.array(false, "tasks", Reader::i32)?;
+            // Each job copies the name, so a small message could otherwise allocate a lot of
+            // memory.
             name_bytes = name_bytes.saturating_add(connector.len().saturating_mul(tasks.len()));
             if name_bytes > MAX_NAME_BYTES {
                 return Err(DecodeError::InvalidLength(tasks.len() as i64));

@@ -94,7 +94,7 @@ impl HybridRequest<'_> {
             )]);
         }
 
-        let has = |key: &str| {
+        let java_defines = |key: &str| {
             infos["configs"]
                 .as_array()
                 .into_iter()
@@ -102,7 +102,9 @@ impl HybridRequest<'_> {
                 .any(|entry| entry["definition"]["name"] == key)
         };
 
-        let ignored = names.iter().filter(|(new, old)| has(new) && !has(old));
+        let ignored = names
+            .iter()
+            .filter(|(new, old)| java_defines(new) && !java_defines(old));
         Ok(ignored
             .map(|(new, old)| {
                 format!("Java's worker ignores {old}, which ottla obeys; use {new}, or remove it.")
@@ -163,6 +165,7 @@ impl HybridRequest<'_> {
         }
     }
 
+    /// Returns `None`, and creates nothing, if the connector should run natively.
     /// The caller has checked that neither group uses the name.
     async fn create_in_java_if_needed(
         &self,
@@ -197,6 +200,8 @@ impl HybridRequest<'_> {
         Ok(Some(created))
     }
 
+    /// Rejects a name that Java cannot address, or whose transactional ids would collide with those
+    /// of a connector in the other group.
     pub(super) async fn check_name(&self, name: &str, is_for_java: bool) -> Result<()> {
         if is_for_java && !is_addressable(name) {
             return Err(RestError::bad_request(format!(
@@ -226,6 +231,7 @@ impl HybridRequest<'_> {
         rival.map_or(Ok(()), |rival| Err(refusal(rival)))
     }
 
+    /// Sends Java a request that stores `config`, and returns its response with secrets removed.
     async fn store(
         &self,
         name: &str,
@@ -371,6 +377,7 @@ impl HybridRequest<'_> {
         Ok(response(status, &answer))
     }
 
+    /// Updates a Java connector's config. Masked secrets in the request keep their stored values.
     async fn reconfigure(
         &self,
         route: ConnectorRoute,
@@ -396,6 +403,7 @@ impl HybridRequest<'_> {
         .await
     }
 
+    /// Validates the request's config in Java. Returns `None` if it should be validated natively.
     pub(super) async fn validate(&self) -> Result<Option<Response<Bytes>>> {
         let mut config = bodies::parse_config(self.call.body()?).map_err(RestError::bad_request)?;
         let name = config.get("name").cloned().unwrap_or_default();
@@ -409,6 +417,7 @@ impl HybridRequest<'_> {
 
         self.require_java_host()?;
         if let Some(stored) = &stored {
+            // Wait for a starting worker, so that its password keys can be fetched.
             self.java.send(&Method::GET, "/", &Value::Null).await?;
             self.secrets(stored).await.restore(&mut config, stored);
         }

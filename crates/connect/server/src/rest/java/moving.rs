@@ -143,7 +143,9 @@ impl ConnectorMove<'_> {
             }
             self.both.sanitize(&self.config, &mut answer).await?;
             let message = answer["message"].as_str().unwrap_or_default();
-            if status != StatusCode::CONFLICT || message.contains("already exists") {
+            let is_rebalancing =
+                status == StatusCode::CONFLICT && !message.contains("already exists");
+            if !is_rebalancing {
                 return Err(RestError::Status(
                     status,
                     format!("Java's worker says: {message}"),
@@ -499,6 +501,7 @@ impl ConnectorMove<'_> {
         Ok(())
     }
 
+    /// Creates the connector in Java as stopped, unless it `exists`, and copies its offsets there.
     async fn create_in_java(&self, exists: bool) -> Result<()> {
         let java = self.both.java;
         let name = self.name;
@@ -508,14 +511,10 @@ impl ConnectorMove<'_> {
                 config: self.config.clone(),
                 initial_state: Some(TargetState::Stopped),
             };
-            java.remember(
-                name,
-                Some(
-                    &self
-                        .call_java(Method::POST, "/connectors", &new.to_json())
-                        .await?,
-                ),
-            );
+            let info = self
+                .call_java(Method::POST, "/connectors", &new.to_json())
+                .await?;
+            java.remember(name, Some(&info));
         }
 
         let changes = self.offset_changes_for_java().await?;
@@ -545,6 +544,7 @@ impl ConnectorMove<'_> {
         ))
     }
 
+    /// Returns the changes that give Java the connector's native offsets.
     async fn offset_changes_for_java(&self) -> Result<OffsetChanges> {
         if self.both.java.is_child() {
             return Ok(Vec::new());
@@ -560,10 +560,11 @@ impl ConnectorMove<'_> {
         // The connector was moved here from Java. Sink offsets are in the consumer group, and a
         // source's own offsets topic takes precedence, so Java already has those.
         let stored = herder.offsets_by_name(self.name).await?;
-        let has_own = stored.is_empty() || self.config.contains_key("offsets.storage.topic");
+        let keeps_java_offsets =
+            stored.is_empty() || self.config.contains_key("offsets.storage.topic");
         let mut changes = diff_offsets(stored, present.clone());
         changes.retain(|(partition, _)| {
-            !(has_own && present.iter().any(|(other, _)| other == partition))
+            !(keeps_java_offsets && present.iter().any(|(other, _)| other == partition))
         });
         Ok(changes)
     }
@@ -590,12 +591,15 @@ impl ConnectorMove<'_> {
     }
 }
 
+/// Returns the changes that turn `present` into `wanted`. A `None` offset deletes a partition's.
 fn diff_offsets(wanted: Offsets, present: Offsets) -> OffsetChanges {
+    // Sort the fields, so that equal partitions have equal keys.
     let key = |partition: &JsonMap| json!(partition.iter().collect_map()).to_string();
     let mut present: BTreeMap<String, _> = present
         .into_iter()
         .map(|entry| (key(&entry.0), entry))
         .collect_map();
+    // This also removes each wanted partition, so that only those to delete remain in `present`.
     let is_changed = |(partition, offset): &(JsonMap, JsonMap)| {
         present
             .remove(&key(partition))

@@ -114,6 +114,8 @@ impl HybridRequest<'_> {
         )))
     }
 
+    /// Serves a read of one connector, natively if it is a native one. If Java is unavailable, info
+    /// and status come from what is known of the connector.
     pub(super) async fn read(&self, route: ConnectorRoute) -> Result<Response<Bytes>> {
         let name = self.call.path[1].as_str();
         let known = self.java.known(name);
@@ -167,10 +169,11 @@ impl HybridRequest<'_> {
                 .is_ok_and(|all| !all.contains_key(name))
     }
 
+    /// The inner error means that Java is unavailable, which the caller may recover from.
     async fn read_from_java(
         &self,
         route: ConnectorRoute,
-        of: &JavaConnector,
+        connector: &JavaConnector,
     ) -> Result<std::result::Result<Response<Bytes>, Unavailable>> {
         let answer = match route {
             // Use the longer timeout, because reading offsets waits for open transactions.
@@ -189,10 +192,10 @@ impl HybridRequest<'_> {
         match (status, route) {
             (StatusCode::OK, ConnectorRoute::Config) => self.sanitize_config(&mut body).await,
             (StatusCode::OK, ConnectorRoute::Tasks) => {
-                self.sanitize_tasks(&of.config, &mut body).await?
+                self.sanitize_tasks(&connector.config, &mut body).await?
             }
             (StatusCode::OK, ConnectorRoute::Topics | ConnectorRoute::Offsets) => {}
-            _ => self.sanitize(&of.config, &mut body).await?,
+            _ => self.sanitize(&connector.config, &mut body).await?,
         }
 
         Ok(Ok(response(status, &body)))
@@ -238,7 +241,7 @@ impl HybridRequest<'_> {
 
     pub(super) async fn list_plugins(&self) -> Result<Response<Bytes>> {
         self.require_java_host()?;
-        let has_all = self.call.flag("connectorsOnly")? == Some(false);
+        let includes_non_connectors = self.call.flag("connectorsOnly")? == Some(false);
         let mut all = parse_json_body(&plugins::list(self.plugins, self.call)?);
         let of_java = self.java.plugins().await?;
         let is_wanted = |plugin: &&Value| {
@@ -246,7 +249,10 @@ impl HybridRequest<'_> {
                 .plugins
                 .any(plugin["class"].as_str().unwrap_or_default())
                 .is_some();
-            !is_native && (has_all || plugin["type"] == "source" || plugin["type"] == "sink")
+            !is_native
+                && (includes_non_connectors
+                    || plugin["type"] == "source"
+                    || plugin["type"] == "sink")
         };
 
         if let Some(all) = all.as_array_mut() {
@@ -263,6 +269,7 @@ impl HybridRequest<'_> {
         Ok(ok(&all))
     }
 
+    /// Asks Java for a plugin's config keys. Returns `None` if the plugin is native.
     pub(super) async fn describe_plugin(&self) -> Result<Option<Response<Bytes>>> {
         if self.plugins.any(&self.call.path[1]).is_some() {
             return Ok(None);

@@ -23,6 +23,7 @@ impl HybridRequest<'_> {
             .map_err(HerderError::from)?)
     }
 
+    /// Redacts the secrets of `config` in those of `texts` that are strings.
     async fn redact(&self, config: &Properties, texts: Vec<&mut Value>) -> Result<()> {
         if texts.is_empty() {
             return Ok(());
