@@ -24,7 +24,7 @@ fn has_topic_keys(properties: &Properties) -> bool {
 /// Fills in the properties that Java requires. If any internal topic is set, all of them and the
 /// group must be set. Otherwise a misspelled key could run another cluster's connectors twice.
 pub(crate) fn apply_defaults(properties: &mut Properties, is_standalone: bool) {
-    let has_own_topics = !is_standalone && !has_topic_keys(properties);
+    let needs_default_topics = !is_standalone && !has_topic_keys(properties);
     let mut default = |key: &str, value: &str| {
         properties
             .entry(key.to_owned())
@@ -34,7 +34,7 @@ pub(crate) fn apply_defaults(properties: &mut Properties, is_standalone: bool) {
     default("bootstrap.servers", "localhost:9092");
     default("key.converter", DEFAULT_CONVERTER);
     default("value.converter", DEFAULT_CONVERTER);
-    if has_own_topics {
+    if needs_default_topics {
         let group = default("group.id", DEFAULT_GROUP_ID);
         for (key, name) in TOPICS {
             default(key, &format!("{}-{name}", group.trim()));
@@ -47,6 +47,7 @@ pub(crate) fn apply_defaults(properties: &mut Properties, is_standalone: bool) {
     }
 }
 
+/// Returns worker properties that apply a client config to the worker and to its tasks' clients.
 pub(crate) fn apply_to_all_clients(client: &Properties) -> Properties {
     let mut all = Properties::new();
     // A CLI config file may set these, but here they would change the worker's identity.

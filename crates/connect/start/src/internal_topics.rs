@@ -97,6 +97,7 @@ fn read(
     Ok((config, topics))
 }
 
+/// Creates the missing topics, and reports each one.
 async fn create(
     session: &mut Session,
     admin: &Admin,

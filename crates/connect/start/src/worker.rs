@@ -326,6 +326,7 @@ pub fn start_colocated(
     })
 }
 
+/// Returns the settings of a worker that is embedded in a broker.
 fn colocated_settings(context: &ServiceContext, plugins: Vec<Plugin>) -> anyhow::Result<Settings> {
     let mut properties = Properties::new();
     if let Some(security) = &context.security {
@@ -344,12 +345,13 @@ fn colocated_settings(context: &ServiceContext, plugins: Vec<Plugin>) -> anyhow:
     );
     properties.insert("listeners".to_owned(), context.listener());
 
-    for above in [
+    // Each source overrides the ones before it.
+    for overrides in [
         context.variables("connect", ENV_PREFIX)?,
         securing::java_option_properties(|_| false)?,
         context.properties.clone(),
     ] {
-        securing::overlay(&mut properties, above)?;
+        securing::overlay(&mut properties, overrides)?;
     }
 
     let is_standalone = defaults::is_standalone(&properties);

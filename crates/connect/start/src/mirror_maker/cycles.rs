@@ -85,6 +85,7 @@ fn reject_growing_names(edges: &[FlowEdge<'_>]) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Rejects a cycle of flows that all copy a topic under a name that does not show its origin.
 fn reject_hidden_origins(edges: &[FlowEdge<'_>]) -> anyhow::Result<()> {
     // Use each `topics` pattern as a sample topic name.
     for topic in edges
@@ -147,12 +148,12 @@ fn reject_unknown_prefixes(edges: &[FlowEdge<'_>]) -> anyhow::Result<()> {
             .chain(heartbeats)
         {
             // A topic that completes two round trips is assumed to cycle forever.
-            let mut way = [&back.flow, flow, &back.flow, flow].into_iter();
-            let last = way.try_fold(flow.remote_topic(topic), |name, next| {
+            let mut round_trips = [&back.flow, flow, &back.flow, flow].into_iter();
+            let final_name = round_trips.try_fold(flow.remote_topic(topic), |name, next| {
                 next.copies(&name).then(|| next.remote_topic(&name))
             });
             ensure!(
-                last.is_none_or(|last| last == topic),
+                final_name.is_none_or(|final_name| final_name == topic),
                 "{source}->{target} and {target}->{source} do not know each other's prefixes, so \
                  they would copy the topics {topic} in a circle without end; give each cluster the \
                  same alias in both flows, and both flows one separator"

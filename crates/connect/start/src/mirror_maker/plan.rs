@@ -128,9 +128,9 @@ impl<'a> Mm2Properties<'a> {
         for source in &clusters {
             for target in clusters.iter().filter(|target| *target != source) {
                 let flag = |key| file.flag(&format!("{source}->{target}.{key}"));
-                if flag("enabled")?.or(file.flag("enabled")?) == Some(true)
-                    || flag("emit.heartbeats.enabled")?.unwrap_or(has_heartbeats)
-                {
+                let is_enabled = flag("enabled")?.or(file.flag("enabled")?) == Some(true);
+                // A disabled flow still needs a worker if it emits heartbeats.
+                if is_enabled || flag("emit.heartbeats.enabled")?.unwrap_or(has_heartbeats) {
                     file.pairs.push((source, target));
                 }
             }
@@ -257,13 +257,13 @@ impl<'a> Mm2Properties<'a> {
             return Ok(None);
         };
 
-        let is_guard = |key: &String| {
+        let is_security_key = |key: &String| {
             ["metrics.username", "metrics.password", "metrics.ssl."]
                 .iter()
                 .any(|guard| key.starts_with(guard))
         };
         ensure!(
-            !self.properties.keys().any(is_guard)
+            !self.properties.keys().any(is_security_key)
                 && !address.trim().to_ascii_lowercase().starts_with("https:"),
             "{METRICS} has neither TLS nor a login here; for those, remove it and set \
              {INTERNAL_REST}=true, whose listeners serve /metrics too"
@@ -381,13 +381,14 @@ impl<'a> Mm2Properties<'a> {
         }))
     }
 
+    /// Returns a warning if `key`, with or without a flow prefix, is the old name of another key.
     fn deprecation_warning(&self, key: &str) -> Option<String> {
-        let own = match key.split_once("->") {
+        let unprefixed = match key.split_once("->") {
             Some((_, rest)) => self.split_alias(rest)?.1,
             None => key,
         };
-        let new = old_keys::replacement_key(own)?;
-        let renamed = format!("{}{new}", key.strip_suffix(own)?);
+        let new = old_keys::replacement_key(unprefixed)?;
+        let renamed = format!("{}{new}", key.strip_suffix(unprefixed)?);
         Some(
             match [renamed.as_str(), new]
                 .into_iter()
@@ -438,6 +439,7 @@ fn is_shared_connector_key(key: &str) -> bool {
                 .any(|beginning| key.starts_with(beginning)))
 }
 
+/// Returns why a key of a flow has no effect, or `None` if it is used.
 fn unknown_flow_key_reason(key: &str) -> Option<String> {
     if let Some(why) = old_keys::removal_reason(key) {
         return Some(why.to_owned());
