@@ -121,10 +121,8 @@ impl SideTransform for Cast {
                         Vec::new(),
                     ))
                 };
-                Ok(Data::new(
-                    self.schemas.get(schema, derive)?.0.clone(),
-                    cast(data.value, ty)?,
-                ))
+                let (new_schema, _) = self.schemas.get(schema, derive)?;
+                Ok(Data::new(new_schema.clone(), cast(data.value, ty)?))
             }
             (Some(schema), None) if !matches!(schema.ty, Type::Struct(_)) => {
                 Err(ConnectError::data(
@@ -147,6 +145,7 @@ impl SideTransform for Cast {
     }
 }
 
+/// Returns the struct schema after `casts`, and the indexes of the fields that they apply to.
 fn cast_fields(schema: &Schema, casts: &[(String, Type)]) -> Result<(SchemaRef, Vec<usize>)> {
     let mut fields = schema.fields().to_vec();
     let mut indexes = Vec::new();
@@ -210,6 +209,7 @@ fn cast(value: Value, ty: &Type) -> Result<Value> {
     }
 }
 
+/// Parses a string as a number or boolean of type `ty`. Returns `None` for an invalid number.
 fn parse(text: &str, ty: &Type) -> Option<Value> {
     Some(match ty {
         Type::Int8 => Value::Int8(text.parse().ok()?),

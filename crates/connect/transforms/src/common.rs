@@ -68,16 +68,15 @@ pub(crate) struct KeyOrValueTransform(pub(crate) Side, pub(crate) Box<dyn SideTr
 
 impl Transformation for KeyOrValueTransform {
     fn apply(&mut self, mut record: Record, origin: Option<&Origin>) -> Result<Option<Record>> {
-        match self.0 {
+        let Self(side, transform) = self;
+        match side {
             Side::Key => {
-                record.key = self
-                    .1
-                    .apply(std::mem::take(&mut record.key), &mut record, origin)?
+                record.key =
+                    transform.apply(std::mem::take(&mut record.key), &mut record, origin)?
             }
             Side::Value => {
                 record.value =
-                    self.1
-                        .apply(std::mem::take(&mut record.value), &mut record, origin)?
+                    transform.apply(std::mem::take(&mut record.value), &mut record, origin)?
             }
         }
         Ok(Some(record))

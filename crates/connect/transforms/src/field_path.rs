@@ -33,14 +33,14 @@ fn split_path(path: &str) -> Result<Vec<String>> {
             continue;
         };
 
-        let ends = |at: &usize| {
+        let is_closing = |at: &usize| {
             !quoted[..*at].ends_with('\\')
                 && matches!(quoted.as_bytes().get(at + 1), None | Some(b'.'))
         };
         let end = quoted
             .match_indices('`')
             .map(|(at, _)| at)
-            .find(ends)
+            .find(is_closing)
             .ok_or_else(|| {
                 let at = path.len() - text.len();
                 ConnectError::config(format!(
@@ -49,6 +49,7 @@ fn split_path(path: &str) -> Result<Vec<String>> {
                 ))
             })?;
         steps.push(quoted[..end].replace("\\`.", "`."));
+        // Skip the closing backtick and the dot.
         rest = quoted.get(end + 2..);
     }
 

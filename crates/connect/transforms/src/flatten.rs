@@ -90,6 +90,7 @@ impl FlatNameBuilder<'_> {
         })
     }
 
+    /// Flattens a schemaless map, appending its leaves to `flat`.
     fn entries(&mut self, entries: Entries, prefix: &str, flat: &mut Entries) -> Result<()> {
         for (key, value) in entries {
             let name = self.join(prefix, &key.to_string())?;

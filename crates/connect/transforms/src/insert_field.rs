@@ -54,7 +54,7 @@ enum Source {
 
 impl Source {
     fn value(&self, record: &Record, origin: Option<&Origin>, has_schema: bool) -> Result<Value> {
-        let in_source = || {
+        let no_offset_message = || {
             format!(
                 "Only SinkRecord supported for [{PURPOSE}], found: \
                  org.apache.kafka.connect.source.SourceRecord"
@@ -64,7 +64,7 @@ impl Source {
             Source::Topic => (*record.topic).into(),
             Source::Partition => record.partition.into(),
             Source::Offset => origin
-                .ok_or_else(|| ConnectError::data(in_source()))?
+                .ok_or_else(|| ConnectError::data(no_offset_message()))?
                 .offset
                 .into(),
             Source::Timestamp if has_schema => record.timestamp.map(Value::Timestamp).into(),

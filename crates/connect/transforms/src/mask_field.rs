@@ -40,6 +40,7 @@ impl MaskField {
         })
     }
 
+    /// Replaces a value with the configured replacement, or else with the empty value of its type.
     fn mask(&self, value: &mut Value) -> Result<()> {
         let number = || match &self.replacement {
             None => Ok(Value::from(BigDecimal::from(0))),

@@ -225,10 +225,8 @@ impl SideTransform for SetSchemaMetadata {
         };
         let schema = self.schemas.get(source, || {
             let mut schema = Schema::clone(source);
-            (schema.name, schema.version) = (
-                self.name.clone().or(schema.name),
-                self.version.or(schema.version),
-            );
+            schema.name = self.name.clone().or(schema.name);
+            schema.version = self.version.or(schema.version);
             Ok(schema.into())
         })?;
         match data.value {
@@ -287,12 +285,12 @@ impl Transformation for ValueToKey {
             }
             (None, other) => return Err(common::not_a_map(other, PURPOSE)),
             (Some(_), value @ Value::Struct(fields)) => {
-                let (schema, places) = self.schemas.get(fields.schema(), || {
+                let (schema, index_paths) = self.schemas.get(fields.schema(), || {
                     key_schema(fields.schema(), &self.fields)
                 })?;
                 common::struct_data(
                     schema,
-                    places
+                    index_paths
                         .iter()
                         .map(|indexes| value_in_structs(value, indexes, self.nulls))
                         .collect(),
@@ -305,12 +303,14 @@ impl Transformation for ValueToKey {
     }
 }
 
+/// Returns the key's schema and, for each of its fields, the field indexes that lead to it in
+/// `source`.
 fn key_schema(
     source: &SchemaRef,
     paths: &[(String, Vec<String>)],
 ) -> Result<(SchemaRef, Vec<Vec<usize>>)> {
     let mut fields = Vec::new();
-    let mut places = Vec::new();
+    let mut index_paths = Vec::new();
     for (name, path) in paths {
         let mut schema = source;
         let mut indexes = Vec::new();
@@ -322,9 +322,9 @@ fn key_schema(
             indexes.push(index);
         }
         fields.push(Field::new(name, schema.clone()));
-        places.push(indexes);
+        index_paths.push(indexes);
     }
-    Ok((Schema::structure(fields).into(), places))
+    Ok((Schema::structure(fields).into(), index_paths))
 }
 
 fn value_in_maps(mut value: &Value, path: &[String]) -> Result<Value> {
@@ -358,14 +358,11 @@ fn value_in_structs(value: &Value, indexes: &[usize], nulls: NullHandling) -> Va
         return nulls.value(field, inner.clone());
     }
 
-    value_in_structs(
-        field
-            .schema
-            .default
-            .as_ref()
-            .filter(|_| inner.is_null())
-            .unwrap_or(inner),
-        rest,
-        nulls,
-    )
+    let parent = field
+        .schema
+        .default
+        .as_ref()
+        .filter(|_| inner.is_null())
+        .unwrap_or(inner);
+    value_in_structs(parent, rest, nulls)
 }

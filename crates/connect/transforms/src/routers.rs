@@ -37,10 +37,10 @@ impl RegexRouter {
     pub(crate) fn new(config: &Config) -> Result<RegexRouter> {
         let pattern = Pattern::new(config.string("regex")).map_err(ConnectError::config)?;
         let text = config.string("replacement");
-        let invalid = "A $ must name a group of the regex, and a \\ must escape a character";
+        let rule = "A $ must name a group of the regex, and a \\ must escape a character";
         let invalid = || {
             ConnectError::config(format!(
-                "Invalid value {text} for configuration replacement: {invalid}"
+                "Invalid value {text} for configuration replacement: {rule}"
             ))
         };
         Ok(RegexRouter {
@@ -62,7 +62,8 @@ impl Transformation for RegexRouter {
                 } else {
                     topic.clone()
                 };
-                self.last.insert((topic.clone(), routed)).1.clone()
+                let (_, cached) = self.last.insert((topic.clone(), routed));
+                cached.clone()
             }
         };
         record.topic = routed;

@@ -57,6 +57,7 @@ struct Conversion {
 
 impl Conversion {
     fn convert(&self, value: &Value) -> Result<Value> {
+        // `units` of Unix time equal `millis` milliseconds.
         let (units, millis) = self.unix;
         let ms = match value {
             Value::Null => return Ok(Value::Null),
@@ -123,6 +124,7 @@ impl Conversion {
         Ok(values)
     }
 
+    /// Returns the struct schema with the field `name` converted, in its default value too.
     fn struct_schema(&self, source: &Schema, name: &str, nulls: NullHandling) -> Result<SchemaRef> {
         let mut fields = source.fields().to_vec();
         if let Some(field) = fields.iter_mut().find(|field| field.name == name) {
@@ -179,6 +181,7 @@ impl TimestampConverter {
                  timestamps: {pattern} ({reason})"
             ))
         })?;
+        // Each pair is a number of units, and the milliseconds that they equal.
         let unix = match config.string("unix.precision") {
             "seconds" => (1, 1000),
             "microseconds" => (1000, 1),
@@ -212,6 +215,7 @@ impl SideTransform for TimestampConverter {
         let name = self.field.as_str();
         let nulls = self.nulls;
         match (schema, value) {
+            // An empty field name means that the whole key or value is converted.
             (None, value) if name.is_empty() || value.is_null() => {
                 conversion.convert(&value).map(Data::schemaless)
             }
