@@ -10,7 +10,7 @@ use super::slots::Slot;
 /// Acquires a slot for one run. Returns `None` if the job should no longer run.
 pub(super) async fn admit(run: &JobContext) -> Option<Slot> {
     let subject = &run.reporter.subject;
-    let other_order = run
+    let command_changed = run
         .control
         .wait_for_change(Command::SetState(TargetState::Started));
     if let Some(reason) = run.job.quarantine() {
@@ -21,7 +21,7 @@ pub(super) async fn admit(run: &JobContext) -> Option<Slot> {
              worker again"
         );
         run.reporter.fail(&ConnectError::failed(&reason), &advice);
-        other_order.await;
+        command_changed.await;
         return None;
     }
 
@@ -34,7 +34,7 @@ pub(super) async fn admit(run: &JobContext) -> Option<Slot> {
             );
             tokio::select! {
                 biased;
-                _ = other_order => None,
+                _ = command_changed => None,
                 slot = run.shared.slots.take(subject) => Some(slot),
             }
         }

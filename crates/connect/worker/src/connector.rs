@@ -118,6 +118,7 @@ fn task_config(run: &JobContext, config: &ConnectorConfig, mut extras: Propertie
     properties
 }
 
+/// Derives the name of a connector's Java task class from the name of its connector class.
 fn task_class(connector: &str) -> String {
     let (package, name) = connector.split_at(connector.rfind('.').map_or(0, |dot| dot + 1));
     let stem = name.strip_suffix("Connector").unwrap_or(name);

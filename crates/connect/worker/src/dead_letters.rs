@@ -274,12 +274,12 @@ impl DeadLetters {
             .message
             .truncate(facts.message.floor_char_boundary(MAX_SHORT_MESSAGE_LEN));
         let mut headers = Vec::from(facts.headers(&self.task));
-        let place = headers[..POSITION_HEADER_COUNT].to_vec();
+        let position_headers = headers[..POSITION_HEADER_COUNT].to_vec();
         headers.push(header("timestamp", facts.timestamp.to_string()));
 
         let mut written = self.write_headers_only(&facts, headers).await;
         if written.as_ref().is_err_and(is_too_large) {
-            written = self.write_headers_only(&facts, place).await;
+            written = self.write_headers_only(&facts, position_headers).await;
         }
 
         written.map_err(|error| self.write_error(&error))?;

@@ -41,6 +41,7 @@ pub(super) struct BatchOutcome {
 }
 
 impl SentBatch {
+    /// Waits for every delivery, and returns where each record was written or why it was rejected.
     pub(super) async fn outcome(self) -> BatchOutcome {
         let SentBatch {
             records,
@@ -51,11 +52,13 @@ impl SentBatch {
         let mut written = Vec::with_capacity(deliveries.len());
 
         for (index, delivery) in deliveries.into_iter().enumerate() {
-            let mut place = None;
+            let mut position = None;
             if let Some(delivery) = delivery {
                 let partition = delivery.partition();
                 match delivery.wait().await {
-                    Ok(stored) => place = stored.offset.map(|offset| Written { partition, offset }),
+                    Ok(stored) => {
+                        position = stored.offset.map(|offset| Written { partition, offset })
+                    }
                     Err(error) => refusals.push(RejectedRecord {
                         index,
                         partition: Some(partition),
@@ -63,7 +66,7 @@ impl SentBatch {
                     }),
                 }
             }
-            written.push(place);
+            written.push(position);
         }
 
         refusals.shared_sort_by_key(|refusal| refusal.index);

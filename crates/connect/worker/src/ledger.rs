@@ -237,13 +237,14 @@ impl TaskLedger {
         self.settle().await;
     }
 
+    /// Writes pending updates periodically, or at once when urgent. Ends when none are pending.
     async fn run_write_loop(self: Arc<TaskLedger>) {
         let Some(statuses) = &self.statuses else {
             return;
         };
         loop {
             let _ = timeout(WRITE_INTERVAL, self.urgent.notified()).await;
-            let (unstored, number) = {
+            let (unstored, write_number) = {
                 let mut state = self.state.lock();
                 state.writes += 1;
                 state.is_writing =
@@ -261,7 +262,7 @@ impl TaskLedger {
             }
 
             self.written
-                .send_modify(|written| *written = number.max(*written));
+                .send_modify(|written| *written = write_number.max(*written));
             if unstored.is_none() {
                 return;
             }

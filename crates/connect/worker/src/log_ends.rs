@@ -41,6 +41,7 @@ impl Drop for LogEndPoller {
     }
 }
 
+/// Updates the end offsets of the assigned partitions. Returns whether any lookup succeeded.
 async fn refresh_end_offsets(consumer: &Consumer, counts: &Counts) -> bool {
     let specs: BTreeMap<_, _> = counts
         .progress

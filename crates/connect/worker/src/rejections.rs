@@ -231,24 +231,25 @@ struct RejectedPartitions(HashSet<(Arc<str>, i32)>);
 impl RejectedPartitions {
     /// Returns the indexes of records that were rejected, or written after a rejected one.
     fn indexes_to_resend(&mut self, outcome: &BatchOutcome) -> Vec<usize> {
-        let mut places = Vec::new();
+        let mut indexes = Vec::new();
         let mut refusals = outcome.refusals.iter().peekable();
+        let RejectedPartitions(rejected_partitions) = self;
         for (index, (record, written)) in outcome.records.iter().zip(&outcome.written).enumerate() {
             let Some(record) = record else { continue };
             if let Some(refusal) = refusals.next_if(|refusal| refusal.index == index) {
-                self.0.extend(
+                rejected_partitions.extend(
                     refusal
                         .partition
                         .map(|partition| (record.topic.clone(), partition)),
                 );
-                places.push(index);
-            } else if written
-                .is_some_and(|written| self.0.contains(&(record.topic.clone(), written.partition)))
-            {
-                places.push(index);
+                indexes.push(index);
+            } else if written.is_some_and(|written| {
+                rejected_partitions.contains(&(record.topic.clone(), written.partition))
+            }) {
+                indexes.push(index);
             }
         }
-        places
+        indexes
     }
 }
 

@@ -60,8 +60,9 @@ struct State {
 }
 
 impl State {
+    /// Returns the last error and the config warning, joined if there are both.
     fn shown_error(&self) -> Option<LastError> {
-        let (Some(last), Some(keys)) = (&self.last_error, &self.config_warning) else {
+        let (Some(last), Some(warning)) = (&self.last_error, &self.config_warning) else {
             return self
                 .last_error
                 .clone()
@@ -70,7 +71,7 @@ impl State {
         let message = format!(
             "{}. In its config: {}",
             last.message.trim_end_matches('.'),
-            keys.message
+            warning.message
         );
         Some(LastError {
             message,
@@ -211,6 +212,7 @@ impl Reporter {
         self.remember(self.shown(message), |state| &mut state.last_error);
     }
 
+    /// Stores a warning in the field that `place` selects, and publishes it unless throttled.
     fn remember(
         self: &Arc<Self>,
         message: String,
@@ -221,7 +223,8 @@ impl Reporter {
             return;
         }
         *place(&mut state) = Some(timestamped_error(message));
-        state.has_waiting_warning = std::mem::replace(&mut state.is_throttled, true);
+        state.has_waiting_warning = state.is_throttled;
+        state.is_throttled = true;
         if !state.has_waiting_warning {
             self.publish(&state);
             self.runtime.spawn(self.clone().end_throttle());

@@ -175,6 +175,7 @@ impl OffsetResets {
 
         let mut moved = Vec::new();
         for (partition, OutOfRange { offset, common_end }) in std::mem::take(&mut self.strays) {
+            // Leave a partition alone whose position has changed since the error.
             if self.position(consumer, &partition) != Ok(Some(offset)) {
                 continue;
             }
@@ -205,6 +206,7 @@ impl OffsetResets {
             return Some((start, start));
         }
         match fetch_offset(consumer, partition, self.policy.spec()).await? {
+            // The offset is negative if no record matches, such as none after a timestamp.
             ..0 => Some((
                 start,
                 fetch_offset(consumer, partition, OffsetSpec::Latest).await?,
@@ -230,6 +232,7 @@ async fn fetch_offset(
     )
 }
 
+/// Reports a reset from `offset` to `next`, in a partition whose earliest offset is `start`.
 fn report_skipped_offsets(
     run: &JobContext,
     partition: &TopicPartition,
@@ -237,23 +240,24 @@ fn report_skipped_offsets(
     start: i64,
     next: i64,
 ) {
-    let enter = |kind: &'static str, missed: Range<i64>, problem: &str, suggested_fix: &str| {
-        if !missed.is_empty() {
-            let offsets = format!("{partition}@{}-{}", missed.start, missed.end - 1);
-            run.ledger.record(
-                &Discrepancy::new(kind, &partition.topic, problem, suggested_fix),
-                Some(&offsets),
-            );
-        }
-    };
+    let record_gap =
+        |kind: &'static str, missed: Range<i64>, problem: &str, suggested_fix: &str| {
+            if !missed.is_empty() {
+                let offsets = format!("{partition}@{}-{}", missed.start, missed.end - 1);
+                run.ledger.record(
+                    &Discrepancy::new(kind, &partition.topic, problem, suggested_fix),
+                    Some(&offsets),
+                );
+            }
+        };
 
-    enter(
+    record_gap(
         "deleted-before-read",
         offset..start,
         "the brokers have deleted records before the sink read them",
         "produce them again, and raise the topic's retention.ms or retention.bytes",
     );
-    enter(
+    record_gap(
         "skipped-by-reset",
         start..next,
         "auto.offset.reset has skipped records that the topic still had",

@@ -41,15 +41,15 @@ impl RestartPolicy {
 
     pub(super) fn from_config(worker: &WorkerConfig, config: &Properties) -> RestartPolicy {
         let worker = worker.values();
-        let own = |key| config.get(key).map(|text| text.trim().to_lowercase());
+        let connector_value = |key| config.get(key).map(|text| text.trim().to_lowercase());
         let enable = "errors.restart.enable";
         let delay = "errors.restart.delay.max.ms";
-        let own_delay = own(delay)
+        let own_delay = connector_value(delay)
             .and_then(|text| text.parse().ok())
             .filter(|ms| *ms > 0)
             .map(Duration::from_millis);
         RestartPolicy {
-            is_enabled: own(enable)
+            is_enabled: connector_value(enable)
                 .and_then(|text| text.parse().ok())
                 .unwrap_or(worker.boolean(enable)),
             max_delay: own_delay.unwrap_or(worker.millis(delay)),

@@ -341,6 +341,7 @@ impl Worker {
             "reset"
         };
         let modified = catch_panic(self.modify(&config, &client_id(connector), changes)).await;
+        // `true` means that the connector recognizes the offset format.
         Ok(
             match modified.map_err(|error| config.redactor.redact_error(&error))? {
                 true => format!("The offsets for this connector have been {done} successfully"),

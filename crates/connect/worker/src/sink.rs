@@ -216,6 +216,7 @@ fn partition_of(raw: &ConsumerRecord) -> TopicPartition {
 }
 
 impl Sink<'_> {
+    /// Follows the worker's commands, consuming or pausing, until the task must stop.
     async fn work(&mut self) -> StopReason {
         let interval = self
             .run
@@ -229,13 +230,13 @@ impl Sink<'_> {
             self.member.taken.clear();
 
             // After a failure, commit every batch, so a repeat failure duplicates at most one.
-            let is_careful = self.history.has_failed
+            let commits_every_batch = self.history.has_failed
                 && self
                     .first_records
                     .is_none_or(|moment| moment.elapsed() < interval);
-            self.is_stepping = is_careful && self.history.lacks_dead_letter;
+            self.is_stepping = commits_every_batch && self.history.lacks_dead_letter;
 
-            let until_commit = if is_careful {
+            let until_commit = if commits_every_batch {
                 Duration::ZERO
             } else {
                 interval.saturating_sub(last_commit.elapsed())
@@ -371,6 +372,7 @@ impl Sink<'_> {
                 .await?;
         }
 
+        // The caller's records may belong to a partition that was taken away meanwhile.
         if self.member.taken.is_empty() {
             Ok(())
         } else {
@@ -380,6 +382,7 @@ impl Sink<'_> {
 
     /// Seeks back to the unwritten records, in the partitions that the task still owns.
     fn rewind(&self, unwritten: &[ConsumerRecord]) -> Result<()> {
+        // Go backwards, so that the last seek in each partition is to its earliest record.
         for first in unwritten
             .chunk_by(is_same_partition)
             .rev()
@@ -611,9 +614,9 @@ impl Sink<'_> {
         if !self.drops_records() {
             return;
         }
-        for (record, place) in records.iter().zip(indexes) {
-            let topic = &*batch.raw[*place].topic;
-            if record.record.value.value.is_null() || batch.bad.contains_key(place) {
+        for (record, index) in records.iter().zip(indexes) {
+            let topic = &*batch.raw[*index].topic;
+            if record.record.value.value.is_null() || batch.bad.contains_key(index) {
                 continue;
             }
             if !self.proven_topics.contains(topic) {

@@ -81,7 +81,7 @@ impl KeepAlive {
     }
 
     /// Does a keep-alive poll if one is due. It consumes no records and defers any rebalance.
-    fn show(&mut self, consumer: &Consumer, resets: &mut OffsetResets, run: &JobContext) {
+    fn poll_if_due(&mut self, consumer: &Consumer, resets: &mut OffsetResets, run: &JobContext) {
         if self.shown.elapsed() < self.period() || self.error.is_some() {
             return;
         }
@@ -209,7 +209,8 @@ impl<'a> Member<'a> {
         let result = {
             let mut put = self.task.put(records);
             loop {
-                self.keep_alive.show(consumer, &mut self.resets, self.run);
+                self.keep_alive
+                    .poll_if_due(consumer, &mut self.resets, self.run);
                 if let Ok(result) = timeout(self.keep_alive.period(), &mut put).await {
                     break result;
                 }
@@ -258,6 +259,7 @@ impl<'a> Member<'a> {
                 biased;
                 result = &mut poll => result,
                 _ = run.control.wait_for_change(order) => {
+                    // Do not cancel the poll while a rebalance callback is calling the task.
                     if is_in_task.load(Ordering::Relaxed) {
                         poll.await
                     } else {
@@ -361,6 +363,7 @@ impl<'a> Member<'a> {
                 *offset = position;
             }
         }
+        // Partitions without consumed records only update the reported progress.
         let mut quiet = SinkOffsets::new();
         for partition in self
             .beginnings
@@ -565,6 +568,8 @@ impl<'a> Member<'a> {
             .for_each(|partition| _ = snapshot.partitions.remove(partition));
     }
 
+    /// Drops all offsets tracked for `partitions`, marks them as taken, and closes them in the
+    /// task.
     async fn forget(&mut self, partitions: &[TopicPartition]) -> Result<()> {
         for partition in partitions {
             self.current.remove(partition);
@@ -576,6 +581,7 @@ impl<'a> Member<'a> {
         }
         self.taken.extend_from_slice(partitions);
         if !partitions.is_empty() {
+            // Remains false if `close` fails or panics.
             self.is_healthy = false;
             self.task.close(partitions).await?;
         }

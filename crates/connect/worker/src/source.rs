@@ -193,19 +193,20 @@ async fn fence_earlier_tasks(
         ));
     };
     let has_failed = history.has_failed;
-    let mut judge = |result: Result<()>| {
+    // The gate returns a config error if the task was replaced or revoked.
+    let mut note_if_zombie = |result: Result<()>| {
         result.inspect_err(|error| history.is_zombie = error.kind() == ErrorKind::Config)
     };
     if has_failed {
         // Verify first, so that a zombie task does not fence its successor.
-        judge(gate.verify().await)?;
+        note_if_zombie(gate.verify().await)?;
     }
     gate.fence_zombies().await?;
     producer
         .init_transactions()
         .await
         .map_err(|error| transaction_error("failed to initialize transactions", &error))?;
-    judge(gate.verify().await)
+    note_if_zombie(gate.verify().await)
 }
 
 fn source_timestamp_ms(record: &Record) -> Option<i64> {
@@ -406,10 +407,12 @@ impl Source<'_> {
 
             let acknowledged = match next {
                 Some(Ok(Some(acknowledged))) => acknowledged,
+                // Nothing was acknowledged within `stall_timeout`.
                 Some(Err(_)) => {
                     self.warn_of_delay();
                     continue;
                 }
+                // Nothing is in flight or ready, or the shutdown deadline has passed.
                 Some(Ok(None)) | None => {
                     // A low-volume source never blocks on acks, so check for delays here.
                     if self.in_flight.is_late(stall_timeout) {
@@ -638,6 +641,7 @@ impl Source<'_> {
         }
     }
 
+    /// Writes the unstored offsets in the transaction, beginning one if needed, and commits it.
     async fn commit_transaction(&mut self) -> Result<(), ClientError> {
         let (Some(transaction), Some((topic, partitions))) =
             (&mut self.transaction, self.store.topic())
@@ -689,7 +693,7 @@ impl Source<'_> {
             return is_committed || !has_records;
         }
 
-        let has_arrived = timeout(limit, Box::pin(self.drain()))
+        let is_all_acknowledged = timeout(limit, Box::pin(self.drain()))
             .await
             .unwrap_or(false);
         self.run.ledger.settle().await;
@@ -700,7 +704,7 @@ impl Source<'_> {
             self.copy_to_worker().await;
         }
 
-        has_arrived && is_stored && self.is_covered
+        is_all_acknowledged && is_stored && self.is_covered
     }
 
     /// Collects the offsets of in-flight batches without calling the failed task. Returns whether

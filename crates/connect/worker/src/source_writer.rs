@@ -154,6 +154,8 @@ impl<'a> Writer<'a> {
         Ok(batch)
     }
 
+    /// Applies the transforms, with retries. Returns `None` if the record is filtered out or
+    /// skipped.
     async fn transform(&mut self, mut record: Record) -> Result<Option<Record>> {
         let mut tries = RetryState::default();
         loop {
@@ -163,11 +165,10 @@ impl<'a> Writer<'a> {
                 Ok(record) => return Ok(record),
                 Err(failure) => failure,
             };
-            match (
-                self.recover(&mut tries, &topic, copy.as_ref(), failure)
-                    .await?,
-                copy,
-            ) {
+            let should_retry = self
+                .recover(&mut tries, &topic, copy.as_ref(), failure)
+                .await?;
+            match (should_retry, copy) {
                 (true, Some(copy)) => record = copy,
                 _ => return Ok(None),
             }
@@ -197,6 +198,7 @@ impl<'a> Writer<'a> {
             self.valid_topic = Some(encoded.topic.clone());
         }
 
+        // -1 is Kafka's value for a missing timestamp.
         encoded.timestamp = encoded.timestamp.filter(|timestamp| *timestamp != -1);
         match (encoded.size(), encoded.timestamp, encoded.partition) {
             (size, ..) if size > self.max_request_size => refuse(format!(

@@ -186,6 +186,7 @@ impl Stages {
         all
     }
 
+    /// Converts and transforms a consumed record. Returns `None` if a transform drops it.
     pub(super) async fn decode(
         &mut self,
         raw: &ConsumerRecord,

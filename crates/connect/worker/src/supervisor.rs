@@ -118,6 +118,7 @@ async fn secrets_fingerprint(run: &JobContext) -> Option<u64> {
     )
 }
 
+/// Loads the config, and runs the connector or task until it stops or fails.
 async fn run_once(run: &JobContext, history: &mut RunHistory) -> Result<()> {
     let config = run.load().await?;
     let JobId::Task(id) = &run.reporter.subject else {

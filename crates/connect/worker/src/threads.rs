@@ -23,6 +23,7 @@ static RUNTIME: LazyLock<Option<Runtime>> = LazyLock::new(|| {
 /// Without this bound, a thousand tasks that start at once would get hundreds of threads.
 static BLOCKING_PERMITS: Semaphore = Semaphore::const_new(16);
 
+/// Spawns a job's future. A poll that may block runs as blocking work, if a permit is free.
 pub(super) fn spawn(
     job: Job,
     reporter: Arc<Reporter>,

@@ -53,10 +53,11 @@ enum OffsetBackend {
 }
 
 impl OffsetBackend {
+    /// Opens a backend that mirrors an offsets topic in memory.
     async fn topic(topic: &InternalTopic, clients: &LogClients) -> Result<OffsetBackend> {
         let table = EntriesByConnector::default();
         let shared = table.clone();
-        let mut places = LatestRecords::default();
+        let mut latest = LatestRecords::default();
         let apply = move |records: &[ConsumerRecord]| {
             let mut table = shared.lock();
             for record in records {
@@ -68,7 +69,7 @@ impl OffsetBackend {
                     continue;
                 };
 
-                if !places.is_newest(key, record.partition, record.timestamp) {
+                if !latest.is_newest(key, record.partition, record.timestamp) {
                     continue;
                 }
 
@@ -106,7 +107,7 @@ impl OffsetBackend {
             // No timeout: an abandoned write could still complete, and overwrite a later one.
             OffsetBackend::File(file) => file.write(changes).await,
             OffsetBackend::Topic { name, log, .. } => {
-                let late = || {
+                let timeout_message = || {
                     format!(
                         "the brokers have not acknowledged a write to {name} within {} ms",
                         limit.as_millis()
@@ -114,7 +115,7 @@ impl OffsetBackend {
                 };
                 timeout(limit, log.write(&changes))
                     .await
-                    .map_err(|_| ConnectError::retriable(late()))?
+                    .map_err(|_| ConnectError::retriable(timeout_message()))?
             }
         }
     }
@@ -173,9 +174,9 @@ impl OffsetStore {
                 != config.worker.values().originals().get("bootstrap.servers");
 
             // A transaction cannot span two clusters, so the offsets go where the records go.
-            if named.is_some_and(|own| own != name)
-                || (is_elsewhere && (named.is_some() || config.worker.exactly_once()))
-            {
+            let has_own_topic = named.is_some_and(|own| own != name)
+                || (is_elsewhere && (named.is_some() || config.worker.exactly_once()));
+            if has_own_topic {
                 let name = named.unwrap_or(name).to_owned();
                 let topic = InternalTopic {
                     name,
