@@ -70,6 +70,7 @@ impl Store for Directory {
     }
 }
 
+/// Durably writes the file `name` below `folder`, creating its directories.
 fn write(mut folder: PathBuf, name: &Path, content: &mut dyn Read) -> io::Result<()> {
     let is_below = name
         .components()

@@ -180,6 +180,7 @@ impl Function {
             )
         })?;
 
+        // An ARN has the form `arn:PARTITION:SERVICE:REGION:…`.
         let region = match config
             .optional(REGION)
             .or_else(|| name.strip_prefix("arn:")?.split(':').nth(2))

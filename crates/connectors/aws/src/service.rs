@@ -55,6 +55,7 @@ impl ProviderKeys {
         ]
     }
 
+    /// Returns the configured login. An access key takes precedence over the provider class.
     pub(crate) fn read(&self, config: &Config) -> ConfigResult<AwsLogin> {
         let role = config.optional(self.role).map(|arn| AwsRole {
             arn: arn.to_owned(),

@@ -34,6 +34,7 @@ pub(super) fn build_container_file(
     records: Content,
 ) -> (Content, usize) {
     let mut header = b"Obj\x01".to_vec();
+    // The metadata is an Avro map: one block of two entries, then an empty block.
     write_long(&mut header, 2);
     for text in ["avro.schema", writer.text(), "avro.codec", codec] {
         write_bytes(&mut header, text.as_bytes());
@@ -73,6 +74,8 @@ impl Blocks {
             self.records.read_exact(&mut data[start..])?;
             count += 1;
             if self.marker.is_none() {
+                // The sync marker is the first record's hash. It ends the header, and then each
+                // block.
                 out.extend_from_slice(self.marker.insert(Md5::digest(&data).into()));
             }
         }

@@ -31,6 +31,7 @@ struct Avro {
 }
 
 impl Avro {
+    /// Returns the writer for a schema, from a cache that keeps the most recently used one last.
     fn writer(&mut self, schema: &Option<SchemaRef>) -> Result<&AvroWriter> {
         let entry = match self
             .writers

@@ -154,7 +154,7 @@ impl Layout {
                 .timestamp
                 .ok_or_else(|| ConnectError::data("the record has no timestamp")),
             TimestampExtractor::Field(name) => {
-                let unfit = || {
+                let not_a_time = || {
                     format!("the field {name} holds neither milliseconds nor a time of ISO 8601")
                 };
                 let time_ms = match field(&given.record.value, name)? {
@@ -165,10 +165,10 @@ impl Layout {
                     value => Some(
                         value
                             .as_i64()
-                            .ok_or_else(|| shape_error(&given.record.value, unfit()))?,
+                            .ok_or_else(|| shape_error(&given.record.value, not_a_time()))?,
                     ),
                 };
-                time_ms.ok_or_else(|| ConnectError::data(unfit()))
+                time_ms.ok_or_else(|| ConnectError::data(not_a_time()))
             }
         }
     }

@@ -254,15 +254,16 @@ impl ObjectTask {
         Ok(())
     }
 
+    /// Writes an object. With `checks_existing`, fails if one of that name starts with other bytes.
     async fn write(
         &mut self,
         name: &str,
         schema: &Option<SchemaRef>,
         records: Content,
     ) -> Result<()> {
-        let (mut content, compared) = self.format.finish(schema, records)?;
+        let (mut content, compared_bytes) = self.format.finish(schema, records)?;
         let stored = if self.checks_existing {
-            self.store.beginning(name, 2 * compared).await?
+            self.store.beginning(name, 2 * compared_bytes).await?
         } else {
             Default::default()
         };
@@ -273,18 +274,20 @@ impl ObjectTask {
             let mut new = Vec::new();
 
             // Decompressing a truncated object fails, but only after yielding the available bytes.
-            let _ = existing.take(compared as u64).read_to_end(&mut old);
+            let _ = existing.take(compared_bytes as u64).read_to_end(&mut old);
 
             (new, content) = run_blocking(move || {
                 content
                     .by_ref()
-                    .take(compared as u64)
+                    .take(compared_bytes as u64)
                     .read_to_end(&mut new)
                     .map(|_| (new, content))
             })
             .await?;
 
-            if old.is_empty() || !(old.starts_with(&new) || new.starts_with(&old)) {
+            let has_same_start =
+                !old.is_empty() && (old.starts_with(&new) || new.starts_with(&old));
+            if !has_same_start {
                 return Err(ConnectError::failed(
                     "it exists, and holds other records. If the topic was made again or the config \
                      has changed, choose another topics.dir. To replace such objects, set \
@@ -362,6 +365,7 @@ impl SinkTask for ObjectTask {
     }
 
     async fn pre_commit(&mut self, mut current: SinkOffsets) -> Result<SinkOffsets> {
+        // Do not commit past records that are still buffered, or that a failed rotation lost.
         let open = self
             .open
             .iter()
