@@ -250,6 +250,7 @@ impl Events {
             .entry(table.topic.clone())
             .or_insert_with(|| table.id.clone());
 
+        // `first` is the first table that was given this topic.
         if *first != table.id {
             let problem = format!(
                 "it shares the topic {} with {first}, so their keys may collide",

@@ -101,9 +101,9 @@ pub enum DeleteMode {
 impl DeleteMode {
     /// Returns the delete handling mode, and whether tombstones are kept.
     pub fn from_config(config: &Config) -> (DeleteMode, bool) {
-        let is_old = !config.is_set(DELETE_MODE_KEY)
+        let uses_legacy_keys = !config.is_set(DELETE_MODE_KEY)
             && (config.is_set("delete.handling.mode") || config.is_set("drop.tombstones"));
-        let mode = config.string(if is_old {
+        let mode = config.string(if uses_legacy_keys {
             "delete.handling.mode"
         } else {
             DELETE_MODE_KEY
@@ -117,7 +117,7 @@ impl DeleteMode {
 
         (
             deletes,
-            if is_old {
+            if uses_legacy_keys {
                 !config.boolean("drop.tombstones")
             } else {
                 mode == "rewrite-with-tombstone"
@@ -134,6 +134,7 @@ pub struct FieldReference {
 }
 
 impl FieldReference {
+    /// Parses a list of `[BLOCK.]FIELD[:NAME]` entries. A missing block is inferred from the field.
     pub fn parse_list(config: &Config, key: &str) -> Vec<FieldReference> {
         let prefix = config.string(&format!("{key}.prefix"));
         let parse = |entry: &String| {
@@ -167,6 +168,8 @@ impl FieldReference {
             .collect()
     }
 
+    /// Locates the field in its block, or else at the envelope's top level. Its schema is made
+    /// optional.
     pub fn find(&self, envelope: &Schema) -> Option<EnvelopeField> {
         let inner = self.block.as_ref().and_then(|block| {
             let outer = envelope.index_of(block)?;

@@ -246,15 +246,15 @@ pub(crate) fn signal_table(config: &Config) -> Option<TableId> {
 /// Source: `TableIdParser`.
 pub(crate) fn strip_quotes(name: &str) -> String {
     let mut plain = String::new();
-    let mut open = None;
+    let mut open_quote = None;
     let mut characters = name.chars().peekable();
     while let Some(character) = characters.next() {
-        match open {
+        match open_quote {
             None if "\"'`".contains(character) && (plain.is_empty() || plain.ends_with('.')) => {
-                open = Some(character)
+                open_quote = Some(character)
             }
             Some(mark) if character == mark && characters.next_if_eq(&mark).is_none() => {
-                open = None
+                open_quote = None
             }
             _ => plain.push(character),
         }

@@ -50,6 +50,7 @@ impl NameAdjustment {
         self.adjust(name, false)
     }
 
+    /// Replaces the characters that an Avro name may not have, with `_` or with a `_u` escape.
     fn adjust(self, name: &str, keeps_dots: bool) -> String {
         if self == NameAdjustment::None {
             return name.to_owned();

@@ -120,6 +120,7 @@ impl ByLogicalTableRouter {
         })
     }
 
+    /// Returns the route for the topic `old`, or `None` if its records are not rerouted.
     fn route(&self, old: &str) -> Result<Option<Route>> {
         let Some(topic) = self.topic.apply(old)?.filter(|topic| !topic.is_empty()) else {
             return Ok(None);

@@ -346,6 +346,7 @@ fn push_time(text: &mut String, micros: i64, precision: u8) {
 
     let start = text.len();
     let _ = write!(text, ".{fraction:06}");
+    // Precision 0 keeps every significant digit. The 1 is for the decimal point.
     let kept = if precision == 0 {
         text[start..].trim_end_matches(['0', '.']).len()
     } else {

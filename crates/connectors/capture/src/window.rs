@@ -205,18 +205,19 @@ impl OpenWindow {
             .iter()
             .map(|column| find(other, &column.name))
             .collect();
-        let form = |table: &Table, place: usize| {
+        let column_type = |table: &Table, place: usize| {
             table.columns[place]
                 .schema
                 .as_ref()
                 .map(|schema| (schema.ty.clone(), schema.name.clone()))
         };
         let has_identity = self.identity.iter().all(|&column| {
-            places[column].is_some_and(|place| form(other, place) == form(own, column))
+            places[column]
+                .is_some_and(|place| column_type(other, place) == column_type(own, column))
         });
-        let has_no_more = (0..other.columns.len())
+        let has_no_extra_columns = (0..other.columns.len())
             .all(|place| !other.needs(place) || places.contains(&Some(place)));
-        (has_identity && has_no_more).then_some(places)
+        (has_identity && has_no_extra_columns).then_some(places)
     }
 
     /// Returns the chunk's rows that no streamed change has superseded.

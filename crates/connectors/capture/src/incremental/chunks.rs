@@ -357,6 +357,7 @@ impl<R: Reader> Chunks<R> {
         self.retry(log, now, &error.to_string());
     }
 
+    /// Warns if the signal table is missing or not streamed. Only the first call checks.
     fn check_signal_table(&mut self, tables: &[CapturedTable]) {
         let is_checked = std::mem::replace(&mut self.has_checked_signal_table, true);
         let Some(wanted) = self.snapshots.signal_table().filter(|_| !is_checked) else {
@@ -381,6 +382,7 @@ impl<R: Reader> Chunks<R> {
         ));
     }
 
+    /// Handles a read that the stream has caught up with: plans the table, or emits the chunk.
     fn finish(
         &mut self,
         read: ChunkRead<R>,
@@ -462,9 +464,11 @@ impl<R: Reader> Chunks<R> {
         Ok(())
     }
 
+    /// Prepares to repeat a read that cannot be used. Fails after too many reads whose rows could
+    /// not be matched with change events.
     fn read_again(
         &mut self,
-        spoiled: RereadReason,
+        cause: RereadReason,
         log: &mut impl Log<Reader = R>,
         now: Instant,
     ) -> Result<()> {
@@ -472,7 +476,7 @@ impl<R: Reader> Chunks<R> {
             return Ok(());
         };
 
-        let reason = match spoiled {
+        let reason = match cause {
             RereadReason::Replaced => "the table is truncated or altered during each query",
             RereadReason::TooManyChanges => "too many rows change during each query",
             RereadReason::OtherColumns => {
@@ -484,12 +488,12 @@ impl<R: Reader> Chunks<R> {
             }
         };
 
-        if spoiled != RereadReason::TooManyChanges {
+        if cause != RereadReason::TooManyChanges {
             active.plan = None;
         }
 
         active.unmatched += u32::from(matches!(
-            spoiled,
+            cause,
             RereadReason::OtherColumns | RereadReason::Unidentified
         ));
         if active.unmatched >= MAX_READ_ATTEMPTS {

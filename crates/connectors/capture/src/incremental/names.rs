@@ -155,25 +155,27 @@ pub(super) fn resolve(order: &SnapshotCommand, captured: &[CapturedTable]) -> Re
 
 type NamedTable<'a> = (String, &'a CapturedTable);
 
+/// Finds tables by qualified name. Failing that, a signal's name is a pattern, and a request's is a
+/// bare table name that must be unique.
 fn find<'a, 'b>(
     wanted: &str,
     is_signal: bool,
     tables: &'a [NamedTable<'b>],
 ) -> Result<Vec<&'a NamedTable<'b>>, String> {
-    let all = |test: &dyn Fn(&NamedTable<'b>) -> bool| {
+    let matching = |test: &dyn Fn(&NamedTable<'b>) -> bool| {
         tables
             .iter()
             .filter(|table| test(table))
             .collect::<Vec<_>>()
     };
     let plain = strip_quotes(wanted);
-    let mut found = all(&|(name, _)| name == wanted || *name == plain);
+    let mut found = matching(&|(name, _)| name == wanted || *name == plain);
 
     if found.is_empty() && is_signal {
         let pattern = TableNamePattern::new(wanted);
-        found = all(&|(name, _)| pattern.matches(name));
+        found = matching(&|(name, _)| pattern.matches(name));
     } else if found.is_empty() {
-        found = all(&|(_, table)| table.id.name == wanted);
+        found = matching(&|(_, table)| table.id.name == wanted);
     }
 
     if found.len() > 1 && !is_signal {
@@ -188,7 +190,8 @@ fn find<'a, 'b>(
     }
 
     let bare = plain.rsplit('.').next().unwrap_or_default().to_lowercase();
-    let mut others = all(&|_| true);
+    let mut others = matching(&|_| true);
+    // List similar names first.
     others.shared_sort_by_key(|(name, _)| !name.to_lowercase().contains(&bare));
     Err(match others.is_empty() {
         true => "the connector captures no table: check table.include.list".to_owned(),

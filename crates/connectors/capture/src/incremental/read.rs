@@ -119,6 +119,7 @@ pub(super) struct Chunk<Row> {
     pub(super) room: usize,
 }
 
+/// Reads the next chunk, or only the table's definition if `plan` is missing or outdated.
 pub(super) async fn read<R: Reader>(
     reader: &mut R,
     floor: R::Floor,

@@ -298,6 +298,7 @@ impl Stream {
         )
     }
 
+    /// Appends the events of the next log entry, if there is one.
     fn follow(&mut self, out: &mut Vec<Record>) {
         let world = self.world.clone();
         let database = world.lock();

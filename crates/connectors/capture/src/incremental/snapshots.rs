@@ -215,12 +215,12 @@ impl Snapshots {
             ..
         } = &mut *guard;
         let requests = self.0.context.snapshot_requests();
-        let is_open = |id: &String| requests.iter().any(|request| request.id == *id);
+        let is_requested = |id: &String| requests.iter().any(|request| request.id == *id);
         let before = (queue.jobs.len(), queue.orders.len());
         queue
             .jobs
-            .retain(|job| !ended.contains(&job.id) || is_open(&job.id));
-        ended.retain(is_open);
+            .retain(|job| !ended.contains(&job.id) || is_requested(&job.id));
+        ended.retain(is_requested);
 
         for request in &requests {
             if !ended.contains(&request.id) && !queue.has(&request.id) {
@@ -262,15 +262,15 @@ impl Snapshots {
                 }
             };
 
-            let first = state.queue.jobs.len();
+            let first_new = state.queue.jobs.len();
             state.queue.jobs.extend(resolved.jobs);
 
             if let Err(reason) = state.queue.check_size() {
-                state.queue.jobs.truncate(first);
+                state.queue.jobs.truncate(first_new);
                 self.report_failure(&mut state, &order.request(), &reason);
             }
 
-            for job in &state.queue.jobs[first..] {
+            for job in &state.queue.jobs[first_new..] {
                 self.0
                     .context
                     .report_snapshot(&job.request(), SnapshotProgress::Running(0));
@@ -404,14 +404,14 @@ impl Snapshots {
         let is_named = |table: &str| {
             patterns.is_empty() || patterns.iter().any(|pattern| pattern.matches(table))
         };
-        let is_meant = |job: &mut Job| {
+        let is_selected = |job: &mut Job| {
             job.table()
                 .is_some_and(|part| is_named(&job.name) || is_named(&part.to_string()))
         };
         let mut stopped: Vec<SnapshotRequest> = state
             .queue
             .jobs
-            .extract_if(.., is_meant)
+            .extract_if(.., is_selected)
             .map(|job| job.request())
             .collect();
         stopped.extend(
@@ -422,6 +422,7 @@ impl Snapshots {
                 .map(|order| order.request()),
         );
 
+        // Commands are not resolved to tables yet, so they keep the names for later.
         state
             .queue
             .orders

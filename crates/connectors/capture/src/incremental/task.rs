@@ -45,11 +45,13 @@ impl SourceTask for SnapshotTask {
             snapshots.resolve(&snapshots.orders(), Err(reason));
         }
         let mut batch = self.task.poll().await?;
-        let most = snapshots.config().count("max.batch.size");
+        let max_batch_size = snapshots.config().count("max.batch.size");
         // Keep a change's records (up to three) with their offset. Only chunks are split.
-        while batch.records.len() > most + 2 {
+        while batch.records.len() > max_batch_size + 2 {
             let mut part = SourceBatch::default();
-            part.records = batch.records.split_off(batch.records.len() - most);
+            part.records = batch
+                .records
+                .split_off(batch.records.len() - max_batch_size);
             part.offsets = std::mem::take(&mut batch.offsets);
             self.rest.push_front(part);
         }

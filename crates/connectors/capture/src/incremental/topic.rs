@@ -63,6 +63,7 @@ impl Listener {
             .map_err(ConnectError::config)
     }
 
+    /// Consumes and applies signals until an error. Reassigns when the partition count changes.
     async fn follow(&mut self) -> Result<std::convert::Infallible> {
         let consumer = Consumer::new(&self.client_config()?)
             .await
@@ -78,7 +79,8 @@ impl Listener {
                 .partitions
                 .len();
 
-            if std::mem::replace(&mut assigned, count) != count {
+            if assigned != count {
+                assigned = count;
                 let partitions: Vec<_> = (0..count as i32)
                     .map(|number| TopicPartition::new(self.topic.clone(), number))
                     .collect();
@@ -105,6 +107,8 @@ impl Listener {
         }
     }
 
+    /// Parses a record as a signal. Returns `None` if it has no value or its key is not
+    /// `topic.prefix`.
     fn signal(&mut self, record: &ConsumerRecord) -> Option<Signal> {
         let prefix = self.snapshots.config().string("topic.prefix");
         let value = record.value.as_deref()?;

@@ -31,6 +31,7 @@ impl BinaryDataConverter {
     }
 }
 
+/// Creates the converter named `class`, configured with the delegate's settings.
 fn delegate(class: &str, config: &Config, is_key: bool) -> Result<Box<dyn Converter>> {
     let plugins = ottla_connect_converters::plugins();
     let converters = || {

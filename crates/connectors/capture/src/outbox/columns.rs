@@ -268,6 +268,7 @@ impl Row<'_> {
             .ok_or_else(|| self.column_error(place, "is not between 0 and 2147483647"))
     }
 
+    /// Returns the timestamp in the column at `place`, or `None` if it is absent or null.
     pub(super) fn millis(&self, place: Option<usize>) -> Result<Option<i64>> {
         let Some(place) = place else { return Ok(None) };
         let millis = match (

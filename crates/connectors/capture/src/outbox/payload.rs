@@ -204,6 +204,7 @@ impl Expansion {
         Ok(Schema::shared(ty, true))
     }
 
+    /// Builds a struct's fields, after removing from `members` those that the rules omit.
     fn fields(
         &mut self,
         members: &mut IndexMap<&str, InferredType<'_>>,

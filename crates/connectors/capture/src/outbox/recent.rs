@@ -12,6 +12,7 @@ const MAX_SCHEMA_BYTES: usize = 256 << 10;
 pub struct RecentSchemas(VecDeque<SchemaRef>);
 
 impl RecentSchemas {
+    /// Returns an equal cached schema, or caches this one unless it is too large.
     pub fn share(&mut self, schema: SchemaRef) -> SchemaRef {
         let shared = match self
             .0

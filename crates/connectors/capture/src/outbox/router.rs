@@ -187,6 +187,8 @@ impl Topics {
         })
     }
 
+    /// Returns the topic for a value of the route column. One that the regex does not match is
+    /// kept.
     fn of(&mut self, route: &str) -> Result<Arc<str>> {
         if let Some(topic) = self.known.get(route) {
             return Ok(topic.clone());
@@ -232,6 +234,7 @@ impl ValueBuilder {
         }
     }
 
+    /// Builds a message's value: the payload, in an envelope if additional fields go there.
     fn of(
         &mut self,
         row: &Row<'_>,
@@ -272,6 +275,8 @@ impl ValueBuilder {
         ))
     }
 
+    /// Expands a JSON payload if configured. One that cannot be expanded is reported and returned
+    /// as is.
     fn expanded(
         &mut self,
         payload: Data,
@@ -289,11 +294,11 @@ impl ValueBuilder {
             .and_then(|text| expander.expand(column, text))
         {
             Ok((expanded, losses)) => {
-                let update = losses
+                let unaccepted = losses
                     .into_iter()
                     .filter(|loss| !self.accepted.contains(loss));
                 discrepancies
-                    .extend(update.map(|loss| loss_discrepancy(loss, table).in_column(column)));
+                    .extend(unaccepted.map(|loss| loss_discrepancy(loss, table).in_column(column)));
                 expanded
             }
             Err(refusal) => {
