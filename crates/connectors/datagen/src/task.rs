@@ -117,7 +117,7 @@ impl Task {
             due: Instant::now(),
             has_ended: false,
         };
-        task.pause();
+        task.pause(); // Sets when the first record is due.
         Ok(task)
     }
 
@@ -188,7 +188,7 @@ impl SourceTask for Task {
             let (record, size) = self.record()?;
             batch.records.push(record);
             bytes += size;
-            self.pause();
+            self.pause(); // Sets when the next record is due.
         }
 
         if !batch.records.is_empty() {
