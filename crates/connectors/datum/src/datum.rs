@@ -50,6 +50,7 @@ pub fn is_placeholder_default(schema: &Schema, default: &Value) -> bool {
                 Some("time.ZonedTimestamp" | "data.Uuid")
             ) =>
         {
+            // Accept only zeros and separators, after the epoch's date if there is one.
             text.trim_start_matches("1970-01-01")
                 .chars()
                 .all(|character| "0.:-TZ".contains(character))
@@ -150,7 +151,8 @@ fn from_iso_text<'a>(name: &str, text: &'a str) -> Datum<'a> {
     }
 }
 
-/// Debezium counts a timestamp without a zone as if it were in UTC.
+/// Interprets an integer according to the Debezium logical type `name`. Debezium counts a
+/// timestamp without a zone as if it were in UTC.
 fn from_epoch_count(name: &str, count: i64) -> Datum<'static> {
     let local = |since: SignedDuration| {
         from_infinity_sentinel(count).unwrap_or_else(|| {

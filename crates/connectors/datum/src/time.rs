@@ -30,6 +30,7 @@ impl Moment {
             .strip_suffix(" BC")
             .and_then(|text| text.split_once('-'))
         {
+            // 1 BC is the year 0.
             let year = 1 - i32::from(year.parse::<u16>().ok().filter(|year| *year > 0)?);
             return Moment::parse_iso(&format!("{year:+07}-{rest}"));
         }
