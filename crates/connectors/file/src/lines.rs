@@ -68,6 +68,7 @@ impl Lines {
         }
 
         let taken = match rest[length..] {
+            // The line is incomplete. A final CR may be the first half of a CRLF.
             [] | [b'\r'] => {
                 self.searched = length;
                 return Ok(None);

@@ -26,6 +26,7 @@ impl Task {
         let mut has_warned = false;
         loop {
             match OpenOptions::new().open_sender(path) {
+                // A non-blocking open for writing fails with ENXIO while there is no reader.
                 Err(error) if error.raw_os_error() == Some(ENXIO) => {}
                 opened => {
                     return opened.map(|pipe| Task {

@@ -46,21 +46,23 @@ impl SinkConnector for FileSink {
     async fn start_task(&self, config: &Config, context: Context) -> Result<Box<dyn SinkTask>> {
         let path = config.optional("file").map(str::to_owned);
         let name = path.clone().unwrap_or_else(|| "standard output".to_owned());
-        let unopened =
+        let open_error =
             |error| ConnectError::failed(format!("Couldn't find or create file '{name}': {error}"));
         let named = path.clone();
 
-        if run_blocking(move || {
+        let is_fifo = run_blocking(move || {
             named.is_some_and(|path| {
                 Path::new(&path)
                     .metadata()
                     .is_ok_and(|found| found.file_type().is_fifo())
             })
         })
-        .await?
-        {
+        .await?;
+        if is_fifo {
             return Ok(Box::new(
-                pipe::Task::open(&name, &context).await.map_err(unopened)?,
+                pipe::Task::open(&name, &context)
+                    .await
+                    .map_err(open_error)?,
             ));
         }
 
@@ -68,7 +70,7 @@ impl SinkConnector for FileSink {
             Some(path) => open(Path::new(&path)),
             None => Ok((io::stdout().as_fd().try_clone_to_owned()?.into(), false)),
         });
-        let (file, is_torn) = opened.await?.map_err(unopened)?;
+        let (file, is_torn) = opened.await?.map_err(open_error)?;
 
         Ok(Box::new(Task {
             name,
@@ -172,16 +174,17 @@ impl SinkTask for Task {
         self.written_lines = 0;
         if !records.is_empty() {
             self.reopen_if_rotated().await?;
+            // Finish an unterminated last line first.
             let mut text = String::from(if std::mem::take(&mut self.is_torn) {
                 "\n"
             } else {
                 ""
             });
-            let mut ends = Vec::with_capacity(records.len());
+            let mut line_ends = Vec::with_capacity(records.len());
 
             for record in records {
                 writeln!(text, "{}", record.record.value.value).map_err(ConnectError::failed)?;
-                ends.push(text.len());
+                line_ends.push(text.len());
             }
 
             self.is_synced = false;
@@ -190,7 +193,7 @@ impl SinkTask for Task {
             let (written, text) = self
                 .with_file(move |mut file| Ok((file.write(text.as_bytes()).unwrap_or(0), text)))
                 .await?;
-            self.written_lines = ends.partition_point(|end| *end <= written);
+            self.written_lines = line_ends.partition_point(|end| *end <= written);
 
             // A full disk causes a short write, and only the next one returns the error.
             if written < text.len() {
