@@ -24,6 +24,7 @@ fn encoded_variants(sent: &str) -> impl Iterator<Item = String> + use<> {
 
 /// Redacts the request's path, query values and header values in a response body.
 pub(super) fn redact_request(body: String, url: &str, headers: &HeaderMap) -> String {
+    // The third slash, after the two of the scheme, starts the path.
     let target = url
         .match_indices('/')
         .nth(2)
@@ -50,6 +51,7 @@ pub(super) fn redact_request(body: String, url: &str, headers: &HeaderMap) -> St
 
     secrets.retain(|secret| secret.len() >= MIN_SECRET_BYTES);
     let mut secrets: Vec<String> = secrets.into_iter().flat_map(encoded_variants).collect();
+    // Replace long secrets first, because they may contain shorter ones.
     secrets.shared_sort_by_key(|secret| Reverse(secret.len()));
     secrets
         .into_iter()

@@ -156,6 +156,7 @@ impl Endpoint {
         }
     }
 
+    /// Converts an error response. Statuses that blame the record become data errors.
     fn error(&self, reply: &Reply) -> ConnectError {
         match reply.status.as_u16() {
             400 | 413 | 422 => {

@@ -505,14 +505,17 @@ fn add_headers(
     Ok(())
 }
 
+/// Parses a list such as `404,408-429,500-`.
 fn parse_status_ranges(text: &str) -> ConfigResult<Vec<RangeInclusive<u16>>> {
     let range = |item: &str| {
         let (from, to) = item.split_once('-').unwrap_or((item, item));
-        let range = from.trim().parse().ok()?..=if to.trim().is_empty() {
+        let first = from.trim().parse().ok()?;
+        let last = if to.trim().is_empty() {
             999
         } else {
             to.trim().parse().ok()?
         };
+        let range = first..=last;
         Some(range).filter(|range| !range.is_empty())
     };
     let ranges = text.split(',').map(range).collect::<Option<_>>();

@@ -9,6 +9,8 @@ use ottla_data::java_text::exact_text;
 pub(super) struct Template(Vec<String>);
 
 impl Template {
+    /// Splits `text` into alternating literals and variable names, starting and ending with a
+    /// literal.
     pub(super) fn parse(text: &str) -> Result<Template, &'static str> {
         let mut pieces = text.split("${");
         let mut parts = vec![pieces.next().unwrap_or_default().to_owned()];
@@ -53,6 +55,7 @@ impl Template {
     pub(super) fn to_delete_template(&self) -> Template {
         let mut parts = self.0.clone();
         if !self.depends_on_record() {
+            // Insert the `key` variable before the query, or else at the end.
             let place = parts
                 .iter()
                 .position(|part| part.contains('?'))
@@ -101,6 +104,8 @@ impl Template {
     }
 }
 
+/// Returns the text for a variable: the topic, the key, or a field of the value, by name or by
+/// dotted path.
 fn resolve_variable(name: &str, record: &Record) -> Result<String> {
     let whole = &record.value.value;
     let (data, value) = match name {
