@@ -126,13 +126,14 @@ impl Url {
             );
         }
 
+        // The colons of a bracketed IPv6 address do not start a port.
         let (host, port) = match place.rsplit_once(':').filter(|_| !place.ends_with(']')) {
             Some((host, port)) => (host, Some(port.parse().map_err(|_| ADDRESS_ERROR)?)),
             None => (place, None),
         };
         let host = host.trim_start_matches('[').trim_end_matches(']');
 
-        if !host.is_empty() && !has_host_characters(host) || database.contains('=') {
+        if (!host.is_empty() && !has_host_characters(host)) || database.contains('=') {
             return Err(format!(
                 "{ADDRESS_ERROR}, and its parameters after a question mark"
             ));

@@ -355,12 +355,13 @@ fn select_key_fields<'a>(
     settings.pk_fields.iter().map(take).collect()
 }
 
+/// Returns the primary key fields for `primary.key.mode=record_header`.
 fn headers<'a>(record: &'a Record, settings: &'a Settings) -> Result<Vec<Entry<'a>>> {
-    let own = record
+    let user_headers = record
         .headers
         .iter()
         .filter(|header| header.key != WHOLE_DOCUMENT && header.key != REMOVED_FIELD);
-    let all: Vec<Entry> = own
+    let all: Vec<Entry> = user_headers
         .map(|header| {
             Entry::new(
                 &header.key,
@@ -386,10 +387,10 @@ fn headers<'a>(record: &'a Record, settings: &'a Settings) -> Result<Vec<Entry<'
 }
 
 /// Uses the original topic, partition and offset, which stay unique if topics are merged.
-fn kafka_coordinates<'a>(sunk: &SinkRecord, settings: &'a Settings) -> Vec<Entry<'a>> {
+fn kafka_coordinates<'a>(record: &SinkRecord, settings: &'a Settings) -> Vec<Entry<'a>> {
     static SCHEMAS: LazyLock<[Schema; 3]> =
         LazyLock::new(|| [Type::String, Type::Int32, Type::Int64].map(Schema::new));
-    let origin = &sunk.origin;
+    let origin = &record.origin;
     let values = [
         Value::String(origin.partition.topic.to_string()),
         origin.partition.partition.into(),

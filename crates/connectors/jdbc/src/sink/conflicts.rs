@@ -159,6 +159,7 @@ impl Conflicts {
         } else {
             timeout * BUSY_FACTOR
         };
+        // Once one row has reached `limit`, all that are past the plain timeout expire with it.
         if self.rows.values().any(|row| row.first.1.elapsed() >= limit) {
             let late = self
                 .rows
@@ -170,6 +171,9 @@ impl Conflicts {
         }
     }
 
+    /// Lowers `offsets` so that no deferred row is committed. After a row has expired, one more
+    /// call succeeds, and the next fails with a retriable error so that the records are
+    /// redelivered.
     pub(super) fn safe_offsets(&mut self, mut offsets: SinkOffsets) -> Result<SinkOffsets> {
         if std::mem::take(&mut self.is_ready_to_redeliver) {
             self.needs_redelivery = false;

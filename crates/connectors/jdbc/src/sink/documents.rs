@@ -19,6 +19,7 @@ use crate::driver::{SqlType, Table, find_column};
 pub(super) struct DocumentColumns(BTreeMap<TableId, BTreeSet<String>>);
 
 impl DocumentColumns {
+    /// Remembers the columns of `table` that a document sets or removes.
     pub(super) fn see(&mut self, id: &TableId, table: &Table, document: &Change) {
         if self.0.len() >= MAX_TABLES && !self.0.contains_key(id) {
             self.0.clear();

@@ -121,26 +121,27 @@ impl<'a> Event<'a> {
 /// common, so it also needs Debezium's headers, logical types or topic-based schema name.
 fn is_unwrapped_cdc_row(SinkRecord { record, origin, .. }: &SinkRecord) -> bool {
     let topic: &str = origin.partition.topic.as_ref();
-    let is_adjusted = |(own, given): (char, char)| own == given || own == '_';
+    let is_same_or_adjusted =
+        |(in_name, in_topic): (char, char)| in_name == in_topic || in_name == '_';
     let is_topic = |stem: &str| {
         topic.matches('.').count() >= 2
             && stem.len() == topic.len()
-            && stem.chars().zip(topic.chars()).all(is_adjusted)
+            && stem.chars().zip(topic.chars()).all(is_same_or_adjusted)
     };
 
     [(&record.value, ".Value"), (&record.key, ".Key")]
         .into_iter()
-        .any(|(data, end)| {
+        .any(|(data, suffix)| {
             let Some(schema) = data.schema.as_deref() else {
                 return false;
             };
 
             // The Protobuf converter usually omits the namespace from schema names.
-            let is_bare = schema.name.as_deref() == end.strip_prefix('.');
+            let is_bare = schema.name.as_deref() == suffix.strip_prefix('.');
             schema
                 .name
                 .as_deref()
-                .and_then(|name| name.strip_suffix(end))
+                .and_then(|name| name.strip_suffix(suffix))
                 .or(is_bare.then_some(""))
                 .is_some_and(|stem| {
                     is_topic(stem)

@@ -339,9 +339,10 @@ impl ValueConverter<'_> {
         }
     }
 
+    /// Converts a value for a float column, which has 32 bits if `is_single`.
     fn float(&self, datum: &Datum, is_single: bool) -> Result<Cell, ConvertError> {
-        if let Some(convert_non_finite) = self.convert_non_finite(datum) {
-            return convert_non_finite;
+        if let Some(converted) = self.convert_non_finite(datum) {
+            return converted;
         }
         if let Datum::Float(number, text) = datum {
             let meant = text.parse().unwrap_or(*number);
@@ -355,9 +356,10 @@ impl ValueConverter<'_> {
         nearest_float(&number, is_single).map(Cell::Float)
     }
 
+    /// Converts a value for a decimal column. `limits` holds its precision and scale.
     fn decimal(&self, datum: &Datum, limits: Option<(u32, i32)>) -> Result<Cell, ConvertError> {
-        if let Some(convert_non_finite) = self.convert_non_finite(datum) {
-            return convert_non_finite;
+        if let Some(converted) = self.convert_non_finite(datum) {
+            return converted;
         }
 
         let mut number = to_exact_decimal(datum)?;
@@ -695,6 +697,7 @@ fn to_exact_decimal<'a>(datum: &'a Datum) -> Result<Cow<'a, BigDecimal>, Convert
     };
 
     let (digits, scale) = number.as_bigint_and_scale();
+    // A decimal digit takes less than four bits.
     let is_huge = scale.unsigned_abs() > MAX_DIGITS as u64 || digits.bits() > 4 * MAX_DIGITS as u64;
     if is_huge {
         Err(OUT_OF_RANGE)
@@ -733,6 +736,7 @@ fn check_digits(nanos: i32, digits: u8) -> Result<(), ConvertError> {
     if fits { Ok(()) } else { Err(SUBSECONDS_LOST) }
 }
 
+/// Parses `[-]HOURS:MM[:SS[.FRACTION]]`, where the hours may exceed 23.
 fn parse_time_of_day(text: &str) -> Option<SignedDuration> {
     let (hours, rest) = text.trim().split_once(':')?;
     if !rest

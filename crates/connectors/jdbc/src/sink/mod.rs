@@ -227,10 +227,10 @@ impl Task {
 
         connection.command("ROLLBACK").await?;
         // The worker splits only a new batch that has a bad record.
-        let is_split = records.len() > 1
+        let will_be_split = records.len() > 1
             && attempt == Attempt::First
             && written.is_err_and(|error| error.kind() == ErrorKind::Data);
-        self.tables.replica.bypass = if is_split {
+        self.tables.replica.bypass = if will_be_split {
             Bypass::IfHarmless
         } else {
             Bypass::All
@@ -298,6 +298,8 @@ impl Task {
         Ok(())
     }
 
+    /// Retries the deferred rows that are due: each by itself, and then, for upserts with deletes
+    /// enabled, those that remain of each table together.
     async fn retry_deferred(&mut self, is_idle: bool) -> Result<()> {
         let began = Instant::now();
         let tables = self.conflicts.due();
@@ -313,8 +315,8 @@ impl Task {
             }
         };
 
-        for sunk in tables.into_iter().flatten().collect::<Vec<_>>() {
-            self.transact(&[sunk], Attempt::Retry)
+        for record in tables.into_iter().flatten().collect::<Vec<_>>() {
+            self.transact(&[record], Attempt::Retry)
                 .await
                 .or_else(ignore_rejection)?;
         }

@@ -358,6 +358,7 @@ pub(super) fn switch_sql(dialect: Dialect, is_off: bool) -> &'static str {
     }
 }
 
+/// Finds out whether this connection can turn off foreign keys, or already has them off.
 async fn find_privilege(connection: &mut Connection, dialect: Dialect) -> Result<Privilege> {
     let query = match dialect {
         Dialect::Postgres => {
@@ -445,6 +446,8 @@ async fn triggers(
     connection.texts(&query, column).await
 }
 
+/// Returns how the user can resolve a foreign key conflict. `drops` are the statements that drop
+/// the keys.
 async fn advice(connection: &mut Connection, drops: &[String], dialect: Dialect) -> Result<String> {
     const OPT_OUT: &str = "or set replica.mode=cascade to let deletes cascade, or never to enforce \
                            every foreign key";

@@ -107,6 +107,7 @@ pub(super) async fn alter_sql(
         .texts(&format!("SHOW CREATE TABLE {table}"), 1)
         .await?
         .concat();
+    // The name is in backticks, or in double quotes with ANSI_QUOTES.
     let starts = [
         format!("  {name} "),
         format!("  {} ", Dialect::Postgres.quote(column)),
@@ -143,6 +144,7 @@ fn redefine(old: &str, how: &Alteration) -> String {
     while let Some(word) = words.next() {
         match (word, how) {
             ("unsigned" | "zerofill", _) | ("AUTO_INCREMENT", Alteration::Convert(_)) => {}
+            // Skip the rest of `CHARACTER SET name`.
             ("CHARACTER", Alteration::Convert(_) | Alteration::Collate(_)) => _ = words.nth(1),
             ("COLLATE", Alteration::Convert(_) | Alteration::Collate(_))
             | ("DEFAULT", Alteration::Convert(_)) => _ = words.next(),

@@ -136,6 +136,7 @@ impl<'a> ChangeRun<'a> {
         &self.layout.table
     }
 
+    /// Returns whether `change` has this run's table, operation and columns, and so can join it.
     pub(super) fn takes(&self, table: &TableId, change: &Change) -> bool {
         let StatementLayout {
             targets, key_count, ..
@@ -379,6 +380,7 @@ impl<'a> ChangeRun<'a> {
         .iter()
         .sum();
 
+        // Fewer affected rows mean that the upsert's condition left some unchanged.
         let has_skipped = self.operation == Operation::Upsert
             && self.settings.dialect != Dialect::Mysql
             && written < expected;
@@ -458,6 +460,7 @@ impl<'a> ChangeRun<'a> {
     }
 }
 
+/// Returns how the change's entry at index `at` is written to `column`.
 fn column_role(change: &Change, at: usize, column: &Column, settings: &Settings) -> ColumnRole {
     let value = &*change.entries[at].value;
     match &column.ty {

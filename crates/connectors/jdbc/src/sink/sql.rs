@@ -246,6 +246,7 @@ impl StatementLayout<'_> {
                 }
             });
 
+            // A loose key is compared twice, so it needs a second parameter.
             for (at, _) in self.loose_keys() {
                 rows.iter_mut().for_each(|row| row.push(row[at].clone()));
             }

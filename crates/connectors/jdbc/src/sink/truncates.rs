@@ -75,6 +75,7 @@ impl Truncates {
     pub(super) fn see(&mut self, table: &TableId, origin: &Origin, source: Option<&Value>) -> bool {
         let feed = event_source(origin, source);
         if let Some(seen) = self.seen.get_mut(table) {
+            // `feed` is cleared when a different source appears, so this is true at most once.
             return seen.feed.take_if(|known| *known != feed).is_some() && seen.was_emptied;
         } else if self.seen.len() < MAX_TABLES {
             self.seen.insert(
@@ -94,6 +95,7 @@ impl Truncates {
         }
     }
 
+    /// Returns why a truncate must not be applied, or `None` if it is safe.
     pub(super) async fn skip_reason(
         &self,
         table: &TableId,

@@ -38,11 +38,13 @@ impl Batcher {
         size_bytes: usize,
         position: Position,
     ) -> Option<RowBatch> {
+        // A new position means that all rows with the previous one have been added.
         if let Some(last) = self.last.replace(position).filter(|last| *last != position) {
             self.finished = Some((self.records.len(), self.size_bytes, last));
         }
         let cut =
             (self.records.len() >= self.max_rows || self.size_bytes >= MAX_BYTES).then(|| {
+                // Cut after the last finished position. Without one, send all rows with no offset.
                 let all = (self.records.len(), self.size_bytes, None);
                 let (count, size_bytes, position) = self
                     .finished

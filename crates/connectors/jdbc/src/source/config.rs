@@ -209,6 +209,7 @@ pub(super) struct ColumnChoice {
 }
 
 impl ColumnChoice {
+    /// Parses the `REGEX:COLUMN` entries of `key`. Several columns are written as `[A|B]`.
     fn new(
         config: &Config,
         everywhere: Vec<String>,

@@ -124,6 +124,7 @@ impl SourceConnector for JdbcSource {
     ) -> Result<Box<dyn SourceTask>> {
         let (database, settings, _) = self.read(config).map_err(config_error)?;
         let tables = if settings.query.is_some() {
+            // A custom query is a single target without a table.
             vec![None]
         } else {
             let names = config

@@ -193,6 +193,7 @@ fn nullable_column_error(names: &str) -> String {
     )
 }
 
+/// Returns the SQL for the incrementing column: the one named, or else the auto-increment column.
 fn id_sql(
     name: Option<&String>,
     columns: &[Column],
@@ -369,6 +370,7 @@ fn unless_later_seconds(time: &str, from: &str, end: Moment, settings: &Settings
     )
 }
 
+/// Formats a moment as an SQL literal. SQLite gets milliseconds since the epoch.
 fn literal(moment: Moment, settings: &Settings) -> Result<String> {
     let zone = &settings.zone;
     let instant = moment.instant(&settings.zone);

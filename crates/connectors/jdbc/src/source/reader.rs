@@ -67,6 +67,7 @@ impl PollTarget {
                 id: stored.id.or(settings.first_id),
             },
             is_midway: false,
+            // `timestamp.initial=-1` means the current time.
             starts_now: first_ms == Some(-1),
             due: Instant::now(),
             failures: 0,

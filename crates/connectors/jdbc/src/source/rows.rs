@@ -128,6 +128,7 @@ fn field_schema(ty: &SqlType, settings: &Settings) -> Schema {
     })
 }
 
+/// Returns the schema for a decimal column's precision and scale, under `numeric.mapping`.
 fn decimal_schema(limits: Option<(u32, i32)>, mapping: &str) -> Schema {
     let Some((precision, scale)) = limits else {
         return if mapping == "best_fit_eager_double" {
@@ -137,6 +138,7 @@ fn decimal_schema(limits: Option<(u32, i32)>, mapping: &str) -> Schema {
         };
     };
 
+    // A negative scale adds zeros before the decimal point.
     let digits = precision + scale.min(0).unsigned_abs();
     Schema::new(match (mapping, scale, digits) {
         ("precision_only", 0, ..19) | ("best_fit" | "best_fit_eager_double", ..=0, ..19) => {
@@ -252,22 +254,23 @@ fn moment(cell: &Cell) -> Option<Moment> {
 }
 
 fn timestamp(cell: &Cell, settings: &Settings) -> Option<Value> {
+    // The granularity is a unit and a form, such as `micros_long` or `connect_logical`.
     let (unit, form) = settings.granularity.split_once('_')?;
     let (unit_ns, pattern) = match unit {
         "micros" => (1000, "%Y-%m-%dT%H:%M:%S%.6f"),
         "nanos" => (1, "%Y-%m-%dT%H:%M:%S%.9f"),
         _ => (1_000_000, ""),
     };
-    let counted = || match cell.as_text() {
+    let epoch_count = || match cell.as_text() {
         Some("infinity") => Some(INFINITY),
         Some("-infinity") => Some(MINUS_INFINITY),
         _ => to_units(moment(cell)?.instant(&settings.zone), unit_ns),
     };
 
     Some(match form {
-        "logical" => Value::Timestamp(counted()?),
-        "long" => Value::Int64(counted()?),
-        "string" => Value::String(counted()?.to_string()),
+        "logical" => Value::Timestamp(epoch_count()?),
+        "long" => Value::Int64(epoch_count()?),
+        "string" => Value::String(epoch_count()?.to_string()),
         _ => Value::String(
             moment(cell)?
                 .local(&settings.zone)?

@@ -100,9 +100,10 @@ impl TableFilter {
         }
     }
 
+    /// Returns whether a table passes all filters.
     fn takes(&self, entry: &TableEntry) -> bool {
         let is_match = |pattern: &Pattern, text: &str| pattern.is_match(text).unwrap_or(false);
-        let finds = |pattern: &Pattern| {
+        let matches_entry = |pattern: &Pattern| {
             is_match(pattern, &entry.id.to_string())
                 || is_match(pattern, &format!("{}.{}", entry.catalog, entry.id))
         };
@@ -112,7 +113,7 @@ impl TableFilter {
             .iter()
             .any(|name| matches_table(name, entry) && (is_near || name.qualifier().is_some()));
         let is_wanted = is_listed
-            || self.included.iter().any(finds)
+            || self.included.iter().any(matches_entry)
             || is_near && self.whitelist.is_empty() && self.included.is_empty();
 
         is_wanted
@@ -126,7 +127,7 @@ impl TableFilter {
                 .as_ref()
                 .is_none_or(|pattern| is_match(pattern, entry.id.qualifier().unwrap_or_default()))
             && !self.blacklist.iter().any(|name| matches_table(name, entry))
-            && !self.excluded.iter().any(finds)
+            && !self.excluded.iter().any(matches_entry)
     }
 }
 

@@ -25,6 +25,7 @@ pub(super) fn check(json: &str) -> Result<Option<Loss>, ConvertError> {
     Ok(loss)
 }
 
+/// Returns the number literals of a JSON text, skipping strings.
 fn numbers(json: &str) -> impl Iterator<Item = &str> {
     let mut rest = json;
     std::iter::from_fn(move || {

@@ -50,6 +50,7 @@ impl ValueConverter<'_> {
         }
     }
 
+    /// Converts a value for a bit string column.
     pub(super) fn bits(
         &self,
         schema: Option<&Schema>,
@@ -92,6 +93,7 @@ impl ValueConverter<'_> {
     ) -> Result<Cell, ConvertError> {
         const MONTH_SECONDS: i64 = 2_629_800;
 
+        // `zeros` is how an ISO 8601 duration ends if it has nothing smaller than the unit.
         let (unit_seconds, zeros) = match unit {
             Unit::Year => (12 * MONTH_SECONDS, "Y0M0DT0H0M0S"),
             Unit::Month => (MONTH_SECONDS, "M0DT0H0M0S"),
