@@ -76,6 +76,7 @@ impl Flow {
             "target.cluster.alias",
             "replication.policy.separator",
         ] {
+            // The prefix makes an empty value, or one of only dots, a valid name.
             if topic_name::validate(&format!("a{}", config.string(key))).is_err() {
                 let message = format!(
                     "{key} becomes part of the names of topics, so it may have only letters, \
@@ -86,12 +87,12 @@ impl Flow {
         }
 
         // Submitting a config must not allow running programs as the worker or reading its secrets.
-        let is_of_worker = |key: &&String| {
+        let is_worker_only = |key: &&String| {
             (key.ends_with(".command") || key.contains(".config.providers"))
                 && client_key(key).is_some()
         };
 
-        match config.originals().keys().find(is_of_worker) {
+        match config.originals().keys().find(is_worker_only) {
             Some(key) => Err(ConfigProblem::new(
                 key,
                 format!(
@@ -385,6 +386,7 @@ fn client_key(key: &str) -> Option<(&'static str, &str)> {
 /// Returns why a client-prefixed key is ignored, if it is.
 pub fn why_unused(key: &str) -> Option<String> {
     let (prefix, rest) = client_key(key)?;
+    // The prefix ends with a dot, so this is its last word.
     let kind = match prefix.rsplit('.').nth(1) {
         _ if is_connection_key(rest) => return None,
         Some("consumer") => ClientKind::Consumer,

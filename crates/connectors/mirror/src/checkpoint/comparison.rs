@@ -37,7 +37,8 @@ impl LogComparer {
         })
     }
 
-    /// Advances `pair` towards the source `offset`. Returns whether it ran out of time.
+    /// Advances `pair` towards the source `offset`. Returns whether it ran out of time after making
+    /// progress. `partitions` holds the source partition and then its copy.
     pub(super) async fn advance(
         &mut self,
         partitions: [&TopicPartition; 2],

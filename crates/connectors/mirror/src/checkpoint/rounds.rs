@@ -175,6 +175,7 @@ impl CheckpointLoop {
         }
     }
 
+    /// Loads the checkpoints that were written earlier for this task's groups.
     async fn read_checkpoints(&mut self) -> Result<()> {
         let topic = self.flow.checkpoints_topic();
         let mut reader = open(&self.flow, Side::Target, &topic).await?;
@@ -195,6 +196,7 @@ impl CheckpointLoop {
         .await
     }
 
+    /// Reads the new offset syncs for this target into `runs`.
     async fn read_syncs(&mut self) -> Result<()> {
         let (side, topic) = self.flow.offset_syncs();
         let target = target_header(cluster_id(&self.target));
@@ -221,6 +223,7 @@ impl CheckpointLoop {
                     return;
                 }
 
+                // The partitions share `MAX_RUNS`. Trim all of them each time their number doubles.
                 if !self.runs.contains_key(&partition) && (self.runs.len() + 1).is_power_of_two() {
                     let limit = MAX_RUNS / (self.runs.len() + 1);
                     self.runs.values_mut().for_each(|runs| runs.limit(limit));
@@ -251,15 +254,15 @@ impl CheckpointLoop {
         let of_source: BTreeSet<_> = uncovered
             .map(|(partition, _)| partition.clone())
             .collect_set();
-        let copies = fetch_offset_ranges(&self.target, of_target).await;
-        let originals = fetch_offset_ranges(&self.source, of_source).await;
+        let target_ranges = fetch_offset_ranges(&self.target, of_target).await;
+        let source_ranges = fetch_offset_ranges(&self.source, of_source).await;
         self.searches = [HashMap::new(), std::mem::take(&mut self.searches[0])];
         self.comparing_time = Duration::ZERO;
 
         let mut all = Vec::new();
         for (group, offsets) in positions {
             let outcome = self
-                .translate_group(&group, offsets, &originals, &copies)
+                .translate_group(&group, offsets, &source_ranges, &target_ranges)
                 .await;
             all.push((group, outcome));
         }
@@ -444,6 +447,7 @@ impl CheckpointLoop {
         )
     }
 
+    /// Calls `LogComparer::advance`, connecting first if needed.
     async fn compare(
         &mut self,
         partitions: [&TopicPartition; 2],
@@ -489,6 +493,7 @@ fn target_offset(
     (!is_last_better && (copy.is_empty() || has_read_nothing)).then_some(copy.start)
 }
 
+/// Returns a reader at the start of partition 0 of an internal topic.
 async fn open(flow: &Flow, side: Side, topic: &str) -> Result<Reader> {
     let mut reader = Reader::connect(
         flow,
@@ -507,6 +512,7 @@ async fn open(flow: &Flow, side: Side, topic: &str) -> Result<Reader> {
 
 type RecordVisitor<'a> = dyn FnMut(&[u8], &[u8], &ConsumerRecord) + Send + 'a;
 
+/// Visits each record that has a key and a value, up to the current last stable offset.
 async fn read_to_end(
     flow: &Flow,
     side: Side,

@@ -50,6 +50,7 @@ fn mirrored_configs<'a>(
     })
 }
 
+/// Keeps the tiered storage configs of a copy that is tiered although its source is not.
 fn keep_tiered(wanted: &mut DesiredConfigs, source: &[ConfigEntry], copy: Option<&[ConfigEntry]>) {
     let is_tiered = |entries: &[ConfigEntry]| {
         topic_level_value(entries, "remote.storage.enable")
@@ -91,6 +92,8 @@ impl ConfigHistory {
                     .extend(value.clone().map(|value| (name.clone(), value)));
                 wanted.insert(name.clone(), value);
             } else if let Some(last) = self.values.get(name) {
+                // The source has gone back to its broker's value. Remove the one that was set here,
+                // unless the copy has since been given another.
                 if copy.is_none_or(|copy| topic_level_value(copy, name) == Some(last.as_str())) {
                     wanted.insert(name.clone(), None);
                 } else {

@@ -87,7 +87,8 @@ impl Connector for MirrorSource {
             .ok()
             .filter(|_| problems.is_empty() && config.boolean("enabled"));
         let Some(flow) = flow else { return problems };
-        let look = async {
+        // Only a config error counts. Unreachable clusters do not fail validation.
+        let selection_error = async {
             Clusters::connect(&flow)
                 .await
                 .ok()?
@@ -95,7 +96,10 @@ impl Connector for MirrorSource {
                 .await
                 .err()
         };
-        let error = timeout(VALIDATION_TIMEOUT, look).await.ok().flatten();
+        let error = timeout(VALIDATION_TIMEOUT, selection_error)
+            .await
+            .ok()
+            .flatten();
         let refusal = error.filter(|error| error.kind() == ottla_connect_api::ErrorKind::Config);
         refusal
             .map(|error| ConfigProblem::new("topics", error.to_string()))
@@ -183,20 +187,20 @@ impl Connector for MirrorSource {
     }
 
     fn refresh_interval(&self, config: &Config) -> Option<Duration> {
-        let left = |activity| {
+        let time_left = |activity| {
             Some(interval(config, activity)?.saturating_sub(self.began.get(activity)?.elapsed()))
         };
         // An overdue activity has just failed, so back off briefly.
-        let pause = |left: Duration| {
-            if left.is_zero() {
+        let pause = |time_left: Duration| {
+            if time_left.is_zero() {
                 Duration::from_secs(1)
             } else {
-                left
+                time_left
             }
         };
         [TOPICS, CONFIGS, ACLS]
             .into_iter()
-            .filter_map(left)
+            .filter_map(time_left)
             .min()
             .map(pause)
     }

@@ -140,10 +140,10 @@ impl OffsetSyncWriter {
         };
 
         let failure = self.failure.clone();
-        let keep = move |result: Result<_, ClientError>| {
+        let report_failure = move |result: Result<_, ClientError>| {
             drop(result.map_err(|error| failure.try_send(error)))
         };
-        if let Err(error) = self.producer.send_with(record, keep).await {
+        if let Err(error) = self.producer.send_with(record, report_failure).await {
             self.resumes = Instant::now() + BACKOFF;
             let _ = self.failure.try_send(error);
         }

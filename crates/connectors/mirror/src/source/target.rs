@@ -99,10 +99,10 @@ impl<'a> Clusters<'a> {
             .map(|topic| (topic.name, topic.topic_id))
             .collect_map();
 
-        if !all
+        let is_same_cluster = all
             .iter()
-            .any(|topic| of_target.get(&topic.name) == Some(&topic.topic_id))
-        {
+            .any(|topic| of_target.get(&topic.name) == Some(&topic.topic_id));
+        if !is_same_cluster {
             return Ok(names);
         }
 
@@ -280,6 +280,7 @@ impl<'a> Clusters<'a> {
         origins.into_values().collect()
     }
 
+    /// Returns a topic's described configs, or warns and returns `None` if they could not be read.
     fn readable(
         &self,
         side: Side,

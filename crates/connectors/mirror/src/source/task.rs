@@ -319,6 +319,8 @@ impl Task {
         self.consumer.seek(id, partition.next)
     }
 
+    /// Recovers from a consumer error if possible. Client errors other than failed authentication
+    /// are only logged.
     async fn handle(&mut self, error: ConsumerError) -> Result<()> {
         let recovered = match &error {
             ConsumerError::OffsetOutOfRange { partition, .. } => {
@@ -338,8 +340,8 @@ impl Task {
             }
             // An unauthorized topic must not block the other topics.
             ConsumerError::Client(cause) if cause.authentication().is_none() => {
-                if self.last_error.as_ref().is_none_or(|(last, said)| {
-                    *last != error || said.elapsed() >= ERROR_LOG_INTERVAL
+                if self.last_error.as_ref().is_none_or(|(last, logged_at)| {
+                    *last != error || logged_at.elapsed() >= ERROR_LOG_INTERVAL
                 }) {
                     self.context
                         .warn(&self.flow.failure(Side::Source, "read", &error).to_string());
@@ -446,6 +448,8 @@ impl Task {
         }
     }
 
+    /// Updates the metrics after an acknowledgement. `records` holds the results of all `spans`, in
+    /// order.
     fn note_written(&self, spans: &[InFlightRange], mut records: &[Option<Written>]) {
         let (mut lanes, now, now_ms) = (
             self.progress.lanes(),

@@ -10,6 +10,7 @@ use super::Task;
 
 impl Task {
     /// Rewinds each affected partition to its first rejected record, and returns those partitions.
+    /// `refused` holds ascending indexes into all in-flight records.
     pub(super) fn hold(&mut self, mut refused: &[usize], pause: Duration) -> Vec<JsonMap> {
         let mut firsts = BTreeMap::new();
         let mut start = 0;
