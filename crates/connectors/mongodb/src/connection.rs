@@ -123,6 +123,8 @@ impl Connection {
         .await
     }
 
+    /// Connects and pings the server. `login` names the config keys to blame if authentication
+    /// fails.
     pub(crate) async fn from_options(
         mut options: ClientOptions,
         limit: Option<NamedTimeout>,
@@ -165,13 +167,13 @@ impl Connection {
     /// Awaits a driver call with the timeout, and returns its raw result.
     pub(crate) async fn answer<T>(&self, call: impl IntoFuture<Output = T>) -> Result<T> {
         if let Some((limit, key)) = self.limit {
-            let late = |_| {
+            let timed_out = |_| {
                 ConnectError::failed(format!(
                     "MongoDB has not answered within {} ms ({key})",
                     limit.as_millis()
                 ))
             };
-            return tokio::time::timeout(limit, call).await.map_err(late);
+            return tokio::time::timeout(limit, call).await.map_err(timed_out);
         }
         tokio::select! {
             biased;

@@ -79,6 +79,7 @@ impl Copy {
         }))
     }
 
+    /// Returns the next document, moving on to the next collection when one is exhausted.
     async fn read(&mut self) -> Result<Option<(Arc<Namespace>, SizedDocument)>> {
         loop {
             if let Some((namespace, cursor)) = &mut self.cursor {

@@ -64,6 +64,7 @@ pub(crate) fn document(value: &Value) -> Result<Document> {
     }
 }
 
+/// Parses BSON. Checks the nesting depth first, because the conversion is recursive.
 pub(crate) fn parse_bson(bytes: &[u8]) -> Result<Document> {
     use mongodb::bson::{RawBsonRef, RawDocument};
     fn check(value: RawBsonRef<'_>, depth: usize) -> Result<()> {

@@ -203,6 +203,8 @@ impl Task {
         )
     }
 
+    /// Builds the write for the record at `index`, and records in the ledger how its document is
+    /// altered.
     fn statement(&self, index: usize, record: &SinkRecord) -> Result<Option<Statement>> {
         let mut changes = Vec::new();
         let Some((command, document)) = self.strategy.statement(record, &mut changes)? else {

@@ -155,6 +155,7 @@ pub(crate) fn config_def() -> ConfigDef {
     ])
 }
 
+/// Parses the JSON map from namespaces to topics. Keys that are regular expressions are rejected.
 fn topic_map(text: &str) -> Result<Document> {
     let parsed = if text.is_empty() {
         Document::new().into()
@@ -223,15 +224,9 @@ fn partition(config: &Config) -> JsonMap {
 /// replica set member in the URI would silently skip the changes since that offset.
 fn check_hosts(config: &Config, offsets: &Offsets) -> Result<()> {
     fn partition_namespace(partition: &JsonMap) -> Option<&str> {
-        Some(
-            partition
-                .get("ns")?
-                .as_str()?
-                .split_once("://")?
-                .1
-                .split_once('/')?
-                .1,
-        )
+        let (_scheme, rest) = partition.get("ns")?.as_str()?.split_once("://")?;
+        let (_hosts, namespace) = rest.split_once('/')?;
+        Some(namespace)
     }
 
     let own = partition(config);
@@ -441,6 +436,7 @@ impl RecordBuilder {
         })
     }
 
+    /// Returns an event's topic, or `None` if its database is unknown.
     fn topic(&self, event: &Document) -> Option<String> {
         let namespace = event.get_document("ns").ok();
         let part = |key: &str, setting: &str| {
@@ -453,6 +449,8 @@ impl RecordBuilder {
         let separator = self.config.string("topic.separator");
 
         let mapped = |key: &str| self.topics.get_str(key).ok();
+        // A mapping for the collection, or else `*`, replaces both names. One for the database
+        // takes precedence over `*`, and replaces only the database's name.
         let middle = match (
             collection.and_then(|name| mapped(&format!("{database}.{name}"))),
             mapped(database),
@@ -485,6 +483,7 @@ impl RecordBuilder {
             .unwrap_or_default()
     }
 
+    /// Encodes a document as BSON or JSON, as the config key `format` says.
     fn data(&self, document: &Document, format: &str, event: &Document) -> Result<Data> {
         if self.config.string(format) == "bson" {
             return Ok(Data::new(

@@ -142,6 +142,7 @@ impl Stream {
         self.open().await
     }
 
+    /// Opens a change stream after the current token, if there is one.
     async fn watch(&mut self) -> Result<Cursor> {
         loop {
             let mut options = self.request.options.clone();
@@ -194,6 +195,8 @@ impl Stream {
         Err(self.failure(&error))
     }
 
+    /// Starts the change stream. The outer error means that MongoDB did not respond, and the inner
+    /// one is the driver's.
     async fn aggregate(
         &mut self,
         options: ChangeStreamOptions,
@@ -247,10 +250,10 @@ impl Stream {
             Ok(raw) => raw.map(|raw| SizedDocument::from_raw(&raw)).transpose()?,
             Err(error) => return self.try_recover(error).await.map(|()| None),
         };
-        let own = read
+        let event_id = read
             .as_ref()
             .and_then(|read| read.document.get_document("_id").ok().cloned());
-        let token = own.or_else(|| serialize_to_document(&cursor.resume_token()?).ok());
+        let token = event_id.or_else(|| serialize_to_document(&cursor.resume_token()?).ok());
         self.cursor = (read.is_some() || cursor.is_alive()).then_some(cursor);
 
         // Tokens sort in event order, whereas all events of a transaction share one timestamp.
@@ -300,6 +303,7 @@ impl Stream {
         None
     }
 
+    /// Converts a stream error, and sets `has_lost_history` if the offset can no longer be resumed.
     fn failure(&mut self, error: &Error) -> ConnectError {
         let ErrorKind::Command(refusal) = &*error.kind else {
             return self.connection.failure(error);

@@ -167,6 +167,7 @@ impl<F: Format> Task<F> {
         self.begin_copy(wanted).await
     }
 
+    /// Closes the stream, and starts a snapshot of `namespaces` as of the stream's token.
     async fn begin_copy(&mut self, namespaces: Vec<Namespace>) -> Result<()> {
         let pipelines = namespaces
             .iter()
@@ -187,6 +188,7 @@ impl<F: Format> Task<F> {
         Ok(())
     }
 
+    /// Starts a requested snapshot of one collection.
     async fn begin_reread(&mut self, name: &str) -> Result<()> {
         let namespace = Namespace::parse(name)
             .ok_or_else(|| ConnectError::config("write its name as DATABASE.COLLECTION"))?;
@@ -281,6 +283,7 @@ impl<F: Format> Task<F> {
         }
     }
 
+    /// Returns the next batch, from the running snapshot or else from the stream.
     async fn records(&mut self) -> Result<Vec<Record>> {
         if self.plan.checks_collections
             && Instant::now() >= self.next_check
@@ -341,8 +344,9 @@ impl<F: Format> SourceTask for Task<F> {
             // Snapshot batches carry no offset, so that the worker does not retry a failing
             // snapshot forever. With transactions they need one, to commit within the transaction
             // timeout.
-            let is_covered = self.copy.is_none() || self.is_transactional;
-            if (is_covered && !batch.records.is_empty()) || self.reported.as_ref() != Some(&offset)
+            let needs_offset = self.copy.is_none() || self.is_transactional;
+            if (needs_offset && !batch.records.is_empty())
+                || self.reported.as_ref() != Some(&offset)
             {
                 batch
                     .offsets

@@ -170,6 +170,7 @@ impl EnvelopeBuilder {
         })
     }
 
+    /// Returns the cached description of a collection, or `None` if it is not captured.
     fn collection(&mut self, namespace: &Namespace) -> Result<Option<Arc<Collection>>> {
         if let Some(known) = self.collections.get(namespace) {
             return Ok(known.clone());
@@ -268,6 +269,7 @@ impl EnvelopeBuilder {
         }
     }
 
+    /// Formats a document as JSON, and records a loss if the text is ambiguous.
     fn json(
         &self,
         formatter: Formatter,
@@ -398,6 +400,7 @@ impl EnvelopeBuilder {
         config::has_pipeline(&self.config) && !self.overrides.contains_key(namespace)
     }
 
+    /// Appends a change record, and after a delete its tombstone if enabled.
     fn emit(
         &self,
         collection: &Collection,

@@ -142,6 +142,7 @@ impl Rule {
         )))
     }
 
+    /// Compares this rule's path with a dotted path from an update.
     fn match_path(&self, dotted: &str) -> PathMatch<'_> {
         let mut nodes: Vec<&str> = dotted.split('.').collect();
         let mut rest = &self.path[..];
@@ -155,6 +156,7 @@ impl Rule {
                     return PathMatch::Changed(Some(nodes.join(".")));
                 }
                 [next, deeper @ ..] if next == node => rest = deeper,
+                // Skip array indexes, which a rule's path does not have.
                 _ if place > 0 && node.bytes().all(|byte| byte.is_ascii_digit()) => {}
                 _ => return PathMatch::Apart,
             }

@@ -209,9 +209,11 @@ impl UnmatchedEntries {
     }
 
     /// Reports views that an entry names explicitly, rather than by a wildcard like `shop\..*`.
+    /// Returns whether it found any.
     fn add_views(&mut self, name: &NamePattern, views: &[Namespace]) -> Result<bool> {
         let start = self.found.len();
         for view in views {
+            // A pattern that also matches a longer name is taken to be a wildcard.
             if name.matches(&view.to_string())? && !name.matches(&format!("{view}x"))? {
                 let problem =
                     "it is a view, which has no change events, so none of its documents arrive";

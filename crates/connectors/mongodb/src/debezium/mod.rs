@@ -185,11 +185,11 @@ fn change_stream_request(config: &Config) -> Result<Request> {
 
 fn pipeline(config: &Config) -> Result<Vec<Document>> {
     let internal = vec![Filter::new(config)?.stage()];
-    let own = parse_pipeline(config.string(PIPELINE))?;
+    let user_stages = parse_pipeline(config.string(PIPELINE))?;
     let mut pipeline = match config.string("cursor.pipeline.order") {
-        "user_first" => [own, internal].concat(),
-        "user_only" => own,
-        _ => [internal, own].concat(),
+        "user_first" => [user_stages, internal].concat(),
+        "user_only" => user_stages,
+        _ => [internal, user_stages].concat(),
     };
     match config.string(OVERSIZE) {
         "split" => pipeline.push(doc! {"$changeStreamSplitLargeEvent": {}}),

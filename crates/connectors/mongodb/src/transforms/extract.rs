@@ -233,6 +233,7 @@ impl ExtractNewDocumentState {
         Ok(self.data(Schema::structure(fields), values))
     }
 
+    /// Converts a document to the output value, and appends the fields of `add.fields`.
     fn value(&mut self, state: Document, event: &Struct, table: &str) -> Result<Data> {
         let name = event
             .schema()

@@ -27,6 +27,7 @@ pub(crate) fn plugins() -> [Plugin; 2] {
     ]
 }
 
+/// Creates the transform `class` from `plugins`.
 fn delegate(
     plugins: &[Plugin],
     class: &str,

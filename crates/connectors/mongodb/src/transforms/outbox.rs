@@ -134,6 +134,7 @@ impl MongoEventRouter {
         })
     }
 
+    /// Converts an outbox document to the struct that `EventRouter` expects as a row.
     fn row(&mut self, mut document: Document, table: &str) -> Result<(SchemaRef, Value)> {
         if let Some(name) = self.config.optional(TIMESTAMP)
             && let Some(time) = document.get_mut(name)

@@ -39,19 +39,19 @@ impl StructConverter {
         let mut fields = IndexMap::<_, _, std::hash::RandomState>::default();
         let mut values = Vec::new();
         let mut budget = SizeBudget(MAX_BYTES);
-        for (own, value) in document {
+        for (field_name, value) in document {
             let in_field =
-                |error: ConnectError| error.context(format!("the field {own} of {table}"));
-            let mut lose = |kind: &'static str, problem: &str| {
-                let loss =
-                    Discrepancy::new(kind, table, problem, KEEP_JSON_HINT).in_column(own.as_str());
+                |error: ConnectError| error.context(format!("the field {field_name} of {table}"));
+            let mut record_loss = |kind: &'static str, problem: &str| {
+                let loss = Discrepancy::new(kind, table, problem, KEEP_JSON_HINT)
+                    .in_column(field_name.as_str());
                 if losses.last() != Some(&loss) {
                     losses.push(loss);
                 }
             };
 
-            let adjusted = self.adjustment.field(&own);
-            let value = self.plain(value, &mut lose).map_err(in_field)?;
+            let adjusted = self.adjustment.field(&field_name);
+            let value = self.plain(value, &mut record_loss).map_err(in_field)?;
             let mut shape = InferredType::Null;
             shape.widen(&value).map_err(in_field)?;
             let schema = shape
@@ -174,6 +174,7 @@ impl InferredType {
         }
     }
 
+    /// Widens this type to also fit `value`. Fails if the two are incompatible.
     fn widen(&mut self, value: &Bson) -> Result<()> {
         if matches!(
             (&*self, value),
