@@ -137,6 +137,7 @@ impl Cascades {
         cascades.filter(|cascade| cascade.reaction() != FkAction::Nothing)
     }
 
+    /// Returns the cascades that a rows event on `parent` may trigger.
     pub(super) fn triggered_by(
         &self,
         parent: &TableId,
@@ -154,6 +155,7 @@ impl Cascades {
         };
 
         let mut cascades: Vec<_> = self.of(parent, is_delete).collect();
+        // An update cascades only if it changes a referenced column. If unsure, assume it does.
         if !is_delete
             && !cascades.is_empty()
             && let Ok(changed) = changed_columns(map, event_type, event)

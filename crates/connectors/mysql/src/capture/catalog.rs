@@ -229,6 +229,7 @@ impl Catalog {
             .for_each(|key| key.parent = new.clone());
     }
 
+    /// Applies the column renames of `parent` to the foreign keys that refer to it.
     fn rename_parent_columns(&mut self, parent: &TableId, changes: &Changes) {
         let replaced = changes
             .columns
@@ -382,6 +383,8 @@ fn key_prefix(table: &TableId) -> String {
     format!("{}_ibfk_", table.name)
 }
 
+/// Adds to `table` the foreign keys of `old` that survive `changes`, and the new ones. `new_names`
+/// has the new name of each old column, or `None` if it was dropped.
 fn change_foreign_keys(
     id: &TableId,
     old: &TableDefinition,
@@ -405,6 +408,7 @@ fn change_foreign_keys(
         }));
     }
 
+    // Unnamed keys are numbered after the highest generated name.
     let prefix = key_prefix(id);
     let mut number = old
         .foreign_keys

@@ -108,6 +108,7 @@ impl Charset {
     }
 }
 
+/// Decodes with `encoding`, except for the codes that `find_override` maps differently.
 fn decode_with_overrides(encoding: &'static Encoding, runs: &[CodeRange], bytes: &[u8]) -> String {
     let mut text = String::new();
     let mut done = 0;
@@ -135,6 +136,8 @@ fn decode_with_overrides(encoding: &'static Encoding, runs: &[CodeRange], bytes:
     text + &encoding.decode_without_bom_handling(&bytes[done..]).0
 }
 
+/// Returns the character for `code` if it is overridden. Each of the sorted `runs` holds a first
+/// code, its character, and a count of consecutive codes.
 fn find_override(encoding: &'static Encoding, runs: &[CodeRange], code: u32) -> Option<char> {
     // The last ten rows of each EUC-JP plane are user-defined characters.
     if let (true, [_, plane, row @ 0xf5..=0xfe, cell @ 0xa1..=0xfe]) =

@@ -230,6 +230,7 @@ fn time(text: &str, digits: u32) -> Option<i64> {
         .map(|part| part.parse::<u32>().ok().map(i64::from))
         .collect::<Option<Vec<_>>>()?[..]
     {
+        // The largest TIME is 838:59:59.
         [packed @ ..=8_385_959] => Some(micros(
             packed / 10_000,
             packed / 100 % 100,

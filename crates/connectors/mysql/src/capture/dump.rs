@@ -184,6 +184,7 @@ impl Dump {
     }
 
     /// Adopts the results of [`find_prepared_xa`], and emits the rows of `xid` if they are known.
+    /// Returns whether they were.
     pub(super) fn commit_prepared(
         &mut self,
         mut found: HashMap<String, Vec<Step>>,
@@ -191,14 +192,11 @@ impl Dump {
     ) -> bool {
         let steps = found.remove(xid);
         self.transactions.prepared.extend(found);
-        steps
-            .map(|steps| {
-                steps
-                    .into_iter()
-                    .rev()
-                    .for_each(|step| self.transactions.steps.push_front(step))
-            })
-            .is_some()
+        let Some(steps) = steps else { return false };
+        for step in steps.into_iter().rev() {
+            self.transactions.steps.push_front(step);
+        }
+        true
     }
 
     /// Returns the next step of a scan, or nothing at the end of the binlog.

@@ -37,6 +37,8 @@ pub(super) struct GtidSet {
 }
 
 impl GtidSet {
+    /// Parses a list of MySQL's `UUID[:TAG]:FIRST-LAST` and MariaDB's `DOMAIN-SERVER-SEQUENCE`
+    /// items.
     pub(super) fn parse(text: &str) -> Option<GtidSet> {
         let mut set = GtidSet::default();
         for item in text

@@ -147,6 +147,7 @@ impl Replay<'_> {
 
     /// Skips duplicates, which a task writes when it restarts from an older offset.
     pub(super) fn classify(&mut self, entry: &Entry) -> ReplayAction {
+        // A snapshot's entries begin with this statement.
         let restarts =
             entry.place.is_in_snapshot && entry.sql.text.starts_with("SET character_set_server");
         if !entry.is_reached(self.offset)
@@ -159,6 +160,7 @@ impl Replay<'_> {
             return ReplayAction::Skip;
         }
 
+        // `seen` holds the statements at the current position only.
         if restarts
             || self
                 .last

@@ -301,6 +301,7 @@ fn column(mapped: &MapColumn, facts: &ServerInfo) -> ColumnDefinition {
     column
 }
 
+/// Returns whether a column with this definition is stored as `stored` in the binlog.
 fn matches_storage_type(column: &ColumnDefinition, stored: StorageType) -> bool {
     let length = column.length.unwrap_or(0);
     match (column.kind, stored) {

@@ -31,12 +31,14 @@ impl TableLists {
         KEYS.into_iter().zip(self.0.clone()).collect()
     }
 
+    /// Returns those of `tables` that these lists do not capture.
     pub(super) fn excluded_tables(&self, tables: Vec<TableId>) -> Result<Vec<TableId>> {
         let lists = self
             .0
             .iter()
             .map(|list| Patterns::parse(list).map_err(ConnectError::config))
             .collect::<Result<Vec<_>>>()?;
+        // The lists are two include and exclude pairs: for databases, and then for tables.
         let admits = |pair: &[Patterns], name: &str| {
             Result::Ok((pair[0].is_empty() || pair[0].matches(name)?) && !pair[1].matches(name)?)
         };

@@ -87,18 +87,18 @@ impl Offset {
     }
 
     pub(super) fn to_map(&self) -> JsonMap {
-        let counted = |number: u64| (number > 0).then(|| number.into());
+        let unless_zero = |number: u64| (number > 0).then(|| number.into());
         let entries: [(&str, Option<Value>); 10] = [
-            ("ts_sec", counted(self.ts_sec)),
+            ("ts_sec", unless_zero(self.ts_sec)),
             ("file", Some(self.file.as_str().into())),
             ("pos", Some(self.pos.into())),
             (
                 "gtids",
                 self.gtids.as_ref().map(|gtids| gtids.to_string().into()),
             ),
-            ("row", counted(self.row)),
-            ("server_id", counted(self.server_id)),
-            ("event", counted(self.event)),
+            ("row", unless_zero(self.row)),
+            ("server_id", unless_zero(self.server_id)),
+            ("event", unless_zero(self.event)),
             ("snapshot", self.is_in_snapshot.then(|| "INITIAL".into())),
             ("origin", self.origin.as_deref().map(Value::from)),
             ("file_created", self.file_created.map(Value::from)),

@@ -184,16 +184,16 @@ impl Schemas {
             tables.push(original);
         }
 
-        let mut matters = statement
+        let mut is_tracked = statement
             .database()
             .map_or(Ok(false), |name| self.settings.tracks_database(name))?;
         for table in tables {
             self.lookups.forget(table);
-            matters |= self.catalog.has_table(table) || self.settings.follows(table)?;
+            is_tracked |= self.catalog.has_table(table) || self.settings.follows(table)?;
         }
 
         // Dropping a database also drops tracked tables that were moved into it.
-        if matters || matches!(statement, Statement::DropDatabase(_)) {
+        if is_tracked || matches!(statement, Statement::DropDatabase(_)) {
             self.store([Entry::new(place, false, sql.clone())].into_iter())
                 .await?;
             self.catalog.apply(statement, sql.charset.as_deref());

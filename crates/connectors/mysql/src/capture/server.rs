@@ -245,6 +245,7 @@ impl Server {
                 .await?
                 .concat()
                 .pop(),
+            // The fifth column of the status is `Executed_Gtid_Set`.
             false => rest.get(2).filter(|_| facts.has_gtids).cloned(),
         };
 

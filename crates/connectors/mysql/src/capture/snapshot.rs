@@ -230,6 +230,7 @@ impl Snapshot {
         }
     }
 
+    /// Emits a schema change record for each of the snapshot's definitions.
     pub(super) async fn describe(&self, output: &mut Output) -> Result<()> {
         let mut catalog = Catalog::default();
         for sql in &self.statements {
@@ -559,6 +560,7 @@ async fn lock(
     Ok((Some(session), false))
 }
 
+/// Returns the binlog position of MariaDB's current consistent snapshot.
 async fn mariadb_position(server: &mut Server) -> Result<Offset> {
     let mut offset = Offset::default();
     for (name, value) in server.pairs("SHOW STATUS LIKE 'binlog_snapshot_%'").await? {
@@ -571,6 +573,7 @@ async fn mariadb_position(server: &mut Server) -> Result<Offset> {
         }
     }
 
+    // Pass the file name as a hex literal, which needs no escaping.
     let file: String = offset
         .file
         .bytes()

@@ -290,6 +290,7 @@ async fn produce(producer: &Producer, topic: &str, entries: &[String]) -> Result
     Ok(())
 }
 
+/// Appends entries and syncs the file, first removing an entry that a crash left incomplete.
 fn append_lines(path: &std::path::Path, entries: &[String]) -> io::Result<()> {
     path.parent().map_or(Ok(()), std::fs::create_dir_all)?;
     let mut file = std::fs::OpenOptions::new()
@@ -305,19 +306,19 @@ fn append_lines(path: &std::path::Path, entries: &[String]) -> io::Result<()> {
     if last != [b'\n'] {
         // Only a torn entry may be truncated. Anything else is another program's file.
         let bytes = std::fs::read(path)?;
-        let whole = bytes
+        let complete_len = bytes
             .iter()
             .rposition(|byte| *byte == b'\n')
             .map_or(0, |place| place + 1);
 
-        if !bytes[whole..]
+        if !bytes[complete_len..]
             .iter()
             .zip(br#"{"source":{"server":"#)
             .all(|(byte, expected)| byte == expected)
         {
             return Err(io::Error::other("the file is not a schema history"));
         }
-        file.set_len(whole as u64)?;
+        file.set_len(complete_len as u64)?;
     }
 
     file.write_all(

@@ -177,6 +177,7 @@ impl Stream<'_> {
         Ok(())
     }
 
+    /// Emits a heartbeat if one is due, and then runs `heartbeat.action.query`.
     async fn heartbeat(&mut self) -> Result<()> {
         let Some(record) = self.output.events.heartbeat() else {
             return Ok(());
@@ -364,6 +365,8 @@ impl Stream<'_> {
         Ok(())
     }
 
+    /// Starts a transaction, and moves the offset to it unless the offset's GTIDs already contain
+    /// it.
     fn open(&mut self, opening: &GroupStart, step: &Step) {
         let is_known = self
             .offset
@@ -396,6 +399,7 @@ impl Stream<'_> {
         }
     }
 
+    /// Ends the transaction, and advances the offset past it.
     fn close(&mut self, step: &Step) {
         let micros = self.micros(step);
         self.output.events.end(micros, &mut self.output.records);
@@ -447,6 +451,7 @@ impl Stream<'_> {
         });
     }
 
+    /// Handles an event whose changes cannot be emitted: fails, or records the loss if tolerated.
     fn handle_missed_event(
         &mut self,
         step: &Step,
@@ -601,6 +606,7 @@ impl Stream<'_> {
         unseen
             .iter()
             .for_each(|discrepancy| self.output.events.record(discrepancy));
+        // Copy the borrowed fields, because `schema_change` needs `self.output` mutably.
         let file = self.file.clone();
         let gtid = self.transaction.gtid.as_ref().map(|(_, text)| text.clone());
 

@@ -88,6 +88,7 @@ struct Reader {
 }
 
 impl Reader {
+    /// Reads until the task stops, reconnecting after retriable errors.
     async fn run(mut self, sender: Sender<Result<SourceBatch>>) {
         loop {
             let began = Instant::now();

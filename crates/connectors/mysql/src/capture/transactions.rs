@@ -429,6 +429,8 @@ impl Transactions {
         }
     }
 
+    /// Caches a table map event under its table number. The inner error means that it is
+    /// undecodable.
     fn table_map(&mut self, event: &[u8]) -> Result<Decoded<()>> {
         let (Ok(number), Ok([database, table])) = (table_number(event), table_name(event)) else {
             return Ok(Err("is damaged"));

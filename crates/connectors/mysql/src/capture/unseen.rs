@@ -252,6 +252,7 @@ impl DiscrepancyCollector<'_> {
         &mut self,
         pairs: impl Iterator<Item = (&'t TableId, &'t TableId)>,
     ) -> Result<()> {
+        // Map each name to the original name of the table that ends up there, or to `None`.
         let mut origins = BTreeMap::new();
         for (old, new) in pairs {
             let origin = origins.insert(old, None).unwrap_or(Some(old));
@@ -384,6 +385,7 @@ impl DiscrepancyCollector<'_> {
         Ok(())
     }
 
+    /// Returns how altering a column changes existing rows without events, if it does.
     fn changed_column(
         &self,
         table: &TableId,
@@ -414,11 +416,13 @@ impl DiscrepancyCollector<'_> {
         }
     }
 
+    /// Returns a problem unless consumers can infer the values that existing rows get in a new
+    /// column.
     fn added_column(&self, old: &TableDefinition, new: &ColumnDefinition) -> Option<Problem> {
         if old.column_index(&new.name).is_some() || has_name(&old.former_columns, &new.name) {
             return Some(COLUMN_NAME_REUSED);
         }
-        let is_told = match new.default {
+        let is_inferable = match new.default {
             _ if new.is_generated || new.is_auto_increment => false,
             None => {
                 new.is_optional
@@ -427,7 +431,7 @@ impl DiscrepancyCollector<'_> {
             Some(_) => Converter::new(new.clone(), ValueModes::new(&self.unseen.settings.config))
                 .has_usable_default(),
         };
-        (!is_told).then_some(COLUMN_BACKFILLED)
+        (!is_inferable).then_some(COLUMN_BACKFILLED)
     }
 }
 

@@ -70,6 +70,7 @@ pub(super) fn describe_queries(id: &TableId) -> [String; 3] {
     ]
 }
 
+/// Builds a table from the results of `describe_queries`, or returns `None` if it does not exist.
 pub(super) fn table([tables, columns, indexes]: [Vec<TextRow>; 3]) -> Option<Table> {
     let table = tables.first()?;
     let kind = kind(field(table, 0));
@@ -196,6 +197,7 @@ pub(super) fn result_type(column: &mysql_async::Column) -> SqlType {
     use ColumnType::*;
 
     let is_unsigned = column.flags().contains(ColumnFlags::UNSIGNED_FLAG);
+    // An unsigned value needs the next wider signed type.
     let integer = |bits: u8| SqlType::Integer(if is_unsigned { bits * 2 } else { bits });
     let scale = column.decimals();
     match column.column_type() {

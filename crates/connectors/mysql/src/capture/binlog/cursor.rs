@@ -65,6 +65,7 @@ impl<'a> Cursor<'a> {
     /// Decompresses the remaining bytes of a MariaDB compressed event or column value.
     pub(super) fn inflate(mut self) -> Decoded<Vec<u8>> {
         const RAW_DEFLATE_FLAG: u8 = 8;
+        // The header's low three bits are the size of the uncompressed length.
         let header = self.byte()?;
         let mut bytes = Vec::new();
         let length = self

@@ -144,11 +144,11 @@ enum PathSegment {
 /// Reads a path such as `$.a[2]."b c"`.
 fn parse_json_path(path: &str) -> Option<Vec<PathSegment>> {
     let mut rest = path.strip_prefix('$')?;
-    let mut legs = Vec::new();
+    let mut segments = Vec::new();
     while !rest.is_empty() {
         if let Some(inside) = rest.strip_prefix('[') {
             let (index, after) = inside.split_once(']')?;
-            legs.push(match index.strip_prefix("last") {
+            segments.push(match index.strip_prefix("last") {
                 Some("") => PathSegment::FromEnd(0),
                 Some(back) => PathSegment::FromEnd(back.strip_prefix('-')?.parse().ok()?),
                 None => PathSegment::Index(index.parse().ok()?),
@@ -165,11 +165,11 @@ fn parse_json_path(path: &str) -> Option<Vec<PathSegment>> {
             let length = rest.find(['.', '[']).unwrap_or(rest.len());
             (rest[..length].to_owned(), length)
         };
-        legs.push(PathSegment::Key(key));
+        segments.push(PathSegment::Key(key));
         rest = &rest[length..];
     }
 
-    Some(legs)
+    Some(segments)
 }
 
 struct Reader {
@@ -204,16 +204,20 @@ impl Reader {
         self.charge_budget(cursor.take(length)?)
     }
 
+    /// Decodes a value whose binary JSON type code is `kind`.
     fn value(&mut self, kind: u8, bytes: &[u8], depth: usize) -> Decoded<Json> {
         let mut cursor = Cursor(bytes);
         Ok(Json::Scalar(match kind {
+            // Objects and arrays.
             0..=3 if depth < MAX_DEPTH => return self.container(kind, bytes, depth),
             4 => (*["null", "true", "false"]
                 .get(usize::from(cursor.byte()?))
                 .ok_or(CORRUPT_EVENT)?)
             .to_owned(),
+            // Signed and unsigned integers of 2, 4 and 8 bytes.
             5 | 7 | 9 => cursor.signed(1 << ((kind - 3) / 2))?.to_string(),
             6 | 8 | 10 => cursor.uint_le(1 << ((kind - 4) / 2))?.to_string(),
+            // A double, a string, and an opaque value.
             11 => format_double(f64::from_bits(cursor.uint_le(8)?)),
             12 => quoted(&String::from_utf8_lossy(self.length_prefixed(&mut cursor)?)),
             15 => format_opaque(cursor.byte()?, Cursor(self.length_prefixed(&mut cursor)?))?,
@@ -221,6 +225,7 @@ impl Reader {
         }))
     }
 
+    /// Decodes an object (`kind` 0 or 1) or an array (2 or 3). Odd kinds have 4-byte offsets.
     fn container(&mut self, kind: u8, bytes: &[u8], depth: usize) -> Decoded<Json> {
         let is_object = kind < 2;
         let width = if kind & 1 == 1 { 4 } else { 2 };
@@ -239,6 +244,7 @@ impl Reader {
         for _ in 0..count {
             let kind = entries.byte()?;
             let entry = self.charge_budget(entries.take(width)?)?;
+            // Literals and integers that fit in the entry are stored there, in place of an offset.
             let is_inline = matches!(kind, 4..=6) || width == 4 && matches!(kind, 7 | 8);
             values.push(self.value(
                 kind,
@@ -272,6 +278,13 @@ fn format_double(value: f64) -> String {
 
 /// Formats an opaque value, which has a SQL column type.
 fn format_opaque(column_type: u8, mut bytes: Cursor<'_>) -> Decoded<String> {
+    const TIMESTAMP: u8 = 7;
+    const DATE: u8 = 10;
+    const TIME: u8 = 11;
+    const DATETIME: u8 = 12;
+    const NEWDECIMAL: u8 = 246;
+    const VAR_STRING: u8 = 253;
+
     let clock = |micros: i64| {
         let seconds = micros.abs() / 1_000_000;
         let fraction = micros.abs() % 1_000_000;
@@ -285,23 +298,24 @@ fn format_opaque(column_type: u8, mut bytes: Cursor<'_>) -> Decoded<String> {
     };
 
     Ok(quoted(&match column_type {
-        246 => {
+        NEWDECIMAL => {
             let precision = bytes.byte()?;
             let scale = bytes.byte()?;
             return numbers::decimal(&mut bytes, precision.into(), scale.into());
         }
-        11 => clock(numbers::unpack_time(bytes.signed(8)?)),
-        7 | 10 | 12 => {
+        TIME => clock(numbers::unpack_time(bytes.signed(8)?)),
+        TIMESTAMP | DATE | DATETIME => {
             let moment = numbers::unpack_datetime(bytes.signed(8)?);
             let date = format!("{:04}-{:02}-{:02}", moment.year, moment.month, moment.day);
-            if column_type == 10 {
+            if column_type == DATE {
                 date
             } else {
                 format!("{date} {}", clock(moment.micros))
             }
         }
-        253 => String::from_utf8_lossy(bytes.0).into_owned(),
+        VAR_STRING => String::from_utf8_lossy(bytes.0).into_owned(),
         _ => {
+            // 57 bytes make a Base64 line of 76 characters.
             let lines: Vec<_> = bytes
                 .0
                 .chunks(57)

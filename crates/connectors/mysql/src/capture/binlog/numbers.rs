@@ -49,6 +49,7 @@ pub(super) fn decimal(cursor: &mut Cursor<'_>, precision: usize, scale: usize) -
 
     for count in groups.filter(|count| *count > 0) {
         let bits = 8 * BYTES_PER_DIGIT_COUNT[count];
+        // The top bit of the first group is flipped, to hold the sign.
         let sign = if digits.is_empty() {
             1 << (bits - 1)
         } else {

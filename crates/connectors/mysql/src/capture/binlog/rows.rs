@@ -51,14 +51,17 @@ pub(in crate::capture) fn checks_foreign_keys(event: &[u8]) -> bool {
         .is_none_or(|flags| flags & NO_FOREIGN_KEY_CHECKS == 0)
 }
 
+/// Returns the row images of a rows event, decompressed if needed. Fails unless they have all
+/// columns.
 pub(in crate::capture) fn row_bytes<'a>(
     event_type: u8,
     event: &'a [u8],
     map: &TableMap,
 ) -> Decoded<Cow<'a, [u8]>> {
     let mut cursor = Cursor(event);
-    cursor.take(8)?;
+    cursor.take(8)?; // The table id and the flags.
 
+    // Version 2 events have extra data, whose length includes its own two bytes.
     if matches!(event_type, 30..=39 | 169..=171) {
         let extra = cursor.uint_le(2)? as usize;
         cursor.take(extra.saturating_sub(2))?;
@@ -67,11 +70,13 @@ pub(in crate::capture) fn row_bytes<'a>(
     let count = Some(cursor.packed()?)
         .filter(|count| *count == map.columns.len())
         .ok_or(CORRUPT_EVENT)?;
-    for _ in 0..if operation(event_type) == Some(Operation::Update) {
+    // An update has one column bitmap for its before image, and one for its after image.
+    let bitmaps = if operation(event_type) == Some(Operation::Update) {
         2
     } else {
         1
-    } {
+    };
+    for _ in 0..bitmaps {
         let present = cursor.take(count.div_ceil(8))?;
         if !(0..count).all(|place| has_bit(present, place)) {
             return Err(
@@ -80,6 +85,7 @@ pub(in crate::capture) fn row_bytes<'a>(
         }
     }
 
+    // MariaDB's compressed rows events.
     if event_type >= 166 {
         cursor.inflate().map(Cow::Owned)
     } else {

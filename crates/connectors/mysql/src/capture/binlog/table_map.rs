@@ -86,6 +86,7 @@ impl TableMap {
         for (place, code) in types.iter().enumerate() {
             map.columns.push(MapColumn {
                 stored: decode_storage_type(*code, &mut details)?,
+                // MariaDB's compressed BLOB and VARCHAR.
                 is_compressed: matches!(code, 140 | 141),
                 is_optional: has_bit(nullable, place),
                 name: String::new(),
@@ -198,8 +199,9 @@ impl TableMap {
     }
 }
 
+/// Decodes a column's `MYSQL_TYPE_*` code, and consumes its metadata from `details`.
 fn decode_storage_type(code: u8, details: &mut Cursor<'_>) -> Decoded<StorageType> {
-    let mut up_to = |limit: u8| {
+    let mut byte_up_to = |limit: u8| {
         details.byte().and_then(|byte| {
             if byte <= limit {
                 Ok(byte)
@@ -215,23 +217,23 @@ fn decode_storage_type(code: u8, details: &mut Cursor<'_>) -> Decoded<StorageTyp
         9 => StorageType::Integer(3),
         3 => StorageType::Integer(4),
         8 => StorageType::Integer(8),
-        4 => up_to(4).map(|_| StorageType::Float)?,
-        5 => up_to(8).map(|_| StorageType::Double)?,
-        246 => StorageType::Decimal(up_to(81)?, up_to(81)?),
-        16 => StorageType::Bit(u16::from(up_to(7)?) + 8 * u16::from(up_to(8)?)),
+        4 => byte_up_to(4).map(|_| StorageType::Float)?,
+        5 => byte_up_to(8).map(|_| StorageType::Double)?,
+        246 => StorageType::Decimal(byte_up_to(81)?, byte_up_to(81)?),
+        16 => StorageType::Bit(u16::from(byte_up_to(7)?) + 8 * u16::from(byte_up_to(8)?)),
         13 => StorageType::Year,
         10 | 14 => StorageType::Date,
         11 => StorageType::Time(None),
         12 => StorageType::DateTime(None),
         7 => StorageType::Timestamp(None),
-        19 => StorageType::Time(Some(up_to(6)?)),
-        18 => StorageType::DateTime(Some(up_to(6)?)),
-        17 => StorageType::Timestamp(Some(up_to(6)?)),
+        19 => StorageType::Time(Some(byte_up_to(6)?)),
+        18 => StorageType::DateTime(Some(byte_up_to(6)?)),
+        17 => StorageType::Timestamp(Some(byte_up_to(6)?)),
         15 | 141 => StorageType::VarChar(details.uint_le(2)? as u16),
-        252 | 140 => StorageType::Blob(up_to(4)?),
-        245 => StorageType::Json(up_to(4)?),
-        255 => StorageType::Geometry(up_to(4)?),
-        242 => StorageType::Vector(up_to(4)?),
+        252 | 140 => StorageType::Blob(byte_up_to(4)?),
+        245 => StorageType::Json(byte_up_to(4)?),
+        255 => StorageType::Geometry(byte_up_to(4)?),
+        242 => StorageType::Vector(byte_up_to(4)?),
         // The first byte is the real type, and two of its bits extend the length.
         254 => match (details.byte()?, details.byte()?) {
             (247, length) => StorageType::Enum(length),

@@ -22,6 +22,7 @@ pub(super) fn literal(tokens: &mut Tokens<'_>) -> Option<Literal> {
     Some(constant)
 }
 
+/// Parses a constant, or returns `None` if the next tokens are not one.
 fn constant(tokens: &mut Tokens<'_>) -> Option<Literal> {
     if tokens.eat_symbol('-') {
         return number(tokens, "-");
@@ -68,6 +69,7 @@ fn apply_charset_introducer(string: Literal, charset: &str) -> Literal {
     }
 }
 
+/// Parses a string, hex or bit literal. Adjacent strings are concatenated.
 fn string(tokens: &mut Tokens<'_>) -> Option<Literal> {
     if let Token::Word(word) = *tokens.peek()?
         && let Some((digits, bits)) = word

@@ -242,6 +242,7 @@ impl Parser<'_> {
         self.tokens.eat("IF NOT EXISTS").then_some(self.sql.outcome)
     }
 
+    /// Adds the session's time zone and strictness to `changes`, and qualifies foreign key parents.
     fn apply_session_state(&self, table: &TableId, mut changes: Changes) -> Box<Changes> {
         changes.zone = self
             .sql

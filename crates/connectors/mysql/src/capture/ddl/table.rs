@@ -119,6 +119,8 @@ impl Changes {
         Err("it is too long".to_owned())
     }
 
+    /// Parses a column definition and its position. `old` names the column that it replaces, and
+    /// `is_conditional` means `IF [NOT] EXISTS`.
     fn column(
         &mut self,
         tokens: &mut Tokens<'_>,
@@ -242,6 +244,7 @@ impl Changes {
         tokens.expect_symbol(')')
     }
 
+    /// Consumes one table option.
     fn option(&mut self, tokens: &mut Tokens<'_>) -> Parsed<()> {
         if tokens.eat("WITH SYSTEM VERSIONING") {
             self.is_versioned = Some(true);
@@ -330,6 +333,7 @@ impl Changes {
             let old = if has_two_names {
                 tokens.unqualified_name()?
             } else {
+                // MODIFY keeps the name, so leave it for the column definition to read.
                 tokens.clone().unqualified_name()?
             };
             self.column(tokens, Some(old), is_conditional)?;
@@ -346,6 +350,7 @@ impl Changes {
         Ok(())
     }
 
+    /// Parses the rest of an `ALTER [COLUMN]` clause. Only default changes matter.
     fn alter(&mut self, tokens: &mut Tokens<'_>) -> Parsed<()> {
         if tokens.is_any("INDEX KEY CHECK CONSTRAINT") {
             tokens.skip_item();
@@ -394,6 +399,7 @@ impl Changes {
 
     fn rename(&mut self, tokens: &mut Tokens<'_>) -> Parsed<()> {
         if !tokens.is_any("COLUMN INDEX KEY") {
+            // This renames the table itself, which `Changes` does not hold.
             return new_name(tokens).map(drop);
         }
         let list = if tokens.is_any("COLUMN") {

@@ -137,6 +137,7 @@ impl<'a> Tokens<'a> {
         }
     }
 
+    /// Reads up to the closing `quote`. A doubled quote stands for itself.
     fn quoted(&mut self, quote: char, has_escapes: bool) -> String {
         let mut text = String::new();
         let mut characters = self.rest.chars();
@@ -306,6 +307,7 @@ impl<'a> Tokens<'a> {
         let name = self.name()?.to_ascii_lowercase();
         // MariaDB's newer collations do not imply a character set.
         if !is_collation || !(name == "default" || name.starts_with("uca1400")) {
+            // A collation's name starts with its character set, as in `utf8mb4_bin`.
             *charset = name.split('_').next().map(str::to_owned);
         }
         Ok(true)

@@ -30,6 +30,8 @@ pub(super) enum Visibility {
     NeedsLocks,
 }
 
+/// Waits until queries see what the stream has sent, or returns `NeedsLocks` if only locking reads
+/// can ensure that.
 /// `sent` are the GTIDs that the stream has sent.
 pub(super) async fn wait(
     server: &mut Server,

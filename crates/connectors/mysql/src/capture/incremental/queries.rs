@@ -128,6 +128,7 @@ fn literal(column: &ColumnDefinition, text: &str) -> Result<String> {
 }
 
 /// Builds a column-by-column key comparison, because row-value comparisons use no index.
+/// `last` is the operator for the last column, and `strict` the one for the others.
 fn comparison(
     table: &TableDefinition,
     order: &[usize],
@@ -174,7 +175,7 @@ impl ChunkReader {
             ));
         }
 
-        let no_limit = if self.facts.is_mariadb {
+        let time_limit_variable = if self.facts.is_mariadb {
             "max_statement_time"
         } else {
             "max_execution_time"
@@ -190,7 +191,7 @@ impl ChunkReader {
         let sorting = "max_sort_length = 65536, sort_buffer_size = 4194304";
         server
             .query(&format!(
-                "SET {no_limit} = 0, lock_wait_timeout = {seconds}, {sorting}"
+                "SET {time_limit_variable} = 0, lock_wait_timeout = {seconds}, {sorting}"
             ))
             .await?;
         server
@@ -279,6 +280,7 @@ impl ChunkReader {
                 .sum();
 
             if !piece.push(row, cells, bytes) {
+                // The chunk is full. Drop the connection rather than read the remaining rows.
                 drop(result);
                 self.server = None;
                 return Ok(piece);
@@ -422,6 +424,7 @@ impl Reader for ChunkReader {
         piece.key = piece
             .rows
             .last()
+            // `select` puts the key's expressions last.
             .map(|row| key_of(&row[row.len() - scan.order.len()..]))
             .unwrap_or_default();
         Ok(piece)

@@ -377,6 +377,7 @@ impl Schemas {
         self.define(&start.offset, &statements).await
     }
 
+    /// Returns why the server's `present` definition should replace the history's, if it should.
     fn reason(
         &self,
         table: &TableId,
