@@ -295,6 +295,8 @@ impl TableState {
         })
     }
 
+    /// Replaces the columns, and remembers the name digests of those renamed or dropped since
+    /// `old`.
     fn set_columns(&mut self, details: &TableDetails, old: Option<&TableState>) {
         let name = |detail: &ColumnDetail| {
             if detail.is_dropped {

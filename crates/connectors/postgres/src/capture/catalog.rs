@@ -234,6 +234,7 @@ pub(super) struct Types {
     pub(super) money_scale: i64,
 }
 
+/// Looks up the types of `attributes`, including the base types of domains and array elements.
 pub(super) async fn types(session: &mut Session, attributes: &[Attribute]) -> Result<Types> {
     let oids: Vec<String> = attributes
         .iter()
@@ -254,6 +255,7 @@ pub(super) async fn types(session: &mut Session, attributes: &[Attribute]) -> Re
 
     let mut types = Types::default();
     for row in session.query(&query).await? {
+        // The query reports arrays as `a`, and built-in range types as base types.
         let shape = match row.text(2) {
             "b" => TypeKind::Base,
             "d" => TypeKind::Domain(row.number(3) as u32, row.number(4) as i32),

@@ -236,6 +236,7 @@ impl Changes {
         }
 
         if self.events.has_transactions() {
+            // A repeated transaction has already emitted its BEGIN record, so discard this one.
             let mut repeated = Vec::new();
             self.events.begin(
                 format!("{xid}:{}", lsn.0),
@@ -357,6 +358,7 @@ impl Changes {
         Ok(kind)
     }
 
+    /// Emits a logical decoding message, if its prefix is included.
     fn logical(
         &mut self,
         lsn: Lsn,

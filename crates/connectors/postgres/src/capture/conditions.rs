@@ -174,6 +174,7 @@ fn check_published(
     }
 }
 
+/// Notes captured tables whose snapshots include the rows of inheriting or foreign tables.
 fn check_inheritance(coverage: &PublicationView, settings: &Settings, events: &Events) {
     for (heir, parent) in coverage
         .inheritors

@@ -34,9 +34,9 @@ pub(super) fn default_of(
     let is_known_to_debezium = !expression.starts_with('(')
         && (zero_literal(type_name).is_some() || matches!(kind, Kind::Enum(_)));
     // A key's bytes depend on its schema, and determine partitioning and compaction.
-    let given =
+    let constant =
         evaluate(expression).filter(|_| is_known_to_debezium || !(schema.optional || is_key));
-    let text = given.or_else(|| {
+    let text = constant.or_else(|| {
         zero_literal(type_name)
             .filter(|_| !schema.optional && is_call(expression))
             .map(str::to_owned)
@@ -129,6 +129,7 @@ impl<'a> Parser<'a> {
         taken
     }
 
+    /// Parses a literal or a parenthesized operation, with any casts that follow it.
     fn term(&mut self, depth: usize) -> Option<Term<'a>> {
         let mut term = if self.eat("'") {
             let text = self.quoted()?;

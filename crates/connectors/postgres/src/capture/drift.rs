@@ -91,9 +91,10 @@ impl Comparison<'_> {
             self.table_removed(*oid, old);
         }
 
-        let version = now.publication;
-        let old_version = before.publication;
-        let is_altered_in_vain = version.0 != old_version.0 && version.1 == old_version.1;
+        let (xid, options_hash) = now.publication;
+        let (old_xid, old_options_hash) = before.publication;
+        // The publication was altered but has its old options, so they may have differed meanwhile.
+        let is_altered_in_vain = xid != old_xid && options_hash == old_options_hash;
         for (oid, known) in now.tables.iter_mut() {
             let Some(leaf) = coverage.table(*oid) else {
                 continue;
@@ -216,6 +217,7 @@ impl Comparison<'_> {
         known: &TableState,
         is_altered_in_vain: bool,
     ) -> Result<()> {
+        // A membership of 0 means that the table's changes are not streamed.
         if known.membership == 0 {
             return Ok(());
         }
@@ -250,6 +252,7 @@ impl Comparison<'_> {
         Ok(())
     }
 
+    /// Reports changes to a leaf's key and columns, and rewrites, that altered rows without events.
     async fn contents(
         &mut self,
         leaf: &PgTable,
@@ -277,12 +280,15 @@ impl Comparison<'_> {
             Some(details) => self.columns(old, known, details, vacuum).await?,
             None => false,
         };
+        // These findings do not matter for an empty table.
         if self.drift.found.len() > start && !probes::has_rows(self.session, leaf).await? {
             self.drift.found.truncate(start);
         }
 
-        let is_open = is_rewritten && !is_explained && !self.is_protected(leaf, known);
-        if is_open && (vacuum.is_none() || self.may_hide_other_rewrite(leaf, known).await?) {
+        let is_suspect_rewrite = is_rewritten && !is_explained && !self.is_protected(leaf, known);
+        if is_suspect_rewrite
+            && (vacuum.is_none() || self.may_hide_other_rewrite(leaf, known).await?)
+        {
             self.rewrite(leaf, old.file, known).await?;
         }
 
@@ -455,6 +461,8 @@ impl Comparison<'_> {
             Some(end) => *end,
             None => catalog::log_end(self.session).await?,
         };
+        // A truncate event may still arrive. Keep the old file node, so that the next comparison
+        // sees the rewrite again.
         if self.reached < end {
             self.drift.suspects.insert(leaf.oid, end);
             known.file = file;

@@ -114,6 +114,7 @@ impl ReplicationLink {
         self.send_status(Lsn(0), false).await
     }
 
+    /// Sends a standby status update, with the written, flushed and applied LSNs and the time.
     async fn send_status(&mut self, flushed: Lsn, wants_reply: bool) -> Result<()> {
         let numbers = [
             self.received.max(flushed).0,
@@ -122,6 +123,7 @@ impl ReplicationLink {
             (now_nanos() / 1000 - EPOCH_MICROS) as u64,
         ];
         let write = |out: &mut bytes::BytesMut| {
+            // A CopyData message of 38 bytes, whose payload has the type `r`.
             out.put_slice(b"d\0\0\0\x26r");
             numbers.into_iter().for_each(|number| out.put_u64(number));
             out.put_u8(wants_reply.into());

@@ -97,6 +97,7 @@ impl Connector for PostgresConnector {
             match async { plan::connect(&Settings::new(config)?).await }.await {
                 Ok(session) => session.close().await,
                 Err(error) => {
+                    // SQLSTATE 28P01 is `invalid_password`.
                     let key = if has_code(&error, "28P01") {
                         "database.password"
                     } else {

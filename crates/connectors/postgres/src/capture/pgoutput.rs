@@ -104,10 +104,12 @@ pub(super) fn parse(body: &[u8]) -> Result<ReplicationMessage<'_>> {
     let kind = reader.u8()?;
     let lsn = Lsn(reader.u64()?);
     match kind {
+        // A keepalive has the server's time, and then the reply flag.
         b'k' => Ok(ReplicationMessage::Keepalive {
             end: lsn,
             wants_reply: reader.bytes(9)?[8] != 0,
         }),
+        // WAL data follows the server's WAL end and time.
         b'w' => reader
             .bytes(16)
             .and_then(|_| message(reader))
@@ -184,6 +186,7 @@ fn message(mut reader: Reader<'_>) -> Result<Message<'_>> {
     })
 }
 
+/// Reads a tuple and its tag: `N` for a new row, `O` for an old row, or `K` for an old key.
 fn tuple<'a>(reader: &mut Reader<'a>) -> Result<(u8, Tuple<'a>)> {
     let kind = reader.u8()?;
     let count = reader.u16()?;

@@ -59,6 +59,7 @@ pub(super) async fn ensure_publication(session: &mut Session, settings: &Setting
     Ok(())
 }
 
+/// Applies `replica.identity.autoset.values`. The first rule that matches a table wins.
 async fn set_identities(session: &mut Session, settings: &Settings) -> Result<()> {
     let rules = parse_replica_identities(settings.config.string("replica.identity.autoset.values"))
         .map_err(ConnectError::config)?;
@@ -322,6 +323,7 @@ pub(super) fn new_tables(coverage: &PublicationView) -> Vec<&PgTable> {
     coverage.tables.iter().filter(is_new).collect()
 }
 
+/// Adds tables to the publication. One that the server refuses only causes a warning.
 pub(super) async fn add(
     session: &mut Session,
     settings: &Settings,

@@ -232,6 +232,7 @@ impl Session {
         })
     }
 
+    /// Takes the next message from the input buffer, or returns `None` if it is incomplete.
     fn split_frame(&mut self) -> Result<Option<Frame>> {
         let Some(&[tag, a, b, c, d]) = self.input.first_chunk() else {
             return Ok(None);
@@ -244,6 +245,7 @@ impl Session {
             )));
         }
 
+        // The length counts its own four bytes, but not the tag.
         let length = length as usize - 4;
         if self.input.len() < 5 + length {
             return Ok(None);
@@ -307,6 +309,7 @@ impl Session {
         let mut rows = Vec::new();
         loop {
             let frame = self.next().await?;
+            // `D` is DataRow, and `Z` is ReadyForQuery.
             match frame.tag {
                 b'D' => {
                     let cells = Reader::new(&frame.body).data_row()?;
@@ -335,6 +338,7 @@ impl Session {
                 .next_frame()
                 .await
                 .map_err(|lost| refusal.take().unwrap_or(lost))?;
+            // `D` is DataRow, `E` is ErrorResponse, and `Z` is ReadyForQuery.
             match frame.tag {
                 b'D' => take(&Reader::new(&frame.body).data_row()?),
                 b'E' => refusal = Some(parse_error_response(&frame.body)?),
@@ -384,6 +388,7 @@ pub(super) fn parse_error_response(body: &[u8]) -> Result<ConnectError> {
             .find(|(kind, _)| *kind == wanted)
             .map(|(_, text)| &**text)
     };
+    // The fields are the SQLSTATE code, the message, the detail and the hint.
     Ok(server_error(
         field(b'C').unwrap_or_default(),
         field(b'M').unwrap_or_default(),

@@ -36,13 +36,15 @@ pub(super) async fn look_up(session: &mut Session, settings: &Settings) -> Resul
         return Ok(None);
     };
 
-    if row.flag(0) && !row.flag(1) {
+    let uses_pgoutput = row.flag(0);
+    let is_in_this_database = row.flag(1);
+    if uses_pgoutput && !is_in_this_database {
         return Err(ConnectError::config(format!(
             "the replication slot {name} belongs to another database: choose another slot.name"
         )));
     }
 
-    if !row.flag(0) {
+    if !uses_pgoutput {
         let advice = "To lose no change, create the publication and then a pgoutput slot, and let \
                       the old connector read past that point";
         return Err(ConnectError::config(format!(

@@ -329,6 +329,7 @@ impl SnapshotReader<'_> {
         ))
     }
 
+    /// Emits the held row, if any, with the snapshot marker that `mark` derives from its own.
     fn release(&mut self, mark: impl FnOnce(Snapshot) -> Snapshot) {
         if let Some((captured, row, held_mark)) = self.held.take() {
             let source = self.provenance.source(

@@ -29,6 +29,7 @@ pub(super) fn flavor(forms: &ValueModes) -> DatabaseFlavor {
         ("origin", &text),
         ("origin_lsn", &long),
     ];
+    // Only `schema` and `table` are required.
     let field = |(index, (name, ty)): (usize, (&str, &Type))| {
         Field::new(name, Schema::shared(ty.clone(), index > 1))
     };
@@ -57,6 +58,7 @@ impl Provenance {
         lsn: Lsn,
         snapshot: Snapshot,
     ) -> Value {
+        // The sequence is a JSON array of the last commit's LSN and this LSN.
         let mut sequence = String::with_capacity(48);
         let mut digits = itoa::Buffer::new();
         match self.last_commit {

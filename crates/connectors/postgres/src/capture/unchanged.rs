@@ -289,6 +289,8 @@ impl TableAccess {
 }
 
 impl LookupCache {
+    /// Returns the prefetched result of `lookup`, or a recent denial. A miss discards all
+    /// prefetched results.
     pub(super) fn take(&mut self, lookup: &Lookup) -> Option<LookupResult> {
         if let Some((_, answer)) = self
             .denied
@@ -458,6 +460,7 @@ struct LookupBatch {
 }
 
 impl LookupBatch {
+    /// Handles one result row of the SQL from `statements`.
     fn add(&mut self, cells: &[Option<&[u8]>]) {
         let number = |cell: &Option<&[u8]>| str::from_utf8((*cell)?).ok()?.parse::<u32>().ok();
         match cells {
@@ -471,6 +474,7 @@ impl LookupBatch {
                     Some(b"true") => WrittenBy::Change,
                     Some(b"other") => WrittenBy::Other,
                     Some(_) => WrittenBy::Transaction,
+                    // `close` replaces this LSN with the WAL end.
                     None => WrittenBy::Before(Lsn(u64::MAX)),
                 };
 
@@ -497,6 +501,7 @@ impl LookupBatch {
         let Some(answer) = self.answers.get_mut(index) else {
             return;
         };
+        // `Gone` means that no row has been seen for this lookup so far.
         *answer = match answer {
             LookupResult::Gone if self.bytes > MAX_BYTES => return self.answers.truncate(index),
             LookupResult::Gone if !has_same_types => {

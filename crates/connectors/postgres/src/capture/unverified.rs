@@ -88,6 +88,7 @@ impl UnverifiedValues {
         Lsn(self.commit.0.saturating_add(1))
     }
 
+    /// Tracks a row's value as unverified until `end`. Beyond `MAX_KEYS`, new keys share one entry.
     pub(super) fn add(&mut self, subject: TrackedColumn, key: u64, end: Lsn) {
         let is_full = self
             .subjects

@@ -285,6 +285,7 @@ pub(super) fn missing_field_value(kind: &Kind, schema: &SchemaRef, forms: &Value
         .unwrap_or_default()
 }
 
+/// Returns the placeholder for an unchanged TOAST value, in the column's type.
 pub(super) fn toast_placeholder(
     kind: &Kind,
     schema: &SchemaRef,

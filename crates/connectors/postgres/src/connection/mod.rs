@@ -119,7 +119,7 @@ impl Options {
         &self,
         login: impl Future<Output = Result<T>>,
     ) -> Result<T> {
-        let late = |_| {
+        let timed_out = |_| {
             Err(ConnectError::retriable(format!(
                 "it has not answered within {:?}",
                 self.connect_timeout
@@ -127,7 +127,7 @@ impl Options {
         };
         let result = tokio::time::timeout(self.connect_timeout, login)
             .await
-            .unwrap_or_else(late);
+            .unwrap_or_else(timed_out);
         result.map_err(|error| error.context(format_args!("cannot connect to {}", self.server())))
     }
 }

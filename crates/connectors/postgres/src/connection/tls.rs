@@ -181,6 +181,7 @@ fn der_key_as_pem(path: &str) -> Option<String> {
         .ok()
         .filter(|file| file.is_file() && file.len() < 1 << 16)?;
     let bytes = fs::read(path).ok()?;
+    // 0x30 starts a DER sequence. A length byte above 0x80 counts the length bytes that follow.
     let [0x30, length, rest @ ..] = &bytes[..] else {
         return None;
     };

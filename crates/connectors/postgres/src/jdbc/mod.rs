@@ -83,6 +83,7 @@ struct PostgresSession {
 }
 
 impl PostgresSession {
+    /// Runs `sql` after the session's settings, and returns the rows of the last result set.
     async fn all_rows(&mut self, sql: &str) -> Result<Vec<SimpleQueryRow>> {
         let mut rows = Vec::new();
         for message in self

@@ -45,6 +45,7 @@ struct XidSnapshot {
 }
 
 impl XidSnapshot {
+    /// Parses a snapshot in the form `XMIN:XMAX:RUNNING,...`, keeping the low 32 bits of each id.
     fn parse(text: &str) -> Option<XidSnapshot> {
         let ids = text
             .split([':', ','])
@@ -146,6 +147,7 @@ impl Commits {
     }
 }
 
+/// Returns the open transactions whose locks allow them to write to one of `tables`.
 async fn writer_xids(session: &mut Session, tables: &str) -> Result<Vec<u32>> {
     let query = format!(
         "WITH locks AS MATERIALIZED (SELECT * FROM pg_locks WHERE granted)

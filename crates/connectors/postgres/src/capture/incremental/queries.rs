@@ -126,6 +126,7 @@ impl ChunkReader {
     /// Returns a flushed LSN after the commits in `seen`. Only flushed WAL is streamed, and WAL
     /// after the last commit may never be flushed. Asynchronous commits are visible before their
     /// flush, which happens within 3 × `wal_writer_delay`.
+    /// `seen` is a row of `VISIBILITY_SQL`.
     async fn flushed(&mut self, seen: &Row) -> Result<Lsn> {
         let end = Lsn::parse(seen.text(1))?;
         let began = Instant::now();
@@ -435,6 +436,7 @@ impl Reader for ChunkReader {
             session.query("COMMIT").await?;
         }
 
+        // The WAL end is null on a standby.
         if seen.text(1).is_empty() {
             return Lsn::parse(
                 self.session()
@@ -445,6 +447,7 @@ impl Reader for ChunkReader {
             );
         }
 
+        // Reuse the last mark if the transaction snapshot has not changed.
         let mark = match &self.marked {
             Some((commits, mark)) if commits == seen.text(0) => *mark,
             _ => self.flushed(&seen).await?,
