@@ -154,6 +154,7 @@ fn with_pairs(mut command: Cmd, pairs: &[Pair]) -> Cmd {
     command
 }
 
+/// Returns a value as JSON. A string or bytes must already be JSON.
 fn json(data: &Data) -> Result<Cow<'_, [u8]>> {
     if matches!(data.value, Value::String(_) | Value::Bytes(_)) {
         let text = bytes(&data.value);

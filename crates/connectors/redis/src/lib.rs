@@ -134,14 +134,14 @@ impl Task {
         let mut questions = Pipeline::new();
         keys.iter()
             .for_each(|key| _ = questions.cmd("TYPE").arg(&key[..]));
-        let is_foreign = |reply: &Value| match reply {
+        let has_wrong_type = |reply: &Value| match reply {
             Value::SimpleString(name) => name != "none" && name != self.layout.kind.type_name(),
             _ => false,
         };
         Ok(keys
             .into_iter()
             .zip(connection.send(&questions).await?)
-            .filter(|(_, reply)| is_foreign(reply))
+            .filter(|(_, reply)| has_wrong_type(reply))
             .map(|(key, _)| key)
             .collect())
     }
@@ -150,7 +150,7 @@ impl Task {
     fn pipeline(
         &self,
         records: &[SinkRecord],
-        mut foreign: HashSet<Vec<u8>>,
+        mut wrong_type_keys: HashSet<Vec<u8>>,
     ) -> Result<(Pipeline, Vec<usize>)> {
         let mut pipeline = Pipeline::new();
         let mut owners = Vec::new();
@@ -161,12 +161,14 @@ impl Task {
 
         for (index, SinkRecord { record, .. }) in records.iter().enumerate() {
             let mut commands = commands::build_commands(record, layout)?;
-            if !foreign.is_empty() {
+            if !wrong_type_keys.is_empty() {
                 let key = commands::key(record, layout)?;
-                if foreign.contains(&key) && commands::sets_expiry(record, layout) {
+                if wrong_type_keys.contains(&key) && commands::sets_expiry(record, layout) {
+                    // Drop the EXPIRE, which is the last command.
                     commands.pop();
                 } else if record.value.value.is_null() && !layout.kind.is_collection() {
-                    foreign.remove(&key);
+                    // A tombstone deletes the key, so later records can write it.
+                    wrong_type_keys.remove(&key);
                 }
             }
             for command in commands {
