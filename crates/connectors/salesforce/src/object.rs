@@ -172,6 +172,7 @@ impl Object {
     }
 }
 
+/// Converts a field's JSON to a value of `schema`, or returns `None` if it does not fit.
 fn value(json: &Json, schema: &Schema) -> Option<Value> {
     // An integer may be serialized as 5.0.
     let integer = || {

@@ -26,6 +26,7 @@ impl Position {
             .get("id")
             .map(|id| id.as_str().filter(|id| is_soql_identifier(id)));
         match (time, id) {
+            // The id is optional but must be valid, and no other key is allowed.
             (Some(time), None | Some(Some(_))) if offset.len() == 1 + usize::from(id.is_some()) => {
                 Ok(Position {
                     time,

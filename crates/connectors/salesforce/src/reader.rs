@@ -208,7 +208,9 @@ impl Reader {
         for _ in 0..MAX_EMPTY_RESPONSES {
             let reply = self.get(&path).await?;
             let json = reply.json();
-            if json["done"] != false || !json["records"].as_array().is_some_and(Vec::is_empty) {
+            let is_empty_page =
+                json["done"] == false && json["records"].as_array().is_some_and(Vec::is_empty);
+            if !is_empty_page {
                 return Ok((reply, json));
             }
 

@@ -122,12 +122,12 @@ impl Session {
 
     /// Sends a GET under `/services/data/vVERSION`, and returns the response with any status.
     pub(crate) async fn get(&mut self, path: &str) -> Result<Reply> {
-        let mut is_new = false;
+        let mut has_just_logged_in = false;
         loop {
             let (org, authorization) = match self.access.take() {
                 Some(access) => access,
                 None => {
-                    is_new = true;
+                    has_just_logged_in = true;
                     self.log_in()
                         .await
                         .map_err(|error| error.context("Cannot log in to Salesforce"))?
@@ -152,7 +152,7 @@ impl Session {
                 .map(|date| (date.timestamp(), Instant::now()))
                 .or(self.clock);
             self.usage = reply.header("sforce-limit-info").and_then(parse_api_usage);
-            if reply.status != 401 || is_new {
+            if reply.status != 401 || has_just_logged_in {
                 return Ok(reply);
             }
             self.access = None;
