@@ -138,6 +138,7 @@ impl Cluster {
         .await
     }
 
+    /// Sends a request, moving on to the next node after each transient failure.
     pub(crate) async fn send(
         &mut self,
         method: Method,
@@ -159,7 +160,7 @@ impl Cluster {
         let body = Bytes::from(body);
         let mut retries = self.retries;
         loop {
-            let (error, asked) = match self
+            let (error, retry_after) = match self
                 .client
                 .send(
                     method.clone(),
@@ -177,7 +178,7 @@ impl Cluster {
             };
 
             self.urls.rotate_left(1);
-            retries.after(error, asked, &self.context).await?;
+            retries.after(error, retry_after, &self.context).await?;
         }
     }
 }

@@ -133,14 +133,14 @@ impl<'a> Writer<'a> {
     /// Writes a data stream document's timestamp. If `value` is null, uses the record's timestamp.
     fn timestamp(&mut self, schema: Option<&Schema>, value: &Value) -> Result<()> {
         // The server treats numbers as milliseconds, so only these two types need no conversion.
-        let is_read = matches!(
+        let needs_no_conversion = matches!(
             schema.and_then(debezium_name),
             Some("time.Timestamp" | "time.ZonedTimestamp")
         );
         match value {
             Value::Null => self.plain(&self.record.timestamp.into()),
             Value::Date(days) => self.plain(&(i64::from(*days) * DAY_MS).into()),
-            _ if !is_read
+            _ if !needs_no_conversion
                 && schema.and_then(LogicalType::from_schema) == Some(LogicalType::Date) =>
             {
                 self.write_logical_value(LogicalType::Date, schema, value)
@@ -199,6 +199,7 @@ impl<'a> Writer<'a> {
         }
     }
 
+    /// Writes an object. `earlier` is its stored version, which supplies unavailable values.
     fn object(&mut self, members: Vec<Member<'a>>, earlier: Option<&RawValue>) -> Result<()> {
         let stored: HashMap<String, &RawValue> = earlier
             .and_then(|json| serde_json::from_str(json.get()).ok())

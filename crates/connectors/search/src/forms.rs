@@ -52,6 +52,7 @@ impl LogicalType {
         }
     }
 
+    /// Returns whether a field with the mapping `mapped` accepts this type's decoded value.
     fn matches_mapping(self, mapped: &Value) -> bool {
         let ty = mapped["type"].as_str().unwrap_or("object");
         let is_object = ["object", "nested", "flattened", "flat_object"].contains(&ty);

@@ -200,6 +200,7 @@ pub(crate) async fn resolve_encoding(
     Ok(choice.form)
 }
 
+/// Creates the index template for a data stream, unless one of that name exists.
 async fn create_template(
     cluster: &mut Cluster,
     template: &str,

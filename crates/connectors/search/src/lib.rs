@@ -54,7 +54,7 @@ struct SearchSink(Flavor);
 impl Connector for SearchSink {
     fn problems(&self, config: &Config) -> Vec<ConfigProblem> {
         let cluster = Cluster::new(config, self.0, Context::new("", None, |_| {}));
-        let hidden = |settings: Settings| {
+        let dlq_problem = |settings: Settings| {
             let keys = [
                 (settings.on_malformed, "behavior.on.malformed.documents"),
                 (settings.on_invalid, "drop.invalid.message"),
@@ -65,7 +65,7 @@ impl Connector for SearchSink {
         cluster
             .err()
             .into_iter()
-            .chain(Settings::new(config, self.0).map_or_else(Some, hidden))
+            .chain(Settings::new(config, self.0).map_or_else(Some, dlq_problem))
             .collect()
     }
 

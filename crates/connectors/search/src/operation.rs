@@ -120,9 +120,10 @@ impl Operation {
             ),
             Action::Delete => (r#"{"delete":{"_index":"#, "}}\n", ""),
         };
-        string(out, opening, &self.address.0);
-        if !self.address.1.is_empty() {
-            string(out, r#","_id":"#, &self.address.1);
+        let (index, id) = &self.address;
+        string(out, opening, index);
+        if !id.is_empty() {
+            string(out, r#","_id":"#, id);
         }
 
         match self.version {
@@ -150,12 +151,12 @@ fn id_of_position(origin: &Origin) -> String {
 }
 
 fn id_of_key(data: &Data) -> Result<String> {
-    let refuse = |what: &str| {
+    let bad_value = |what: &str| {
         Err(ConnectError::data(format!(
             "the key is the document's id, but it {what}"
         )))
     };
-    let unfit = |what: &str| {
+    let bad_shape = |what: &str| {
         Err(shape_error(
             data,
             format!("the key is the document's id, but it {what}"),
@@ -164,17 +165,17 @@ fn id_of_key(data: &Data) -> Result<String> {
     let key = &data.value;
 
     match key {
-        Value::Null => refuse("is null; set key.ignore=true, or make a key with ValueToKey"),
-        Value::String(text) if text.is_empty() => refuse("is empty"),
+        Value::Null => bad_value("is null; set key.ignore=true, or make a key with ValueToKey"),
+        Value::String(text) if text.is_empty() => bad_value("is empty"),
         Value::String(text) if text.len() > MAX_ID_BYTES => {
-            refuse(&format!("is longer than {MAX_ID_BYTES} bytes"))
+            bad_value(&format!("is longer than {MAX_ID_BYTES} bytes"))
         }
         Value::String(text) => Ok(text.clone()),
         Value::Struct(_) | Value::Map(_) => {
-            unfit("has fields; choose one with ExtractField$Key, or set key.ignore=true")
+            bad_shape("has fields; choose one with ExtractField$Key, or set key.ignore=true")
         }
         _ => key.as_i64().map_or_else(
-            || unfit("is neither a string nor an integer; check key.converter"),
+            || bad_shape("is neither a string nor an integer; check key.converter"),
             |number| Ok(number.to_string()),
         ),
     }
