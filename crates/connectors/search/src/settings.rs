@@ -190,6 +190,8 @@ impl Settings {
         settings.check(method_key).map(|()| settings)
     }
 
+    /// Rejects settings that conflict. `method_key` is the config key to blame for an invalid
+    /// upsert.
     fn check(&self, method_key: &str) -> ConfigResult<()> {
         let lacks_ids = self.ids_without_key == IdStrategy::ByServer;
         if self.upserts && (self.is_stream || lacks_ids) {

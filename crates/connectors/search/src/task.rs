@@ -51,6 +51,7 @@ struct KnownIndex {
 }
 
 impl KnownIndex {
+    /// Returns how to encode values of `schema` for this index. Recent schemas are cached.
     async fn form(
         &mut self,
         cluster: &mut Cluster,
@@ -67,11 +68,11 @@ impl KnownIndex {
         {
             return Ok(&self.forms[at].1);
         }
-        let form = index::resolve_encoding(cluster, &self.name, schema, may_map).await?;
+        let encoding = index::resolve_encoding(cluster, &self.name, schema, may_map).await?;
         if self.forms.len() == MAX_KNOWN_SCHEMAS {
             self.forms.remove(0);
         }
-        self.forms.push((schema.clone(), form));
+        self.forms.push((schema.clone(), encoding));
         Ok(&self.forms[self.forms.len() - 1].1)
     }
 }
@@ -227,12 +228,12 @@ impl SearchTask {
 
     /// Returns how many operations fit in the next request.
     fn batch_length(&self, operations: &[Operation]) -> usize {
+        const OVERHEAD_BYTES: usize = 100;
+
         let mut bytes = 0;
         let fits = |operation: &&Operation| {
-            bytes += operation.document.len()
-                + operation.address.0.len()
-                + operation.address.1.len()
-                + 100;
+            let (index, id) = &operation.address;
+            bytes += operation.document.len() + index.len() + id.len() + OVERHEAD_BYTES;
             bytes <= self.settings.batch_bytes
         };
         operations
@@ -247,7 +248,7 @@ impl SearchTask {
     async fn write(&mut self, operations: &[Operation]) -> (Vec<Outcome>, Result<()>) {
         let mut outcomes = vec![Outcome::Pending; operations.len()];
         let limit = self.settings.batch_timeout;
-        let late = |_| {
+        let timed_out = |_| {
             Err(ConnectError::failed(format!(
                 "a batch was not written within flush.timeout.ms, {} ms",
                 limit.as_millis()
@@ -267,7 +268,7 @@ impl SearchTask {
                 ),
             )
             .await
-            .unwrap_or_else(late);
+            .unwrap_or_else(timed_out);
             start = end;
         }
 
@@ -295,6 +296,7 @@ impl SearchTask {
         result
     }
 
+    /// Queues an operation that had a version conflict, to be retried with the stored `version`.
     fn defer_write(&mut self, mut operation: Operation, version: Option<i64>) -> Result<()> {
         let unknown = || {
             ConnectError::failed(format!(
@@ -303,7 +305,8 @@ impl SearchTask {
             ))
         };
         operation.version = Version::Offset(version.ok_or_else(unknown)?);
-        self.wait.get_or_insert_with(|| (Instant::now(), 0)).1 += operation.document.len();
+        let (_, deferred_bytes) = self.wait.get_or_insert_with(|| (Instant::now(), 0));
+        *deferred_bytes += operation.document.len();
 
         // Keep the flag, or a key that is updated in every poll would be deferred forever.
         let is_cleared = self.waiting.get(&operation.address).is_some_and(|waiting| {
@@ -337,13 +340,14 @@ impl SearchTask {
         result?;
         let index = operations[0].address.0.clone();
         let count = operations.len();
-        let other_bytes: usize = self
+        let uncleared_bytes: usize = self
             .waiting
             .values()
             .filter(|waiting| !waiting.is_cleared)
             .map(|waiting| waiting.operation.document.len())
             .sum();
-        self.wait = (count < self.waiting.len()).then(|| (Instant::now(), other_bytes));
+        let has_uncleared = count < self.waiting.len();
+        self.wait = has_uncleared.then(|| (Instant::now(), uncleared_bytes));
 
         for (operation, outcome) in operations.into_iter().zip(outcomes) {
             match outcome {

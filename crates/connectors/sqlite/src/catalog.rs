@@ -16,10 +16,10 @@ pub(crate) fn tables(connection: &Connection) -> Result<Vec<TableEntry>> {
     let mut statement = connection.prepare(sql)?;
     let entries = statement.query_map([], |row| {
         let name: String = row.get(0)?;
-        let word: String = row.get(1)?;
+        let type_name: String = row.get(1)?;
         Ok(TableEntry {
             id: TableId::new(None, &name),
-            kind: kind(&word),
+            kind: kind(&type_name),
             catalog: "main".to_owned(),
             is_elsewhere: false,
         })
@@ -27,17 +27,22 @@ pub(crate) fn tables(connection: &Connection) -> Result<Vec<TableEntry>> {
     entries.collect()
 }
 
+/// Returns the definition of a table or view, or `None` if the main database has no such name.
 pub(crate) fn describe(connection: &Connection, id: &TableId) -> Result<Option<Table>> {
     // This query also reloads the schema if another connection has altered a table.
     let sql = "SELECT type FROM sqlite_schema WHERE name = ?1 COLLATE NOCASE AND type IN ('table', \
                'view') AND ?2 = 'main'";
-    let word = connection
+    let type_name = connection
         .query_row(sql, [id.name(), id.qualifier().unwrap_or("main")], |row| {
             row.get::<_, String>(0)
         })
         .optional()?;
-    let Some(word) = word else { return Ok(None) };
+    let Some(type_name) = type_name else {
+        return Ok(None);
+    };
 
+    // In SQLite, a sole INTEGER primary key is the rowid, and `hidden` is 2 or 3 for a generated
+    // column.
     let mut statement = connection.prepare(
         "SELECT name, type, `notnull`, dflt_value IS NOT NULL OR hidden > 0, pk > 0 \
          AND max(pk) OVER () = 1 AND upper(type) = 'INTEGER',
@@ -63,7 +68,7 @@ pub(crate) fn describe(connection: &Connection, id: &TableId) -> Result<Option<T
     })?;
 
     Ok(Some(Table {
-        kind: kind(&word),
+        kind: kind(&type_name),
         columns: columns.collect::<Result<_>>()?,
         has_transactions: true,
         may_have_rules: true,
@@ -76,7 +81,7 @@ pub(crate) fn sql_type(declared: &str) -> SqlType {
     let declared = declared.to_ascii_uppercase();
     let has = |words: &[&str]| words.iter().any(|word| declared.contains(word));
 
-    let limits = || {
+    let precision_and_scale = || {
         let numbers = declared.split_once('(')?.1.trim_end_matches(')');
         let (precision, scale) = numbers.split_once(',').unwrap_or((numbers, "0"));
         Some((
@@ -95,7 +100,7 @@ pub(crate) fn sql_type(declared: &str) -> SqlType {
         () if has(&["DATE"]) => SqlType::Date,
         () if has(&["TIME"]) => SqlType::Time(9),
         () if has(&["DEC", "NUM"]) => {
-            limits().map_or(SqlType::Numeric, |limits| SqlType::Decimal(Some(limits)))
+            precision_and_scale().map_or(SqlType::Numeric, |digits| SqlType::Decimal(Some(digits)))
         }
         // In a strict table, ANY keeps each value as it is.
         () if declared.is_empty() || declared == "ANY" => SqlType::Any,

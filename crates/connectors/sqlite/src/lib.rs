@@ -103,7 +103,7 @@ impl Driver for SqliteDriver {
         let path = options.path.clone();
 
         let open = move || {
-            let before = file_identity(&options.path);
+            let identity_before = file_identity(&options.path);
             let opened = Connection::open_with_flags(
                 &options.path,
                 OpenFlags::SQLITE_OPEN_READ_WRITE | create,
@@ -111,7 +111,10 @@ impl Driver for SqliteDriver {
             .and_then(|connection| {
                 connection.busy_timeout(options.busy_timeout)?;
                 connection.execute_batch(&options.pragmas)?;
-                Ok((connection, before.or_else(|| file_identity(&options.path))))
+                Ok((
+                    connection,
+                    identity_before.or_else(|| file_identity(&options.path)),
+                ))
             });
             opened.map_err(|error| {
                 to_connect_error(error).context(format_args!("cannot open {}", options.path))
@@ -212,8 +215,11 @@ impl Session for SqliteSession {
         let (sender, mut chunks) = mpsc::channel(1);
         spawn_blocking(move || {
             let end = read(&connection.lock(), &sql, columns_sender, &sender);
+            // The last message is an empty chunk or the error.
             let _ = sender.blocking_send(end.map(|()| Vec::new()).map_err(to_connect_error));
         });
+        // If the statement cannot be prepared, no columns are sent, and the error follows as a
+        // chunk.
         let Ok(columns) = columns.await else {
             return Err(chunks
                 .recv()
