@@ -45,13 +45,13 @@ pub(crate) fn file(path: &str) -> Option<(&'static str, Bytes)> {
 
 /// Returns the Content Security Policy. The import map is the only inline script allowed.
 pub(crate) fn content_security_policy(page: &[u8]) -> String {
-    let map = str::from_utf8(page).ok().and_then(|page| {
+    let import_map = str::from_utf8(page).ok().and_then(|page| {
         page.split_once("<script type=\"importmap\">")?
             .1
             .split_once("</script>")
     });
-    let hash = map
-        .map(|(map, _)| format!(" 'sha256-{}'", STANDARD.encode(Sha256::digest(map))))
+    let hash = import_map
+        .map(|(import_map, _)| format!(" 'sha256-{}'", STANDARD.encode(Sha256::digest(import_map))))
         .unwrap_or_default();
     format!(
         "default-src 'none'; script-src 'self'{hash}; style-src 'self'; img-src 'self'; \

@@ -53,6 +53,7 @@ impl ApiCall {
     }
 
     /// Fetches a topic's current metadata.
+    /// The first id seen for each topic is remembered, so that a preview can pin it.
     pub(crate) async fn topic(&self, name: &str) -> Result<Arc<TopicMetadata>> {
         topic_name::validate(name).map_err(|reason| Cause::Invalid.because(reason))?;
         let cluster = self.admin().await?.cluster();

@@ -90,9 +90,9 @@ impl Clients {
         login: &Credentials,
         mechanism: &str,
     ) -> Result<Clients> {
-        let of_user = |(own, service): &(Registry, Service)| {
+        let of_user = |(console_client, service): &(Registry, Service)| {
             registry_client(service, Some(login))
-                .map(|client| client.ignoring_rules(own.ignores_rules()))
+                .map(|client| client.ignoring_rules(console_client.ignores_rules()))
         };
         let registry = settings.registry.as_ref().map(of_user).transpose()?;
         Ok(Clients::new(
@@ -193,6 +193,7 @@ impl Clients {
                             .advise("check both, and try again"),
                     );
                 }
+                // A rejected password is the more useful error, so this one never replaces it.
                 Some(AuthenticationError::Mechanism(_)) => {
                     _ = refusal.get_or_insert_with(|| error.into())
                 }
@@ -210,11 +211,14 @@ impl Clients {
         self.check_login_if_older(LOGIN_CACHE_TTL).await
     }
 
+    /// Fails if the brokers no longer accept the user's password. They are asked again only if the
+    /// last check is at least `age` old.
     pub(crate) async fn check_login_if_older(&self, age: Duration) -> Result<()> {
         let mut checked = self.login_checked.lock().await;
         if self.login.is_some() && checked.elapsed() >= age {
             let config = self.config(ClientKind::Admin, &[])?;
             let is_revoked = Arc::clone(&self.is_revoked);
+            // The task outlives the timeout, so a late refusal is still recorded.
             let check = tokio::spawn(async move {
                 match Cluster::connect(&config, CLIENT_ID).await {
                     Ok(cluster) => cluster.close(),
@@ -251,18 +255,20 @@ impl Clients {
         })
     }
 
-    fn builder(&self, kind: ClientKind, own: &[(&str, &str)]) -> ClientConfigBuilder {
-        let refusing = self
+    /// Starts a client config from the principal's properties and `overrides`. On a read-only
+    /// console, its guard rejects every change.
+    fn builder(&self, kind: ClientKind, overrides: &[(&str, &str)]) -> ClientConfigBuilder {
+        let read_only_guard = self
             .settings
             .is_read_only
             .then(|| ChangeGuard::new(|_| Err(READ_ONLY.to_owned())));
         let profile = Profile {
-            guard: refusing.or_else(|| self.settings.guard.clone()),
+            guard: read_only_guard.or_else(|| self.settings.guard.clone()),
             ..Profile::default()
         };
         let mut properties = self.properties.clone();
         properties.retain(|key, _| key != "group.id" && key != "transactional.id");
-        own.iter().fold(
+        overrides.iter().fold(
             ClientConfig::builder(kind)
                 .profile(profile)
                 .file(properties),
@@ -323,6 +329,7 @@ impl Clients {
         }
     }
 
+    /// Fails if the console is read-only, or if the service guard rejects this cluster.
     async fn allow_service_change(&self) -> Result<()> {
         self.require_writable()?;
         let Some(guard) = &self.settings.service_guard else {

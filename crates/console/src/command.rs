@@ -34,12 +34,13 @@ const CONNECT_FLAGS: [&str; 4] = [
 ];
 const SQL_FLAGS: [&str; 4] = ["sql", "sql-user", "sql-password-file", "sql-ca"];
 
+/// Builds a service's four connection flags from their names and the help text of the URL flag.
 fn service_args(
     [url, user, password, authority]: [&'static str; 4],
-    what: &'static str,
+    url_help: &'static str,
 ) -> [Arg; 4] {
     [
-        value(url, "URL", what),
+        value(url, "URL", url_help),
         value(user, "USER", "Username for that service"),
         file(password, "Read the password from a file"),
         file(

@@ -76,6 +76,8 @@ fn count_json_items(json: &[u8]) -> usize {
     items
 }
 
+/// Parses a request body. It must be a JSON object within the size limits, with only the route's
+/// fields.
 fn parse(route: &Route, body: &[u8]) -> Result<Value> {
     if body.len() > route.body_bytes || count_json_items(body) > MAX_JSON_VALUES {
         return Err(Cause::Limit.because(format!(
@@ -237,6 +239,7 @@ impl Dispatcher {
         })
     }
 
+    /// Handles the routes that need no session: login, logout and the session's description.
     async fn entry(
         &self,
         sessions: &Sessions,
@@ -268,10 +271,10 @@ impl Dispatcher {
     /// Describes the session. An unauthenticated user gets only the cluster names.
     fn session(&self, sessions: &Sessions, visitor: Option<&SessionUser>) -> Value {
         let settings = &sessions.settings;
-        let is_in = visitor.is_some();
+        let is_logged_in = visitor.is_some();
         let has_choice = self.clusters.len() > 1;
-        let told = |text: &str| {
-            if is_in {
+        let if_logged_in = |text: &str| {
+            if is_logged_in {
                 text.to_owned()
             } else {
                 String::new()
@@ -286,26 +289,28 @@ impl Dispatcher {
 
         json!({
             "login": login,
-            "isLoggedIn": is_in,
+            "isLoggedIn": is_logged_in,
             "user": visitor
                 .and_then(|visitor| visitor.sampler.clients.login.as_ref())
                 .map(|login| &login.user),
-            "cluster": if is_in || has_choice { settings.name() } else { "" },
+            "cluster": if is_logged_in || has_choice { settings.name() } else { "" },
             "clusters": self
                 .clusters
                 .iter()
                 .filter(|_| has_choice)
                 .map(|cluster| cluster.settings.name())
                 .collect::<Value>(),
-            "bootstrap": told(settings.bootstrap_servers()),
+            "bootstrap": if_logged_in(settings.bootstrap_servers()),
             "cliFlags": visitor.map(|visitor| visitor.sampler.clients.cli_flags()),
-            "version": told(env!("CARGO_PKG_VERSION")),
-            "isReadOnly": is_in && settings.is_read_only,
-            "allowsConnectors": is_in && settings.allows_connectors && !settings.is_read_only,
+            "version": if_logged_in(env!("CARGO_PKG_VERSION")),
+            "isReadOnly": is_logged_in && settings.is_read_only,
+            "allowsConnectors": is_logged_in
+                && settings.allows_connectors
+                && !settings.is_read_only,
             "services": {
-                "registry": is_in && settings.registry.is_some(),
-                "connect": is_in && settings.connect.is_some(),
-                "sql": is_in && settings.sql.is_some(),
+                "registry": is_logged_in && settings.registry.is_some(),
+                "connect": is_logged_in && settings.connect.is_some(),
+                "sql": is_logged_in && settings.sql.is_some(),
             },
         })
     }
@@ -320,6 +325,7 @@ fn not_logged_in(sessions: &Sessions) -> Problem {
     }
 }
 
+/// Returns whose limit a request counts against: the user, else the session, else the address.
 fn permit_owner(call: &ApiCall, caller: &Caller, headers: &HeaderMap) -> PermitOwner {
     let settings = &call.clients().settings;
     // The session key is verified only in token mode.

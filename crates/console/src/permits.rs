@@ -46,6 +46,7 @@ impl Permits {
         }
     }
 
+    /// Takes a permit without waiting. Fails if `taker`, or all owners together, hold too many.
     pub(crate) fn take(&self, taker: &PermitOwner) -> Result<Permit> {
         let Permits { most, what, .. } = self;
         let mut refusal = None;
@@ -58,15 +59,14 @@ impl Permits {
                 *most
             };
 
-            if own >= most_own
-                || all
-                    >= most
-                        + if own < GUARANTEED_PER_USER {
-                            GUARANTEED_PER_USER * MAX_GUARANTEED_USERS
-                        } else {
-                            0
-                        }
-            {
+            // An owner below the guaranteed number may exceed the total limit.
+            let reserve = if own < GUARANTEED_PER_USER {
+                GUARANTEED_PER_USER * MAX_GUARANTEED_USERS
+            } else {
+                0
+            };
+
+            if own >= most_own || all >= most + reserve {
                 refusal = Some(format!(
                     "too many {what} are running: {all} in total, and {own} of yours"
                 ));
@@ -74,6 +74,7 @@ impl Permits {
                 held.insert(taker.clone(), own + 1);
             }
 
+            // Do not notify the channel's receivers.
             false
         });
 

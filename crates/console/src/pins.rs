@@ -32,6 +32,7 @@ async fn cluster_identity(call: &ApiCall) -> Result<String> {
     Ok(format!("{} {id}", call.clients().settings.name()))
 }
 
+/// Returns each topic's id by name. An invalid, missing or unauthorized topic gets `NO_TOPIC_ID`.
 async fn fetch_topic_ids(
     call: &ApiCall,
     names: impl Iterator<Item = &String>,
@@ -95,21 +96,21 @@ pub(crate) async fn check_cluster(call: &ApiCall) -> Result<()> {
 
 /// Checks that all `topics` were previewed, and that no previewed topic's id has changed.
 pub(crate) async fn check_topics(call: &ApiCall, topics: &BTreeSet<String>) -> Result<()> {
-    let Some(shown) = call.body["pinned"]["topics"].as_object() else {
+    let Some(previewed) = call.body["pinned"]["topics"].as_object() else {
         return Ok(());
     };
-    if let Some(other) = topics.iter().find(|name| !shown.contains_key(*name)) {
+    if let Some(other) = topics.iter().find(|name| !previewed.contains_key(*name)) {
         return Err(stale_preview_error(format!(
             "the change would now touch topic '{other}', which its preview did not"
         )));
     }
 
-    match fetch_topic_ids(call, shown.keys())
+    match fetch_topic_ids(call, previewed.keys())
         .await?
         .iter()
-        .find(|(name, id)| shown[*name] != **id)
+        .find(|(name, id)| previewed[*name] != **id)
     {
-        Some((name, _)) if shown[name] == NO_TOPIC_ID => Err(stale_preview_error(format!(
+        Some((name, _)) if previewed[name] == NO_TOPIC_ID => Err(stale_preview_error(format!(
             "topic '{name}' was created after the preview"
         ))),
         Some((name, _)) => Err(stale_preview_error(format!(

@@ -125,6 +125,8 @@ impl RestClient {
         })
     }
 
+    /// Sends a request and returns the JSON response, or null if it is empty. Retries during a
+    /// rebalance.
     async fn send(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Value> {
         let body = body
             .map(|body| Bytes::from(body.to_string()))
@@ -151,10 +153,10 @@ impl RestClient {
             let answer = answer.unwrap_or_default();
             retries += 1;
 
-            if status != StatusCode::CONFLICT
-                || str_or_empty(&answer["message"]).contains("already exists")
-                || retries > REBALANCE_RETRIES
-            {
+            // Connect answers 409 both during a rebalance and for a duplicate name.
+            let is_rebalancing = status == StatusCode::CONFLICT
+                && !str_or_empty(&answer["message"]).contains("already exists");
+            if !is_rebalancing || retries > REBALANCE_RETRIES {
                 return Err(self.refusal(status, &answer));
             }
             sleep(Duration::from_millis(200)).await;
@@ -167,6 +169,7 @@ impl RestClient {
             .advise("start it, or check its address")
     }
 
+    /// Converts an error response to a `Problem`.
     fn refusal(&self, status: StatusCode, answer: &Value) -> Problem {
         match (status.as_u16(), answer["message"].as_str()) {
             (403, Some(message)) if message.contains(MISSING_ACL_ADVICE) => {

@@ -127,6 +127,7 @@ fn options(
     }
 }
 
+/// Creates a session store for each cluster. All clusters use the port of `first`.
 fn create_sessions(
     first: &Arc<Settings>,
     others: Vec<Settings>,

@@ -120,12 +120,13 @@ impl Sessions {
         })
     }
 
+    /// Returns whether a request has both secrets of `session`: the key header and the cookie.
     fn matches_headers(&self, session: &Session, headers: &HeaderMap) -> bool {
         let cookies = headers
             .get_all(COOKIE)
             .into_iter()
             .flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
-        let mut own = cookies.filter_map(|cookie| {
+        let mut cookie_values = cookies.filter_map(|cookie| {
             cookie
                 .trim_ascii()
                 .strip_prefix(self.cookie_name.as_bytes())?
@@ -134,9 +135,10 @@ impl Sessions {
         headers
             .get("x-ottla-key")
             .is_some_and(|key| session.key.matches(key.as_bytes()))
-            && own.any(|cookie| session.cookie.matches(cookie))
+            && cookie_values.any(|cookie| session.cookie.matches(cookie))
     }
 
+    /// Returns the user of the request's session, if any, and marks that session as used.
     pub(crate) fn visitor(&self, headers: &HeaderMap) -> Option<SessionUser> {
         if self.settings.login == Login::None {
             return self.own.clone().map(|sampler| SessionUser {
@@ -228,7 +230,9 @@ impl Sessions {
         Ok(ticket)
     }
 
+    /// Verifies a login request's token or password, and returns the sampler for the new session.
     async fn admit(&self, request: &Value) -> Result<Arc<Sampler>> {
+        // The console has a sampler of its own unless users log in with passwords.
         if let Some(own) = &self.own {
             if self.settings.login == Login::None
                 || self.token.matches(request.text("token")?.as_bytes())
@@ -246,6 +250,7 @@ impl Sessions {
         };
         let clients = Clients::log_in(&self.settings, &login).await?;
 
+        // Sessions with the same credentials share a sampler.
         let is_same = |other: &Credentials| {
             other.user == login.user && other.password.matches(login.password.expose().as_bytes())
         };

@@ -192,6 +192,7 @@ pub(crate) fn endpoint(listen: &str, tls: Properties) -> anyhow::Result<Endpoint
     for warning in warnings {
         tracing::warn!("{warning}");
     }
+    // `listeners::read` has removed the keys that it knows.
     match keys.0.keys().next() {
         Some(key) => bail!("{key} is not a property of the console's TLS"),
         None => Ok(endpoint),

@@ -129,10 +129,10 @@ pub(crate) async fn acls(call: &ApiCall) -> Result<Value> {
     acls.shared_sort_by(|one, other| acl_cells(one).cmp(&acl_cells(other)));
 
     // The search term is matched against both the principal and the resource.
-    let meant = acls
+    let matching = acls
         .iter()
         .filter(|acl| topic.is_none_or(|topic| acl_is_about_topic(acl, topic)));
-    let meant: Vec<(String, AclBinding)> = meant
+    let matching: Vec<(String, AclBinding)> = matching
         .map(|acl| {
             (
                 format!("{} {}", acl.entry.principal, acl.pattern.name),
@@ -143,9 +143,9 @@ pub(crate) async fn acls(call: &ApiCall) -> Result<Value> {
 
     let page = list::paginate(
         call,
-        meant.iter().collect(),
-        |(both, acl), field| match field {
-            "name" => Some(SortKey::Text(both)),
+        matching.iter().collect(),
+        |(search_text, acl), field| match field {
+            "name" => Some(SortKey::Text(search_text)),
             _ => Some(SortKey::Text(
                 acl_cells(acl)[FIELDS.iter().position(|known| *known == field)?],
             )),
@@ -225,7 +225,7 @@ fn acl_typo_warning(
     AclBinding { pattern, entry }: &AclBinding,
     has_networks: bool,
 ) -> Option<String> {
-    let address = entry.host.parse().ok().map(host_text);
+    let normalized_host = entry.host.parse().ok().map(host_text);
     let (kind, user) = entry.principal.split_once(':').unwrap_or_default();
     let names = [pattern.name.as_str(), user];
     if kind != "User" && kind.eq_ignore_ascii_case("user") {
@@ -237,9 +237,9 @@ fn acl_typo_warning(
         Some(format!("The ACL has no effect: {reason}"))
     } else if entry.host != "*"
         && !entry.host.contains('/')
-        && address.as_ref() != Some(&entry.host)
+        && normalized_host.as_ref() != Some(&entry.host)
     {
-        let wanted = address.unwrap_or_else(|| "one IP address".to_owned());
+        let wanted = normalized_host.unwrap_or_else(|| "one IP address".to_owned());
         Some(format!(
             "Brokers compare the host '{}' as text with a client's address, so write {wanted}",
             entry.host
@@ -269,11 +269,11 @@ pub(crate) async fn create_acls(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let existing = fetch_acls(call).await?;
     let admin = call.admin().await?;
 
-    let is_first = acls
+    let is_first_for_resource = acls
         .iter()
         .any(|acl| !existing.iter().any(|other| other.pattern == acl.pattern));
     let warnings = [
-        is_first.then_some(
+        is_first_for_resource.then_some(
             "If the brokers have allow.everyone.if.no.acl.found=true, a resource's first ACL shuts \
              out all other users",
         ),
@@ -283,7 +283,7 @@ pub(crate) async fn create_acls(call: &ApiCall) -> Result<ChangePlan<'_>> {
     ];
 
     let has_networks = matches_networks(admin, &acls).await?;
-    let slips: Vec<String> = acls
+    let typo_warnings: Vec<String> = acls
         .iter()
         .filter_map(|acl| acl_typo_warning(acl, has_networks))
         .collect();
@@ -294,7 +294,7 @@ pub(crate) async fn create_acls(call: &ApiCall) -> Result<ChangePlan<'_>> {
     };
     Ok(ChangePlan::new(effect, command, Box::pin(apply))
         .with_table(&COLUMNS, rows)
-        .warn(slips)
+        .warn(typo_warnings)
         .warn(warnings.into_iter().flatten()))
 }
 
@@ -306,25 +306,25 @@ pub(crate) async fn delete_acls(call: &ApiCall) -> Result<ChangePlan<'_>> {
         return Err(Cause::NotFound.because("there is no such ACL"));
     }
 
-    let is_last = acls.iter().any(|acl| {
+    let is_last_for_resource = acls.iter().any(|acl| {
         existing
             .iter()
             .all(|other| other.pattern != acl.pattern || acls.contains(other))
     });
-    let warning = is_last.then_some(
+    let warning = is_last_for_resource.then_some(
         "If the brokers have allow.everyone.if.no.acl.found=true, a resource without ACLs is open \
          to all users",
     );
     let count = pluralize(acls.len(), "ACL");
     let principal = acls[0].entry.principal.clone();
     let effect = format!("{count} will be removed: {}.", summarize_acls(&acls));
-    let exact = |AclBinding { pattern, entry }| AclBindingFilter {
+    let exact_filter = |AclBinding { pattern, entry }| AclBindingFilter {
         resource_type: pattern.resource_type,
         name: Some(pattern.name),
         pattern_type: pattern.pattern_type,
         entry: Some(entry),
     };
-    let filters: Vec<AclBindingFilter> = acls.into_iter().map(exact).collect();
+    let filters: Vec<AclBindingFilter> = acls.into_iter().map(exact_filter).collect();
     let apply = async move {
         require_all_ok(admin.delete_acls(&filters).await).map(|()| format!("Removed {count}."))
     };
@@ -407,6 +407,7 @@ pub(crate) async fn check_access(call: &ApiCall) -> Result<Value> {
     Ok(json!({"isAllowed": is_allowed, "sentences": sentences, "rules": rules}))
 }
 
+/// Returns the mechanism name and iteration count of each SCRAM credential, by user.
 async fn credentials(call: &ApiCall) -> Result<BTreeMap<String, Vec<(&'static str, i32)>>> {
     let mut users = BTreeMap::new();
     for (name, infos) in call
@@ -472,6 +473,7 @@ async fn credential(call: &ApiCall) -> Result<(&str, Mechanism, Option<i32>, Str
     ))
 }
 
+/// Returns a warning if the user also has a password for a mechanism other than `mechanism`.
 async fn other_mechanism_warning(
     call: &ApiCall,
     user: &str,
@@ -562,16 +564,16 @@ pub(crate) async fn set_user(call: &ApiCall) -> Result<ChangePlan<'_>> {
 }
 
 pub(crate) async fn delete_user(call: &ApiCall) -> Result<ChangePlan<'_>> {
-    let (user, mechanism, old, command) = credential(call).await?;
+    let (user, mechanism, iterations, command) = credential(call).await?;
     let admin = call.admin().await?;
     let name = mechanism.name();
-    old.ok_or_else(|| {
+    iterations.ok_or_else(|| {
         Cause::NotFound.because(format!("user '{user}' has no password for {name}"))
     })?;
 
     let mut mechanisms = vec![mechanism];
     let mut scope = name;
-    let mut other = None;
+    let mut warning = None;
     if admin.has_single_user_store().await? {
         let existing = credentials(call).await?.remove(user).unwrap_or_default();
         mechanisms = existing
@@ -580,7 +582,7 @@ pub(crate) async fn delete_user(call: &ApiCall) -> Result<ChangePlan<'_>> {
             .collect();
         scope = "the brokers and all services";
     } else {
-        other = other_mechanism_warning(call, user, mechanism).await?;
+        warning = other_mechanism_warning(call, user, mechanism).await?;
     }
 
     let deletions = mechanisms
@@ -598,7 +600,7 @@ pub(crate) async fn delete_user(call: &ApiCall) -> Result<ChangePlan<'_>> {
         Box::pin(apply),
     );
     Ok(plan
-        .warn(other)
+        .warn(warning)
         .warn(["The user's ACLs are not affected"])
         .require_confirmation(user))
 }

@@ -24,6 +24,7 @@ fn quorum_json(info: &QuorumInfo) -> Value {
         .iter()
         .find(|voter| voter.replica_id == info.leader_id);
     let end = leader.map_or(info.high_watermark, |leader| leader.log_end_offset);
+    // The leader reports its current time as its own last fetch.
     let now_ms = leader.and_then(|leader| leader.last_fetch_timestamp);
 
     let node = |replica: &QuorumReplica, role: &str| {
@@ -32,7 +33,7 @@ fn quorum_json(info: &QuorumInfo) -> Value {
         } else {
             role
         };
-        let silence = now_ms
+        let since_fetch_ms = now_ms
             .zip(replica.last_fetch_timestamp)
             .map(|(now_ms, fetched)| now_ms.saturating_sub(fetched).max(0));
         let lag = end.saturating_sub(replica.log_end_offset.max(0)).max(0);
@@ -41,7 +42,7 @@ fn quorum_json(info: &QuorumInfo) -> Value {
             "role": role,
             "end": long_as_string(replica.log_end_offset),
             "lag": long_as_string(lag),
-            "lastFetchMs": silence,
+            "lastFetchMs": since_fetch_ms,
         })
     };
 

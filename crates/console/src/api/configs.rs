@@ -36,6 +36,7 @@ const UNSAFE_KEY_PARTS: [&str; 11] = [
 fn resource(call: &ApiCall) -> Result<(ConfigResource, &'static str, ConfigSource)> {
     let noun = call.word("resource", &["topic", "broker", "group"])?;
     let name = call.text("name")?;
+    // `int` and `name` are called only to validate the name.
     let (type_, source) = match (noun, name) {
         ("broker", "") => (
             ConfigResourceType::Broker,
@@ -70,23 +71,23 @@ async fn describe(call: &ApiCall, resource: &ConfigResource) -> Result<Vec<Confi
 }
 
 pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
-    let (resource, _, own) = resource(call)?;
+    let (resource, _, override_source) = resource(call)?;
     let row = |entry: &ConfigEntry| {
         let shown = |value: Option<&String>| value.filter(|_| !entry.is_sensitive).cloned();
         // The value that applies if the override is removed.
         let default = entry
             .synonyms
             .iter()
-            .find(|synonym| synonym.source != own)
+            .find(|synonym| synonym.source != override_source)
             .map(|synonym| synonym.value.as_ref());
         json!({
             "name": entry.name,
             "value": shown(entry.value.as_ref()),
             "default": shown(
-                default.unwrap_or(entry.value.as_ref().filter(|_| entry.source != own)),
+                default.unwrap_or(entry.value.as_ref().filter(|_| entry.source != override_source)),
             ),
             "source": entry.source.name(),
-            "isOwn": entry.source == own,
+            "isOwn": entry.source == override_source,
             "isSecret": entry.is_sensitive,
             "isReadOnly": entry.is_read_only,
             "doc": entry.documentation,

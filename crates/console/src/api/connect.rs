@@ -74,6 +74,7 @@ fn cli_command(call: &ApiCall, rest: &RestClient, words: &str) -> String {
 }
 
 /// Returns the age of the last heartbeat that a mirror has copied.
+/// Returns `None` for any other connector, or if the heartbeat cannot be read.
 async fn mirror_delay(call: &ApiCall, snapshot: &Snapshot, config: &Value) -> Option<i64> {
     str_or_empty(&config[CLASS])
         .ends_with("MirrorSourceConnector")
@@ -93,15 +94,9 @@ async fn mirror_delay(call: &ApiCall, snapshot: &Snapshot, config: &Value) -> Op
     .ok()?
     .ok()?;
 
-    Some(
-        snapshot
-            .times
-            .last()
-            .copied()
-            .unwrap_or_else(now_ms)
-            .saturating_sub(found?.0.timestamp)
-            .max(0),
-    )
+    let sampled_ms = snapshot.times.last().copied().unwrap_or_else(now_ms);
+    let (heartbeat, _) = found?;
+    Some(sampled_ms.saturating_sub(heartbeat.timestamp).max(0))
 }
 
 async fn snapshot(call: &ApiCall) -> Option<std::sync::Arc<Snapshot>> {
@@ -177,14 +172,14 @@ fn task_progress(numbers: &Value) -> Value {
     let staleness = numbers["staleness_ms"].as_i64();
     let last_delay = numbers["milliseconds_behind_source"].as_i64();
     // Without staleness, the delay dates from when the task read its last record.
-    let measured = age
+    let delay_age = age
         .zip(last_delay)
         .filter(|_| staleness.is_none())
         .map(|(age, delay)| age.saturating_sub(delay));
     json!({
         "lag": long_as_string(numbers["lag"].as_i64()),
         "behindMs": staleness.or(last_delay),
-        "behindAgeMs": measured,
+        "behindAgeMs": delay_age,
         "recordAgeMs": age,
         "commitTimeMs": numbers["last_commit_timestamp"].as_i64(),
         "heldPartitions": numbers["held_partitions"].as_u64().unwrap_or(0),
@@ -341,6 +336,7 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
 struct SecretKeys(BTreeSet<String>);
 
 impl SecretKeys {
+    /// Fetches the plugin's config keys of type `PASSWORD`. A failed request yields no keys.
     async fn fetch(rest: &RestClient, config: &Value) -> SecretKeys {
         let keys = async {
             rest.get(&format!(
@@ -552,6 +548,7 @@ impl ConfigEdit {
         })
     }
 
+    /// Returns each validation error as the config key and the message, with URL passwords masked.
     fn errors(&self) -> Vec<(&str, String)> {
         let mut errors = Vec::new();
         for value in array_or_empty(&self.checked["configs"])
@@ -812,10 +809,12 @@ pub(crate) async fn clear_ledger(call: &ApiCall) -> Result<ChangePlan<'_>> {
     .warn(["This repairs no data, so apply the fix first"]))
 }
 
-/// Uses the user's own clients, so that the dead-letter topic's ACLs apply.
+/// Opens the connector's dead-letter queue with the user's own clients, so that the topic's ACLs
+/// apply.
 async fn open_dead_letter_queue(call: &ApiCall, rest: &RestClient) -> Result<Queue> {
     let info = rest.get(&connector_path(call, "")?).await?;
     let admin = call.admin().await?;
+    // Fail early if the connector has no dead-letter topic.
     dead_letter_topic(&info)?;
     if rest.get("/").await?["kafka_cluster_id"].as_str()
         != admin.cluster().metadata().cluster_id.as_deref()

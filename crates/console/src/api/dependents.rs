@@ -46,7 +46,9 @@ fn sentence_with_names(beginning: &str, noun: &str, mut names: Vec<&str>) -> Opt
     ))
 }
 
+/// Returns warnings that name the groups that read `topic`, and say if that list may be incomplete.
 async fn groups(call: &ApiCall, topic: &str) -> Result<Vec<String>> {
+    // No snapshot satisfies this predicate, so the call waits for a refresh.
     let view = call.sampler.view_with(|_| false).await?;
     view.stale.clone().map_or(Ok(()), Err)?;
     let readers = view
@@ -143,6 +145,7 @@ async fn connectors(call: &ApiCall, topic: &str) -> Result<Vec<String>> {
         .collect())
 }
 
+/// Returns warnings that name the SQL streams, tables and queries that use `topic`.
 async fn sql(call: &ApiCall, topic: &str) -> Result<Vec<String>> {
     let (rest, mut sentences, mut described) =
         (call.clients().sql().await?, Vec::new(), Vec::new());
@@ -183,12 +186,14 @@ async fn sql(call: &ApiCall, topic: &str) -> Result<Vec<String>> {
     Ok(sentences)
 }
 
+/// Returns the warnings of `lookup`, or one warning if it fails. A service that is not configured
+/// yields none.
 async fn warn_on_failure(
     what: &str,
     topic: &str,
-    asking: impl Future<Output = Result<Vec<String>>>,
+    lookup: impl Future<Output = Result<Vec<String>>>,
 ) -> Vec<String> {
-    match timeout(TIMEOUT, asking)
+    match timeout(TIMEOUT, lookup)
         .await
         .unwrap_or_else(|_| Err(Cause::Unreachable.because("the request timed out")))
     {

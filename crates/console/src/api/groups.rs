@@ -51,12 +51,12 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
         .map(|_| call.word("type", &["classic", "consumer", "share", "streams"]))
         .transpose()?;
     let view = call.sampler.view().await?;
-    let has_internal = call.flag("internal")?;
+    let includes_internal = call.flag("internal")?;
     let groups = || {
         view.snapshot
             .groups
             .iter()
-            .filter(|group| has_internal || !group.is_internal())
+            .filter(|group| includes_internal || !group.is_internal())
     };
     let page = list::paginate(
         call,
@@ -173,6 +173,7 @@ async fn require_inactive_unless(
         .await?
         .list_groups(&ListGroupsFilter::default())
         .await?;
+    // If a broker failed to list its groups, the group may exist, so report that error.
     let missing = || {
         listed
             .errors
@@ -358,6 +359,7 @@ fn reset_target(call: &ApiCall) -> Result<(ResetTo, String)> {
             .maybe_long("value")?
             .map(|by| (ResetTo::ShiftBy(by), flag("shift-by", by)))
             .ok_or_else(|| invalid_field("value", "given"))?,
+        // For "time", the value is a timestamp in milliseconds.
         _ => call.offset("value").map(|time| {
             (
                 ResetTo::Since(time),

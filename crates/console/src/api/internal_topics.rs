@@ -18,7 +18,7 @@ pub(crate) enum TopicAction {
 pub(crate) async fn check_action(
     call: &ApiCall,
     topic: &str,
-    touch: TopicAction,
+    action: TopicAction,
 ) -> Result<Option<TopicOwner>> {
     let keeper = call.admin().await?.topic_owner(topic).await?;
     let refused = |keeper: TopicOwner, what: &str| {
@@ -27,7 +27,7 @@ pub(crate) async fn check_action(
             keeper.purpose()
         ))
     };
-    match (keeper, touch) {
+    match (keeper, action) {
         (Some(owner @ TopicOwner::SqlCommands), TopicAction::Write) => {
             Err(refused(owner, "write to").advise("run the statement on the SQL page"))
         }

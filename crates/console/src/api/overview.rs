@@ -35,6 +35,7 @@ fn links(check: &str, items: &[Value]) -> Vec<Value> {
     let mut links = Vec::new();
     for item in items.iter().map(str_or_empty) {
         let first_word = item.split(' ').next().unwrap_or_default();
+        // An item that is a partition is written `TOPIC-NUMBER`.
         let link = match check {
             "partitions" => link(
                 "topic",
@@ -59,6 +60,7 @@ fn links(check: &str, items: &[Value]) -> Vec<Value> {
     links
 }
 
+/// Converts a check of `ottla health` for the page: drops the `ok` findings and adds links.
 fn from_health_check(check: &Value) -> Value {
     let finding = |finding: &Value| {
         let message = to_sentence(str_or_empty(&finding["message"]));
@@ -173,6 +175,7 @@ fn finding(
 }
 
 /// Builds a health check result that reports `names` as its only finding.
+/// `total` is the number of items checked. For the other parameters, see `finding`.
 fn check_result(
     severity: &str,
     page: &str,

@@ -77,6 +77,7 @@ pub(super) async fn denied_on_topic(call: &ApiCall, name: &str) -> Value {
     denied(&[Write, Delete, Alter], allowed).await
 }
 
+/// Returns which of `Read` and `Delete` the user may not do on the group.
 pub(super) async fn denied_on_group(call: &ApiCall, name: &str) -> Value {
     let request = DescribeGroupsRequest {
         groups: vec![name.to_owned()],

@@ -116,14 +116,16 @@ async fn encode_key_or_value(
         && let Some(writer) = typed.writer_for_record(&original.headers, bytes).await?
     {
         let encoded = writer.encode_typed(typed.part, text).map(Some);
-        let is_foreign = typed
+        let is_mismatch = typed
             .count_mismatches(std::slice::from_ref(original))
             .await?
             > 0;
-        if !typed.has_schema() || (encoded.is_ok() && !is_foreign) {
+        // Keep this result if there is no latest schema to fall back to, or if it succeeded with a
+        // version of the topic's subject.
+        if !typed.has_schema() || (encoded.is_ok() && !is_mismatch) {
             return encoded;
         }
-        message = writer.message.filter(|_| !is_foreign);
+        message = writer.message.filter(|_| !is_mismatch);
     }
 
     typed

@@ -28,10 +28,11 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
         (field == "name").then_some(SortKey::Text(name))
     })?;
     let mut rows = Vec::new();
-    for some in page.rows.chunks(CONCURRENCY) {
-        for (name, latest) in some.iter().zip(
+    for chunk in page.rows.chunks(CONCURRENCY) {
+        for (name, latest) in chunk.iter().zip(
             join_all(
-                some.iter()
+                chunk
+                    .iter()
                     .map(|name| registry.version(name, Version::Latest, false)),
             )
             .await,

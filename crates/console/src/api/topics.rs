@@ -31,6 +31,7 @@ fn sort_key<'a>(topic: &'a Topic, field: &str) -> Option<SortKey<'a>> {
         "bytes" => long(topic.bytes().max(topic.remote_bytes())),
         "rate" => SortKey::from_number(topic.rates.last()),
         "readers" => SortKey::count(topic.readers),
+        // A negative retention is unlimited, so it sorts as the longest.
         "retentionMs" => long(
             topic
                 .retention_ms
@@ -131,7 +132,7 @@ pub(crate) async fn details(call: &ApiCall) -> Result<Value> {
 /// Lists the topic's most recently active producers.
 pub(crate) async fn producers(call: &ApiCall) -> Result<Value> {
     let topic = call.topic(call.name("topic")?).await?;
-    let led = topic
+    let with_leader = topic
         .partitions
         .iter()
         .filter(|info| info.leader.is_some())
@@ -141,7 +142,7 @@ pub(crate) async fn producers(call: &ApiCall) -> Result<Value> {
     for (partition, states) in call
         .admin()
         .await?
-        .describe_producers(&led.collect::<Vec<_>>())
+        .describe_producers(&with_leader.collect::<Vec<_>>())
         .await
     {
         producers.extend(
@@ -384,7 +385,7 @@ pub(crate) async fn delete(call: &ApiCall) -> Result<ChangePlan<'_>> {
             .advise("leave it"));
     }
 
-    let keeper = internal_topics::check_action(call, name, TopicAction::Alter).await?;
+    let owner = internal_topics::check_action(call, name, TopicAction::Alter).await?;
     let effect = format!(
         "Topic '{name}' will be deleted, with all records in its {}.",
         pluralize(topic.partitions.len(), "partition")
@@ -398,5 +399,5 @@ pub(crate) async fn delete(call: &ApiCall) -> Result<ChangePlan<'_>> {
         .warn(["The records cannot be restored"])
         .warn(dependents::collect_warnings(call, name).await?)
         .require_confirmation(name)
-        .pin_topic(name, keeper))
+        .pin_topic(name, owner))
 }

@@ -36,6 +36,7 @@ fn cell(text: &str) -> String {
 
 /// Formats a CSV line. A null key or value is an empty cell, and an empty one is `""`.
 pub(crate) fn line(record: &PrintableRecord<'_>, formats: Formats) -> String {
+    // In `shown` and `parts`, index 0 is the key and index 1 is the value.
     let [key, value] =
         [(record.key, 0), (record.value, 1)].map(|(bytes, at)| match (bytes, record.shown[at]) {
             (None, _) => String::new(),

@@ -11,6 +11,7 @@ pub(crate) struct Cursor {
 }
 
 impl Cursor {
+    /// Returns `None` if the text is malformed, repeats a partition, or has offsets out of order.
     pub(crate) fn parse(text: &str) -> Option<Cursor> {
         let (topic_id, parts) = text.split_once(',')?;
         let mut places = BTreeMap::new();

@@ -290,6 +290,7 @@ pub(crate) struct Batch<'a> {
 }
 
 impl FetchedPartition {
+    /// Parses the batch at byte position `at`. Returns `None` if it is truncated or malformed.
     fn batch_at(&self, at: usize) -> Option<Batch<'_>> {
         let (content, bytes, next_offset) = match BatchView::parse(&self.bytes[at..]) {
             Ok(view) => (
@@ -441,13 +442,14 @@ impl Batch<'_> {
             })
     }
 
+    /// Verifies the checksum and returns an iterator over the records. A control batch has none.
     fn open(&self) -> std::result::Result<RecordIter<'_>, BatchError> {
         Ok(match &self.content {
             BatchContent::Batch(view) if view.header().is_control() => Box::new(std::iter::empty()),
             BatchContent::Batch(view) => {
                 view.verify_crc()?;
-                let is_plain = view.header().compression()? == Compression::None;
-                Box::new(if is_plain {
+                let is_uncompressed = view.header().compression()? == Compression::None;
+                Box::new(if is_uncompressed {
                     view.records_shared(&self.fetched.bytes)
                 } else {
                     view.records_within(DECOMPRESSION_LIMITS)
@@ -509,6 +511,7 @@ pub(crate) async fn first_record_before(
     Ok((None, bytes))
 }
 
+/// Fetches the record at exactly `offset`, with the outcome of its transaction.
 pub(crate) async fn record_at(
     admin: &Admin,
     topic: &TopicMetadata,

@@ -93,18 +93,18 @@ pub(crate) fn read_proto(proto: &Value) -> Result<Option<(Arc<dyn Schema>, Strin
     let schema = schema.map_err(|error| {
         Cause::Invalid.because(format!("the .proto file is not valid: {error}"))
     })?;
-    let names: Vec<String> = all_messages(&*schema)
+    let top_level_names: Vec<String> = all_messages(&*schema)
         .into_iter()
         .filter(|(path, _)| path.len() == 1)
         .map(|(_, name)| name)
         .collect();
 
-    match (proto.maybe_name("message")?, &names[..]) {
+    match (proto.maybe_name("message")?, &top_level_names[..]) {
         (Some(name), _) => Ok(Some((schema, name.to_owned()))),
         (None, [only]) => Ok(Some((schema, only.clone()))),
         (None, []) => Err(Cause::Invalid.because("the .proto file has no message")),
         _ => Err(Cause::Invalid
             .because("the .proto file has several messages")
-            .advise(format!("choose one of {}", names.join(", ")))),
+            .advise(format!("choose one of {}", top_level_names.join(", ")))),
     }
 }

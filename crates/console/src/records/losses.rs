@@ -40,11 +40,11 @@ pub(crate) async fn decoding_warning(
         .await
         .ok()?
         .filter(|writer| writer.is_protobuf)?;
-    let again = writer.encode(&typed.decoded(original).await?).ok()?;
+    let reencoded = writer.encode(&typed.decoded(original).await?).ok()?;
     let part = typed.part.name();
     let lost = bytes
         .len()
-        .checked_sub(again.len())
+        .checked_sub(reencoded.len())
         .filter(|lost| *lost > 0)?;
     Some(format!(
         "The copy lacks {lost} bytes of the {part} that its JSON does not show, such as fields \
@@ -143,7 +143,7 @@ impl<'a> Comparison<'a> {
 pub(crate) async fn file_schema_warning(typed: &PartSchema<'_>, file: &str) -> Option<String> {
     let part = typed.part.name();
     let subject = &typed.subject;
-    let id_at = |rest: &str| {
+    let leading_id = |rest: &str| {
         rest.trim_start_matches([':', ' '])
             .split(|c: char| !c.is_ascii_digit())
             .next()?
@@ -155,17 +155,17 @@ pub(crate) async fn file_schema_warning(typed: &PartSchema<'_>, file: &str) -> O
     ids.extend(
         file.split(&format!("\"{part}SchemaId\""))
             .skip(1)
-            .map(id_at),
+            .map(leading_id),
     );
 
-    let mut is_own = ids.len() <= MAX_SCHEMA_LOOKUPS;
+    let mut has_all_ids = ids.len() <= MAX_SCHEMA_LOOKUPS;
     for id in ids {
-        is_own = is_own && typed.has_id(id).await;
+        has_all_ids = has_all_ids && typed.has_id(id).await;
     }
 
     let risk = "A field of bytes keeps its value only if both schemas have the same format and \
                 give it that type";
-    (!is_own).then(|| {
+    (!has_all_ids).then(|| {
         format!(
             "The {part}s were decoded by a schema that subject '{subject}' does not have. {risk}"
         )
@@ -194,6 +194,7 @@ fn compare(before: &RawValue, after: &RawValue, field: &str, changes: &mut Vec<C
                 match by_name.get(name) {
                     Some(other) => compare(member, other, name, changes),
                     None if member.get() == "null" => {}
+                    // The only member may be the tag of a union, which the copy omits.
                     None if old.len() == 1 && members(member).is_some() => {
                         compare(member, after, field, changes)
                     }
@@ -217,6 +218,7 @@ fn compare(before: &RawValue, after: &RawValue, field: &str, changes: &mut Vec<C
     }
 }
 
+/// Compares two JSON scalars. Only changed bytes and rounded numbers count as changes.
 fn compare_scalars(before: &str, after: &str, field: &str) -> Option<Change> {
     if before == after || before == "null" {
         return None;
@@ -244,14 +246,16 @@ fn normalize_decimal(number: &str) -> Option<(bool, String, i64)> {
     let (mantissa, exponent) = number.split_once(['e', 'E']).unwrap_or((number, "0"));
     let unsigned = mantissa.strip_prefix('-').unwrap_or(mantissa);
     let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
-    let all = format!("{whole}{fraction}");
-    let exponent = exponent
-        .parse::<i32>()
-        .ok()
-        .filter(|_| !all.is_empty() && all.bytes().all(|byte| byte.is_ascii_digit()))?;
-    let power = i64::from(exponent) + all.trim_end_matches('0').len().abs_diff(all.len()) as i64
-        - fraction.len() as i64;
-    Some(match all.trim_matches('0') {
+    let all_digits = format!("{whole}{fraction}");
+    let exponent = exponent.parse::<i32>().ok().filter(|_| {
+        !all_digits.is_empty() && all_digits.bytes().all(|byte| byte.is_ascii_digit())
+    })?;
+    let trailing_zeros = all_digits
+        .trim_end_matches('0')
+        .len()
+        .abs_diff(all_digits.len());
+    let power = i64::from(exponent) + trailing_zeros as i64 - fraction.len() as i64;
+    Some(match all_digits.trim_matches('0') {
         "" => (false, String::new(), 0),
         digits => (mantissa.starts_with('-'), digits.to_owned(), power),
     })

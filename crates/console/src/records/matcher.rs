@@ -114,26 +114,29 @@ impl Matcher {
         !self.lenses.is_empty()
     }
 
+    /// Returns whether the redacted record passes every filter. An export also excludes aborted
+    /// records.
     pub(crate) async fn matches_search(
         &mut self,
         record: &ConsumerRecord,
         txn_outcome: TxnOutcome,
     ) -> bool {
-        let shown = self.filters().then(|| hidden(self.owner, record)).flatten();
-        let record = shown.as_ref().unwrap_or(record);
+        let redacted = self.filters().then(|| hidden(self.owner, record)).flatten();
+        let record = redacted.as_ref().unwrap_or(record);
         for lens in &mut self.lenses {
             decode(lens, record).await;
             let is_found = match &mut self.spent {
                 None => lens.matches_search(record),
-                Some([all, _]) if *all > MAX_TIME_FOR_FETCH => false,
-                Some([all, unbroken]) => {
+                // `check` reports the exceeded time limit.
+                Some([in_fetch, _]) if *in_fetch > MAX_TIME_FOR_FETCH => false,
+                Some([in_fetch, since_yield]) => {
                     let began = Instant::now();
                     let is_found = lens.matches_search(record);
                     let taken = began.elapsed();
-                    *all += taken;
-                    *unbroken += taken;
-                    if *unbroken > YIELD_AFTER {
-                        *unbroken = Duration::ZERO;
+                    *in_fetch += taken;
+                    *since_yield += taken;
+                    if *since_yield > YIELD_AFTER {
+                        *since_yield = Duration::ZERO;
                         tokio::task::yield_now().await;
                     }
                     is_found
@@ -149,15 +152,15 @@ impl Matcher {
 
     /// Renders a record as a JSON row, or as a line of the export file.
     pub(crate) async fn row(&mut self, record: &ConsumerRecord, txn_outcome: TxnOutcome) -> String {
-        let shown = hidden(self.owner, record);
-        let record = shown.as_ref().unwrap_or(record);
+        let redacted = hidden(self.owner, record);
+        let record = redacted.as_ref().unwrap_or(record);
         if self.export != Some(ExportFormat::Stored) {
             decode(&mut self.viewer, record).await;
         }
 
         let Some(export) = self.export else {
             let mut row = show::row(record, txn_outcome, &self.viewer, self.formats);
-            row["hidesSecrets"] = shown.is_some().into();
+            row["hidesSecrets"] = redacted.is_some().into();
             return row.to_string();
         };
 
@@ -168,10 +171,11 @@ impl Matcher {
         });
         let outage = outage
             .map(|problem| problem.advise("start the schema registry, or export the stored bytes"));
+        // Keep the first reason to refuse the export, which `check` reports.
         self.refusal = self
             .refusal
             .take()
-            .or_else(|| shown.as_ref().map(copy_denied))
+            .or_else(|| redacted.as_ref().map(copy_denied))
             .or(outage);
 
         let seen = if export == ExportFormat::Stored {
@@ -206,12 +210,13 @@ impl Matcher {
     }
 
     /// Fails if the filter has exceeded a limit or a record cannot be exported.
+    /// Also resets the time that the filter has spent on the current fetch.
     pub(crate) fn check(&mut self) -> Result<()> {
         self.refusal.clone().map_or(Ok(()), Err)?;
         if self
             .spent
             .as_mut()
-            .is_some_and(|[all, _]| std::mem::take(all) > MAX_TIME_FOR_FETCH)
+            .is_some_and(|[in_fetch, _]| std::mem::take(in_fetch) > MAX_TIME_FOR_FETCH)
         {
             return Err(Cause::Limit
                 .because("the condition takes more than a minute for the records of one fetch")

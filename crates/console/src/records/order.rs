@@ -7,6 +7,7 @@ use ottla_wire::internal::SharedSort;
 
 /// Merges partitions by timestamp, keeping the order within each, so that the newest value of a key
 /// in several partitions is written last. `place` returns a record's partition and timestamp.
+/// Does nothing if any record lacks either.
 pub(crate) fn merge_by_timestamp<T>(
     records: &mut Vec<T>,
     place: impl Fn(&T) -> (Option<i32>, Option<i64>),
@@ -18,6 +19,7 @@ pub(crate) fn merge_by_timestamp<T>(
         return;
     }
 
+    // Sort by each partition's running maximum, so that the stable sort cannot reorder a partition.
     let mut latest = HashMap::new();
     let timed = |record| {
         let (partition, time) = place(&record);

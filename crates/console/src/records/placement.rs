@@ -109,14 +109,14 @@ impl KeySearch {
     async fn read(&mut self, call: &ApiCall, topic: &TopicMetadata) -> Result<()> {
         let admin = call.admin().await?;
         let (bounds, note) = fetch::bounds(admin, topic, None).await?;
-        let mut judge = Matcher::read(call, &topic.name).await?;
+        let mut matcher = Matcher::read(call, &topic.name).await?;
         let mut scan = Scan::new(admin, topic, true, bounds, 1);
-        let owner = judge.owner;
+        let owner = matcher.owner;
         while !scan.is_over() {
             let mut observe_record = |record: &ConsumerRecord, txn_outcome, _| {
                 self.observe_record(record, txn_outcome, topic.partitions.len(), owner)
             };
-            scan.read(&mut judge, Some(&mut observe_record)).await?;
+            scan.read(&mut matcher, Some(&mut observe_record)).await?;
         }
         note.or(scan.notes.pop())
             .map_or(Ok(()), |note| Err(Cause::Failed.because(note)))
@@ -382,7 +382,7 @@ impl Placement {
 
     /// Parses the output of [`Placement::pinned`] for `records` records.
     pub(crate) fn parse(text: &str, records: usize, topic: &TopicMetadata) -> Option<Placement> {
-        let list = |list: &str| {
+        let parse_list = |list: &str| {
             let list: BTreeSet<i32> = list
                 .split_terminator(',')
                 .map(|number| number.parse().ok())
@@ -394,7 +394,7 @@ impl Placement {
         let partitions: Vec<Vec<i32>> = text
             .split(' ')
             .take(records + 1)
-            .map(list)
+            .map(parse_list)
             .collect::<Option<_>>()?;
         (partitions.len() == records).then(|| Placement {
             partitions,

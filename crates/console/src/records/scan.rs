@@ -205,13 +205,11 @@ impl<'a> Scan<'a> {
         limit: usize,
     ) -> Scan<'a> {
         let max_kept = limit.clamp(1, 10 * READ_AHEAD_ROWS);
-        let keep = (READ_AHEAD_ROWS
-            / bounds
-                .values()
-                .filter(|range| !range.offsets.is_empty())
-                .count()
-                .max(1))
-        .clamp(1, max_kept);
+        let nonempty_partitions = bounds
+            .values()
+            .filter(|range| !range.offsets.is_empty())
+            .count();
+        let keep = (READ_AHEAD_ROWS / nonempty_partitions.max(1)).clamp(1, max_kept);
 
         let lane = |OffsetBounds { offsets, stable }| PartitionScan {
             whole: offsets.clone(),
@@ -263,6 +261,7 @@ impl<'a> Scan<'a> {
         })
     }
 
+    /// Restricts the scan to the offsets that an earlier scan's `cursor` left unread.
     pub(crate) fn resume(&mut self, cursor: &str) -> Result<()> {
         let Cursor { topic_id, places } = Cursor::parse(cursor)
             .ok_or_else(|| invalid_field("cursor", "a cursor from an earlier event"))?;

@@ -15,12 +15,12 @@ use crate::problem::{Cause, Problem};
 /// Redacts `value`, the member called `name`. Returns whether anything was changed.
 pub(crate) fn redact(value: &mut Value, name: &str) -> bool {
     match value {
-        Value::Object(members) => members
-            .iter_mut()
-            .fold(false, |hides, (name, value)| redact(value, name) | hides),
+        Value::Object(members) => members.iter_mut().fold(false, |changed, (name, value)| {
+            redact(value, name) | changed
+        }),
         Value::Array(items) => items
             .iter_mut()
-            .fold(false, |hides, item| redact(item, name) | hides),
+            .fold(false, |changed, item| redact(item, name) | changed),
         Value::String(text) => {
             let shown = match name {
                 "statement" | "statementText" | "text" => mask_url_passwords(&mask_secrets(text)),

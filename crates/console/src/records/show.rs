@@ -163,17 +163,19 @@ pub(crate) fn row(
         "time": long_as_string(record.timestamp),
         "undecoded": lens.problem(),
     });
-    for (at, part) in [
+    for (part_index, part) in [
         seen.key.zip(record.key.as_ref()),
         seen.value.zip(record.value.as_ref()),
     ]
     .into_iter()
     .enumerate()
     {
-        let format = formats.parts[at];
+        let format = formats.parts[part_index];
         let pieces = |bytes| TextSpans::from_bytes(bytes, format, Layout::OneLine, MAX_LIST_BYTES);
-        row[PARTS[at]] = part
-            .map(|(bytes, stored)| render_part(&pieces(bytes), stored, seen.shown[at], format))
+        row[PARTS[part_index]] = part
+            .map(|(bytes, stored)| {
+                render_part(&pieces(bytes), stored, seen.shown[part_index], format)
+            })
             .into();
     }
 
@@ -258,16 +260,21 @@ pub(crate) fn detail(
             .iter()
             .any(|header| header["value"]["isCut"] == true);
 
-    for (at, bytes) in [seen.key, seen.value].into_iter().enumerate() {
+    for (part_index, bytes) in [seen.key, seen.value].into_iter().enumerate() {
         let pieces = bytes.map(|bytes| {
-            TextSpans::from_bytes(bytes, formats.parts[at], Layout::Indented, MAX_DETAIL_BYTES)
+            TextSpans::from_bytes(
+                bytes,
+                formats.parts[part_index],
+                Layout::Indented,
+                MAX_DETAIL_BYTES,
+            )
         });
         is_cut |= pieces.as_ref().is_some_and(|shown| shown.is_cut);
-        detail[PARTS[at]] = json!(pieces.map(|shown| shown.pieces).unwrap_or_default());
-        detail["draft"][PARTS[at]] = match formats.parts[at] {
+        detail[PARTS[part_index]] = json!(pieces.map(|shown| shown.pieces).unwrap_or_default());
+        detail["draft"][PARTS[part_index]] = match formats.parts[part_index] {
             // Without the writer's schema, only the bytes are certain to hold the whole message.
-            Format::PROTOBUF => editable_text(&record.into(), at, Format::HEX),
-            format => editable_text(&seen, at, format),
+            Format::PROTOBUF => editable_text(&record.into(), part_index, Format::HEX),
+            format => editable_text(&seen, part_index, format),
         };
     }
 

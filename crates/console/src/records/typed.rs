@@ -132,6 +132,7 @@ pub(crate) struct PartSchema<'a> {
 }
 
 impl<'a> PartSchema<'a> {
+    /// Looks up the schemas for a topic's key and value. A failed lookup is stored in `latest`.
     pub(crate) async fn for_key_and_value(
         call: &'a ApiCall,
         topic: &'a str,
@@ -142,7 +143,7 @@ impl<'a> PartSchema<'a> {
             .flatten()
             .unwrap_or_default();
 
-        let of = async |part: Part| {
+        let for_part = async |part: Part| {
             let subject = format!("{topic}-{}", part.name());
             let registry = call.clients().registry();
             let newest_type = key_or_value(&newest, part)
@@ -160,18 +161,18 @@ impl<'a> PartSchema<'a> {
                 write_warning: OnceLock::new(),
             };
 
-            let late = |_| {
+            let timed_out = |_| {
                 Err(Cause::Unreachable
                     .because("the schema registry has not answered in time")
                     .advise("check that the registry is running"))
             };
             typed.latest = timeout(REGISTRY_TIMEOUT, typed.choose_schema(call, &newest))
                 .await
-                .unwrap_or_else(late);
+                .unwrap_or_else(timed_out);
             typed
         };
 
-        tokio::join!(of(Part::Key), of(Part::Value)).into()
+        tokio::join!(for_part(Part::Key), for_part(Part::Value)).into()
     }
 
     /// Sets the subject and message, and returns the subject's latest version.
@@ -258,8 +259,10 @@ impl<'a> PartSchema<'a> {
                 .into_iter()
                 .map(|(_, name)| Some(name))
                 .collect();
+            // A schema without Protobuf messages still gets one choice.
             names.resize(names.len().max(1), None);
 
+            // Move the newest record's message to the front.
             let used = names.iter().position(|name| {
                 self.newest
                     .as_ref()
@@ -297,6 +300,7 @@ impl<'a> PartSchema<'a> {
                 }),
             ) => (own != *other).then(|| differs(format!("the message {own}"), other)),
             (Some(own), _) if self.message.is_none() => {
+                // The path `[1]` is the second top-level message.
                 let has_others = messages(self.registry.clone().ok()?, latest)
                     .await
                     .ok()?
@@ -416,6 +420,7 @@ impl<'a> PartSchema<'a> {
             .unwrap_or(false)
     }
 
+    /// Returns this part of the record as JSON, or `None` if it is null or cannot be decoded.
     pub(super) async fn decode(
         &self,
         decoder: &mut Decoder,
@@ -439,7 +444,7 @@ impl<'a> PartSchema<'a> {
             SchemaId::Id(id) => registry
                 .usages(id, Some(&self.subject), true)
                 .await
-                .map(|all| all.iter().any(|usage| usage.0 == self.subject)),
+                .map(|all| all.iter().any(|(subject, _)| *subject == self.subject)),
             SchemaId::Guid(_) => async {
                 registry
                     .look_up(
@@ -475,7 +480,7 @@ impl<'a> PartSchema<'a> {
             .map(|id| (SchemaId::Id(id), true))
             .into_iter()
             .collect();
-        let mut count_mismatches = 0;
+        let mut mismatches = 0;
 
         for record in records {
             let Some(bytes) = key_or_value(record, self.part) else {
@@ -485,12 +490,12 @@ impl<'a> PartSchema<'a> {
             if let Some(id) = id.filter(|id| !known.contains_key(id) && known.len() < MAX_SCHEMAS) {
                 known.insert(id, self.has_version(registry, id).await?);
             }
-            let is_own = id.is_some_and(|id| known.get(&id) == Some(&true));
-            count_mismatches +=
-                usize::from(!is_own || self.decode(&mut decoder, record).await.is_none());
+            let is_in_subject = id.is_some_and(|id| known.get(&id) == Some(&true));
+            mismatches +=
+                usize::from(!is_in_subject || self.decode(&mut decoder, record).await.is_none());
         }
 
-        Ok(count_mismatches)
+        Ok(mismatches)
     }
 }
 

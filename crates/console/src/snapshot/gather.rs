@@ -210,6 +210,7 @@ pub(super) async fn full_snapshot(
     Ok(new)
 }
 
+/// Updates the status of `groups` from the log offsets in `new` and their status in `old`.
 async fn update_groups(
     admin: &Admin,
     groups: &mut [GroupStatus],
@@ -221,9 +222,9 @@ async fn update_groups(
         stable: partition.stable,
         end: partition.end,
     };
-    let read = new.topics.iter().filter(|topic| topic.readers > 0);
+    let consumed_topics = new.topics.iter().filter(|topic| topic.readers > 0);
 
-    let logs = read
+    let logs = consumed_topics
         .map(|topic| {
             (
                 topic.name().to_owned(),
@@ -322,6 +323,7 @@ async fn add_offsets(admin: &Admin, new: &mut Snapshot) {
     }));
 }
 
+/// Adds disk usage and partition sizes. A partition's size is that of its largest replica.
 async fn add_sizes(admin: &Admin, new: &mut Snapshot) {
     if let Some(denial) = &new.denials.sizes {
         new.detail_gaps.push(denial.clone());
@@ -355,12 +357,14 @@ async fn add_sizes(admin: &Admin, new: &mut Snapshot) {
     }
 
     let gap = failure.map(|error| Problem::from(error).of("sizes are missing"));
+    // Remember a denial that left no sizes at all, so that it is not repeated.
     new.denials.sizes = gap
         .clone()
         .filter(|gap| gap.cause == Cause::Denied && new.disks.is_empty());
     new.detail_gaps.extend(gap);
 }
 
+/// Adds each tiered partition's remote size, and the number of offsets not yet in remote storage.
 async fn add_tiered_state(admin: &Admin, new: &mut Snapshot) {
     let mut specs = BTreeMap::new();
     for topic in new.topics.iter().filter(|topic| topic.is_tiered) {

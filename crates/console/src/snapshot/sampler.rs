@@ -115,7 +115,8 @@ impl Sampler {
     /// Returns the newest snapshot. Only the call that starts the refresh loop has to wait.
     pub(crate) async fn view(self: &Arc<Self>) -> Result<SnapshotView> {
         let mut states = self.state.subscribe();
-        if self.visits.lock().visit(Instant::now()) {
+        let must_start_loop = self.visits.lock().visit(Instant::now());
+        if must_start_loop {
             let sampler = Arc::downgrade(self);
             let wake = Arc::clone(&self.wake);
             self.work
@@ -190,6 +191,7 @@ impl Sampler {
         let _ = timeout(max_wait, self.state.subscribe().wait_for(is_renewed)).await;
     }
 
+    /// Publishes a new snapshot. The first call publishes one with only the names beforehand.
     async fn renew(&self) -> Result<()> {
         let admin = self.clients.admin().await?;
         let old = self.state.borrow().snapshot.clone();
@@ -217,23 +219,23 @@ impl Sampler {
 
     /// Returns the cached `ottla health` result, and starts a refresh if it has expired.
     pub(crate) async fn health(self: &Arc<Self>) -> Option<Arc<Result<Value>>> {
-        let mut looks = self.health.subscribe();
-        let is_old = looks
+        let mut results = self.health.subscribe();
+        let is_old = results
             .borrow()
             .as_ref()
-            .is_none_or(|(_, until)| *until <= Instant::now());
+            .is_none_or(|(_, expiry)| *expiry <= Instant::now());
         if is_old && !self.is_checking.swap(true, Ordering::Relaxed) {
             let sampler = Arc::clone(self);
             self.work.start(Box::new(move || {
                 Box::pin(async move { sampler.check_health().await })
             }));
-            let _ = timeout(DETAILS_TIMEOUT, looks.changed()).await;
+            let _ = timeout(DETAILS_TIMEOUT, results.changed()).await;
         }
         // Hide old results: only the overview refreshes them, and it does not show their age.
         self.health
             .borrow()
             .as_ref()
-            .filter(|(_, until)| until.elapsed() < MAX_REFRESH_DELAY)
+            .filter(|(_, expiry)| expiry.elapsed() < MAX_REFRESH_DELAY)
             .map(|(found, _)| Arc::clone(found))
     }
 

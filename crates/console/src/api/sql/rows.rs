@@ -96,13 +96,12 @@ impl ResultBuffer {
 
     /// Adds a row of a bounded result. `cells` is called only below the size limits.
     pub(super) fn add(&mut self, cells: impl FnOnce() -> Vec<Cell>) {
-        self.is_cut |= self.row_count == self.max_rows()
-            || self.bytes
-                >= if self.csv.is_some() {
-                    MAX_EXPORTED_BYTES
-                } else {
-                    MAX_BYTES
-                };
+        let max_bytes = if self.csv.is_some() {
+            MAX_EXPORTED_BYTES
+        } else {
+            MAX_BYTES
+        };
+        self.is_cut |= self.row_count == self.max_rows() || self.bytes >= max_bytes;
 
         if self.is_cut {
             return;

@@ -120,7 +120,7 @@ pub(super) async fn pull(call: &ApiCall, query: String) -> Option<Vec<u8>> {
 
 /// Parses a result row, preserving the exact digits of numbers.
 fn parse_row(line: &[u8]) -> Vec<Cell> {
-    let text = |raw: &RawValue| match raw.get() {
+    let to_cell = |raw: &RawValue| match raw.get() {
         "null" => Cell::Null,
         json if json.starts_with(|first: char| first == '-' || first.is_ascii_digit()) => {
             Cell::Number(json.to_owned().into())
@@ -134,7 +134,7 @@ fn parse_row(line: &[u8]) -> Vec<Cell> {
     serde_json::from_slice::<Vec<&RawValue>>(line)
         .unwrap_or_default()
         .into_iter()
-        .map(text)
+        .map(to_cell)
         .collect()
 }
 

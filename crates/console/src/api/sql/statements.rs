@@ -33,6 +33,7 @@ pub(super) enum Effect {
     Connector(Option<String>),
 }
 
+/// Returns the effect of declaring a stream or table. Its topic defaults to its name.
 fn declaration_effect(name: &Identifier, properties: &Properties) -> Effect {
     let topic = match properties
         .get("KAFKA_TOPIC")
@@ -112,7 +113,7 @@ pub(super) fn shorten_error(mut problem: Problem) -> Problem {
         .lines()
         .take_while(|line| !line.starts_with("Statement: "));
 
-    let ended = |line: &str| {
+    let punctuated = |line: &str| {
         format!(
             "{line}{}",
             if line.ends_with(['.', '?', '!', ':', ',', ';']) {
@@ -126,7 +127,7 @@ pub(super) fn shorten_error(mut problem: Problem) -> Problem {
     problem.message = lines
         .map(str::trim)
         .filter(|line| !line.is_empty())
-        .map(ended)
+        .map(punctuated)
         .collect::<Vec<_>>()
         .join(" ");
     problem
@@ -180,6 +181,7 @@ fn pad_to_position(text: &str, before: &str) -> String {
         .collect()
 }
 
+/// Splits a script into classified statements. The last one may omit its semicolon.
 pub(super) fn split_script(script: &str) -> Result<Vec<ScriptStatement>> {
     let pieces = |script| {
         split(script)
@@ -187,9 +189,9 @@ pub(super) fn split_script(script: &str) -> Result<Vec<ScriptStatement>> {
             .filter(|piece| !piece.text.is_empty())
             .collect::<Vec<_>>()
     };
-    let typed = pieces(script);
+    let as_typed = pieces(script);
 
-    let Some(last) = typed.last().filter(|_| typed.len() <= MAX_STATEMENTS) else {
+    let Some(last) = as_typed.last().filter(|_| as_typed.len() <= MAX_STATEMENTS) else {
         return Err(invalid_field(
             "sql",
             &format!("1 to {MAX_STATEMENTS} statements"),
@@ -201,18 +203,19 @@ pub(super) fn split_script(script: &str) -> Result<Vec<ScriptStatement>> {
         &script[..last.place.end as usize],
         if last.terminated { "" } else { ";" }
     );
-    let step = |piece: StatementText<'_>| {
+    let to_statement = |piece: StatementText<'_>| {
         Ok(ScriptStatement {
             does: statement_effect(&piece, script)?,
             text: piece.text.to_owned(),
             start: piece.place.start as usize,
         })
     };
-    pieces(&terminated).into_iter().map(step).collect()
+    pieces(&terminated).into_iter().map(to_statement).collect()
 }
 
+/// Classifies one statement of `script`, or returns its syntax error.
 fn statement_effect(piece: &StatementText<'_>, script: &str) -> Result<Effect> {
-    let reads = if is_query(piece.text) {
+    let read_effect = if is_query(piece.text) {
         Effect::Select
     } else {
         Effect::Describe
@@ -220,13 +223,13 @@ fn statement_effect(piece: &StatementText<'_>, script: &str) -> Result<Effect> {
     if is_standard(piece.text) {
         let text = pad_to_position(piece.text, &script[..piece.place.start as usize]);
         return parse_standard(&text, &AnyType)
-            .map(|_| reads)
+            .map(|_| read_effect)
             .map_err(|error| to_problem(&error, script));
     }
     match piece.parse(&AnyType, Grammar::Server) {
         Ok(statement) => classify(&statement),
         // Accept topic names with dots or hyphens, which ksqlDB's grammar lacks.
-        Err(_) if sources_in(piece.text).is_some() => Ok(reads),
+        Err(_) if sources_in(piece.text).is_some() => Ok(read_effect),
         Err(error) => Err(to_problem(&error, script)),
     }
 }

@@ -166,10 +166,10 @@ impl<'a> Reader<'a> {
         answer: &mut ResultBuffer,
         events: &EventStream,
     ) -> Result<QueryPermit> {
-        let own = Arc::clone(&self.call.clients().queries);
+        let user_slots = Arc::clone(&self.call.clients().queries);
         let mut permit = pin!(async {
             Ok::<QueryPermit, AcquireError>((
-                own.acquire_owned().await?,
+                user_slots.acquire_owned().await?,
                 QUERY_SLOTS.acquire().await?,
             ))
         });
