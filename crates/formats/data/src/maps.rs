@@ -53,6 +53,7 @@ pub fn dedup_keys(entries: Entries) -> Entries {
         (std::mem::discriminant(key), text)
     }
 
+    // A small map is compared pairwise, which needs no allocation.
     let is_unique = if entries.len() <= 24 {
         entries
             .iter()

@@ -61,6 +61,7 @@ pub fn validate_value(schema: &Schema, value: &Value, field: Option<&str>) -> Re
     }
 }
 
+/// Validates recursively. `place` describes the value's location in error messages.
 fn check(schema: &Schema, value: &Value, place: Arguments<'_>) -> Result<()> {
     let ty = schema.ty.name();
     match (value, &schema.ty) {
@@ -94,11 +95,11 @@ fn check(schema: &Schema, value: &Value, place: Arguments<'_>) -> Result<()> {
             {
                 return Err(ConnectError::data("Struct schemas do not match."));
             }
-            let mut set = fields
+            let mut not_defaulted = fields
                 .iter()
                 .zip(given.values())
                 .filter(|(field, value)| !value.is_null() || field.schema.default.is_none());
-            set.try_for_each(|(field, value)| {
+            not_defaulted.try_for_each(|(field, value)| {
                 validate_value(&field.schema, value, Some(&field.name))
             })
         }

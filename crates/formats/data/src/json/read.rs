@@ -34,7 +34,7 @@ pub const DIALECT: Dialect = Dialect {
 
 /// Decodes a UTF-8 or UTF-16 document and strips its byte order mark.
 pub fn decode_text(bytes: &[u8]) -> Result<Cow<'_, str>> {
-    let (bytes, unit): (_, fn([u8; 2]) -> u16) = match bytes {
+    let (bytes, to_code_unit): (_, fn([u8; 2]) -> u16) = match bytes {
         [0, 0, ..] => {
             return Err(ConnectError::data(
                 "the data starts with zero bytes, like the Schema Registry wire format. Use a \
@@ -43,6 +43,7 @@ pub fn decode_text(bytes: &[u8]) -> Result<Cow<'_, str>> {
         }
         [0xfe, 0xff, rest @ ..] => (rest, u16::from_be_bytes),
         [0xff, 0xfe, rest @ ..] => (rest, u16::from_le_bytes),
+        // JSON starts with an ASCII character, so a zero byte reveals UTF-16 and its byte order.
         [0, _, ..] => (bytes, u16::from_be_bytes),
         [_, 0, ..] => (bytes, u16::from_le_bytes),
         _ => {
@@ -53,7 +54,12 @@ pub fn decode_text(bytes: &[u8]) -> Result<Cow<'_, str>> {
         }
     };
 
-    let units: Vec<u16> = bytes.as_chunks().0.iter().map(|pair| unit(*pair)).collect();
+    let units: Vec<u16> = bytes
+        .as_chunks()
+        .0
+        .iter()
+        .map(|pair| to_code_unit(*pair))
+        .collect();
     String::from_utf16(&units)
         .map(Cow::Owned)
         .map_err(|_| ConnectError::data("the bytes are neither UTF-8 nor UTF-16"))
@@ -87,6 +93,8 @@ pub fn read_plain(bytes: &[u8]) -> Result<Value> {
     )
 }
 
+/// Converts JSON without a schema. With `is_exact`, long numbers become decimals, and members keep
+/// their order instead of taking that of Java's `HashMap`.
 fn to_schemaless_value(node: &Json<'_>, is_exact: bool) -> Result<Value> {
     Ok(match node {
         Json::Null => Value::Null,
@@ -222,6 +230,7 @@ impl Reader {
         }
     }
 
+    /// Returns the value for a JSON null. Its size counts against a limit for the record.
     fn null_or_default(&mut self, schema: &SchemaRef) -> Result<Value> {
         let value = match &schema.default {
             Some(default) if self.replace_null_with_default => default,
@@ -242,6 +251,7 @@ impl Reader {
         Ok(value.clone())
     }
 
+    /// Reads a scalar. Also handles an array or struct schema whose node has the wrong JSON type.
     fn read_primitive(&mut self, schema: &SchemaRef, node: &Json<'_>) -> Result<Value> {
         if let Some(logical) = schema.logical() {
             return logical_value(logical, schema, node);
@@ -343,6 +353,7 @@ impl Reader {
 
     fn read_struct(&mut self, schema: &SchemaRef, members: &Members<'_>) -> Result<Value> {
         let fields = schema.fields();
+        // If the members match the fields by position, no lookup table is needed.
         let is_in_order = fields.len() == members.len()
             && fields
                 .iter()

@@ -101,22 +101,22 @@ fn write_string_member(out: &mut Vec<u8>, name: &str, text: Option<&str>) {
 
 pub fn read(node: &Json<'_>, reader: &mut Reader) -> Result<SchemaRef> {
     let text = |name| node.get(name).and_then(Json::as_str);
-    let mut inner = |name, missing: &str| match node.get(name) {
-        None | Some(Json::Null) => Err(ConnectError::data(missing)),
-        Some(inner) => read(inner, reader),
+    let mut child_schema = |name, missing_error: &str| match node.get(name) {
+        None | Some(Json::Null) => Err(ConnectError::data(missing_error)),
+        Some(child) => read(child, reader),
     };
 
     let ty =
         match text("type").ok_or_else(|| ConnectError::data("Schema must contain 'type' field"))? {
-            "array" => Type::Array(inner(
+            "array" => Type::Array(child_schema(
                 "items",
                 "Array schema did not specify the element type",
             )?),
             "map" => {
-                let keys = inner("keys", "Map schema did not specify the key type")?;
+                let keys = child_schema("keys", "Map schema did not specify the key type")?;
                 Type::Map(
                     keys,
-                    inner("values", "Map schema did not specify the value type")?,
+                    child_schema("values", "Map schema did not specify the value type")?,
                 )
             }
             "struct" => Type::Struct(read_fields(node, reader)?),
@@ -134,6 +134,7 @@ pub fn read(node: &Json<'_>, reader: &mut Reader) -> Result<SchemaRef> {
     build_schema(ty, node, reader)
 }
 
+/// Builds a schema of type `ty` with the attributes in `node`, such as its name and default.
 fn build_schema(ty: Type, node: &Json<'_>, reader: &mut Reader) -> Result<SchemaRef> {
     let text = |name| node.get(name).and_then(Json::as_str).map(str::to_owned);
     let mut schema =

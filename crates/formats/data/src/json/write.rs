@@ -67,12 +67,15 @@ impl Style {
         }
         match value {
             Value::Array(items) => {
-                let of = if let Some(Type::Array(of)) = schema.map(|schema| &schema.ty) {
-                    Some(&**of)
-                } else {
-                    None
-                };
-                list(out, b"[]", items, |out, item| self.write(out, of, item))
+                let item_schema =
+                    if let Some(Type::Array(item_schema)) = schema.map(|schema| &schema.ty) {
+                        Some(&**item_schema)
+                    } else {
+                        None
+                    };
+                list(out, b"[]", items, |out, item| {
+                    self.write(out, item_schema, item)
+                })
             }
             Value::Map(entries) => self.write_map(out, schema, entries),
             Value::Struct(fields) => self.write_struct(out, schema, fields),
@@ -187,6 +190,7 @@ impl Style {
         list(out, b"{}", entries, |out, (key, value)| {
             let start = out.len();
             self.write(out, keys, key)?;
+            // A null key was written as a bare `null`, but a member name must be a string.
             if out[start] != b'"' {
                 out.truncate(start);
                 string(out, "null");

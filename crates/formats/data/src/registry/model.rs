@@ -160,6 +160,7 @@ pub(super) fn to_bytes<'a>(value: &'a Value, schema: &Schema) -> Result<Cow<'a, 
 }
 
 /// Returns a struct's field names and values, replacing nulls with defaults.
+/// With `keeps_nulls`, an optional field keeps its null.
 pub(super) fn field_values(
     fields: &Struct,
     options: Options,
@@ -180,6 +181,7 @@ pub(super) fn field_values(
 }
 
 /// If the value is a struct that represents a union, returns its non-null member.
+/// If all members are null, returns an empty name and null.
 pub(super) fn union_member(value: &Value) -> Option<(&str, &Value)> {
     let Value::Struct(fields) = value else {
         return None;
@@ -325,14 +327,14 @@ pub(super) fn map_from_entries(entries: Vec<(Value, Value)>) -> Value {
     if entries.len() < 2 {
         return Value::Map(entries);
     }
-    let text = |key: &Value| {
+    let key_text = |key: &Value| {
         key.as_str()
             .map_or_else(|| format!("\0{key:?}"), str::to_owned)
     };
     Value::Map(
         entries
             .into_iter()
-            .map(|entry| (text(&entry.0), entry))
+            .map(|entry| (key_text(&entry.0), entry))
             .collect::<IndexMap<_, _>>()
             .into_values()
             .collect(),

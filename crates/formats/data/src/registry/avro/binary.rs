@@ -128,6 +128,8 @@ impl<'a> Reader<'a> {
         }
     }
 
+    /// Reads an `Anything` record, which has a nullable field for each type. The value is the field
+    /// that is set, or null.
     pub(super) fn read_schemaless(&mut self, depth: usize) -> Result<Value> {
         let depth = increment_depth(depth)?;
         let mut found = Value::Null;
@@ -329,9 +331,11 @@ fn write_branch(
     Err(first_error.unwrap_or_else(|| type_mismatch(value, &node.schema)))
 }
 
+/// Writes an `Anything` record, in which only the field for the value's type is not null.
 pub(super) fn write_schemaless(value: &Value, depth: usize, out: &mut Vec<u8>) -> Result<()> {
     let depth = increment_depth(depth)?;
-    let (own, ty) = match value {
+    // `ty` is unused for null, arrays and maps.
+    let (set_field, ty) = match value {
         Value::Null => ("", Type::Bytes),
         Value::Boolean(_) => ("boolean", Type::Boolean),
         Value::Int8(_) | Value::Int16(_) | Value::Int32(_) => ("int", Type::Int32),
@@ -350,9 +354,9 @@ pub(super) fn write_schemaless(value: &Value, depth: usize, out: &mut Vec<u8>) -
     };
 
     for field in SCHEMALESS_FIELDS {
-        write_long(out, (field == own).into());
+        write_long(out, (field == set_field).into());
         match value {
-            _ if field != own => {}
+            _ if field != set_field => {}
             Value::Array(items) => {
                 write_block(items, out, |item, out| write_schemaless(item, depth, out))?
             }

@@ -63,6 +63,7 @@ struct SchemaWriter {
 }
 
 impl SchemaWriter {
+    /// Returns the Avro type for `schema`, as a union with null if it is optional.
     fn nullable_type(&mut self, schema: &Schema, depth: usize) -> Result<Json> {
         let depth = increment_depth(depth)?;
         if self.is_valid_union(schema) {
@@ -84,6 +85,7 @@ impl SchemaWriter {
     /// Returns whether the schema can be an Avro union, which requires distinct branch types. Other
     /// unions and Protobuf oneofs (which have named members) are written as records.
     fn is_valid_union<'a>(&self, schema: &'a Schema) -> bool {
+        // Avro tells branches apart by type, and enums, fixeds and records also by name.
         let kind = |branch: &'a Schema| match &branch.ty {
             Type::Int8 | Type::Int16 => (Type::Int32.name(), None, None),
             Type::Map(key, _) if !is_plain_key(key) => ("ARRAY", None, None),
@@ -214,12 +216,13 @@ impl SchemaWriter {
         };
 
         let mut ty = json!({"type": kind, "name": simple, "namespace": namespace});
-        let around = std::mem::replace(&mut self.namespace, namespace.to_owned());
+        let enclosing_namespace = std::mem::replace(&mut self.namespace, namespace.to_owned());
         fill(self, &mut ty)?;
-        self.namespace = around;
+        self.namespace = enclosing_namespace;
         Ok(ty)
     }
 
+    /// Returns the record type for a struct. Distinct unnamed structs get numbered default names.
     fn record(&mut self, schema: &Schema, depth: usize) -> Result<Json> {
         // Different unions share one schema name, so it cannot be used as the record name.
         let name = schema
@@ -258,11 +261,14 @@ impl SchemaWriter {
         })
     }
 
+    /// Returns the key-value record for a map that is written as an array of entries.
     fn entry(&mut self, map: &Schema, [key, value]: [&Schema; 2], depth: usize) -> Result<Json> {
         let mut name = map
             .name
             .clone()
             .unwrap_or_else(|| format!("{NAMESPACE}.MapEntry"));
+        // Only the first unnamed map type gets the standard name. The others need a property that
+        // marks them as map entries.
         let is_standard =
             map.name.is_none() && self.defined.get(&name).is_none_or(|known| *known == map.ty);
         if map.name.is_none() && !is_standard {
@@ -294,6 +300,7 @@ impl SchemaWriter {
         if let Some(doc) = doc {
             field["doc"] = doc.as_str().into();
         }
+        // A default must match the first branch of the type, which is null for an optional struct.
         match &schema.default {
             Some(default)
                 if !is_union(schema) && (!schema.optional || schema.fields().is_empty()) =>

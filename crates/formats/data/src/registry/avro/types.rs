@@ -114,6 +114,7 @@ impl TypeMapper<'_> {
         )
     }
 
+    /// Maps an Avro array. An array of `MapEntry` records becomes a Connect map.
     fn array(&mut self, items: Id, depth: usize) -> Result<(Schema, NodeKind)> {
         let avro = &self.types[items];
         let is_entry = avro.full_name() == format!("{NAMESPACE}.MapEntry")
@@ -210,6 +211,7 @@ impl TypeMapper<'_> {
             .and_then(|()| Reader::new(&Bytes::from(bytes)).value(node).ok()))
     }
 
+    /// Maps an Avro union to its only non-null branch, or else to a struct with a field per branch.
     fn union(&mut self, ids: &[Id], depth: usize) -> Result<Node> {
         let mut branches = Vec::new();
         let mut fields = Vec::<Field>::new();
@@ -229,11 +231,12 @@ impl TypeMapper<'_> {
 
         let optional = branches.iter().any(Option::is_none);
         let is_single = fields.len() == 1;
+        let branches_are_optional = optional || !is_single;
         for (node, field) in branches
             .iter_mut()
             .flatten()
             .zip(&mut fields)
-            .filter(|_| optional || !is_single)
+            .filter(|_| branches_are_optional)
         {
             *node = map_schema(node.clone(), |schema| schema.with_optional(true));
             field.schema = node.schema.clone();

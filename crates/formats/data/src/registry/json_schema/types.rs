@@ -79,12 +79,14 @@ struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
+    /// Resolves a `$ref` of the form `DOCUMENT#POINTER`. The document is a dependency's name or an
+    /// `$id`, or is empty for the document of `place`.
     fn resolve_ref(&self, place: Subschema<'a>, reference: &str) -> Result<Subschema<'a>> {
         let (name, pointer) = reference.split_once('#').unwrap_or((reference, ""));
         let document = match self
             .others
             .iter()
-            .find(|other| other.0 == name || other.1["$id"] == name)
+            .find(|(other_name, other)| *other_name == name || other["$id"] == name)
         {
             Some((_, other)) => Some(other),
             None => (name.is_empty() || place.document["$id"] == name).then_some(place.document),
@@ -257,6 +259,8 @@ impl<'a> Reader<'a> {
         Ok(Schema::new(ty))
     }
 
+    /// Builds a struct whose fields are ordered by `connect.index`, or else by position in the
+    /// text.
     fn object(&mut self, properties: &Properties<'a>, depth: usize) -> Result<Schema> {
         let mut fields = Vec::new();
         for (place_in_text, (name, places)) in (0..).zip(&properties.all) {
@@ -273,9 +277,9 @@ impl<'a> Reader<'a> {
                 Field::new(*name, schema),
             ));
         }
-        fields.shared_sort_by_key(|field| field.0);
+        fields.shared_sort_by_key(|(index, _)| *index);
         Ok(Schema::structure(
-            fields.into_iter().map(|field| field.1).collect(),
+            fields.into_iter().map(|(_, field)| field).collect(),
         ))
     }
 
@@ -428,6 +432,7 @@ fn has_type(json: &Json) -> bool {
     .any(|key| json.get(key).is_some())
 }
 
+/// Returns the only branch, or else a union struct with an optional field for each branch.
 fn union_schema(has_null: bool, mut branches: Vec<Schema>) -> Result<Schema> {
     let mut schema = match branches.len() {
         0 => {

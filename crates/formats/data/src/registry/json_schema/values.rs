@@ -206,7 +206,7 @@ impl Reader {
         let members: Members<'_> = parse(json, "").unwrap_or_default();
         let mut branches: Vec<_> = schema.fields().iter().enumerate().collect();
 
-        let known = |branch: &Schema| match branch.ty {
+        let covered_members = |branch: &Schema| match branch.ty {
             Type::Map(..) => members.len(),
             _ => branch
                 .fields()
@@ -214,13 +214,18 @@ impl Reader {
                 .filter(|field| members.contains_key(&field.name))
                 .count(),
         };
-        branches.shared_sort_by_cached_key(|(_, branch)| std::cmp::Reverse(known(&branch.schema)));
+        branches.shared_sort_by_cached_key(|(_, branch)| {
+            std::cmp::Reverse(covered_members(&branch.schema))
+        });
 
-        let before = self.dropped;
+        let dropped_before = self.dropped;
+        // The best match so far: how much it drops, its branch index and its value.
         let mut best = None::<(usize, usize, Value)>;
         for (index, branch) in branches {
-            if best.as_ref().is_some_and(|(dropped, best, _)| {
-                *dropped == 0 || known(&branch.schema) < known(&schema.fields()[*best].schema)
+            if best.as_ref().is_some_and(|(dropped, best_index, _)| {
+                *dropped == 0
+                    || covered_members(&branch.schema)
+                        < covered_members(&schema.fields()[*best_index].schema)
             }) {
                 break;
             }
@@ -238,7 +243,7 @@ impl Reader {
         self.budget.spend(1)?;
         let (dropped, index, value) =
             best.ok_or_else(|| ConnectError::data("the value matches no branch of the union"))?;
-        self.dropped = before + dropped;
+        self.dropped = dropped_before + dropped;
 
         let mut values = vec![Value::Null; index];
         values.push(value);
@@ -375,6 +380,8 @@ fn write_scalar(
     options: Options,
     out: &mut Vec<u8>,
 ) -> Result<()> {
+    // Check the value against the schema. Arms that do not return leave the writing to the code
+    // below.
     if let Some(schema) = schema {
         match (&schema.ty, value) {
             (_, Value::Null) if schema.optional => {}

@@ -40,6 +40,7 @@ struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
+    /// Decodes a message. `parts` are its occurrences in the record, which Protobuf merges.
     fn message(
         &mut self,
         node: &Node,
@@ -87,13 +88,13 @@ impl<'a> Reader<'a> {
         let mut values = vec![Value::Null; message.slots.len()];
         for (index, (member, mapping)) in declared.members.iter().zip(&message.mappings).enumerate()
         {
-            let own = self.found.take_field(&mut fields, index);
-            if own.is_empty() && mapping.is_nullable {
+            let occurrences = self.found.take_field(&mut fields, index);
+            if occurrences.is_empty() && mapping.is_nullable {
                 continue;
             }
 
             let mut value = self
-                .field(member, mapping, own)
+                .field(member, mapping, occurrences)
                 .map_err(|error| error.context(&member.name))?;
             if member.oneof.is_some() {
                 let union = &node.schema.fields()[mapping.slot].schema;
@@ -107,30 +108,31 @@ impl<'a> Reader<'a> {
         Ok(values)
     }
 
+    /// Decodes a field from all its occurrences in a message.
     fn field(
         &mut self,
         member: &'a Member,
         mapping: &FieldMapping,
-        own: OccurrenceRange,
+        occurrences: OccurrenceRange,
     ) -> Result<Value> {
         let types = self.types;
         let node = &mapping.node;
         match member.kind {
             Kind::Message(index) if mapping.is_map => {
-                let entries = own.map(|at| {
+                let entries = occurrences.map(|at| {
                     self.message(node, &types.messages[index], at..at + 1)
                         .map(key_and_value)
                 });
                 entries.collect::<Result<_>>().map(map_from_entries)
             }
-            Kind::Message(index) if member.is_list => own
+            Kind::Message(index) if member.is_list => occurrences
                 .map(|at| self.message(node, &types.messages[index], at..at + 1))
                 .collect::<Result<_>>()
                 .map(Value::Array),
-            Kind::Message(index) => self.message(node, &types.messages[index], own),
+            Kind::Message(index) => self.message(node, &types.messages[index], occurrences),
             kind if member.is_list => {
-                let mut items = Vec::with_capacity(own.len());
-                for at in own {
+                let mut items = Vec::with_capacity(occurrences.len());
+                for at in occurrences {
                     for item in kind.items(self.found.raw(at)) {
                         items.push(self.scalar(node, kind, item.map_err(ConnectError::data)?)?);
                     }
@@ -140,7 +142,9 @@ impl<'a> Reader<'a> {
             kind => self.scalar(
                 node,
                 kind,
-                self.found.last(member, own).map_err(ConnectError::data)?,
+                self.found
+                    .last(member, occurrences)
+                    .map_err(ConnectError::data)?,
             ),
         }
     }
@@ -148,6 +152,7 @@ impl<'a> Reader<'a> {
     fn scalar(&mut self, node: &Node, kind: Kind, raw: WireValue<'_>) -> Result<Value> {
         self.budget.spend(1)?;
         let types = self.types;
+        // An enum is encoded like an int32.
         let scalar = if let Kind::Scalar(scalar) = kind {
             scalar
         } else {
@@ -169,6 +174,7 @@ impl<'a> Reader<'a> {
         self.budget.spend(name.len() / 64).map(|()| name.into())
     }
 
+    /// Converts a decoded scalar to a Connect value.
     fn plain(&self, node: &Node, plain: ScalarValue<'_>) -> Result<Value> {
         Ok(match plain {
             ScalarValue::Bool(value) => Value::Boolean(value),

@@ -66,9 +66,12 @@ pub(crate) fn generate_schema(schema: Option<&Schema>, options: Options) -> Resu
     Ok(format!("syntax = \"proto3\";\n{package}{imports}{body}"))
 }
 
+/// Returns the Protobuf scalar type, or `None` for a container. An integer keeps the original type
+/// that the `TYPE` parameter records, if that is compatible.
 fn scalar_type_name(schema: &Schema) -> Option<&'static str> {
-    let kept = |own: &[&'static str]| {
-        own.iter()
+    let kept = |candidates: &[&'static str]| {
+        candidates
+            .iter()
             .copied()
             .find(|name| schema.parameters.get(TYPE).is_some_and(|kept| kept == name))
     };
@@ -168,11 +171,11 @@ impl ProtoFileBuilder {
             }
         });
 
-        let taken = members
+        let used_tags = members
             .filter_map(|field| field_tag(&field.schema))
             .collect();
         let mut message = MessageBuilder {
-            taken,
+            taken: used_tags,
             last: 0,
             nested: IndexMap::new(),
             depth: increment_depth(depth)?,
@@ -307,6 +310,7 @@ impl ProtoFileBuilder {
         Ok(type_name)
     }
 
+    /// Declares a nested message for a struct or for a map's entries, and returns its name.
     fn nested(
         &mut self,
         message: &mut MessageBuilder,
@@ -337,6 +341,7 @@ impl ProtoFileBuilder {
             _ => self.message(schema.fields(), message.depth)?,
         };
 
+        // A nested type cannot have the same name as a field.
         Ok(message.declare(
             if name == field {
                 name + "Message"

@@ -103,6 +103,7 @@ struct TypeMapper<'a> {
 }
 
 impl TypeMapper<'_> {
+    /// Maps the message type at `index` to a struct. Fails if it is recursive or nested too deeply.
     fn structure(&mut self, index: usize) -> Result<(Schema, NodeKind)> {
         let message = &self.types.messages[index];
         if self.open.contains(&index) {
@@ -365,6 +366,7 @@ fn name_of(full_name: &str, options: Options) -> &str {
         .unwrap_or(full_name)
 }
 
+/// Maps a scalar type. `narrow` is the Connect type, `int8` or `int16`, that an `int32` stands for.
 fn scalar_schema(scalar: Scalar, narrow: Option<&str>) -> Schema {
     let ty = match (scalar, narrow) {
         (Scalar::Int32, Some("int8")) => Type::Int8,
@@ -377,9 +379,10 @@ fn scalar_schema(scalar: Scalar, narrow: Option<&str>) -> Schema {
         (Scalar::Bytes, _) => Type::Bytes,
         _ => Type::Int64,
     };
-    let is_other =
+    // Record a type such as `sint32` in a parameter, so that it can be restored.
+    let is_integer_variant =
         matches!(ty, Type::Int32 | Type::Int64) && !matches!(scalar, Scalar::Int32 | Scalar::Int64);
-    if is_other {
+    if is_integer_variant {
         Schema::new(ty).with_parameter(TYPE, scalar.name())
     } else {
         Schema::new(ty)

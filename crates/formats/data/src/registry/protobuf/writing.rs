@@ -170,6 +170,8 @@ impl Writer<'_> {
         Ok(())
     }
 
+    /// Returns the integer to encode. For an unsigned 64-bit field, a negative value wraps, with a
+    /// warning.
     fn integer(&self, node: &Node, scalar: Scalar, value: &Value) -> Result<i128> {
         let number = to_integer(value, &node.schema)?;
         if number >= 0 || !matches!(scalar, Scalar::Uint64 | Scalar::Fixed64) {
