@@ -108,23 +108,25 @@ impl<'a> Annotations<'a> {
 
     /// Builds a decimal template. Digits beyond `MAX_DECIMAL_DIGITS` are filled with zeros.
     pub(crate) fn decimal(&mut self, precision: i64, scale: i64) -> Result<Template, String> {
-        let whole = precision - scale;
-        let before_point = |end: Option<BigDecimal>| match end {
+        let whole_digits = precision - scale;
+        let digits_before_point = |end: Option<BigDecimal>| match end {
             Some(end) if end.is_zero() => -scale,
-            Some(end) => (end.digits().cast_signed() - end.fractional_digit_count()).min(whole),
-            None => whole,
+            Some(end) => {
+                (end.digits().cast_signed() - end.fractional_digit_count()).min(whole_digits)
+            }
+            None => whole_digits,
         };
 
         let places = scale.min(match self.object("range", &["min", "max"])? {
             Some(range) => {
                 MAX_DECIMAL_DIGITS
-                    - before_point(number_member(range, "min")?)
-                        .max(before_point(number_member(range, "max")?))
+                    - digits_before_point(number_member(range, "min")?)
+                        .max(digits_before_point(number_member(range, "max")?))
             }
             None => DEFAULT_SCALE,
         });
 
-        let largest = 10_i64.pow((whole + places).min(MAX_DECIMAL_DIGITS) as u32) - 1;
+        let largest = 10_i64.pow((whole_digits + places).min(MAX_DECIMAL_DIGITS) as u32) - 1;
         self.multiples(
             unit_for_scale(places),
             (-largest, largest),
@@ -133,6 +135,7 @@ impl<'a> Annotations<'a> {
     }
 
     /// Builds a template for multiples of `unit`. `bounds` and `usual` are measured in `unit`s.
+    /// `bounds` are the limits of the type, and `usual` applies if there is no `range` annotation.
     fn multiples(
         &mut self,
         unit: BigDecimal,
@@ -167,6 +170,7 @@ impl<'a> Annotations<'a> {
             .ok_or_else(empty_range_error)
     }
 
+    /// Builds a template for an Avro `float` if `is_float`, or else for a `double`.
     pub(crate) fn real(&mut self, is_float: bool) -> Result<Template, String> {
         if let Some(counter) = self.counter(None)? {
             return Ok(Template::Counter(Box::new(counter)));
@@ -296,6 +300,7 @@ impl<'a> Annotations<'a> {
             .transpose()
     }
 
+    /// Reads the `length` annotation: an exact number, or an object whose `max` is exclusive.
     pub(crate) fn length(&mut self) -> Result<Option<LengthRange>, String> {
         let Some(length) = self.get("length") else {
             return Ok(None);

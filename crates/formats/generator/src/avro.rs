@@ -25,22 +25,22 @@ pub(crate) fn compile_templates(
     text: &str,
     unions: UnionEncoding,
 ) -> Result<Templates, String> {
-    let mut reader = SchemaCompiler {
+    let mut compiler = SchemaCompiler {
         types,
         unions,
         shapes: Templates::default(),
         known: HashMap::new(),
         waiting: Vec::new(),
     };
-    reader.template_id(types.root, None);
-    while let Some((type_id, id, field)) = reader.waiting.pop() {
-        let shape = reader
+    compiler.template_id(types.root, None);
+    while let Some((type_id, id, field)) = compiler.waiting.pop() {
+        let shape = compiler
             .compile_annotated(type_id, field)
             .map_err(|reason| format!("{}: {reason}", describe_location(field)))?;
-        reader.shapes.set(id, shape);
+        compiler.shapes.set(id, shape);
     }
-    warn_of_annotated_fields(text, &mut reader.shapes.warnings);
-    Ok(reader.shapes)
+    warn_of_annotated_fields(text, &mut compiler.shapes.warnings);
+    Ok(compiler.shapes)
 }
 
 fn describe_location(field: Option<&str>) -> String {
@@ -232,9 +232,13 @@ impl<'a> SchemaCompiler<'a> {
 
     fn union(&mut self, branches: &[TypeId], field: Option<&'a str>) -> Template {
         let types = self.types;
-        let is_value = |branch: TypeId| !matches!(types[branch].kind, Kind::Null);
+        let is_non_null = |branch: TypeId| !matches!(types[branch].kind, Kind::Null);
         let names_branches = self.unions == UnionEncoding::Named
-            && branches.iter().filter(|branch| is_value(**branch)).count() > 1;
+            && branches
+                .iter()
+                .filter(|branch| is_non_null(**branch))
+                .count()
+                > 1;
         let mut ids = Vec::new();
 
         for &branch in branches {
@@ -246,7 +250,7 @@ impl<'a> SchemaCompiler<'a> {
                     is_optional: false,
                 }])
             };
-            ids.push(if names_branches && is_value(branch) {
+            ids.push(if names_branches && is_non_null(branch) {
                 self.shapes.add(named())
             } else {
                 shape
@@ -275,6 +279,7 @@ fn integer_bounds(node: &Node) -> (i64, i64) {
     }
 }
 
+/// Returns the range of an unannotated integer, in the unit of its logical type if it has one.
 fn default_range(logical: Option<&str>) -> (i64, i64) {
     let (from, to) = DEFAULT_TIME_RANGE_SECS;
     let Some((kind, unit)) = logical.and_then(|name| name.rsplit_once('-')) else {

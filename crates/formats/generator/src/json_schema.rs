@@ -56,7 +56,7 @@ pub(crate) fn compile_templates(
         .iter()
         .map(|dependency| Ok((dependency.name.as_str(), read(&dependency.text)?)))
         .collect::<Result<Vec<_>, String>>()?;
-    let mut reader = SchemaCompiler {
+    let mut compiler = SchemaCompiler {
         others: &others,
         shapes: Templates::default(),
         known: HashMap::new(),
@@ -64,7 +64,7 @@ pub(crate) fn compile_templates(
         steps: MAX_STEPS,
     };
 
-    reader.template_id(
+    compiler.template_id(
         vec![Subschema {
             json: &root,
             document: &root,
@@ -72,12 +72,12 @@ pub(crate) fn compile_templates(
         Vec::new(),
     )?;
 
-    while let Some((id, all)) = reader.waiting.pop() {
-        let shape = reader.shape(&all)?;
-        reader.shapes.set(id, shape);
+    while let Some((id, all)) = compiler.waiting.pop() {
+        let shape = compiler.shape(&all)?;
+        compiler.shapes.set(id, shape);
     }
 
-    Ok(reader.shapes)
+    Ok(compiler.shapes)
 }
 
 /// A subschema, and the document in which its references are looked up.
@@ -133,12 +133,13 @@ impl<'a> AllOf<'a> {
         };
 
         let lists: Vec<Vec<&str>> = self.keyword_values("type").map(listed).collect();
+        // Without a `type`, guess one from the other keywords.
         if lists.is_empty() {
             return vec![
                 TYPE_HINTS
                     .iter()
                     .find(|(keyword, _)| self.keyword_values(keyword).next().is_some())
-                    .map_or("string", |hint| hint.1),
+                    .map_or("string", |(_, type_name)| *type_name),
             ];
         }
 
@@ -153,6 +154,7 @@ impl<'a> AllOf<'a> {
     }
 
     /// Returns the allowed size range that is closest to the default range.
+    /// `min` and `max` are the keywords that limit the size, and `usual` is the default range.
     fn size(&self, [min, max]: [&'static str; 2], usual: LengthRange) -> LengthRange {
         let count = |place: Subschema<'_>| usize::try_from(place.json.as_long()?).ok();
         let least = self
@@ -199,6 +201,7 @@ impl<'a> AllOf<'a> {
         self.parts.iter().flat_map(of_part).flatten().collect()
     }
 
+    /// Returns a template for numbers within all limits, or `None` if there is no such number.
     fn number(&self, is_integer: bool) -> Option<Template> {
         let lower = self.limits(["minimum", "exclusiveMinimum"]);
         let upper = self.limits(["maximum", "exclusiveMaximum"]);
@@ -210,24 +213,27 @@ impl<'a> AllOf<'a> {
         let step = step
             .filter(|step| !is_integer || step.is_integer())
             .map(|step| step.normalized());
-        let is_free = step.is_none() && !is_integer;
+        let allows_any_real = step.is_none() && !is_integer;
         let multiples = SteppedRange::from_bounds(
             step.unwrap_or_else(|| unit_for_scale(if is_integer { 0 } else { 2 })),
             &lower,
             &upper,
         );
 
+        // Fall back to reals if the range is too narrow for two numbers with two decimal places.
         multiples
-            .filter(|multiples| !is_free || multiples.min < multiples.max)
+            .filter(|multiples| !allows_any_real || multiples.min < multiples.max)
             .map(Template::Number)
             .or_else(|| {
                 let min = lower.iter().map(|limit| &limit.value).max()?.to_f64()?;
                 let max = upper.iter().map(|limit| &limit.value).min()?.to_f64()?;
-                (is_free && min <= max && (max - min).is_finite()).then_some(Template::Real {
-                    min,
-                    max,
-                    is_float: false,
-                })
+                (allows_any_real && min <= max && (max - min).is_finite()).then_some(
+                    Template::Real {
+                        min,
+                        max,
+                        is_float: false,
+                    },
+                )
             })
     }
 
@@ -285,13 +291,13 @@ impl<'a> SchemaCompiler<'a> {
     /// Returns the template for values that match all these subschemas and their references.
     fn template_id(
         &mut self,
-        mut unseen: Vec<Subschema<'a>>,
+        mut pending: Vec<Subschema<'a>>,
         decided: Vec<usize>,
     ) -> Result<Id, String> {
         let mut parts = IndexMap::new();
-        unseen.reverse();
+        pending.reverse();
 
-        while let Some(place) = unseen.pop() {
+        while let Some(place) = pending.pop() {
             self.steps = self
                 .steps
                 .checked_sub(1)
@@ -302,7 +308,7 @@ impl<'a> SchemaCompiler<'a> {
                     .as_str()
                     .map(|reference| self.resolve_ref(place, reference))
                     .transpose()?;
-                unseen.extend(
+                pending.extend(
                     place
                         .get("allOf")
                         .into_iter()
@@ -328,6 +334,8 @@ impl<'a> SchemaCompiler<'a> {
             }))
     }
 
+    /// Resolves a `$ref` of the form `DOCUMENT#POINTER`. A dependency matches by name or `$id`, or
+    /// else by the end of its path.
     fn resolve_ref(&self, place: Subschema<'a>, reference: &str) -> Result<Subschema<'a>, String> {
         let (name, pointer) = reference.split_once('#').unwrap_or((reference, ""));
         let is_own = name.is_empty() || place.document["$id"].as_str() == Some(name);
@@ -440,7 +448,7 @@ impl<'a> SchemaCompiler<'a> {
             .keyword_values("prefixItems")
             .chain(all.keyword_values("items"))
             .find(is_list);
-        let first = tuple
+        let tuple_items = tuple
             .into_iter()
             .flat_map(Subschema::items)
             .map(|item| self.template_id(vec![item], Vec::new()))
@@ -451,13 +459,13 @@ impl<'a> SchemaCompiler<'a> {
             .chain(tuple.and_then(|_| all.keyword_values("additionalItems").next()))
             .collect();
 
-        let usual = if first.is_empty() {
+        let usual = if tuple_items.is_empty() {
             LengthRange::OF_LIST
         } else {
-            LengthRange::between(first.len(), first.len())
+            LengthRange::between(tuple_items.len(), tuple_items.len())
         };
         Ok(Template::List {
-            first,
+            first: tuple_items,
             items: self.template_id(rest, Vec::new())?,
             size: all.size(["minItems", "maxItems"], usual),
         })

@@ -236,11 +236,13 @@ impl Pattern {
         wanted: (usize, usize),
         draft: &mut MatchBuilder<'_>,
     ) -> Option<usize> {
-        let min = wanted.0.saturating_sub(written).saturating_sub(rest.1);
-        let max = if wanted.1 == UNLIMITED {
+        let (rest_min, rest_max) = rest;
+        let (wanted_min, wanted_max) = wanted;
+        let min = wanted_min.saturating_sub(written).saturating_sub(rest_max);
+        let max = if wanted_max == UNLIMITED {
             UNLIMITED
         } else {
-            wanted.1.saturating_sub(written).saturating_sub(rest.0)
+            wanted_max.saturating_sub(written).saturating_sub(rest_min)
         };
         Some(written + self.write(min, max, draft)?)
     }

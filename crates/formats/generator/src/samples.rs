@@ -95,6 +95,7 @@ fn literal_template(values: &[&Json<'_>]) -> Template {
     Template::Literals(values.iter().map(ToString::to_string).collect())
 }
 
+/// Returns a template for the range of the sample numbers, with their number of decimal places.
 fn number_template(values: &[&Json<'_>]) -> Option<Template> {
     let numbers: Vec<BigDecimal> = values
         .iter()
@@ -108,6 +109,7 @@ fn number_template(values: &[&Json<'_>]) -> Option<Template> {
 
     let min = numbers.iter().min()?.clone();
     let max = numbers.iter().max()?.clone();
+    // A single sample has no range, so make one up around it.
     let (min, max) = match &numbers[..] {
         [lone] if lone.abs() >= LARGE_NUMBER => {
             // Do not grow a 32-bit sample past `i32::MAX`, as consumers may store it in an int.

@@ -95,6 +95,8 @@ impl SteppedRange {
         lower: &[RangeBound],
         upper: &[RangeBound],
     ) -> Option<SteppedRange> {
+        // The multiplier closest to a limit that satisfies it. `inwards` steps off an exclusive
+        // limit.
         let factor = |limit: &RangeBound, rounding, inwards: i64| {
             let exact = &limit.value / &unit;
             let whole = exact.with_scale_round(0, rounding);
@@ -122,6 +124,7 @@ impl SteppedRange {
             .iter()
             .map(|limit| factor(limit, RoundingMode::Floor, -1))
             .min();
+        // Give an open-ended range a default width.
         let min = min.unwrap_or(
             max.filter(|max| *max <= 0)
                 .map_or(0, |max| max.saturating_sub(DEFAULT_RANGE_WIDTH.into())),
@@ -144,6 +147,7 @@ pub(crate) struct Counter {
 }
 
 impl Counter {
+    /// Returns the counter's value after `uses` steps, wrapping around at `restart`.
     pub(crate) fn after(&self, uses: u64) -> BigDecimal {
         let distance = &self.initial - &self.start + &self.step * BigDecimal::from(uses);
         // Only the initial value may lie outside the cycle.
@@ -156,6 +160,7 @@ impl Counter {
             return &self.start + distance;
         };
         let rest = distance % &cycle;
+        // `%` takes the sign of the dividend, but the result must have that of the cycle.
         let is_behind = !rest.is_zero() && rest.is_negative() != cycle.is_negative();
         &self.start + if is_behind { rest + cycle } else { rest }
     }

@@ -207,12 +207,11 @@ impl<'a> Writer<'a> {
                 steps: &mut self.steps,
             };
 
-            if (min..=max).contains(
-                &text
-                    .pattern
-                    .write(min, max, &mut draft)
-                    .ok_or_else(too_large_error)?,
-            ) {
+            let length = text
+                .pattern
+                .write(min, max, &mut draft)
+                .ok_or_else(too_large_error)?;
+            if (min..=max).contains(&length) {
                 json::string(&mut self.out, &(draft.text + suffix));
                 return Ok(());
             }
@@ -254,6 +253,7 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
+    /// Writes an object. Optional members are omitted one time in four, or always if `is_deep`.
     fn object(&mut self, members: &[Member], is_deep: bool, depth: usize) -> Result<(), String> {
         self.charge_budget(members.len() + 2)?;
         self.out.push(b'{');
