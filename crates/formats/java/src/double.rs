@@ -13,13 +13,15 @@ const FRACTION_BITS: i32 = 52;
 pub fn double_text(value: f64) -> String {
     if value == 0.0 || !value.is_finite() || (1e-3..1e15).contains(&value.abs()) {
         let shortest = double(value);
-        match if shortest.len() > 16 {
+        let tie_places = if shortest.len() > 16 {
             tie_decimal_places(value)
         } else {
             None
-        } {
+        };
+        match tie_places {
             None => return shortest,
             Some(places) if value.abs() < 1e7 => return format!("{value:.places$}"),
+            // Java uses scientific notation from 1e7 on.
             Some(_) => {}
         }
     }

@@ -93,6 +93,8 @@ impl<'a> From<Vec<Member<'a>>> for Members<'a> {
     fn from(mut list: Vec<Member<'a>>) -> Members<'a> {
         let mut places = (list.len() > MAX_LINEAR_SEARCH_LEN)
             .then(|| Box::new(HashMap::with_capacity(list.len())));
+        // Deduplicate in place. `list[..distinct]` has the names seen so far, each at its first
+        // position and with its last value.
         let mut distinct = 0;
         for index in 0..list.len() {
             let name = &list[index].0;

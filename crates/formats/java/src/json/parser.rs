@@ -256,16 +256,16 @@ impl<'a> Parser<'a> {
             return Ok(&self.text[start..self.at]);
         }
 
-        let mut open = 0usize;
+        let mut depth = 0usize;
         let mut is_quoted = false;
         while let Some(byte) = self.byte() {
             self.at += 1;
             match byte {
                 b'\\' => self.at = self.text.len().min(self.at + 1),
                 b'"' => is_quoted = !is_quoted,
-                b'{' if !is_quoted => open += 1,
-                b'}' if !is_quoted && open == 1 => return Ok(&self.text[start..self.at]),
-                b'}' if !is_quoted => open -= 1,
+                b'{' if !is_quoted => depth += 1,
+                b'}' if !is_quoted && depth == 1 => return Ok(&self.text[start..self.at]),
+                b'}' if !is_quoted => depth -= 1,
                 _ => {}
             }
         }
@@ -331,6 +331,7 @@ impl<'a> Parser<'a> {
         }
     }
 
+    /// Parses `NaN` or an infinity as a string, if the dialect allows them.
     #[cold]
     fn parse_non_finite(&mut self) -> Result<Json<'a>> {
         let rest = self.rest();

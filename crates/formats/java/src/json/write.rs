@@ -244,6 +244,8 @@ pub fn pretty_print(json: &str) -> String {
             let opened = matches!(previous, '[' | '{');
             let closes = matches!(character, ']' | '}');
             depth = depth + usize::from(opened) - usize::from(closes);
+            // Break the line after an opening or before a closing bracket, but not within `[]` or
+            // `{}`.
             if opened != closes || previous == ',' {
                 out.push('\n');
                 out.extend(std::iter::repeat_n("  ", depth.min(MAX_LEVELS)));

@@ -18,7 +18,10 @@ pub(super) enum Calendar {
 }
 
 impl Calendar {
+    /// Converts epoch days to year, month and day.
     pub(super) fn civil(self, days: i64) -> (i64, i64, i64) {
+        // Count from 1 March of year 0, so that a leap day ends its year. 400 Gregorian years have
+        // 146,097 days, four years have 1461, and five months from March have 153.
         let (centuries, days) = if self.is_gregorian(days) {
             let quarters = 4 * (days + 719_468) + 3;
             (

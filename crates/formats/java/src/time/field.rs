@@ -223,6 +223,7 @@ impl Date {
             Field::AlignedDay => (days - first_of_month()) % 7 + 1,
             Field::JulianDay => days + JULIAN_DAY_OF_EPOCH,
             Field::DayOfYear => days - calendar.epoch_day(year, 1, 1) + 1,
+            // Weeks start on Sunday, but ISO weeks on Monday.
             Field::IsoWeekday => days - week_start(days - 1),
             Field::Weekday => days - week_start(days) + 1,
             _ => day,

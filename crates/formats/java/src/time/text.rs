@@ -100,6 +100,7 @@ impl OffsetFormat {
         seconds == 0 || self.most < 3 && seconds.abs() < 60
     }
 
+    /// Appends a UTC offset. Trailing zero minutes and seconds are omitted, down to `least` parts.
     pub(super) fn print(self, seconds: i64, out: &mut String) {
         let parts = [
             seconds.abs() / 3600,
@@ -134,13 +135,10 @@ impl OffsetFormat {
                 rest.strip_prefix(self.separator).unwrap_or("")
             };
             let width = leading_digits(digits).min(2);
+            let min_width = if index == 0 { self.hour_digits } else { 2 };
 
             match digits[..width].parse::<i64>() {
-                Ok(number)
-                    if number < limit && width >= if index == 0 { self.hour_digits } else { 2 } =>
-                {
-                    seconds += number * unit
-                }
+                Ok(number) if number < limit && width >= min_width => seconds += number * unit,
                 _ if index < self.least => return None,
                 _ => break,
             }

@@ -180,6 +180,8 @@ impl ZoneId {
         found.ok_or_else(|| format!("Unknown time-zone ID: {id}"))
     }
 
+    /// Returns the zone with a fixed offset and an id such as `GMT+01:00`, unless the offset is out
+    /// of range.
     pub(super) fn fixed(prefix: &str, seconds: i64) -> Option<ZoneId> {
         let offset = Offset::from_seconds(seconds as i32)
             .ok()
@@ -226,7 +228,7 @@ impl ZoneId {
     /// Returns the UTC offset of a local time. In a gap or overlap this is the offset before the
     /// transition, unless the parsed abbreviation is the one that applies after the overlap.
     pub(super) fn offset_of_local(&self, local_ms: i64) -> i64 {
-        let is_meant = |offset: Offset| {
+        let has_parsed_name = |offset: Offset| {
             self.parsed_name
                 == Some(
                     self.rules
@@ -243,7 +245,7 @@ impl ZoneId {
             .offset()
         {
             AmbiguousOffset::Unambiguous { offset } => offset,
-            AmbiguousOffset::Fold { after, .. } if is_meant(after) => after,
+            AmbiguousOffset::Fold { after, .. } if has_parsed_name(after) => after,
             AmbiguousOffset::Gap { before, .. } | AmbiguousOffset::Fold { before, .. } => before,
         }
         .seconds()

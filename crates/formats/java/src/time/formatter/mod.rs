@@ -31,6 +31,7 @@ impl DateTimeFormatter {
     }
 }
 
+/// Compiles tokens up to the `]` that closes this optional section, or to the end of the pattern.
 fn compile_section(
     tokens: &mut dyn Iterator<Item = Token>,
     depth: usize,

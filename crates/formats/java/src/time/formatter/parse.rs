@@ -54,6 +54,7 @@ impl ParsedFields {
         Some(())
     }
 
+    /// Parses one part from the start of `rest`. `following` are the parts that come after it.
     fn read(&mut self, part: &Part, following: &[Part], rest: &mut &str) -> Option<()> {
         match part {
             Part::Literal(character) => eat_ignore_case(rest, character.encode_utf8(&mut [0; 4]))?,
@@ -158,6 +159,7 @@ impl ParsedFields {
         }
     }
 
+    /// Returns the epoch day from the first set of fields that determines a date, if there is one.
     fn whole_date(&self) -> Option<i64> {
         let get = |field| self.get(field);
         let in_week = |first_sunday: i64, week| {
@@ -252,6 +254,8 @@ impl ParsedFields {
         local.checked_sub(offset * 1000).ok_or_else(too_far)
     }
 
+    /// Returns the epoch day for an incomplete date, taking missing fields from 1970-01-01.
+    ///
     /// Differs: ksqlDB applies a weekday to the first week of 1970, and then replaces the day,
     /// month and year. Here a day overrides a weekday, and a weekday with only a month or year is
     /// rejected.
@@ -283,13 +287,11 @@ impl ParsedFields {
             return Ok(days);
         }
 
-        match self.get(Field::Weekday).filter(|_| {
-            self.fields
-                .keys()
-                .filter(|field| field.is_date_field())
-                .count()
-                == 1
-        }) {
+        let date_fields = self.fields.keys().filter(|field| field.is_date_field());
+        match self
+            .get(Field::Weekday)
+            .filter(|_| date_fields.count() == 1)
+        {
             // A weekday alone moves the date within its week, which begins on Monday.
             Some(weekday) => Ok(week_start(days - 1) + 1 + (weekday + 5) % 7),
             None => Err("The pattern has a weekday, but no day of the month: add d".to_owned()),
@@ -304,7 +306,7 @@ fn read_number(number: &NumberField, following: &[Part], rest: &mut &str) -> Opt
         !is_negative && number.form == NumberStyle::Year && eat_ignore_case(rest, "+").is_some();
 
     // Reserve digits for the fixed-width numbers that follow directly, as in `yyyyMMdd`.
-    let fixed = |part: &Part| {
+    let fixed_width = |part: &Part| {
         if let Part::Number(next) = part {
             (next.least == next.most).then_some(next.least)
         } else {
@@ -312,15 +314,16 @@ fn read_number(number: &NumberField, following: &[Part], rest: &mut &str) -> Opt
         }
     };
 
-    let reserved: usize = following.iter().map_while(fixed).sum();
+    let reserved: usize = following.iter().map_while(fixed_width).sum();
     let available = leading_digits(rest);
     let width = available
         .saturating_sub(reserved)
         .clamp(number.least, number.most);
 
-    if available < width
-        || number.form == NumberStyle::Year && !is_negative && has_plus != (width > number.least)
-    {
+    // A positive year has a `+` exactly if it is wider than the pattern.
+    let has_wrong_sign =
+        number.form == NumberStyle::Year && !is_negative && has_plus != (width > number.least);
+    if available < width || has_wrong_sign {
         return None;
     }
 
@@ -341,6 +344,7 @@ fn read_offset(rest: &mut &str, form: OffsetFormat) -> Option<i64> {
         .inspect(|_| *rest = after)
 }
 
+/// Parses an offset or a region id. With `by_name`, also accepts a name such as `PST`.
 fn read_zone(rest: &mut &str, by_name: bool) -> Option<ZoneId> {
     let prefix = ["UTC", "GMT", "UT"]
         .into_iter()
@@ -349,12 +353,12 @@ fn read_zone(rest: &mut &str, by_name: bool) -> Option<ZoneId> {
         return ZoneId::fixed(prefix.unwrap_or(""), seconds);
     }
 
-    let word = rest
+    let word_length = rest
         .bytes()
         .take(40)
         .take_while(|byte| byte.is_ascii_alphanumeric() || b"/_+-".contains(byte))
         .count();
-    let region = (1..=word)
+    let region = (1..=word_length)
         .rev()
         .find_map(|length| Some((ZoneId::parse(&rest[..length]).ok()?, length)));
     let named = if by_name {

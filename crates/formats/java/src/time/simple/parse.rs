@@ -116,10 +116,11 @@ impl ParsedFields {
         }
     }
 
+    /// Resolves the fields to epoch milliseconds. Of competing fields, the one parsed last wins.
     fn time(&self, added_years: i64) -> Option<i64> {
-        let is_of_day =
+        let uses_24_hours =
             self.place(Field::Hour) > self.joint_position(Field::HourOfHalfDay, Field::HalfDay);
-        let hour = if is_of_day {
+        let hour = if uses_24_hours {
             self.or(Field::Hour, 0)
         } else {
             self.or(Field::HourOfHalfDay, 0) + 12 * self.or(Field::HalfDay, 0)
@@ -249,12 +250,11 @@ fn read_number(rest: &mut &str, width: Option<usize>) -> Option<(i64, Option<usi
     let exponent = after
         .strip_prefix('E')
         .map(|exponent| exponent.strip_prefix('-').unwrap_or(exponent));
-    if length == 0
-        || exponent
-            .and_then(|exponent| exponent.chars().next())
-            .and_then(digit_value)
-            .is_some()
-    {
+    let has_exponent = exponent
+        .and_then(|exponent| exponent.chars().next())
+        .and_then(digit_value)
+        .is_some();
+    if length == 0 || has_exponent {
         return None;
     }
 
