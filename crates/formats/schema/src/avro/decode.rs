@@ -158,16 +158,18 @@ impl<'a> Decoder<'a> {
 
         self.value(branch)?;
         if self.plan.is_plain {
-            let is_tagged = match self.plan.is_for_sql {
+            let needs_name = match self.plan.is_for_sql {
                 true => branches.iter().any(|&other| {
                     other != branch && !matches!(self.plan.types[other].kind, Kind::Null)
                 }),
                 false => !self.plan.is_bare && self.needs_name(id, branches, position, start),
             };
-            if !is_tagged {
+            if !needs_name {
                 return Ok(());
             }
             self.out.extend_from_slice(name);
+            // Whether the name is needed can depend on the printed value, so move it in front
+            // afterwards.
             self.out[start..].rotate_right(name.len());
         }
 
@@ -182,6 +184,7 @@ impl<'a> Decoder<'a> {
         let printed = &self.out[start..];
         match &types[branches[position]].kind {
             Kind::Boolean | Kind::Array(_) => false,
+            // The record could be mistaken for a tagged value, or for another branch.
             Kind::Record(record) => *prepared.needs_name[position].get_or_init(|| {
                 let fields = &record.fields;
                 (fields.len() == 1

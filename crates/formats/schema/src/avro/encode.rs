@@ -275,6 +275,7 @@ fn find_field_member<'j, 't>(
     found.map(|(position, _, json)| (position, json))
 }
 
+/// Fails if a JSON member is not used by any field of the record, by name or by alias.
 fn check_keys(record: &Record, members: &Members<'_>) -> Result<(), Fault> {
     if members.keys().all(|key| record.fields.contains_key(key)) {
         return Ok(());

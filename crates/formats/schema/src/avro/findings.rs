@@ -110,6 +110,7 @@ impl<'a> Findings<'a> {
         })
     }
 
+    /// Formats the findings of `outcome`, up to a limit on their number and total size.
     pub(super) fn report(
         &self,
         outcome: FindingsRef,
@@ -172,6 +173,7 @@ impl<'a> Findings<'a> {
         field
     }
 
+    /// Returns the JSON pointer to `place` for a registry message, with `last` as a final segment.
     fn path(&self, place: PathId, last: Option<&str>) -> String {
         let mut parts = Vec::new();
         for step in self.path_steps(place) {

@@ -70,6 +70,7 @@ impl HazardSearch<'_> {
         Ok(())
     }
 
+    /// Compares the reader's type `ours` with the writer's type `theirs`, both at `field`.
     fn pair(&mut self, ours: Id, theirs: Id, field: &str) -> Result<(), SchemaError> {
         let reader = self.reader;
         let writer = self.writer;
@@ -231,16 +232,16 @@ fn type_names<'a>(
     report: &mut HazardReport,
 ) -> Result<Vec<&'a str>, SchemaError> {
     let mut names = Vec::new();
-    let mut left = vec![id];
-    while let Some(id) = left.pop() {
+    let mut pending = vec![id];
+    while let Some(id) = pending.pop() {
         report.spend(1)?;
         let node = &types[id];
         match &node.kind {
             Kind::Null => {}
-            Kind::Union(branches) => left.extend(branches),
+            Kind::Union(branches) => pending.extend(branches),
             Kind::Array(inner) | Kind::Map(inner) if with_details => {
                 names.push(node.simple_name());
-                left.push(*inner);
+                pending.push(*inner);
             }
             _ => names.push(
                 semantic_type(node)

@@ -225,6 +225,7 @@ impl Logical {
         match (self, bytes.len()) {
             (Logical::Decimal { scale, .. }, _) if scale > AVRO_DIGITS => return false,
             (Logical::Decimal { scale, .. }, 1..=16) => {
+                // Sign-extend to 128 bits.
                 let mut wide = [if bytes[0] < 0x80 { 0 } else { 0xff }; 16];
                 wide[16 - bytes.len()..].copy_from_slice(bytes);
                 write_decimal(
@@ -313,14 +314,14 @@ pub(super) fn parse_unscaled(number: &str, precision: usize, scale: usize) -> Op
 }
 
 pub(super) fn read_uuid(text: &str) -> Option<[u8; 16]> {
-    let is_in_place = |(position, byte): (usize, u8)| {
+    let is_valid_at = |(position, byte): (usize, u8)| {
         if matches!(position, 8 | 13 | 18 | 23) {
             byte == b'-'
         } else {
             byte.is_ascii_hexdigit()
         }
     };
-    let is_uuid = text.len() == 36 && text.bytes().enumerate().all(is_in_place);
+    let is_uuid = text.len() == 36 && text.bytes().enumerate().all(is_valid_at);
     is_uuid.then(|| {
         text.chars()
             .filter_map(|c| c.to_digit(16))

@@ -45,6 +45,7 @@ impl MapOrder {
         if entries.len() > 1 {
             let start = entries[0].1.start;
             let end = out.len();
+            // The table size of a `HashMap` with a load factor of 0.75.
             let buckets = (entries.len() * 4).div_ceil(3).next_power_of_two();
             entries
                 .sort_unstable_by_key(|(hash, text)| (*hash as usize & (buckets - 1), text.start));

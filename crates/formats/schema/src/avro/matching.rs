@@ -122,6 +122,7 @@ impl<'a> BranchIndex<'a> {
 
     /// Returns the indexes of the branches that may match a writer's type, in ascending order.
     pub(super) fn candidates(&self, written: &Node) -> Vec<usize> {
+        // Unnamed branches are indexed under the empty string.
         let keys = written
             .named
             .as_ref()

@@ -89,15 +89,14 @@ pub fn default_printer(
     move |field| {
         let mut bytes = Vec::new();
         let mut json = Vec::new();
-        write_default(
+        let (written, _) = write_default(
             &plan.types,
             field.id,
             field.default.as_ref()?,
             0,
             &mut bytes,
-        )
-        .0
-        .ok()?;
+        );
+        written.ok()?;
         decode::decode(&plan, field.id, &bytes, &mut json).ok()?;
         String::from_utf8(json).ok()
     }

@@ -56,9 +56,11 @@ pub(super) fn check_stored_names(types: &Types) -> Result<(), SchemaError> {
     Ok(())
 }
 
-fn check(what: &str, name: &str, last: char) -> Result<(), SchemaError> {
+/// Checks that `name` is an identifier with no character above `max_char`. `what` names it in
+/// errors.
+fn check(what: &str, name: &str, max_char: char) -> Result<(), SchemaError> {
     let wrong = name.char_indices().find(|&(at, c)| {
-        c > last || !(c == '_' || c.is_alphabetic() || (at > 0 && c.is_numeric()))
+        c > max_char || !(c == '_' || c.is_alphabetic() || (at > 0 && c.is_numeric()))
     });
     Err(SchemaError::Invalid(match wrong {
         None if name.is_empty() => format!("the {what} is empty"),

@@ -20,6 +20,7 @@ pub(super) fn leading_keys(node: &Node) -> &'static [&'static str] {
     }
 }
 
+/// Sorts properties by key, recursively. The `leading` keys come first, in the given order.
 pub(super) fn sort_properties(
     properties: &Properties,
     leading: &[&str],

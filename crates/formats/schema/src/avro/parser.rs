@@ -108,9 +108,10 @@ struct Parser {
 }
 
 impl Parser {
+    /// Parses one schema text, resolves its references, and returns its root type.
     fn document(&mut self, text: &str) -> Result<Id, SchemaError> {
         let json = syntax::read(text, syntax::SCHEMA_DIALECT)?;
-        let first = self.types.nodes.len();
+        let first_new_node = self.types.nodes.len();
         let root = self.parse_type(&json, None, 0).map_err(|error| {
             if self.place.is_empty() {
                 error
@@ -118,7 +119,7 @@ impl Parser {
                 error.within(&quote_excerpt(&self.place.join(".")))
             }
         })?;
-        self.link(first)?;
+        self.link(first_new_node)?;
         let root = self.target(root)?;
         // If a name is defined twice, the first definition wins.
         Ok(self.types[root]
@@ -281,6 +282,7 @@ impl Parser {
         Ok(id)
     }
 
+    /// Classifies a type for the validation of its logical type.
     fn underlying(&self, kind: &Kind) -> BaseType {
         match kind {
             Kind::Int => BaseType::Int,
@@ -311,6 +313,7 @@ impl Parser {
         }
     }
 
+    /// Parses and validates the name, aliases and doc of a record, enum or fixed type.
     fn named(
         &mut self,
         json: &Json<'_>,
@@ -363,6 +366,8 @@ impl Parser {
             .map(FullName)
     }
 
+    /// Joins a namespace and a simple name. The length counts against a limit for all names
+    /// together.
     fn qualify_name(
         &mut self,
         namespace: Option<&str>,

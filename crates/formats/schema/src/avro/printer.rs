@@ -52,6 +52,7 @@ impl<'a> Printer<'a> {
     ) -> Result<(), SchemaError> {
         let node = &self.types[id];
         match (&node.kind, &node.named) {
+            // A named type is defined at its first use, and referred to by name afterwards.
             (_, Some(named)) if !self.defined.insert(&named.name.0) => {
                 text::string(
                     &mut self.out,

@@ -79,6 +79,7 @@ impl<'a> Comparison<'a> {
         Ok(())
     }
 
+    /// Returns the findings for reading `writer` as `reader`, or `None` if they are compatible.
     fn pair(&mut self, reader: Id, writer: Id, place: PathId) -> Result<FindingsRef, AbortReason> {
         self.spend(1)?;
         if let Some(&outcome) = self.outcomes.get(&(reader, writer)) {
@@ -88,6 +89,7 @@ impl<'a> Comparison<'a> {
             return Err(AbortReason::TooLarge);
         }
 
+        // While the pair is being compared, a recursive use of it counts as compatible.
         self.outcomes.insert((reader, writer), None);
         self.depth += 1;
 
@@ -234,6 +236,7 @@ impl<'a> Comparison<'a> {
         }
     }
 
+    /// Reports a reader field that has no default and that the writer lacks.
     fn missing(
         &mut self,
         reader: Id,

@@ -195,6 +195,7 @@ struct ReaderField {
 const NO_WRITER_FIELD: usize = usize::MAX;
 
 impl RecordRewriter<'_> {
+    /// Rewrites one value from the writer's type `written` to the reader's type `read`.
     fn value(&mut self, written: Id, read: Id, depth: usize) -> Result<(), Fault> {
         if depth >= AVRO_DEPTH {
             return Err(Fault::too_deep());
@@ -329,6 +330,7 @@ impl RecordRewriter<'_> {
             }
         }
 
+        // The remaining fields have no writer field.
         for part in waiting {
             let (name, field) = ours
                 .fields

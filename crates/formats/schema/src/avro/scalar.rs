@@ -148,12 +148,12 @@ fn parse_decimal(json: &Json<'_>, precision: usize, scale: usize) -> Option<BigI
 
 /// Describes the expected input, for error messages.
 pub(super) fn expectation(node: &Node, notation: Notation) -> String {
-    if let Some(describe_expected) = node
+    if let Some(description) = node
         .logical
         .filter(|_| notation == Notation::Plain)
         .and_then(Logical::describe_expected)
     {
-        return describe_expected;
+        return description;
     }
 
     match &node.kind {

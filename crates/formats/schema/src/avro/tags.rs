@@ -79,6 +79,7 @@ pub(super) fn read_tags(properties: &Properties) -> IndexSet<String> {
     .unwrap_or_default()
 }
 
+/// Applies the tag edits and returns the new schema text.
 pub(crate) fn edit(schema: &dyn Schema, edits: &[Edit<'_>]) -> Result<String, SchemaError> {
     let mut root = syntax::read(schema.canonical(), syntax::SCHEMA_DIALECT)?;
     let index = RecordIndex::from_json(&root);
@@ -114,17 +115,19 @@ impl<'a> RecordIndex<'a> {
         let text = |json: &'a Json<'a>, key: &str| json.get(key).and_then(Json::as_str);
         let mut index = RecordIndex::default();
         let mut pending = VecDeque::from([(root, "")]);
-        while let Some((json, outer)) = pending.pop_front() {
+        while let Some((json, outer_namespace)) = pending.pop_front() {
             match (json, text(json, "type")) {
                 (Json::Array(branches), _) => {
-                    pending.extend(branches.iter().map(|branch| (branch, outer)))
+                    pending.extend(branches.iter().map(|branch| (branch, outer_namespace)))
                 }
-                (_, Some("array")) => pending.extend(json.get("items").map(|items| (items, outer))),
+                (_, Some("array")) => {
+                    pending.extend(json.get("items").map(|items| (items, outer_namespace)))
+                }
                 (_, Some("map")) => {
-                    pending.extend(json.get("values").map(|values| (values, outer)))
+                    pending.extend(json.get("values").map(|values| (values, outer_namespace)))
                 }
                 (_, Some("record" | "error")) => {
-                    let namespace = text(json, "namespace").unwrap_or(outer);
+                    let namespace = text(json, "namespace").unwrap_or(outer_namespace);
                     let name = text(json, "name").unwrap_or_default();
                     index.records.insert((namespace, name), json);
                     index.outermost.entry(name).or_insert(json);

@@ -341,6 +341,8 @@ impl<'a> BundleBuilder<'a> {
         Ok(MatchCost::new(&pattern, tree.expr))
     }
 
+    /// Rewrites a `$ref` to point into the bundle, and records that its target applies to the
+    /// subschema at `index`. A meta-schema stays a URL.
     fn reference(
         &mut self,
         schema: &'a Json,
@@ -442,6 +444,7 @@ fn check_unevaluated(
 ) -> Result<(), SchemaError> {
     let mut counts = vec![0; subschemas.len()];
     let mut is_entered = vec![false; subschemas.len()];
+    // A depth-first search. Each subschema is counted on leaving it, after its successors.
     let mut stack: Vec<(usize, bool)> = (0..subschemas.len())
         .rev()
         .map(|index| (index, false))
@@ -516,6 +519,8 @@ fn check_evaluated_names(subschemas: &[Subschema<'_>], order: &[usize]) -> Resul
     Ok(())
 }
 
+/// Returns, for each nesting depth of a record, an upper bound on the subschemas that apply along
+/// one path from the root.
 fn count_visits(subschemas: &[Subschema<'_>], order: &[usize], root: usize) -> Vec<usize> {
     let sum = |counts: &[usize], indexes: &[usize]| {
         indexes

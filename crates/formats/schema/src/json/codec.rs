@@ -112,12 +112,13 @@ impl JsonCodec {
     }
 }
 
+/// Builds the validator for draft 2020-12 if `is_modern`, or else for draft 7.
 fn compile(
     bundle: &Bundle,
     is_modern: bool,
     syntax: PatternSyntax,
 ) -> Result<Validator<MeteredJson>, String> {
-    let tolls = bundle.tolls.clone();
+    let extra_costs = bundle.tolls.clone();
     jsonschema::options_for::<MeteredJson>()
         .offline()
         .with_draft(if is_modern {
@@ -131,8 +132,10 @@ fn compile(
                 .backtrack_limit(limits::JSON_BACKTRACKS),
         )
         .with_keyword(COST_KEYWORD, move |_, index, _| {
-            let toll = index.as_u64().and_then(|index| tolls.get(index as usize));
-            Ok(Box::new(toll.cloned().unwrap_or_default()))
+            let extra_cost = index
+                .as_u64()
+                .and_then(|index| extra_costs.get(index as usize));
+            Ok(Box::new(extra_cost.cloned().unwrap_or_default()))
         })
         .with_keyword(ENUM_SET_KEYWORD, |_, values, _| {
             Ok(Box::new(EnumSet::new(values)))

@@ -193,6 +193,7 @@ impl<'a> Documents<'a> {
         Ok(())
     }
 
+    /// Registers the ids, anchors and references of a subschema and of all subschemas in it.
     fn index(&mut self, value: &'a Json, outer: &Scope) -> Result<(), SchemaError> {
         if let Json::Array(items) = value {
             return items.iter().try_for_each(|item| self.index(item, outer));
@@ -203,6 +204,7 @@ impl<'a> Documents<'a> {
         let scope = self.enter(value, outer)?;
         for (keyword, child) in members {
             match child.members() {
+                // These keywords hold data, not schemas.
                 _ if matches!(&**keyword, "enum" | "const" | "default" | "examples") => {}
                 Some(map) if SCHEMA_MAP_KEYWORDS.contains(&&**keyword) => map
                     .values()

@@ -45,9 +45,9 @@ impl ExtraCost {
     pub(super) fn attach(
         self,
         mut schema: Map<String, Value>,
-        tolls: &mut Vec<ExtraCost>,
+        registered: &mut Vec<ExtraCost>,
     ) -> Value {
-        let toll = json!({ COST_KEYWORD: tolls.len() });
+        let cost_keyword = json!({ COST_KEYWORD: registered.len() });
         let is_costly = self.names.len() > MAX_LINEAR_SEARCH_LEN
             || self
                 .pattern
@@ -59,21 +59,22 @@ impl ExtraCost {
         if is_costly || self.divisor.is_some() || self.compiles {
             schema = Map::from_iter([(
                 "allOf".to_owned(),
-                Value::Array(vec![toll, Value::Object(schema)]),
+                Value::Array(vec![cost_keyword, Value::Object(schema)]),
             )]);
         } else if self.subschemas > 0
             && !is_only_reference(&schema)
             && let Value::Array(members) = schema.entry("allOf").or_insert_with(|| json!([]))
         {
-            members.insert(0, toll);
+            members.insert(0, cost_keyword);
         } else {
             return Value::Object(schema);
         }
 
-        tolls.push(self);
+        registered.push(self);
         Value::Object(schema)
     }
 
+    /// Charges the cost of validating `value`, and returns whether any budget is left.
     fn pay(&self, value: &Value) -> bool {
         charge_steps(self.subschemas)
             && match value {
@@ -137,6 +138,7 @@ impl<'i> Keyword<'i, MeteredJson> for ExtraCost {
     }
 }
 
+/// Returns a copy without the cost keywords, and without any `allOf` that is then empty.
 pub(super) fn strip_cost_keywords(schema: &Value) -> Value {
     match schema {
         Value::Array(items) => items

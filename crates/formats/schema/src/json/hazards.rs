@@ -364,6 +364,7 @@ impl<'a> HazardSearch<'a, '_> {
     }
 
     /// Pairs the reader's subschema for the item at `index` with the writer's.
+    /// `is_complete` means that `written` has all the writer's constraints.
     fn item(
         &mut self,
         ours: &'a Json,
@@ -392,6 +393,7 @@ impl<'a> HazardSearch<'a, '_> {
     }
 
     /// Pairs each property dependency with the writer's constraints on objects with that property.
+    /// `is_complete` means that `written` has all the writer's constraints.
     fn dependencies(
         &mut self,
         (keyword, ours): (&str, &'a Json),
@@ -436,13 +438,13 @@ impl<'a> HazardSearch<'a, '_> {
             return Ok(());
         }
 
-        let text = ours.fingerprint(&mut self.fingerprints);
+        let fingerprint = ours.fingerprint(&mut self.fingerprints);
         let theirs = keyword_values(written, "not").collect::<Vec<_>>();
         let alike = theirs
             .iter()
-            .find(|other| other.fingerprint(&mut self.fingerprints) == text);
+            .find(|other| other.fingerprint(&mut self.fingerprints) == fingerprint);
 
-        let Some(&partner) = alike.or(theirs.first().filter(|_| theirs.len() == 1)) else {
+        let Some(&their_not) = alike.or(theirs.first().filter(|_| theirs.len() == 1)) else {
             self.add(
                 "CONSTRAINT_ADDED",
                 place,
@@ -451,8 +453,9 @@ impl<'a> HazardSearch<'a, '_> {
             return Ok(());
         };
 
+        // Negation swaps the roles: the writer must exclude all that the reader excludes.
         self.visit(
-            partner,
+            their_not,
             vec![ours],
             &Location {
                 is_negated: !place.is_negated,
@@ -474,10 +477,10 @@ impl<'a> HazardSearch<'a, '_> {
             .collect();
         let [theirs] = lists[..] else { return Ok(()) };
 
-        let mut by_text = HashMap::new();
+        let mut by_fingerprint = HashMap::new();
         let mut by_type = HashMap::<_, Vec<&Json>>::new();
         for alternative in ours {
-            by_text.insert(alternative.fingerprint(&mut self.fingerprints), alternative);
+            by_fingerprint.insert(alternative.fingerprint(&mut self.fingerprints), alternative);
             by_type
                 .entry(self.type_of(self.reader, alternative)?)
                 .or_default()
@@ -489,7 +492,7 @@ impl<'a> HazardSearch<'a, '_> {
                 .get(&self.type_of(self.writer, alternative)?)
                 .filter(|alike| alike.len() == 1)
                 .map(|alike| alike[0]);
-            if let Some(partner) = by_text
+            if let Some(partner) = by_fingerprint
                 .get(&alternative.fingerprint(&mut self.fingerprints))
                 .copied()
                 .or(alike)
@@ -511,6 +514,8 @@ impl<'a> HazardSearch<'a, '_> {
         Ok(first.map(|names| names.fingerprint(&mut self.fingerprints)))
     }
 
+    /// Compares the reader's `then` and `else` with those of an identical writer `if`, or reports
+    /// that there is none.
     fn compare_conditional(
         &mut self,
         schema: &'a Json,
@@ -519,11 +524,11 @@ impl<'a> HazardSearch<'a, '_> {
         place: &Location,
     ) -> Result<(), SchemaError> {
         self.report.spend(written.len())?;
-        let text = condition.fingerprint(&mut self.fingerprints);
+        let fingerprint = condition.fingerprint(&mut self.fingerprints);
         let is_alike = |other: &&Json| {
             other
                 .get("if")
-                .is_some_and(|other| other.fingerprint(&mut self.fingerprints) == text)
+                .is_some_and(|other| other.fingerprint(&mut self.fingerprints) == fingerprint)
         };
         let alike: Vec<&Json> = written.iter().copied().filter(is_alike).collect();
 
@@ -570,6 +575,7 @@ impl<'a> HazardSearch<'a, '_> {
         Ok(theirs)
     }
 
+    /// Reports a narrowed enum, unless one of the writer's value lists is a subset of `ours`.
     fn constants(
         &mut self,
         ours: &[&Json],
@@ -597,6 +603,7 @@ impl<'a> HazardSearch<'a, '_> {
         Ok(())
     }
 
+    /// Reports the properties that only the reader requires.
     fn required(
         &mut self,
         schema: &Json,
@@ -649,6 +656,7 @@ impl<'a> HazardSearch<'a, '_> {
         };
         let mut lost = None;
 
+        // The writer is safe if any of its closed subschemas has only properties that are listed.
         for other in written
             .iter()
             .filter(|other| matches!(other.get("additionalProperties"), Some(Json::Bool(false))))
@@ -677,6 +685,8 @@ impl<'a> HazardSearch<'a, '_> {
         Ok(())
     }
 
+    /// Reports the reader's constraint `keyword` unless the writer's constraints imply it. For
+    /// `contains` and `propertyNames`, it is enough that the writer has the keyword.
     fn assertion(&mut self, keyword: &str, ours: &Json, written: &[&'a Json], place: &Location) {
         let is_subschema = matches!(keyword, "contains" | "propertyNames");
         let is_assertion = matches!(ours, Json::Number(_) | Json::String(_))
@@ -754,6 +764,7 @@ fn implies(keyword: &str, theirs: &Json, ours: &Json) -> bool {
             }
         }
         (Json::String(theirs), Json::String(ours)) => theirs == ours,
+        // The remaining case is `uniqueItems`.
         (theirs, _) => matches!(theirs, Json::Bool(true)),
     }
 }

@@ -231,6 +231,7 @@ pub(super) fn metered_key(value: &Value) -> Option<Vec<u8>> {
         .filter(|key| charge_steps(key.len() / 4))
 }
 
+/// Appends a canonical encoding of `value`, which ignores member order and treats 1.0 as 1.
 fn write_key(value: &Value, key: &mut Vec<u8>) {
     let mut start = |kind: u8, content: u64| {
         key.push(kind);

@@ -70,6 +70,7 @@ pub(super) fn expand_posix_classes(pattern: &str) -> String {
 }
 
 /// Formats a class's ranges. ECMA 262 has no nested classes, so negation lists the complement.
+/// `bounds` holds the first and last byte of each range, in ascending order.
 fn format_class_ranges(bounds: &[u8], is_negated: bool) -> String {
     let spelled = |byte: u8| {
         if byte.is_ascii_alphanumeric() {
@@ -149,12 +150,12 @@ pub(super) fn has_subroutine_call(expr: &Expr) -> bool {
 pub(super) fn estimate_states(expr: &Expr) -> usize {
     match expr {
         Expr::Repeat { child, lo, hi, .. } => {
-            let all = estimate_states(child)
+            let unrolled = estimate_states(child)
                 .saturating_mul(if *hi == usize::MAX { *lo } else { *hi }.max(1));
             if matches!(**child, Expr::Delegate { .. } | Expr::Any { .. }) {
-                all.min(MAX_CLASS_STATES)
+                unrolled.min(MAX_CLASS_STATES)
             } else {
-                all
+                unrolled
             }
         }
         Expr::Delegate { inner, .. } if inner.contains(r"\p") || inner.contains(r"\P") => {

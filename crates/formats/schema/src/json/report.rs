@@ -255,6 +255,7 @@ fn to_incompatibility(change: Change, steps: &[PathStep<'_>], title: &str) -> In
         let _ = match step {
             PathStep::Name(_, name) => write!(field, "{dot}{name}"),
             PathStep::Index("items", item) => write!(field, "[{item}]"),
+            // A final keyword is the constraint that changed, not part of the field's name.
             _ if index + 1 == steps.len() => Ok(()),
             PathStep::Keyword("items" | "additionalItems" | "unevaluatedItems") => {
                 write!(field, "[]")

@@ -98,6 +98,7 @@ impl<'a> SchemaSide<'a> {
         self.common(schemas, 0, report)
     }
 
+    /// Returns the types that all of `schemas` allow.
     fn common(
         &mut self,
         schemas: &[&'a Json],
@@ -138,6 +139,7 @@ impl<'a> SchemaSide<'a> {
         Ok(common)
     }
 
+    /// Returns the types that a member of `anyOf` or `oneOf` allows. The result is cached.
     fn alternative(
         &mut self,
         schema: &'a Json,
@@ -145,6 +147,7 @@ impl<'a> SchemaSide<'a> {
         report: &mut HazardReport,
     ) -> Result<TypeSet, SchemaError> {
         report.spend(1)?;
+        // If the types cannot be determined, assume those that cause no warning.
         let in_doubt = if self.is_writer {
             TypeSet::NONE
         } else {
@@ -190,6 +193,7 @@ fn type_name(value: &Json) -> &'static str {
     }
 }
 
+/// Returns `schemas` and all subschemas that apply to the same value through `$ref` or `allOf`.
 pub(super) fn expand_refs_and_all_of<'a>(
     documents: &Documents<'a>,
     schemas: &[&'a Json],
@@ -197,8 +201,8 @@ pub(super) fn expand_refs_and_all_of<'a>(
 ) -> Result<Vec<&'a Json>, SchemaError> {
     let mut all = Vec::new();
     let mut seen = HashSet::new();
-    let mut left = schemas.to_vec();
-    while let Some(schema) = left.pop() {
+    let mut pending = schemas.to_vec();
+    while let Some(schema) = pending.pop() {
         report.spend(1)?;
         if !seen.insert(schema.address()) {
             continue;
@@ -208,12 +212,12 @@ pub(super) fn expand_refs_and_all_of<'a>(
         if let Some(Ok(RefTarget::Schema(target))) =
             reference.map(|reference| documents.resolve(schema, reference))
         {
-            left.push(target);
+            pending.push(target);
         }
 
         // Up to draft 7, a `$ref` overrides its sibling keywords.
         if reference.is_none() || documents.draft(schema) == Draft::Modern {
-            left.extend(array_items(schema.get("allOf")));
+            pending.extend(array_items(schema.get("allOf")));
             all.push(schema);
         }
     }

@@ -136,7 +136,7 @@ pub(super) fn files() -> &'static [(String, File)] {
         let declared = INLINE_FILES.iter().map(|(stem, declarations)| {
             let package = stem
                 .rsplit_once('/')
-                .map_or("", |parts| parts.0)
+                .map_or("", |(directory, _)| directory)
                 .replace('/', ".");
             let text = format!("syntax = \"proto3\"; package {package}; {declarations}");
             (

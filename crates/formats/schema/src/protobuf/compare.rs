@@ -201,6 +201,8 @@ enum WireKind<'a> {
 }
 
 impl<'a> SchemaSide<'a> {
+    /// Classifies a type for comparison. Scalars that may replace each other get the same name, and
+    /// an enum counts as an integer.
     fn shape(&self, scope: Scope, kind: &'a Type, in_map: bool) -> WireKind<'a> {
         let name = match kind {
             Type::Map(key, value) => return WireKind::Map(key, value),
@@ -286,6 +288,8 @@ impl<'a> Comparison<'a> {
         });
     }
 
+    /// Pairs the reader's (`new`) and the writer's (`old`) messages by name, and compares each
+    /// pair.
     fn messages(&mut self, outer: &Cursor<'a>, new: &'a [Message], old: &'a [Message]) {
         let mut pairs: IndexMap<&str, [Option<&Message>; 2]> = IndexMap::new();
         old.iter()
@@ -325,6 +329,7 @@ impl<'a> Comparison<'a> {
     }
 
     fn message(&mut self, place: &Cursor<'a>, new: &'a Message, old: &'a Message) {
+        // The fields of this message are already being compared further up the stack.
         if self.open.contains(&place.writer) {
             return self.messages(place, &new.messages, &old.messages);
         }
@@ -420,22 +425,25 @@ impl<'a> Comparison<'a> {
         oneof: &'a Oneof,
         old_fields: &BTreeMap<i32, Member<'a>>,
     ) {
-        let mut free = BTreeMap::new();
-        let mut exclusive = HashMap::new();
+        let mut outside_oneofs = BTreeMap::new();
+        let mut one_per_oneof = HashMap::new();
         for field in &oneof.fields {
             match old_fields.get(&field.number) {
-                Some((_, Some(former))) => drop(exclusive.entry(&former.name).or_insert(field)),
-                Some((_, None)) => drop(free.insert(field.number, field)),
+                Some((_, Some(former))) => drop(one_per_oneof.entry(&former.name).or_insert(field)),
+                Some((_, None)) => drop(outside_oneofs.insert(field.number, field)),
                 None => {}
             }
         }
 
-        let mut independent: Vec<&Field> =
-            free.values().chain(exclusive.values()).copied().collect();
+        let mut independent: Vec<&Field> = outside_oneofs
+            .values()
+            .chain(one_per_oneof.values())
+            .copied()
+            .collect();
         independent.shared_sort_by_key(|field| field.number);
 
         if let [first, second, ..] = independent[..] {
-            let change = if free.len() > 1 {
+            let change = if outside_oneofs.len() > 1 {
                 Change::SeveralMovedToOneof
             } else {
                 Change::MovedToOneof
@@ -568,7 +576,7 @@ fn kept_oneofs<'a>(
     let by_field = old_fields
         .iter()
         .filter(|(number, _)| new_fields.contains_key(number))
-        .filter_map(|(_, member)| member.1);
+        .filter_map(|(_, (_, oneof))| *oneof);
     new.oneofs
         .iter()
         .chain(by_field)

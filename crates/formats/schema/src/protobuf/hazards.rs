@@ -369,6 +369,7 @@ impl HazardSearch<'_> {
         self.types(scopes, place, &ours.kind, &theirs.kind)
     }
 
+    /// Reports a reader type that cannot hold all of the writer's values, and visits named types.
     fn types(
         &mut self,
         scopes: ScopePair,
@@ -388,7 +389,9 @@ impl HazardSearch<'_> {
                     integer_value_range(self.reader, ours, read),
                     integer_value_range(self.writer, theirs, written),
                 ) {
-                    (Some(read), Some(written)) => written.0 < read.0 || written.1 > read.1,
+                    (Some((read_min, read_max)), Some((written_min, written_max))) => {
+                        written_min < read_min || written_max > read_max
+                    }
                     _ => read == "string" && written == "bytes",
                 };
 
@@ -530,6 +533,8 @@ fn is_renamed(ours: &Field, theirs: &Field) -> bool {
     ours.rsplit('.').next() == theirs.rsplit('.').next()
 }
 
+/// Returns the least and greatest value of an integer, bool or enum type. `definition` is where
+/// `name` is defined, if it is not a scalar.
 fn integer_value_range(
     names: &SymbolTable<'_>,
     definition: Option<Scope>,

@@ -28,6 +28,8 @@ pub(super) fn check_name_limits(
     check_scope(parts, &file.messages, &file.enums, &file.extends, budget)
 }
 
+/// Checks the names declared in a scope, recursively. `parts` is the number of segments in the
+/// scope's full name.
 fn check_scope(
     parts: usize,
     messages: &[Message],

@@ -238,6 +238,8 @@ impl<'a> Normalizer<'a> {
         Ok(())
     }
 
+    /// Qualifies the names of custom options, sorts by name, and merges repeated assignments to a
+    /// singular extension.
     fn options(&mut self, scope: Scope, options: &mut Vec<ProtoOption>) -> NormalizeResult {
         let mut by_name: IndexMap<String, Vec<ProtoOption>> = IndexMap::new();
         for mut option in take(options) {
@@ -280,14 +282,15 @@ impl<'a> Normalizer<'a> {
 
     /// Merges repeated assignments to a singular field: the last wins, but messages are merged.
     fn merge(&mut self, scope: Scope, field: OptionField<'a>, mut values: Vec<Value>) -> Value {
-        let replaced = values
+        let last_non_message = values
             .iter()
             .rposition(|value| !matches!(value, Value::Map(_)));
-        if let Some(last) = replaced.filter(|last| last + 1 == values.len()) {
+        if let Some(last) = last_non_message.filter(|last| last + 1 == values.len()) {
             return values.swap_remove(last);
         }
         let mut merged = IndexMap::new();
-        for (key, mut values) in group_by_key(values.split_off(replaced.map_or(0, |last| last + 1)))
+        for (key, mut values) in
+            group_by_key(values.split_off(last_non_message.map_or(0, |last| last + 1)))
         {
             let value = match self.field_of(scope, field, &key) {
                 _ if values.len() == 1 => values.remove(0),

@@ -38,7 +38,7 @@ pub(super) fn normal(text: &str) -> Option<String> {
 
     if shortest
         .split_once('.')
-        .is_none_or(|parts| parts.1.len() <= 3)
+        .is_none_or(|(_, fraction)| fraction.len() <= 3)
     {
         return Some(shortest);
     }

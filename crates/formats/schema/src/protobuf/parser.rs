@@ -194,6 +194,7 @@ impl<'a> Parser<'a> {
         Ok(message)
     }
 
+    /// Parses a statement in a message body that starts with `word`, except for a nested message.
     fn member(
         &mut self,
         word: &'a str,
@@ -236,6 +237,7 @@ impl<'a> Parser<'a> {
         }
     }
 
+    /// Parses the rest of a field. `word` is the first word of its type, which was already read.
     fn field(&mut self, label: Option<Label>, word: &str) -> ParseResult<Field> {
         if label.is_some() && word == "map" {
             return Err(self.input.error("a map field must not have a label"));
@@ -368,6 +370,7 @@ impl<'a> Parser<'a> {
         Ok(Extensions { spans, options })
     }
 
+    /// Parses a comma-separated list of numbers and ranges, and of names if `takes_names`.
     fn spans(&mut self, takes_names: bool) -> ParseResult<Vec<Span>> {
         let mut spans = Vec::new();
         while spans.is_empty() || self.input.take(',')? {
@@ -510,6 +513,7 @@ impl<'a> Parser<'a> {
         Ok(options)
     }
 
+    /// Parses a name, `separator` and value. A path such as `(a).b.c` becomes nested members.
     fn option(&mut self, separator: char, depth: usize) -> ParseResult<ProtoOption> {
         let (name, custom) = self.option_name()?;
         let mut members = Vec::new();

@@ -49,7 +49,9 @@ impl<'a> Scanner<'a> {
         loop {
             self.rest = self.rest.trim_start_matches([' ', '\t', '\r', '\n']);
             if let Some(comment) = self.rest.strip_prefix("//") {
-                self.rest = comment.split_once('\n').map_or("", |parts| parts.1);
+                self.rest = comment
+                    .split_once('\n')
+                    .map_or("", |(_, next_line)| next_line);
             } else if let Some(comment) = self.rest.strip_prefix("/*") {
                 self.rest = comment
                     .split_once("*/")

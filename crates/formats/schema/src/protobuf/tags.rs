@@ -109,6 +109,7 @@ struct PendingEdits<'a> {
 }
 
 impl<'a> PendingEdits<'a> {
+    /// Sorts edits into those for records and fields at this level, and those for nested paths.
     fn from_edits(edits: impl IntoIterator<Item = PendingEdit<'a>>) -> PendingEdits<'a> {
         let mut pending = PendingEdits {
             records: IndexMap::new(),
@@ -142,6 +143,7 @@ impl<'a> PendingEdits<'a> {
             for oneof in &mut message.oneofs {
                 let mut members = inner.enter(&oneof.name);
                 for field in &mut oneof.fields {
+                    // The path of such a field may include or omit the oneof's name.
                     edit_field(field, [&mut inner, &mut members]);
                 }
                 members.finish()?;

@@ -184,20 +184,21 @@ impl<'a> Comparison<'a> {
                 return Ok(AdditionalRule::Matching(*schema));
             }
         }
-        Ok(
-            match if rules.additional == AdditionalRule::Allowed {
-                unevaluated_rule(graph, rules)
-            } else {
-                rules.additional
-            } {
-                AdditionalRule::Allowed if !rules.pattern_properties.is_empty() => {
-                    AdditionalRule::Forbidden
-                }
-                rule => rule,
-            },
-        )
+
+        let rule = if rules.additional == AdditionalRule::Allowed {
+            unevaluated_rule(graph, rules)
+        } else {
+            rules.additional
+        };
+        Ok(match rule {
+            AdditionalRule::Allowed if !rules.pattern_properties.is_empty() => {
+                AdditionalRule::Forbidden
+            }
+            rule => rule,
+        })
     }
 
+    /// Returns whether a property name matches a pattern. Each pattern is compiled only once.
     fn matches(&mut self, pattern: &'a str, name: &str) -> Result<bool, SchemaError> {
         let refusal = |error: fancy_regex::Error| {
             let error = excerpt(&error.to_string());
@@ -210,15 +211,15 @@ impl<'a> Comparison<'a> {
 
         self.spend(MATCH_STEPS + pattern.len() + name.len())?;
         if !self.patterns.contains_key(pattern) {
-            let spelled = make_classes_ascii(&expand_posix_classes(pattern));
+            let translated = make_classes_ascii(&expand_posix_classes(pattern));
             self.spend(
                 COMPILE_STEPS
-                    + estimate_states(&Expr::parse_tree(&spelled).map_err(refusal)?.expr)
+                    + estimate_states(&Expr::parse_tree(&translated).map_err(refusal)?.expr)
                         .min(limits::JSON_COMPARE_STEPS),
             )?;
             self.patterns.insert(
                 pattern,
-                RegexBuilder::new(&spelled)
+                RegexBuilder::new(&translated)
                     .backtrack_limit(limits::JSON_BACKTRACKS)
                     .build()
                     .map_err(refusal)?,
@@ -228,6 +229,8 @@ impl<'a> Comparison<'a> {
         self.patterns[pattern].is_match(name).map_err(refusal)
     }
 
+    /// Records that the new schema no longer declares the property or item `old`. Whether that
+    /// breaks depends on the new rule for undeclared ones.
     fn removed(
         &mut self,
         out: &mut SubschemaDiff<'a>,
@@ -237,7 +240,7 @@ impl<'a> Comparison<'a> {
         content: &ContentModel,
     ) -> Result<(), SchemaError> {
         let [from_open, covered, uncovered, impossible, from_closed] = content.removed;
-        let (kind, harm) = match self.additional_rule(self.new, new, step)? {
+        let (kind, breakage) = match self.additional_rule(self.new, new, step)? {
             AdditionalRule::Allowed => (from_open, Breakage::None),
             AdditionalRule::Matching(rule) if self.compare_children(out, step, old, rule)? => {
                 (covered, Breakage::None)
@@ -248,7 +251,7 @@ impl<'a> Comparison<'a> {
             }
             AdditionalRule::Forbidden => (from_closed, Breakage::RemovedFromClosed),
         };
-        self.record_change(out, step, kind, harm);
+        self.record_change(out, step, kind, breakage);
         Ok(())
     }
 
@@ -364,6 +367,7 @@ impl<'a> Comparison<'a> {
         Ok(())
     }
 
+    /// Compares two rules of `keyword`. `kinds` are the registry's names for the possible changes.
     fn additional(
         &mut self,
         out: &mut SubschemaDiff<'a>,

@@ -49,14 +49,16 @@ pub(super) fn compare<'a>(
             run.reverse_if(is_reversed);
         }
 
-        let before = run.broken.len();
+        let broken_before = run.broken.len();
         run.broken.extend(
             run.known
                 .drain()
                 .filter_map(|(pair, id)| Some((pair, id.filter(|id| run.outcomes[*id].breaks)?))),
         );
 
-        if !std::mem::take(&mut run.has_assumed) || run.broken.len() == before {
+        // Another round is needed only if a pair was assumed compatible and more pairs broke.
+        let has_assumed = std::mem::take(&mut run.has_assumed);
+        if !has_assumed || run.broken.len() == broken_before {
             return Ok(Report {
                 outcomes: run.outcomes,
                 root,
@@ -159,10 +161,13 @@ impl<'a> Comparison<'a> {
         }
     }
 
+    /// Compares a pair once per round. A pair that is in progress or postponed is assumed
+    /// compatible, unless an earlier round found it broken.
     fn compare_memoized(&mut self, old: NodeId, new: NodeId) -> Result<OutcomeId, SchemaError> {
         let pair = (self.is_reversed, old, new);
         match self.known.get(&pair) {
             Some(Some(id)) => return Ok(*id),
+            // The pair is being compared further up the stack.
             Some(None) => {}
             None if self.depth >= limits::DEPTH => self.postponed.push(pair),
             None => {
@@ -177,6 +182,7 @@ impl<'a> Comparison<'a> {
         Ok(earlier.unwrap_or(NO_DIFFERENCE))
     }
 
+    /// Compares two nodes and stores their differences, if there are any.
     fn outcome(&mut self, old: NodeId, new: NodeId) -> Result<OutcomeId, SchemaError> {
         let mut out = SubschemaDiff::default();
         self.depth += 1;
@@ -201,7 +207,7 @@ impl<'a> Comparison<'a> {
         old: NodeId,
         new: NodeId,
     ) -> Result<bool, SchemaError> {
-        let (combination, is_new, kind) =
+        let (combination, is_new_combined, kind) =
             match (&self.old.nodes[old].shape, &self.new.nodes[new].shape) {
                 (NodeKind::Combined(_), NodeKind::Combined(_)) => return Ok(false),
                 (_, NodeKind::Combined(sum))
@@ -218,7 +224,11 @@ impl<'a> Comparison<'a> {
             };
 
         for &member in combination.members.values() {
-            let (old, new) = if is_new { (old, member) } else { (member, new) };
+            let (old, new) = if is_new_combined {
+                (old, member)
+            } else {
+                (member, new)
+            };
             if let Some(id) = self.try_match(old, new)? {
                 self.include(out, PathStep::Here, id);
                 if !combination.is_single {

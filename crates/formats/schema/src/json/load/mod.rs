@@ -349,6 +349,7 @@ impl<'a> Loader<'a> {
         Ok(node)
     }
 
+    /// Parses the `type` keyword, which is one name or a list of names.
     fn type_part(&mut self, value: &'a Json) -> Result<Part<'a>, SchemaError> {
         self.place.push("type");
         let named = |name: &'a Json| {
@@ -631,6 +632,7 @@ impl<'a> Loader<'a> {
         )
     }
 
+    /// Loads the members of an `allOf`, `anyOf` or `oneOf`. Identical members are deduplicated.
     fn combination(
         &mut self,
         criterion: Combinator,

@@ -28,12 +28,12 @@ pub(crate) fn find(schema: &dyn Schema, found: &mut TagCollector) -> TagResult {
     let root = documents::read(schema.canonical())?;
     let dependencies = documents::read_all(&downcast_schema::<JsonSchema>(schema)?.dependencies)?;
     let documents = Documents::new(&root, &dependencies)?;
-    let mut holders = HashSet::new();
-    collect_tagged(&root, &mut holders);
+    let mut tagged = HashSet::new();
+    collect_tagged(&root, &mut tagged);
     TagVisitor {
         viewer: &ViewBuilder::new(&documents),
         path: String::new(),
-        enters: &|_, json| holders.contains(&json.address()),
+        enters: &|_, json| tagged.contains(&json.address()),
         meets: &mut |entity, path, json| {
             found.add(
                 entity,

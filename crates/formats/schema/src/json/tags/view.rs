@@ -111,7 +111,7 @@ impl<'a> ViewBuilder<'a> {
             json, mut parts, ..
         }: SubschemaView<'a>,
     ) -> ViewResult<ViewKind<'a>> {
-        let alone = |part| SubschemaView {
+        let view_of_part = |part| SubschemaView {
             json,
             is_whole: false,
             parts: vec![part],
@@ -120,7 +120,7 @@ impl<'a> ViewBuilder<'a> {
         if parts.len() > 1 {
             return Ok(ViewKind::Combined(
                 "allof",
-                parts.into_iter().map(alone).collect(),
+                parts.into_iter().map(view_of_part).collect(),
             ));
         }
 
@@ -133,7 +133,11 @@ impl<'a> ViewBuilder<'a> {
             Some(Part::Typed(typed)) => typed_shape(&typed),
             Some(Part::Types(types)) => ViewKind::Combined(
                 "anyof",
-                types.into_iter().map(Part::Typed).map(alone).collect(),
+                types
+                    .into_iter()
+                    .map(Part::Typed)
+                    .map(view_of_part)
+                    .collect(),
             ),
             Some(Part::Keyword(keyword, value)) => match keyword {
                 "allOf" => ViewKind::Combined("allof", self.full_views(items(value))?),

@@ -173,6 +173,7 @@ impl<'a> Builder<'a> {
         Ok(())
     }
 
+    /// Adds the fields and oneofs to the already declared message type at index `owner`.
     fn define(&mut self, owner: usize, scope: Scope, message: &Message) -> BuildResult {
         let place = FieldScope {
             owner,
@@ -257,6 +258,7 @@ impl<'a> Builder<'a> {
         Ok(Kind::Message(owner))
     }
 
+    /// Resolves a field's type. For a map, this adds the entry's message type.
     fn kind(&mut self, place: FieldScope, field: &Field) -> BuildResult<Kind> {
         if let Type::Map(key, value) = &field.kind
             && value.name().is_some()
@@ -362,6 +364,8 @@ impl<'a> Builder<'a> {
         })
     }
 
+    /// Returns the encoded default of a field: the declared one, or else zero or the first
+    /// constant.
     fn default(&self, field: &Field, kind: Kind) -> BuildResult<Vec<u8>> {
         let mut bytes = Vec::new();
         let written = match (
@@ -539,6 +543,8 @@ fn disambiguate_json_names(members: &mut [Member]) {
     }
 }
 
+/// Sorts the fields by number, and indexes them by name, by whether they are required, and by
+/// whether they are printed when unset.
 fn index_members(message: &mut MessageType) {
     let mut members = take(&mut message.members);
     members.shared_sort_by_key(|member| member.number);
@@ -592,6 +598,7 @@ fn enum_type(full_name: String, enumeration: &Enum, features: Features) -> Build
     })
 }
 
+/// Appends every `key` and `value` pair found at any depth in an option's value.
 fn collect_params(value: &Value, params: &mut Vec<(String, String)>) {
     match value {
         Value::Map(members) => match (members.get("key"), members.get("value")) {

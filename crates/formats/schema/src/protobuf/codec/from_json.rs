@@ -47,6 +47,7 @@ struct Writer<'a> {
 impl Writer<'_> {
     fn message(&mut self, message: &MessageType, json: Json<'_>, depth: usize) -> CodecResult {
         check_depth(depth)?;
+        // The types that do not return here are written as one field, which has this number.
         let number = match message.well_known {
             None => return self.fields(message, json.members()?, depth),
             Some(WellKnown::Any) => return self.any(message, json.members()?, depth),
@@ -74,7 +75,7 @@ impl Writer<'_> {
         }
         match message.required.iter().find(|&index| {
             present_fields
-                .binary_search_by_key(index, |present_fields| present_fields.0)
+                .binary_search_by_key(index, |(present, _)| *present)
                 .is_err()
         }) {
             Some(&missing) => Err(Fault::missing(&message.members[missing].name)),
@@ -167,6 +168,7 @@ impl Writer<'_> {
         })
     }
 
+    /// Writes the content of a map entry: the key as field 1 and the value as field 2.
     fn entry(
         &mut self,
         entry: &MessageType,
@@ -211,19 +213,19 @@ impl Writer<'_> {
 
     /// Parses a string as this type and writes it. Returns `None` if it is invalid.
     fn text(&mut self, kind: Kind, text: &str) -> Option<()> {
-        let is_named = matches!(text, "NaN" | "Infinity" | "-Infinity");
+        let is_non_finite_name = matches!(text, "NaN" | "Infinity" | "-Infinity");
         let bytes;
         let raw = match kind {
             Kind::Scalar(Scalar::Float) => WireValue::Four(
                 text.parse::<f32>()
                     .ok()
-                    .filter(|number| number.is_finite() || is_named)?
+                    .filter(|number| number.is_finite() || is_non_finite_name)?
                     .to_bits(),
             ),
             Kind::Scalar(Scalar::Double) => WireValue::Eight(
                 text.parse::<f64>()
                     .ok()
-                    .filter(|number| number.is_finite() || is_named)?
+                    .filter(|number| number.is_finite() || is_non_finite_name)?
                     .to_bits(),
             ),
             Kind::Scalar(Scalar::Bool) => WireValue::Varint(text.parse::<bool>().ok()?.into()),
@@ -286,6 +288,7 @@ impl Writer<'_> {
             })
     }
 
+    /// Writes a `Timestamp` or `Duration` from its JSON string.
     fn time(&mut self, message: &MessageType, json: Json<'_>) -> CodecResult {
         let text = json.text().ok_or_else(|| json.type_error("a string"))?;
         let (seconds, nanos) = if message.well_known == Some(WellKnown::Timestamp) {
@@ -318,6 +321,8 @@ impl Writer<'_> {
         Ok(())
     }
 
+    /// Writes a `google.protobuf.Any`, whose content is given as JSON or as base64 under
+    /// `ANY_BYTES_KEY`.
     fn any(&mut self, any: &MessageType, mut members: Members<'_>, depth: usize) -> CodecResult {
         if members.is_empty() {
             return Ok(());

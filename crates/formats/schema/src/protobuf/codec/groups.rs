@@ -57,9 +57,9 @@ pub fn warning(fields: &str, advice: &str) -> String {
 /// Lists the possible group fields reachable from a message, or `None` if there are none.
 pub(super) fn list_possible_groups(types: &Types, message: usize) -> Option<String> {
     let mut seen = HashSet::from([message]);
-    let mut open = vec![message];
+    let mut pending = vec![message];
     let mut fields = Vec::new();
-    while let Some(message) = open.pop().map(|index| &types.messages[index]) {
+    while let Some(message) = pending.pop().map(|index| &types.messages[index]) {
         for member in &message.members {
             if member.was_group == GroupLikelihood::Possibly {
                 fields.push(excerpt(&format!("{:.80}.{}", message.name(), member.name)));
@@ -67,7 +67,7 @@ pub(super) fn list_possible_groups(types: &Types, message: usize) -> Option<Stri
             if let Kind::Message(inner) = member.kind
                 && seen.insert(inner)
             {
-                open.push(inner);
+                pending.push(inner);
             }
         }
     }

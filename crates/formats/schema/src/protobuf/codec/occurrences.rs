@@ -80,6 +80,7 @@ impl<'a> Occurrences<'a> {
         Ok(start..self.stack.len())
     }
 
+    /// Keeps only the last member set in each oneof, among the fields from `start` on.
     fn drop_overwritten_oneofs(&mut self, message: &MessageType, start: usize) {
         let mut winners = HashMap::new();
         let mut fields = self.stack.split_off(start);

@@ -148,23 +148,23 @@ fn unescape_c(text: &str) -> Option<Vec<u8>> {
     let mut bytes = Vec::new();
     let mut rest = text;
     while let Some((plain, escape)) = rest.split_once('\\') {
-        let (radix, most, code) = escape
+        let (radix, max_digits, code) = escape
             .strip_prefix(['x', 'X'])
             .map_or((8, 3, escape), |digits| (16, 2, digits));
         let (digits, after) = code.split_at(
             code.chars()
-                .take(most)
+                .take(max_digits)
                 .take_while(|digit| digit.is_digit(radix))
                 .count(),
         );
         bytes.extend(plain.bytes());
 
         if digits.is_empty() {
-            let named = ESCAPES
+            let (_, character) = ESCAPES
                 .iter()
                 .chain(&[('?', '?')])
-                .find(|named| escape.starts_with(named.0))?;
-            bytes.push(named.1 as u8);
+                .find(|(letter, _)| escape.starts_with(*letter))?;
+            bytes.push(*character as u8);
             rest = &escape[1..];
         } else {
             bytes.push(u8::from_str_radix(digits, radix).ok()?);

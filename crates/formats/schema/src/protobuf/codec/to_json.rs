@@ -58,6 +58,7 @@ pub(super) fn write(
     };
 
     let (unknown_fields, discarded_bytes) = print(out, UNMEASURED_BYTES)?;
+    // Long output was only measured, not kept. Check its length, then print it in full.
     if discarded_bytes > 0 {
         let len = discarded_bytes + out.len() - start;
         check_length(len)?;
@@ -202,6 +203,8 @@ impl<'a> Printer<'a, '_> {
         Ok(())
     }
 
+    /// Prints the fields in order, including the unset ones that `message.shown` lists. An empty
+    /// range stands for an unset field.
     fn fields(
         &mut self,
         message: &'a MessageType,
@@ -209,12 +212,12 @@ impl<'a> Printer<'a, '_> {
         depth: usize,
     ) -> CodecResult {
         let mut shown = message.shown.iter().copied().peekable();
-        while let Some((index, own)) = self.found.next_field(&mut fields) {
+        while let Some((index, occurrences)) = self.found.next_field(&mut fields) {
             while let Some(earlier) = shown.next_if(|other| *other < index) {
                 self.member(&message.members[earlier], 0..0, depth)?;
             }
             shown.next_if_eq(&index);
-            self.member(&message.members[index], own, depth)?;
+            self.member(&message.members[index], occurrences, depth)?;
         }
         shown.try_for_each(|index| self.member(&message.members[index], 0..0, depth))
     }
@@ -250,10 +253,10 @@ impl<'a> Printer<'a, '_> {
         }
     }
 
-    fn list(&mut self, kind: Kind, own: OccurrenceRange, depth: usize) -> CodecResult {
+    fn list(&mut self, kind: Kind, occurrences: OccurrenceRange, depth: usize) -> CodecResult {
         let types = self.types;
         self.put("[");
-        for (index, at) in own.enumerate() {
+        for (index, at) in occurrences.enumerate() {
             let printed = match kind {
                 Kind::Message(message) => self
                     .write_comma()
@@ -280,6 +283,7 @@ impl<'a> Printer<'a, '_> {
         self.end("}")
     }
 
+    /// Prints the map entry at occurrence `at` as `"key":value`.
     fn entry(&mut self, entry: &'a MessageType, at: usize, depth: usize) -> CodecResult {
         let fields = self.found.open(entry, at..at + 1)?;
         let key = entry.standard(1)?;
@@ -362,12 +366,12 @@ impl<'a> Printer<'a, '_> {
         mut fields: OccurrenceRange,
         depth: usize,
     ) -> CodecResult {
-        let Some((index, own)) = self.found.next_field(&mut fields) else {
+        let Some((index, occurrences)) = self.found.next_field(&mut fields) else {
             return self.end("null");
         };
         let member = &message.members[index];
         if let (Kind::Scalar(Scalar::Double), WireValue::Eight(bits)) =
-            (member.kind, self.found.raw(own.end - 1))
+            (member.kind, self.found.raw(occurrences.end - 1))
             && !f64::from_bits(bits).is_finite()
         {
             return Err(Fault::new(format!(
@@ -375,9 +379,10 @@ impl<'a> Printer<'a, '_> {
                 f64::from_bits(bits)
             )));
         }
-        self.field(member, own, depth)
+        self.field(member, occurrences, depth)
     }
 
+    /// Prints a `Timestamp` or `Duration` as a string.
     fn time(&mut self, message: &'a MessageType, fields: &OccurrenceRange) -> CodecResult {
         let parts = (
             self.found.part(message, fields, 1, Scalar::Int64)?,
@@ -419,6 +424,8 @@ impl<'a> Printer<'a, '_> {
         Ok(())
     }
 
+    /// Prints a `google.protobuf.Any`. Content of an unknown type is printed as base64, or is an
+    /// error with `as_java`.
     fn any(&mut self, any: &'a MessageType, fields: &OccurrenceRange, depth: usize) -> CodecResult {
         let parts = (
             self.found.part(any, fields, 1, Scalar::String)?,

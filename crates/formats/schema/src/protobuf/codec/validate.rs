@@ -33,9 +33,9 @@ impl MessageValidator<'_> {
         let fields = self.found.open(message, parts)?;
         self.found.check_required(message, &fields)?;
         let mut rest = fields.clone();
-        while let Some((index, own)) = self.found.next_field(&mut rest) {
+        while let Some((index, occurrences)) = self.found.next_field(&mut rest) {
             let member = &message.members[index];
-            self.field(member, own, depth)
+            self.field(member, occurrences, depth)
                 .map_err(|fault| fault.in_field(&member.name))?;
         }
         self.found.close(fields);

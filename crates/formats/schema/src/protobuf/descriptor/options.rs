@@ -286,9 +286,9 @@ fn read_field_values(
         Text => fields.texts(number).into_iter().map(Value::Text).collect(),
         OptionType::Enum(constants) => {
             let known =
-                integers.filter_map(|value| constants.iter().find(|constant| constant.0 == value));
+                integers.filter_map(|value| constants.iter().find(|(number, _)| *number == value));
             known
-                .map(|constant| Value::Word(constant.1.to_owned()))
+                .map(|&(_, name)| Value::Word(name.to_owned()))
                 .collect()
         }
         OptionType::Message(table) => {
@@ -323,6 +323,8 @@ fn nonempty_message(entries: Vec<(&str, Value)>) -> Option<Value> {
     (!map.is_empty()).then_some(Value::Map(map))
 }
 
+/// Reads Confluent's `Meta` option: doc (field 1), params (2), tags (3) and rules (4). Returns
+/// `None` if it is empty.
 fn read_meta(
     meta: &RawFields<'_>,
     budget: &mut ElementBudget,
@@ -401,12 +403,14 @@ fn write_message(mut by_name: IndexMap<String, Vec<Value>>, table: &[OptionDef])
     out
 }
 
+/// Encodes an option from the values assigned to it. For a scalar, the last value wins.
 fn write_field(out: &mut EncodedMessage, number: u32, kind: &OptionType, values: Vec<Value>) {
     let last = values.last().and_then(Value::literal).unwrap_or_default();
     match kind {
         Bool => out.integer(number, values.last().is_some_and(Value::is_true).into()),
         Integer => out.integer(number, number::parse_integer(last).unwrap_or(0) as i32),
         Text => out.text(number, last),
+        // An unknown name is written as the first constant.
         OptionType::Enum(constants) => out.integer(
             number,
             constants

@@ -16,6 +16,7 @@ use crate::protobuf::tree::{
 
 type ReadResult<T> = Result<T, SchemaError>;
 
+/// Parses a `FileDescriptorProto`. The field numbers are those of `descriptor.proto`.
 pub(in crate::protobuf) fn read(bytes: &[u8], budget: &mut ElementBudget) -> ReadResult<File> {
     let proto = RawFields::parse(bytes, budget)?;
     let mut file = File {
@@ -95,6 +96,7 @@ impl Reader<'_> {
             .collect()
     }
 
+    /// Reads the messages in field `number` of `owner`, with their nested messages.
     fn messages(
         &mut self,
         owner: &RawFields<'_>,
@@ -170,7 +172,9 @@ impl Reader<'_> {
         Ok(message)
     }
 
+    /// Reads a `FieldDescriptorProto`.
     fn field(&mut self, proto: &RawFields<'_>) -> ReadResult<Field> {
+        // Field 4 is `label`, and field 17 is `proto3_optional`.
         let label = match Label::ALL
             .into_iter()
             .find(|&label| Some(label as i32) == proto.integer(4))
@@ -182,6 +186,7 @@ impl Reader<'_> {
         };
 
         let name = proto.name(1)?;
+        // A scalar has no `type_name` (field 6), only a `type` (field 5).
         let mut kind = proto.name(6)?;
         if kind.is_empty() {
             let scalar = SCALARS
@@ -223,6 +228,7 @@ impl Reader<'_> {
     }
 
     /// Reads the reserved ranges from field `number` and the reserved names from `number + 1`.
+    /// `overshoot` is 1 if the ends of the ranges are exclusive, and 0 if they are inclusive.
     fn reserved(
         &mut self,
         owner: &RawFields<'_>,
@@ -239,6 +245,7 @@ impl Reader<'_> {
             .collect())
     }
 
+    /// Reads an `EnumDescriptorProto`.
     fn enumeration(&mut self, proto: &RawFields<'_>) -> ReadResult<Enum> {
         Ok(Enum {
             name: proto.name(1)?,
@@ -256,6 +263,7 @@ impl Reader<'_> {
         })
     }
 
+    /// Reads a `ServiceDescriptorProto`.
     fn service(&mut self, proto: &RawFields<'_>) -> ReadResult<Service> {
         Ok(Service {
             name: proto.name(1)?,

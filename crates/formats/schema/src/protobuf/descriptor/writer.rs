@@ -242,6 +242,7 @@ fn map_entry(field: &str, key: &Type, value: &Type) -> Message {
     }
 }
 
+/// Encodes an `EnumDescriptorProto`.
 fn encode_enum(enumeration: &Enum) -> EncodedMessage {
     let mut out = encode_name(&enumeration.name);
     for constant in &enumeration.constants {
