@@ -173,6 +173,7 @@ impl UntypedCore {
             .map(|writer| writer.cloned())
     }
 
+    /// Fetches and prepares a writer schema, and caches the result, even if it is an error.
     fn fetch<'a>(
         &'a self,
         topic: &'a str,
@@ -192,6 +193,7 @@ impl UntypedCore {
         })
     }
 
+    /// Prepares for reading records written with `schema`. Fails if it has another format.
     fn writer(&self, schema: &ResolvedSchema) -> Result<WriterSchema> {
         let parse = |expected| {
             expect_type(schema.registered.schema.schema_type, expected)

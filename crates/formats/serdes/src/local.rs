@@ -116,12 +116,12 @@ impl LocalSchema {
         subject: &str,
         normalize: bool,
     ) -> Result<Vec<(String, Arc<dyn Schema>)>> {
-        let mut placement = ImportPublisher::new(self, registry, subject, normalize).await?;
+        let mut publisher = ImportPublisher::new(self, registry, subject, normalize).await?;
         let mut missing: Vec<(String, Arc<dyn Schema>)> = Vec::new();
         for import in &self.imports {
-            let schema = placement.text(&import.text, &import.needs);
-            let own_subject = placement.subject(import, schema.as_ref()).await?;
-            let subject = qualify_reference(&placement.home, &own_subject);
+            let schema = publisher.text(&import.text, &import.needs);
+            let own_subject = publisher.subject(import, schema.as_ref()).await?;
+            let subject = qualify_reference(&publisher.home, &own_subject);
             let version = match &schema {
                 Some(schema) => match registry.look_up(&subject, schema, normalize).await {
                     Err(error) if error.is_not_found() => None,
@@ -130,7 +130,7 @@ impl LocalSchema {
                 None => None,
             };
 
-            placement
+            publisher
                 .versions
                 .push(version.map(|version| (own_subject, version)));
 
@@ -344,6 +344,8 @@ impl<'a> ImportPublisher<'a> {
         Ok(if is_taken { unique } else { subject.clone() })
     }
 
+    /// Returns the transitive references of the subject's latest version. Each referenced subject
+    /// is fetched only once.
     async fn references_in_use(&self) -> Result<Vec<Reference>> {
         let latest = none_if_inaccessible(
             self.registry
@@ -413,6 +415,7 @@ pub(crate) fn transitive_imports<'a>(
     order
 }
 
+/// Returns the registered dependencies, followed by the local imports in dependency order.
 fn dependencies(
     registered: &References,
     needs: &[UnversionedRef],

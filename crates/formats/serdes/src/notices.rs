@@ -67,20 +67,22 @@ impl Notices {
         });
     }
 
+    /// Logs or queues a notice, unless it is a duplicate. The first one over the limit is replaced
+    /// by a final notice that says so.
     fn add(&self, mut notice: Notice) {
-        let (told, new) = &mut *self.0.lists.lock();
-        let most = if self.0.is_logged {
+        let (seen, new) = &mut *self.0.lists.lock();
+        let limit = if self.0.is_logged {
             MAX_LOGGED_NOTICES
         } else {
             MAX_NOTICES
         };
-        if told.len() > most || !told.insert(notice.text.clone()) {
+        if seen.len() > limit || !seen.insert(notice.text.clone()) {
             return;
         }
 
-        if told.len() > most {
+        if seen.len() > limit {
             notice.text = format!(
-                "there are more than {most} notices about schemas and records; the others are not \
+                "there are more than {limit} notices about schemas and records; the others are not \
                  shown"
             );
         }

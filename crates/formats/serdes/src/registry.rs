@@ -552,6 +552,7 @@ impl Registry {
         })
     }
 
+    /// Returns the schema that a reference names, even if it is soft-deleted. The result is cached.
     async fn referenced(&self, reference: &Reference) -> Result<SchemaText> {
         let key = (reference.subject.clone(), reference.version);
         let cached = self.0.referenced.lock().get(&key).cloned();
@@ -571,6 +572,8 @@ impl Registry {
         Ok(schema)
     }
 
+    /// Fetches the setting at the path `root` for a subject, or else for the top level. With
+    /// `inherited`, a subject without its own setting gets the global one.
     async fn setting(
         &self,
         root: &str,

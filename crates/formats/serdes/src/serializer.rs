@@ -205,6 +205,8 @@ impl UntypedCore {
         self.targets.lock().get(topic).cloned()
     }
 
+    /// Determines how to encode records for a topic, and caches the result. Failures and latest
+    /// versions expire.
     fn fetch<'a>(&'a self, topic: &'a str) -> BoxedFuture<'a, Result<Arc<TopicEncoding>>> {
         Box::pin(async move {
             let target = self.target(topic).await.map(Arc::new);
@@ -334,6 +336,7 @@ impl UntypedCore {
 }
 
 impl TopicEncoding {
+    /// Post-processes `bytes`, which holds the frame's prefix followed by the encoded value.
     fn finish(&self, mut bytes: Vec<u8>) -> Result<Serialized> {
         let data = &bytes[self.frame.prefix.len()..];
         match &self.finish {

@@ -29,6 +29,7 @@ pub fn strategy_of_class(class: &str) -> Option<SubjectNameStrategy> {
     }
 }
 
+/// Returns the subject for a topic's keys or values. `name` is the schema's record name or title.
 pub fn subject_name(
     strategy: SubjectNameStrategy,
     topic: &str,

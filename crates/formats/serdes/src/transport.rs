@@ -167,6 +167,7 @@ fn unreachable_error(error: &HttpError, url: &RegistryUrl) -> SerdesError {
     }
 }
 
+/// Merges several failures into one error, which is retriable if any of them is.
 fn combine_errors(mut failures: Vec<SerdesError>) -> SerdesError {
     if failures.len() == 1 {
         return failures.remove(0);

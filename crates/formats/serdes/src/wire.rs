@@ -96,6 +96,7 @@ impl<'a> Framed<'a> {
     /// Like [`Framed::read`], but takes the value of the record's last [`Part::header`] header.
     #[inline]
     pub(crate) fn with_header(header: Option<&'a [u8]>, bytes: &'a [u8]) -> Option<Framed<'a>> {
+        // The magic byte is 0 for a numeric id and 1 for a GUID.
         let (id, after_id) = match header.unwrap_or(bytes) {
             [0, rest @ ..] => rest
                 .split_first_chunk()

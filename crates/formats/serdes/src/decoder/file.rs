@@ -63,23 +63,24 @@ impl FileReader {
         notices: &Notices,
         out: &mut Vec<u8>,
     ) -> Result<Decoded> {
-        let bare = |out: &mut Vec<u8>| self.reader.read(None, &[], bytes, out);
+        let read_unframed = |out: &mut Vec<u8>| self.reader.read(None, &[], bytes, out);
         let Some(framed) = framed else {
-            return bare(out);
+            return read_unframed(out);
         };
         // An unframed Avro record can also start with 0 or 1, so both readings may be valid.
         if !framed.has_plausible_id() {
-            return bare(out)
+            return read_unframed(out)
                 .or_else(|error| self.framed(topic, &framed, notices, out).map_err(|_| error));
         }
         self.framed(topic, &framed, notices, out).or_else(|error| {
             match self.writers.get(topic, framed.id) {
+                // The data is valid for the id's schema, so it is framed and the error stands.
                 Some(Ok(WriterSchema::Avro(resolver)))
                     if resolver.matches_writer_schema(framed.data()) =>
                 {
                     Err(error)
                 }
-                _ => bare(out).map_err(|_| error),
+                _ => read_unframed(out).map_err(|_| error),
             }
         })
     }
@@ -103,6 +104,7 @@ impl FileReader {
                     "using the schema file as the writer schema: {error}"
                 ));
                 self.registry = None;
+                // Suppress the later notice, which would repeat this warning.
                 self.unchecked_notice.call_once(|| {});
             }
             fetched => {
@@ -118,6 +120,7 @@ impl FileReader {
         }
     }
 
+    /// Determines how records written with `schema` are converted for the schema file.
     fn writer(&self, id: SchemaId, schema: &dyn Schema, notices: &Notices) -> Result<WriterSchema> {
         expect_type(schema.schema_type(), self.reader.schema_type)?;
         Ok(match (schema.schema_type(), &self.avro) {
@@ -144,6 +147,8 @@ impl FileReader {
         })
     }
 
+    /// Decodes a record that has a schema id. Returns `Decoded::Miss` if that schema must be
+    /// fetched first. If it is unavailable, the schema file stands in for it.
     fn framed(
         &self,
         topic: &str,
@@ -204,7 +209,7 @@ impl FileReader {
                 self.reader
                     .read(id, &[], &resolve_to_vec(resolver, framed.data())?, out)
             }
-            WriterSchema::Protobuf(written, places) => {
+            WriterSchema::Protobuf(written, paths_in_file) => {
                 written.read(framed, notices, |path, data| {
                     let name = written.names.get(path).ok_or_else(|| {
                         invalid_record("the schema has no message at the record's indexes")
@@ -215,12 +220,12 @@ impl FileReader {
                              to use"
                         ))
                     };
-                    let place: &[i32] = if self.has_chosen_message {
+                    let path_in_file: &[i32] = if self.has_chosen_message {
                         &[]
                     } else {
-                        places.get(path).ok_or_else(lacking)?
+                        paths_in_file.get(path).ok_or_else(lacking)?
                     };
-                    self.reader.read(id, place, data, out)
+                    self.reader.read(id, path_in_file, data, out)
                 })
             }
             WriterSchema::Alike => self.decode_with_file_schema(framed, notices, out),
@@ -251,7 +256,7 @@ fn map_messages(written: &ProtobufMessages, own: &ProtobufMessages) -> HashMap<V
             .or_insert(Some(path));
     }
 
-    let place = |name: &str| {
+    let find_in_file = |name: &str| {
         by_full_name
             .get(name)
             .copied()
@@ -260,6 +265,6 @@ fn map_messages(written: &ProtobufMessages, own: &ProtobufMessages) -> HashMap<V
     written
         .names
         .iter()
-        .filter_map(|(path, name)| Some((path.clone(), place(name)?.clone())))
+        .filter_map(|(path, name)| Some((path.clone(), find_in_file(name)?.clone())))
         .collect()
 }

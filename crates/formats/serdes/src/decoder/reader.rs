@@ -61,6 +61,8 @@ impl Reader {
             .map(|(path, _)| &path[..])
     }
 
+    /// Appends `data` to `out` as JSON. `path` holds the Protobuf message indexes. On error, `out`
+    /// is left unchanged.
     pub(super) fn read(
         &self,
         id: Option<SchemaId>,

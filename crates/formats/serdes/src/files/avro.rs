@@ -93,6 +93,7 @@ impl AvroFiles {
         }
     }
 
+    /// Rebuilds the index of `.avsc` files and of the types that each one defines.
     fn search(&mut self, folders: &ImportFolders, reach: SearchDepth) -> Result<(), String> {
         *self = AvroFiles {
             searched: Some(reach),

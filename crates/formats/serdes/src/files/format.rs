@@ -153,19 +153,20 @@ fn has_constraints(json: &Value) -> bool {
     let Some(members) = json.as_object() else {
         return false;
     };
-    let is_idle = |(name, value): (&String, &Value)| {
+    let constrains_nothing = |(name, value): (&String, &Value)| {
         matches!(name.as_str(), "$id" | "$defs" | "definitions")
             || *value == json!({})
             || *value == json!([])
     };
-    let is_common = |name: &String| AMBIGUOUS_KEYWORDS.contains(&name.as_str()) || is_bound(name);
+    let is_ambiguous =
+        |name: &String| AMBIGUOUS_KEYWORDS.contains(&name.as_str()) || is_bound(name);
     let has_only_keywords = members
         .iter()
-        .all(|member| is_common(member.0) || is_annotation(member.0) || is_keyword(member));
+        .all(|member| is_ambiguous(member.0) || is_annotation(member.0) || is_keyword(member));
     members
         .iter()
-        .any(|member| is_keyword(member) && !is_idle(member))
-        || (has_only_keywords && members.keys().any(is_common))
+        .any(|member| is_keyword(member) && !constrains_nothing(member))
+        || (has_only_keywords && members.keys().any(is_ambiguous))
 }
 
 fn is_annotation(name: &str) -> bool {

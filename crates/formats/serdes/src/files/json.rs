@@ -207,14 +207,15 @@ fn read_schema_id(text: &str) -> String {
         .unwrap_or_default()
 }
 
+/// Maps each `$id` to the JSON files that declare it. Of identical files, only the first counts.
 fn index_by_id(folders: &ImportFolders) -> Result<HashMap<String, Vec<PathBuf>>, String> {
     let mut by_id: HashMap<String, Vec<PathBuf>> = HashMap::new();
-    let mut texts = HashSet::new();
+    let mut seen_hashes = HashSet::new();
     folders.search(
         "json",
         SearchDepth::Subfolders,
         |path, text, _, text_hash| {
-            if let Some(id) = texts
+            if let Some(id) = seen_hashes
                 .insert(text_hash)
                 .then(|| read_schema_id(text))
                 .filter(|id| !id.is_empty())

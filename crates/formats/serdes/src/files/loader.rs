@@ -104,6 +104,7 @@ impl Loader {
     /// Loads a file's imports, and returns the file itself as an `Import`.
     pub(super) fn load(&mut self, path: PathBuf, text: Arc<str>) -> Result<Import> {
         let mut current = self.open(path, Import::named("", text, Vec::new()))?;
+        // A depth-first search. `above` holds the files that import the current one.
         let mut above: Vec<OpenFile> = Vec::new();
         loop {
             if let Some(link) = current.left.next() {
@@ -134,6 +135,7 @@ impl Loader {
         }
     }
 
+    /// Starts loading a file by listing the references in its text.
     fn open(&mut self, path: PathBuf, import: Import) -> Result<OpenFile> {
         self.bytes += import.text.len();
         let of_names = |names: Vec<String>| Links {

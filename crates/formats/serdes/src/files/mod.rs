@@ -116,6 +116,8 @@ impl SchemaFile {
         })
     }
 
+    /// Extracts the schema from a file in the JSON form of the registry's API. `stated` is the type
+    /// that the caller specified.
     fn unwrap(path: &Path, stated: Option<SchemaType>, json: Value) -> Result<SchemaFile> {
         let has_type = json["schemaType"].is_string();
         let Some(RegisteredSchema { schema, others, .. }) = RegisteredSchema::from_json(json)

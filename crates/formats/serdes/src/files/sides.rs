@@ -104,6 +104,7 @@ impl Side {
             } else {
                 (other, self)
             };
+            // The file at the same relative path in the other version's tree.
             let twin = rebase_path(path, &home.folder, &away.folder)
                 .filter(|twin| twin != path && twin.is_file());
 

@@ -10,6 +10,7 @@ type Prefix = [u8; 5];
 
 /// Returns the schema id shared by all keys and the id shared by all values in uncompressed
 /// `records`. An id is `None` if that part is unchecked or always null.
+/// Returns `None` if the ids differ or the records need a full parse.
 pub(super) fn common_ids(
     mut records: &[u8],
     checks_keys: bool,
@@ -30,6 +31,7 @@ pub(super) fn common_ids(
             return None;
         }
 
+        // The shift zigzag-decodes the header count.
         for _ in 0..read_zigzag_varint(&mut record)? >> 1 {
             // A header starting with `__` may carry a different schema id, so use the slow path.
             if let [b'_', b'_', ..] = read_nullable_bytes(&mut record)?? {

@@ -110,14 +110,14 @@ impl Lookups {
         };
 
         match &outcome {
-            Ok(_)
-                if self
+            Ok(_) => {
+                let ended_outage = self
                     .outage
-                    .send_if_modified(|outage| outage.take().is_some()) =>
-            {
-                (self.warn)("the schema registry is available again")
+                    .send_if_modified(|outage| outage.take().is_some());
+                if ended_outage {
+                    (self.warn)("the schema registry is available again");
+                }
             }
-            Ok(_) => {}
             Err(error) => {
                 self.failed.fetch_add(1, Ordering::Relaxed);
                 self.record_outage(use_broker_property_names(&error.to_string()));
@@ -127,6 +127,7 @@ impl Lookups {
         outcome.ok()
     }
 
+    /// Records that the registry is unavailable. Warns only at the start of an outage.
     fn record_outage(&self, cause: String) {
         let line = format!(
             "only records with known schema ids pass, and producers must retry the others: {cause}"
@@ -228,7 +229,7 @@ impl TopicLookups {
         ids: Vec<PartSchemaId>,
         arrived: Instant,
     ) -> Option<BoxedFuture<'static, ()>> {
-        let place = Arc::clone(&self.places).try_acquire_owned().ok()?;
+        let queue_permit = Arc::clone(&self.places).try_acquire_owned().ok()?;
         let topic = Arc::clone(self);
         let mut outage = self.lookups.outage.subscribe();
         let (done, ended) = oneshot::channel();
@@ -236,7 +237,7 @@ impl TopicLookups {
             if let Ok(_turn) = timeout(QUEUE_TIMEOUT, topic.turn.lock()).await {
                 topic.look_up_serially(&ids, arrived, done).await;
             }
-            drop(place);
+            drop(queue_permit);
         });
         Some(Box::pin(async move {
             tokio::select! {
@@ -275,15 +276,12 @@ impl TopicLookups {
                 done = None;
             }
 
-            sleep_until(
-                asked
-                    + if is_answered {
-                        MIN_LOOKUP_TIME
-                    } else {
-                        FAILURE_BACKOFF
-                    },
-            )
-            .await;
+            let pause = if is_answered {
+                MIN_LOOKUP_TIME
+            } else {
+                FAILURE_BACKOFF
+            };
+            sleep_until(asked + pause).await;
 
             if done.is_none() {
                 return;

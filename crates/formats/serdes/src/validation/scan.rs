@@ -70,6 +70,7 @@ pub fn is_validation_error(reason: &str) -> bool {
         .any(|opening| reason.starts_with(opening))
 }
 
+/// Validates a batch. The fast path applies only if no rule requires full validation.
 pub(super) fn check(
     topic: &Arc<TopicLookups>,
     batch: &BatchView<'_>,
@@ -135,21 +136,20 @@ struct IdStatuses {
 }
 
 impl IdStatuses {
-    /// Returns an id's status, or `None` if it is new and the unknown id limit is hit
-    /// (`has_enough`).
+    /// Returns an id's status, or `None` if the id is new and `is_at_unknown_limit`.
     fn id_status(
         &mut self,
         topic: &Arc<TopicLookups>,
         (part, id): PartSchemaId,
         arrived: Instant,
-        has_enough: bool,
+        is_at_unknown_limit: bool,
     ) -> Option<&IdStatus> {
         if let Some((_, position)) = self.last[part as usize].filter(|(last, _)| *last == id) {
             return self.statuses.get(position);
         }
         let position = match self.positions.get(&(part, id)) {
             Some(position) => *position,
-            None if has_enough => return None,
+            None if is_at_unknown_limit => return None,
             None => {
                 let id_status = topic.id_status((part, id), arrived);
                 self.refused += usize::from(matches!(id_status, IdStatus::Refused(_)));
@@ -317,6 +317,7 @@ impl<'a> BatchScan<'a> {
         Ok(())
     }
 
+    /// Validates a record's key or value. It passes if it is null or the topic has no rule for it.
     fn part(
         &mut self,
         part: Part,
@@ -338,12 +339,12 @@ impl<'a> BatchScan<'a> {
             return Ok(());
         };
 
-        let has_enough = findings.unknown.len() == MAX_UNKNOWN_IDS;
+        let is_at_unknown_limit = findings.unknown.len() == MAX_UNKNOWN_IDS;
         match self.ids.id_status(
             findings.topic,
             (part, framed.id),
             findings.attempt.arrived,
-            has_enough,
+            is_at_unknown_limit,
         ) {
             Some(IdStatus::Accepted(accepted)) => {
                 findings.content(part, rule, &framed, accepted)?
@@ -355,6 +356,7 @@ impl<'a> BatchScan<'a> {
         Ok(())
     }
 
+    /// Returns the batch's result, and starts lookups for its unknown ids.
     fn verdict(self) -> BatchValidity {
         let Findings {
             topic,
@@ -365,6 +367,8 @@ impl<'a> BatchScan<'a> {
             ..
         } = self.findings;
 
+        // The result is final if all ids are known, or if so many were refused that no more are
+        // looked up.
         let Some(&(_, first_unknown)) = unknown
             .first()
             .filter(|_| self.ids.refused < MAX_REFUSED_IDS)

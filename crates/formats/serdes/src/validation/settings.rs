@@ -37,10 +37,10 @@ impl Settings {
             .iter()
             .map(|warning| use_broker_property_names(warning))
             .collect();
-        let idle = properties
+        let ineffective = properties
             .keys()
             .filter(|name| name.starts_with(NEGATIVE_CACHE_PREFIX));
-        warnings.extend(idle.map(|name| {
+        warnings.extend(ineffective.map(|name| {
             format!(
                 "{name} has no effect: the registry is queried before each rejection, at a limited \
                  rate"
@@ -75,6 +75,7 @@ fn to_client_property(name: &str) -> Option<String> {
     })
 }
 
+/// Replaces the client property names in a message with the broker's `confluent.` names.
 pub(super) fn use_broker_property_names(message: &str) -> String {
     let renamed = |word: &str| {
         let name = word.trim_start_matches('(');
