@@ -266,12 +266,12 @@ async fn start_colocated(context: ServiceContext) -> anyhow::Result<RunningServi
         all.extend(security.tls);
     }
 
-    for above in [
+    for overrides in [
         context.variables(NAME, ENV_PREFIX)?,
         securing::java_option_properties(|_| false)?,
         context.properties.clone(),
     ] {
-        securing::overlay(&mut all, above)?;
+        securing::overlay(&mut all, overrides)?;
     }
 
     server::start(Config::new(all, false, context.users()?)?).await

@@ -140,8 +140,8 @@ fn elect(members: &[(&str, Identity)], is_sticky: bool) -> Value {
     };
     json!({
         "error": error,
-        "master": leader.map(|leader| leader.0),
-        "master_identity": leader.map(|leader| leader.1.to_json()),
+        "master": leader.map(|(member_id, _)| *member_id),
+        "master_identity": leader.map(|(_, identity)| identity.to_json()),
         "version": 1,
     })
 }

@@ -208,9 +208,10 @@ impl Backend<Store> for Instance {
             // The leader wrote all changes of its term itself, so it rarely needs to catch up.
             let now = Instant::now();
             let last_caught_up = *self.last_caught_up.lock();
-            let is_informed = last_caught_up
-                .is_some_and(|(known, at)| Some(known) == term && now < at + CAUGHT_UP_TTL);
-            if !is_informed && self.topic.catch_up().await {
+            let is_up_to_date = last_caught_up.is_some_and(|(caught_up_term, at)| {
+                Some(caught_up_term) == term && now < at + CAUGHT_UP_TTL
+            });
+            if !is_up_to_date && self.topic.catch_up().await {
                 *self.last_caught_up.lock() = term.map(|term| (term, now));
             }
         })

@@ -219,6 +219,7 @@ impl Topic {
             .await
     }
 
+    /// Applies a batch to the store, and then publishes the reader's progress.
     fn apply(&self, header: &BatchHeader, records: &[Record]) {
         let mut store = self.store.write();
         for record in records {
@@ -290,14 +291,17 @@ impl Topic {
             return false;
         }
         let mut last = self.caught_up.lock().await;
-        if last.0 <= called {
+        // Reuse the result of an attempt that began after this call, or that is backing off.
+        let (valid_until, _) = *last;
+        if valid_until <= called {
             let began = Instant::now();
             *last = match timeout(CATCH_UP_TIMEOUT, self.wait_for_end()).await {
                 Ok(reached) => (began, reached.is_ok()),
                 Err(_) => (Instant::now() + CATCH_UP_BACKOFF, false),
             };
         }
-        last.1
+        let (_, succeeded) = *last;
+        succeeded
     }
 }
 

@@ -64,10 +64,10 @@ impl Writer {
         topic: &Topic,
         term: u64,
     ) -> Result<EpochSequence, WriteError> {
-        if self
+        let needs_fence = self
             .settled
-            .is_none_or(|(settled, at)| settled != term || at.elapsed() >= NOOP_INTERVAL)
-        {
+            .is_none_or(|(settled_term, at)| settled_term != term || at.elapsed() >= NOOP_INTERVAL);
+        if needs_fence {
             self.settled = None;
             timeout(self.timeout, fence(topic, self.timeout))
                 .await
@@ -84,6 +84,7 @@ impl Writer {
         stamp: &mut EpochSequence,
         records: &[Record],
     ) -> Result<(), WriteError> {
+        // Unless this write succeeds, the next one must fence first.
         let settled = self.settled.take();
         match timeout(self.timeout, append(topic, *stamp, records, self.timeout))
             .await
@@ -141,6 +142,7 @@ async fn fence(topic: &Topic, limit: Duration) -> Result<(), WriteError> {
         let next = topic.progress.borrow().next_stamp;
         let exhausted =
             || WriteError::Failed("the topic's producer epochs are exhausted".to_owned());
+        // If the topic shows no newer stamp to continue from, start a new epoch.
         stamp = if next == known {
             EpochSequence {
                 epoch: stamp.epoch.checked_add(1).ok_or_else(exhausted)?,

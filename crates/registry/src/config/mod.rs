@@ -182,20 +182,21 @@ fn inter_instance_listener(keys: &mut Keys, listeners: &[Endpoint]) -> anyhow::R
         });
     }
 
-    let with = |scheme: &str| {
+    let last_with_scheme = |scheme: &str| {
         listeners
             .iter()
             .rposition(|listener| listener.scheme().eq_ignore_ascii_case(scheme))
     };
 
     match scheme {
-        Some(scheme) => with(&scheme).with_context(|| {
+        Some(scheme) => last_with_scheme(&scheme).with_context(|| {
             format!("inter.instance.protocol is {scheme:?}, but no listener uses that protocol")
         }),
-        None => Ok(with("http").unwrap_or(listeners.len() - 1)),
+        None => Ok(last_with_scheme("http").unwrap_or(listeners.len() - 1)),
     }
 }
 
+/// Reads the HTTP server's options. `own` are the host names of this instance.
 fn http_config(
     keys: &mut Keys,
     users: Option<Users>,

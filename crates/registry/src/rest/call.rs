@@ -183,6 +183,7 @@ impl ApiRequest {
         Ok((offset, limit.unwrap_or(limits.default)))
     }
 
+    /// Parses the body, after any byte order mark. An empty body or `null` is an error.
     pub(super) fn json(&self) -> Result<Value> {
         let body = self
             .body

@@ -21,6 +21,7 @@ fn fields(body: &Value) -> Result<Fields<'_>> {
     Fields::from_value(body, "the body").map_err(ApiError::bad_request)
 }
 
+/// Parses and validates a registration request. A negative id or a version of 0 counts as absent.
 fn parse_registration(
     store: &Store,
     call: &ApiRequest,

@@ -33,6 +33,7 @@ pub(super) fn negotiate(headers: &HeaderMap) -> Result<&'static str> {
             .iter()
             .position(|known| known.eq_ignore_ascii_case(name));
         let index = exact.or(["*", "*/*", "application/*"].contains(&name).then_some(0))?;
+        // Negate the weight, so that `min` picks the highest, and then the first in `TYPES`.
         (weight > 0.0).then_some((-(weight * 1000.0) as i32, index))
     });
 

@@ -222,6 +222,7 @@ impl Api {
         json!({"scope": {"path": [], "clusters": clusters}}).to_string()
     }
 
+    /// Runs `work` on a blocking thread, after waiting for a worker permit.
     async fn run_blocking<T: Send + 'static>(
         self: &Arc<Api>,
         call: &Arc<ApiRequest>,
@@ -298,6 +299,7 @@ impl Api {
         })
     }
 
+    /// Forwards a request to the leader at `url`.
     async fn forward(&self, url: &str, mut head: Parts, body: Bytes) -> Result<Response> {
         head.headers
             .insert(FORWARDED_HEADER, HeaderValue::from_static("true"));

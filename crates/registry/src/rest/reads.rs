@@ -44,6 +44,7 @@ fn render_version(schemas: Schemas<'_>, call: &ApiRequest, version: &Version) ->
 }
 
 pub(super) fn subjects(schemas: Schemas<'_>, call: &ApiRequest) -> Result<String> {
+    // The prefix `:*:` matches all contexts.
     let prefix = call.qualify(call.text("subjectPrefix").unwrap_or(if call.has_context() {
         ""
     } else {
@@ -51,6 +52,7 @@ pub(super) fn subjects(schemas: Schemas<'_>, call: &ApiRequest) -> Result<String
     }));
     let is_listed = deleted_filter(call);
     let store = schemas.read();
+    // A subject counts as deleted if all its versions are.
     let subjects = store
         .subjects(&prefix)
         .filter(|(_, versions)| is_listed(versions.values().rev().all(|version| version.deleted)));
@@ -309,11 +311,11 @@ fn versions_with_id<'a>(store: &'a Store, call: &ApiRequest) -> Result<Vec<&'a A
         .map(|version| &version.subject)
         .collect();
     subjects.dedup();
-    let versions_holding_id = subjects
+    let one_per_subject = subjects
         .into_iter()
         .filter_map(|subject| context.subject_version_with_id(id, subject));
     let with_deleted = call.flag("deleted");
-    Ok(versions_holding_id
+    Ok(one_per_subject
         .filter(|version| {
             (with_deleted || !version.deleted)
                 && authorization::can_see_version(store, call, version)

@@ -128,6 +128,8 @@ pub(crate) fn find_incompatibilities(
     Ok(reasons)
 }
 
+/// Returns a message for each field that is no longer reserved, and for each reserved field that
+/// the new schema uses.
 fn reserved_field_reasons(new: &ParsedSchema, latest: Option<&Arc<Version>>) -> Vec<String> {
     let reserved = reserved_fields(&new.content);
     let earlier = latest

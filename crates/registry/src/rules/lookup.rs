@@ -75,6 +75,7 @@ pub(crate) fn by_id_in_scope<'a>(
     scope: &str,
 ) -> Option<&'a Arc<Version>> {
     let context = store.context_of(scope)?;
+    // If the scope is a whole context, take the first subject that has the id.
     context.subject_version_with_id(
         id,
         if names::split(scope).1.is_empty() {
@@ -156,6 +157,7 @@ pub(crate) fn by_schema(
     ))
 }
 
+/// Finds the schema as given, or else with the metadata and rules that registration would add.
 fn find_with_optional_defaults(
     schemas: Schemas<'_>,
     subject: &str,
@@ -213,18 +215,20 @@ pub(crate) fn find_equivalent(
     comparable.peek()?;
     let wanted = equivalence_key(&*new.schema, &new.content)?;
     let wanted_hash = hash(Some(&wanted));
-    let shape_of = |old: &Version| equivalence_key(&*schemas.parse_stored(old).ok()?, &old.content);
+    let key_of = |old: &Version| equivalence_key(&*schemas.parse_stored(old).ok()?, &old.content);
+    // Compare the cached hashes first, to avoid parsing versions that cannot match.
     let found = comparable.find(|old| {
-        *old.shape.get_or_init(|| hash(shape_of(old).as_deref())) == wanted_hash
-            && shape_of(old).as_ref() == Some(&wanted)
+        *old.shape.get_or_init(|| hash(key_of(old).as_deref())) == wanted_hash
+            && key_of(old).as_ref() == Some(&wanted)
     });
     found.map(|version| Version::clone(version))
 }
 
 /// Returns whether all but the text matches. If `new` has no references, it may inline `old`'s.
 fn is_comparable(new: &SchemaContent, old: &Version) -> bool {
-    let pinned = |content: &SchemaContent| content.property(VERSION_PROPERTY)?.parse::<i32>().ok();
-    let unpinned = |content: &SchemaContent| {
+    let pinned_version =
+        |content: &SchemaContent| content.property(VERSION_PROPERTY)?.parse::<i32>().ok();
+    let metadata_without_version = |content: &SchemaContent| {
         let mut metadata = content.metadata.clone().unwrap_or_default();
         metadata.properties.remove(VERSION_PROPERTY);
         metadata
@@ -232,9 +236,14 @@ fn is_comparable(new: &SchemaContent, old: &Version) -> bool {
     new.schema_type == old.content.schema_type
         && (new.references.is_empty() || new.references == old.content.references)
         && new.rule_set == old.content.rule_set
-        && match (pinned(new), pinned(&old.content)) {
-            (None, Some(_)) => unpinned(new) == unpinned(&old.content),
-            (Some(number), None) => number == old.number && unpinned(new) == unpinned(&old.content),
+        && match (pinned_version(new), pinned_version(&old.content)) {
+            (None, Some(_)) => {
+                metadata_without_version(new) == metadata_without_version(&old.content)
+            }
+            (Some(number), None) => {
+                number == old.number
+                    && metadata_without_version(new) == metadata_without_version(&old.content)
+            }
             _ => new.metadata == old.content.metadata,
         }
 }

@@ -59,6 +59,7 @@ impl Registration {
 
         let found = match self.version {
             None => lookup::find_in_subject(schemas, &self.subject, &parsed, false),
+            // A request for a specific version without an id never matches an existing one here.
             Some(1..) if self.id.is_none() => None,
             Some(number) => {
                 let version = schemas
@@ -233,6 +234,7 @@ fn check_overwrite(store: &Store, new: &Version) -> Result<()> {
     }
 }
 
+/// Adds the records for a new version, including one for its context if that is not yet listed.
 fn add_records(store: &Store, new: &Version, plan: &mut WritePlan) {
     let context = names::context_of(&new.subject);
     if context != DEFAULT_CONTEXT

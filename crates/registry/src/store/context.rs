@@ -43,6 +43,7 @@ pub(crate) struct Context {
 impl Context {
     /// Adds a version whose subject and number are not in use.
     pub(super) fn insert(&mut self, mut version: Version) {
+        // Share the content and the subject name with existing versions, to save memory.
         let (shared, count) = self
             .guids
             .entry((version.guid, version.id))
