@@ -57,6 +57,7 @@ impl Rate {
             self.samples.push(Sample::new(now_ms));
         }
         if now_ms - self.samples[self.current].start_ms >= windows.size_ms {
+            // The samples form a ring that grows to `count + 1` entries.
             self.current = (self.current + 1) % (windows.count + 1);
             match self.samples.get_mut(self.current) {
                 Some(sample) => *sample = Sample::new(now_ms),

@@ -151,6 +151,7 @@ impl Controller {
 
         let recovery_state = LeaderRecoveryState::from_code(wanted.leader_recovery_state)
             .ok_or(ErrorCode::InvalidRequest)?;
+        // A recovering leader must be alone in the ISR, and cannot have recovered before.
         if recovery_state == LeaderRecoveryState::Recovering
             && (isr.len() > 1 || partition.leader_recovery_state == LeaderRecoveryState::Recovered)
         {

@@ -80,6 +80,8 @@ pub struct BalancerOutcome {
 }
 
 impl Controller {
+    /// Applies one step of the balancer. If its settings have changed since the step was planned,
+    /// new moves are reported as outdated.
     pub(super) fn balance(&self, step: &BalancerStep) -> ControllerResult<BalancerOutcome> {
         let (cancel, begin, elect, settings) = match step {
             BalancerStep::Throttle(throttles) => return self.throttle(throttles),

@@ -262,6 +262,8 @@ impl Controller {
         Ok(records)
     }
 
+    /// Validates a resource's configs as they would be after `records`. Unless `is_new`, the
+    /// resource must exist.
     fn validate_changes(
         &self,
         resource: &ConfigResource,

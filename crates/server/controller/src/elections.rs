@@ -68,6 +68,7 @@ impl Controller {
         }
     }
 
+    /// Adds the record that elects a partition's leader. Returns `ApiError::none()` on success.
     pub(super) fn elect_leader(
         &self,
         name: &str,

@@ -89,6 +89,7 @@ impl Controller {
         is_asked && !request.validate_only && self.try_update_features(request).is_ok()
     }
 
+    /// Validates all updates and returns their records. One invalid update fails the whole request.
     fn try_update_features(
         &self,
         request: &UpdateFeaturesRequest,

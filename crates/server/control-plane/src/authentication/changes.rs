@@ -205,6 +205,7 @@ impl Authentication {
     }
 }
 
+/// Returns the hosts under which this node advertises a listener, including its address as a voter.
 fn advertised_hosts(config: &BrokerConfig, listener: &str) -> Vec<String> {
     let advertised = config
         .advertised_listeners
@@ -213,13 +214,13 @@ fn advertised_hosts(config: &BrokerConfig, listener: &str) -> Vec<String> {
     let advertised = advertised
         .filter(|endpoint| endpoint.listener == listener)
         .filter_map(|endpoint| endpoint.host.as_deref());
-    let is_of_quorum = config
+    let is_quorum_listener = config
         .controller_listener_names
         .first()
         .is_some_and(|first| first == listener);
     let as_voter = config
         .quorum_voters()
-        .filter(|(id, _)| is_of_quorum && *id == config.node_id);
+        .filter(|(id, _)| is_quorum_listener && *id == config.node_id);
     let as_voter = as_voter
         .filter_map(|(_, address)| split_host_port(address, BracketMode::Any))
         .map(|(host, _)| host);

@@ -23,12 +23,13 @@ fn path(config: &BrokerConfig) -> PathBuf {
     config.metadata_log_dir.join(FILE)
 }
 
+/// Reads the saved issuers of each listener. A missing file has none.
 fn read(config: &BrokerConfig) -> Result<BTreeMap<String, CrlIssuers>, SettingError> {
     let path = path(config);
     let bytes = fs::read_if_exists(&path)
         .map_err(|error| SettingError(error.to_string()))?
         .unwrap_or_default();
-    let mut noted: BTreeMap<String, CrlIssuers> = BTreeMap::new();
+    let mut saved: BTreeMap<String, CrlIssuers> = BTreeMap::new();
 
     for line in String::from_utf8_lossy(&bytes)
         .lines()
@@ -43,13 +44,13 @@ fn read(config: &BrokerConfig) -> Result<BTreeMap<String, CrlIssuers>, SettingEr
                 path.display()
             )));
         };
-        noted
+        saved
             .entry(listener.to_owned())
             .or_default()
             .insert(name.to_owned(), kind == "trusted");
     }
 
-    Ok(noted)
+    Ok(saved)
 }
 
 /// Fails if a listener would open without a CRL that it had before.
@@ -95,19 +96,19 @@ impl Authentication {
             return Ok(());
         }
 
-        let mut noted = read(config)?;
-        if current.iter().all(|(listener, listed)| {
-            noted
+        let mut saved = read(config)?;
+        if current.iter().all(|(listener, issuers)| {
+            saved
                 .get(listener)
-                .map_or(listed.is_empty(), |before| before == listed)
+                .map_or(issuers.is_empty(), |before| before == issuers)
         }) {
             return Ok(());
         }
 
-        noted.extend(current);
+        saved.extend(current);
         let mut lines = Vec::new();
-        for (listener, listed) in &noted {
-            lines.extend(listed.iter().map(|(name, &is_trusted)| {
+        for (listener, issuers) in &saved {
+            lines.extend(issuers.iter().map(|(name, &is_trusted)| {
                 format!(
                     "{listener} {} {name}\n",
                     if is_trusted { "trusted" } else { "other" }

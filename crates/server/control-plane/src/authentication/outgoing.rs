@@ -85,7 +85,8 @@ impl InterNodeCredentials {
         self.replace(config, true);
     }
 
-    /// Reloads the credentials, and keeps the old ones on an error.
+    /// Reloads the credentials if a TLS or SASL setting has changed, and keeps the old ones on an
+    /// error.
     fn replace(&self, config: &Arc<BrokerConfig>, keeps_certificates: bool) {
         let old = std::mem::replace(&mut *self.config.lock(), Arc::clone(config));
         if !config

@@ -15,6 +15,7 @@ pub(super) struct MetadataUsers<'a> {
 
 impl Users for MetadataUsers<'_> {
     fn scram(&self, mechanism: Mechanism, user: &str) -> Option<ScramUser> {
+        // An image without a metadata version has not been loaded yet.
         let users = if self.image.features.metadata_version.is_some() {
             &self.image.scram
         } else {

@@ -49,6 +49,7 @@ impl PollRegistry {
             };
             state.orders.remove(&id);
             state.reports.insert(id, report);
+            // Notify the waiters only once every broker that is not silent has reported.
             state.orders.keys().all(|id| state.silent.contains(id))
         });
 

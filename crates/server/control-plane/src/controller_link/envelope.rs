@@ -85,6 +85,7 @@ pub(crate) fn decode_response<Q: Request>(
     Q::Response::decode(&mut reader, version).map_err(|_| ErrorCode::UnknownServerError)
 }
 
+/// Returns a reader for the body of the wrapped response, or the error to give to the client.
 fn response_body_reader(
     response: EnvelopeResponse,
     api: Api,

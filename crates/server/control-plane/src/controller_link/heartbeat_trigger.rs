@@ -117,15 +117,15 @@ pub fn unreported_directories(
     image: &MetadataImage,
     replicas: impl Iterator<Item = ReplicaDirectory>,
 ) -> Vec<ReplicaDirectory> {
-    let is_untold = |&(topic, index, directory): &ReplicaDirectory| {
+    let is_unreported = |&(topic, index, directory): &ReplicaDirectory| {
         let registration = image
             .topics
             .topic_by_id(topic)
             .and_then(|topic| topic.partition(index));
-        let told = registration.and_then(|registration| registration.directory(broker_id));
-        !directory.is_zero() && told.is_some_and(|told| told != directory)
+        let registered = registration.and_then(|registration| registration.directory(broker_id));
+        !directory.is_zero() && registered.is_some_and(|registered| registered != directory)
     };
-    replicas.filter(is_untold).collect()
+    replicas.filter(is_unreported).collect()
 }
 
 pub fn directories_request(

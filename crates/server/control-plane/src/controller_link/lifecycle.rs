@@ -291,6 +291,8 @@ impl LifecycleTask {
         }
     }
 
+    /// Makes one attempt to register. It also returns `Ok` if it only ended the broker's previous
+    /// session, in which case the broker epoch is not set.
     async fn register(&self) -> Result<(), ErrorCode> {
         let id = self.controller.node_id();
         let response = self

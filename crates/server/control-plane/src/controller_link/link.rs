@@ -233,16 +233,16 @@ impl ControllerLink {
         if self.client.is_some() || *self.leader.borrow() != *asked {
             return;
         }
-        let mut known = self.outages.lock();
-        if known.0 != asked.epoch {
-            *known = (asked.epoch, OutageLog::default());
+        let mut outages_of_epoch = self.outages.lock();
+        if outages_of_epoch.0 != asked.epoch {
+            *outages_of_epoch = (asked.epoch, OutageLog::default());
         }
         let cause = match failure {
-            None => return known.1.succeeded(address),
+            None => return outages_of_epoch.1.succeeded(address),
             Some(SendError::Lost(reason)) => reason.as_str(),
             Some(SendError::Refused(code)) => code.name(),
         };
-        known.1.failed(
+        outages_of_epoch.1.failed(
             address,
             format!(
                 "this node cannot work with the active controller, node {}: {cause}",
@@ -251,6 +251,8 @@ impl ControllerLink {
         );
     }
 
+    /// Sends a request to the leader `asked`. A `NOT_CONTROLLER` error anywhere in the response
+    /// counts as a lost request.
     async fn send_to_leader<Q: Request>(
         &self,
         address: (&str, u16),
@@ -313,6 +315,8 @@ impl ControllerLink {
         Ok(connection)
     }
 
+    /// Sends a request and awaits the response. If it is for a client, it is wrapped in an
+    /// Envelope.
     async fn exchange<Q: Request>(
         &self,
         address: (&str, u16),
@@ -331,10 +335,10 @@ impl ControllerLink {
             true => client.api_version,
             false => connection.version_of::<Q>().map_err(NodeError::from)?,
         };
-        let sealed = envelope::wrap_request(client, request, version)
+        let wrapped = envelope::wrap_request(client, request, version)
             .map_err(|_| SendError::Refused(ErrorCode::UnknownServerError))?;
         let response = connection
-            .send_within(&sealed, self.response_limit)
+            .send_within(&wrapped, self.response_limit)
             .await
             .map_err(NodeError::from)?;
         envelope::decode_response::<Q>(response, version).map_err(|code| match code {

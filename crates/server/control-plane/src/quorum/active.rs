@@ -161,6 +161,7 @@ impl ControllerState {
     pub(super) fn take_committed(&mut self, high_watermark: i64) -> CommittedWork {
         match self {
             ControllerState::Active(active) => active.take_committed(high_watermark),
+            // Once the start of the epoch is committed, ask once for the image.
             ControllerState::Elected {
                 epoch,
                 epoch_start_offset,
@@ -312,28 +313,28 @@ impl ActiveController {
 
         let decision = Decision::of(&self.controller, operation, &records)
             .map(|decision| (log.end_offset(), decision));
-        let together = if may_span_batches(operation) {
+        let max_batch_records = if may_span_batches(operation) {
             MAX_RECORDS_PER_SPLIT_BATCH
         } else {
             usize::MAX
         };
-        self.append_in_batches(records, together, max_batch_bytes, log)?;
+        self.append_in_batches(records, max_batch_records, max_batch_bytes, log)?;
         self.decisions.extend(decision);
         Ok(response)
     }
 
-    /// Appends records in batches of at most `together` records each.
+    /// Appends records in batches of at most `max_batch_records` records each.
     fn append_in_batches(
         &mut self,
         records: Vec<VersionedRecord>,
-        together: usize,
+        max_batch_records: usize,
         max_batch_bytes: usize,
         log: &mut MetadataLog,
     ) -> Result<(), QuorumError> {
         let mut records = records.into_iter();
         while !records.as_slice().is_empty() {
             self.append(
-                records.by_ref().take(together).collect(),
+                records.by_ref().take(max_batch_records).collect(),
                 max_batch_bytes,
                 log,
             )?;

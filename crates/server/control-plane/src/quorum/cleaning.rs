@@ -22,6 +22,7 @@ pub(super) fn delete_old_snapshots(
         stored.push(StoredSnapshot {
             id,
             size_bytes,
+            // Read below, once the snapshot is the oldest.
             last_timestamp_ms: 0,
         });
     }

@@ -29,6 +29,7 @@ impl CommittedOffset {
         let path = dir.join(COMMITTED_OFFSET);
         let content = fs::read_if_exists(&path)?.unwrap_or_default();
         let text = String::from_utf8_lossy(&content);
+        // The line holds the offset twice, so that a torn write is detected.
         let copies = text
             .split_once('\n')
             .and_then(|(line, _)| line.split_once(' '));

@@ -241,6 +241,7 @@ impl ControllerHandle {
         } = self.send_to_controller(request, quota, operation).await;
         let mut has_succeeded = false;
         response.each_error_code(&mut |code| has_succeeded |= code == ErrorCode::None.code());
+        // With `may_forward`, `submit` has already waited until a local change was published.
         match (has_succeeded, is_remote, self.link.may_forward()) {
             (true, true, true) => self.link.catch_up().await,
             (true, false, false) => {
@@ -256,8 +257,8 @@ impl ControllerHandle {
     #[doc(hidden)]
     pub async fn wait_until_caught_up(&self) -> bool {
         let confirmed = async {
-            let leads = self.leader().borrow().id == self.node_id();
-            let answer = if leads {
+            let is_leader = self.leader().borrow().id == self.node_id();
+            let answer = if is_leader {
                 None
             } else {
                 Some(self.link.read_committed().await)

@@ -195,6 +195,7 @@ impl History {
         if find_field(fields, REJECTED_TAG).is_some() {
             return true;
         }
+        // A history's id is the timestamp of its first record.
         let (Some(began_ms), Some(theirs)) = (self.id(), OldestRecord::from_fields(fields)) else {
             return false;
         };

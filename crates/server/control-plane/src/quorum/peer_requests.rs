@@ -217,7 +217,7 @@ impl ControllerHandle {
                 return;
             };
 
-            let mut ended = 0;
+            let mut down = 0;
             for voter in quorum
                 .voters
                 .iter()
@@ -231,10 +231,10 @@ impl ControllerHandle {
                     .connections
                     .connection(Purpose::Votes, &endpoint.host, endpoint.port)
                     .await;
-                ended += usize::from(connection.is_err_and(|failures| failures.is_refused()));
+                down += usize::from(connection.is_err_and(|failures| failures.is_refused()));
             }
 
-            if quorum.voters.len() - ended < quorum.voters.majority() {
+            if quorum.voters.len() - down < quorum.voters.majority() {
                 return;
             }
         }

@@ -114,6 +114,7 @@ impl Peers {
         notice: ElectionRequest,
         retry_timeout: Duration,
     ) {
+        // Start a delivery task for a new voter or a changed address.
         let is_known = self
             .deliveries
             .get(&to.id)
@@ -141,10 +142,10 @@ impl Peers {
         asked: FetchAsked,
         high_watermark: Option<i64>,
     ) {
-        let line = Arc::clone(&self.line);
+        let channel = Arc::clone(&self.line);
         spawn_on(&self.runtime, async move {
-            let request = raft_rpc::fetch_request(&line.options, &asked, high_watermark);
-            let response = line
+            let request = raft_rpc::fetch_request(&channel.options, &asked, high_watermark);
+            let response = channel
                 .exchange(Purpose::Metadata, (&host, port), &request, |response| {
                     &response.unknown_tagged_fields
                 })
@@ -161,7 +162,7 @@ impl Peers {
                 Err(reason) => (None, Err(reason)),
             };
 
-            line.tell(
+            channel.tell(
                 leader,
                 ResponseBody::Fetch {
                     number,
@@ -183,21 +184,23 @@ impl Peers {
         id: SnapshotId,
         position: u64,
     ) {
-        let line = Arc::clone(&self.line);
+        let channel = Arc::clone(&self.line);
         spawn_on(&self.runtime, async move {
-            let request = raft_rpc::fetch_snapshot_request(&line.options, epoch, id, position);
-            let response = line.call(Purpose::Metadata, (&host, port), &request).await;
+            let request = raft_rpc::fetch_snapshot_request(&channel.options, epoch, id, position);
+            let response = channel
+                .call(Purpose::Metadata, (&host, port), &request)
+                .await;
             let read = response.and_then(raft_rpc::parse_snapshot_response);
             let (leader, part) = read.map_or((None, None), |(leader, part)| (leader, Some(part)));
-            line.tell(leader, ResponseBody::SnapshotPart { number, part });
+            channel.tell(leader, ResponseBody::SnapshotPart { number, part });
         });
     }
 
     /// Sends UpdateRaftVoter with this voter's directory id, endpoint and kraft.version range.
     pub(super) fn update_voter(&self, (host, port): Address, epoch: i32) {
-        let line = Arc::clone(&self.line);
+        let channel = Arc::clone(&self.line);
         spawn_on(&self.runtime, async move {
-            let Ok(connection) = line
+            let Ok(connection) = channel
                 .connections
                 .connection(Purpose::Votes, &host, port)
                 .await
@@ -207,8 +210,8 @@ impl Peers {
 
             let mut error = ErrorCode::UnsupportedVersion;
             if connection.version_of::<UpdateRaftVoterRequest>().is_ok() {
-                let request = raft_rpc::update_voter_request(&line.options, epoch);
-                let Some(response) = line.call(Purpose::Votes, (&host, port), &request).await
+                let request = raft_rpc::update_voter_request(&channel.options, epoch);
+                let Some(response) = channel.call(Purpose::Votes, (&host, port), &request).await
                 else {
                     return;
                 };
@@ -218,7 +221,7 @@ impl Peers {
             match error {
                 // A leader of an older release cannot upgrade kraft.version, and needs no report.
                 ErrorCode::None | ErrorCode::UnsupportedVersion => {
-                    line.tell(None, ResponseBody::VoterUpdate { epoch })
+                    channel.tell(None, ResponseBody::VoterUpdate { epoch })
                 }
                 _ => tracing::info!(
                     error = error.name(),
@@ -242,9 +245,9 @@ impl Peers {
 
     /// Sends a fire-and-forget request, and logs any error.
     fn send<R: Request + Send + Sync + 'static>(&self, (host, port): Address, request: R) {
-        let line = Arc::clone(&self.line);
+        let channel = Arc::clone(&self.line);
         spawn_on(&self.runtime, async move {
-            let response = line.call(Purpose::Votes, (&host, port), &request).await;
+            let response = channel.call(Purpose::Votes, (&host, port), &request).await;
             let mut error = ErrorCode::None;
             if let Some(response) = response {
                 response.each_error_code(&mut |code| error = ErrorCode::from_code(code));
@@ -262,7 +265,7 @@ impl Peers {
 
 /// Sends one voter's election requests sequentially.
 async fn run_delivery_loop(
-    line: Arc<PeerChannel>,
+    channel: Arc<PeerChannel>,
     address: Address,
     mut deliveries: watch::Receiver<Option<PendingRequest>>,
 ) {
@@ -272,17 +275,17 @@ async fn run_delivery_loop(
             let Some(PendingRequest { to, notice, until }) = newest else {
                 break;
             };
-            let is_answered = line.notify(to, &address, &notice).await;
+            let is_answered = channel.notify(to, &address, &notice).await;
             if is_answered {
                 break;
             }
             if Instant::now() >= until {
                 if matches!(notice, ElectionRequest::Resigned { .. }) {
-                    line.tell(None, ResponseBody::Resignation(None));
+                    channel.tell(None, ResponseBody::Resignation(None));
                 }
                 break;
             }
-            sleep(line.options.retry_backoff).await;
+            sleep(channel.options.retry_backoff).await;
         }
     }
 }

@@ -43,6 +43,7 @@ impl RecoveredMetadata {
         self.loader.last_offset() + 1
     }
 
+    /// Loads a snapshot's records and voters. The snapshot at offset 0 contributes only its voters.
     pub(super) fn load_snapshot(
         &mut self,
         snapshots: &SnapshotFiles,

@@ -102,9 +102,9 @@ pub(super) fn check_quorum_state(
     voters: &[i32],
     node_id: i32,
 ) -> Result<(), OtherNodes> {
-    let others = |ids: &[i32]| ids.iter().any(|&id| id != node_id);
+    let has_other_node = |ids: &[i32]| ids.iter().any(|&id| id != node_id);
     let found = match (state.leader_id, state.voted) {
-        _ if others(voters) => format!(
+        _ if has_other_node(voters) => format!(
             "names {} as voters",
             format_nodes(&voters.iter().copied().collect())
         ),

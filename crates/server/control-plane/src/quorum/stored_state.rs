@@ -279,6 +279,7 @@ fn check_voters(
         .voters
         .latest()
         .is_some_and(|voters| voters.contains(local));
+    // The only voter has this node's id, but another directory id.
     match ids.len() == 1 && ids.contains(&local.id) && !is_voter {
         true => Err(QuorumError::OtherDirectory {
             node_id: local.id,

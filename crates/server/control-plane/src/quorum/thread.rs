@@ -303,6 +303,7 @@ impl QuorumThread {
         Ok(())
     }
 
+    /// Registers this node's broker with the local controller, and sends its first heartbeat.
     fn register_broker(&mut self, broker: &BrokerOptions) -> Result<(), QuorumError> {
         let ControllerState::Active(active) = &mut self.controlling else {
             return Ok(());
@@ -418,6 +419,8 @@ impl QuorumThread {
         thread.join().map_err(|_| QuorumError::FeedEnded)
     }
 
+    /// Handles messages and commits until shutdown. Returns the channel on which to confirm the
+    /// shutdown, or `None` if all handles were dropped.
     fn serve(
         &mut self,
         messages: &Receiver<Message>,
@@ -563,6 +566,7 @@ impl QuorumThread {
         Ok(self.closing.take_if(is_over).map(|closing| closing.reply))
     }
 
+    /// Returns the monotonic time at which the thread must wake up even without a message.
     fn next_deadline_ms(&self) -> u64 {
         let mut deadline = self
             .next_cleaning_ms
@@ -597,6 +601,8 @@ impl QuorumThread {
                 .is_some()
     }
 
+    /// Does the work that is due by time: Raft and controller timers, and log cleaning. Then
+    /// commits.
     fn tick(&mut self) -> Result<(), QuorumError> {
         self.advance_bootstrap_wait();
         if self.may_tick_engine() {
@@ -806,12 +812,12 @@ impl QuorumThread {
         // Differs: Kafka ignores controller.quorum.voters once the voters are in the log. But only
         // a leader can fix a stale address there, so every second election tries the configured
         // address. This is safe, because a node with a different directory id rejects the request.
-        let is_turn_of_config =
+        let tries_configured_address =
             self.rounds_without_leader > 0 && self.rounds_without_leader.is_multiple_of(2);
         let configured = self
             .static_voters
             .as_ref()
-            .filter(|_| is_turn_of_config)
+            .filter(|_| tries_configured_address)
             .and_then(|voters| voters.get(voter.id)?.endpoints.first());
         let address = configured
             .map(|endpoint| (endpoint.host.clone(), endpoint.port))

@@ -39,6 +39,7 @@ pub fn use_colocated_registry(own: &Properties) {
         return;
     };
     let mut all = own.clone();
+    // If any credentials or truststore settings were given, they replace that whole group.
     for group in [
         &[".basic.auth.", ".bearer.auth."][..],
         &[".ssl.truststore."],

@@ -500,6 +500,8 @@ impl ChangeSummary {
         );
     }
 
+    /// Counts a partition's reassignment, leader change and ISR change. With `is_from_leader`, an
+    /// election always counts as clean.
     fn change_partition(
         &mut self,
         image: &MetadataImage,

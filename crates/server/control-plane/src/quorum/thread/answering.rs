@@ -166,10 +166,13 @@ impl QuorumThread {
                 leader_id: None,
             },
         );
-        let is_meant = announcement
+        let is_for_this_node = announcement
             .voter
             .is_some_and(|voter| voter.id == self.node_id);
-        match is_meant && announcement.leader_id >= 0 && announcement.leader_id != self.node_id {
+        match is_for_this_node
+            && announcement.leader_id >= 0
+            && announcement.leader_id != self.node_id
+        {
             true => {
                 Err(sole_node::write_other_quorum_marker(&self.dir, announcement.leader_id).into())
             }
@@ -177,6 +180,8 @@ impl QuorumThread {
         }
     }
 
+    /// Validates a leader's announcement and passes `event` to the engine. Returns the response's
+    /// error code.
     fn on_leader_announced(
         &mut self,
         announcement: &QuorumEpochRequest,
@@ -192,16 +197,17 @@ impl QuorumThread {
             self.named_leader = Some((announcement.leader_id, address.clone()));
         }
         self.handle(event)?;
-        let is_meant = announcement
+        let is_for_this_voter = announcement
             .voter
             .is_none_or(|voter| voter.matches(self.engine.local()));
-        Ok(if is_meant {
+        Ok(if is_for_this_voter {
             ErrorCode::None
         } else {
             ErrorCode::InvalidVoterKey
         })
     }
 
+    /// Builds the response to a replica's Fetch. An unreadable log becomes an error response.
     fn read_for_fetch(&mut self, asked: FetchAsked) -> Result<FetchAnswer, QuorumError> {
         match self
             .engine

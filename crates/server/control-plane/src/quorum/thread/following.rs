@@ -383,6 +383,8 @@ impl QuorumThread {
         Ok(())
     }
 
+    /// Appends a fetched chunk to the snapshot, and installs it once complete. `None` means that
+    /// there was no usable response.
     fn handle_snapshot_chunk(&mut self, part: Option<SnapshotChunk>) -> Result<(), QuorumError> {
         self.fetching.is_under_way = false;
         let Some(part) = part else {

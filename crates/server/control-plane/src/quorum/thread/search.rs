@@ -38,6 +38,7 @@ impl LeaderDiscovery {
             return leader.map(|leader| (leader, true));
         }
 
+        // Two targets are the same if they have the same address, or the same known node id.
         let is_same = |a: &FetchTarget, b: &FetchTarget| a.1 == b.1 || a.0.is_some() && a.0 == b.0;
         let mut others: Vec<FetchTarget> = Vec::new();
         for server in servers {
