@@ -183,12 +183,12 @@ impl Controller {
         });
         adding.sort_unstable();
 
-        let all = replicas.iter().chain(&removing).copied().collect();
+        let target_and_removing = replicas.iter().chain(&removing).copied().collect();
 
         // Differs: if this change adds or removes nothing, Kafka keeps the list of an earlier
         // reassignment. A replica can then be in both lists, and the reassignment never ends.
         let change = PartitionChange {
-            target_replicas: all,
+            target_replicas: target_and_removing,
             target_removing: removing,
             target_adding: adding,
             ..change

@@ -192,6 +192,8 @@ impl Controller {
             .collect()
     }
 
+    /// Validates one topic and adds its records. `quota` charges a number of partitions, and
+    /// returns whether the client may create them. `accepted` has the request's earlier configs.
     fn create_topic(
         &mut self,
         topic: &CreatableTopic,
@@ -204,6 +206,7 @@ impl Controller {
 
         let mut configs = requested_configs(topic)?;
         self.maybe_tier_new_topic(&topic.name, &mut configs);
+        // `ottla restore` passes its request as a config, which is not stored.
         let restore = configs.remove(CommitRestoreRequest::CONFIG);
         let resource = ConfigResource::topic(&topic.name);
         let config_records = self.new_topic_config_records(&resource, &configs)?;
@@ -542,6 +545,7 @@ impl Controller {
         }
     }
 
+    /// Returns the records that grow a topic to the partition count in `wanted`.
     fn add_partitions(
         &mut self,
         wanted: &CreatePartitionsTopic,
@@ -554,8 +558,8 @@ impl Controller {
             .topic(&wanted.name)
             .cloned()
             .ok_or_else(unknown)?;
-        let current = topic.partition_count() as i32;
-        let additional = self.validate_new_count(wanted, current)?;
+        let current_count = topic.partition_count() as i32;
+        let additional = self.validate_new_count(wanted, current_count)?;
         apply_quota(quota, additional)?;
 
         let Some((_, first)) = topic.partitions.first_key_value() else {
@@ -572,7 +576,7 @@ impl Controller {
         let mut records = Vec::with_capacity(additional);
         let mut new_brokers = BTreeSet::<i32>::new();
         if let Some(assignments) = &wanted.assignments {
-            for (assignment, index) in assignments.iter().zip(current..) {
+            for (assignment, index) in assignments.iter().zip(current_count..) {
                 self.validate_assignment(&assignment.broker_ids, Some(replication_factor))?;
                 let partition = self.assigned_partition(index, &assignment.broker_ids)?;
                 new_brokers.extend(&partition.replicas);
@@ -583,7 +587,7 @@ impl Controller {
             let placements = self
                 .place(additional, replication_factor as i16)
                 .map_err(refuse)?;
-            for (replicas, index) in placements.into_iter().zip(current..) {
+            for (replicas, index) in placements.into_iter().zip(current_count..) {
                 let Some(partition) = self.new_partition(replicas) else {
                     return Err(refuse(format!(
                         "Unable to replicate the partition {replication_factor} time(s): All \
