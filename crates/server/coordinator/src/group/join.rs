@@ -175,6 +175,7 @@ impl ClassicGroup {
         }
     }
 
+    /// Handles a JoinGroup without a member id.
     fn join_new_member(
         &mut self,
         client: &ClientContext,
@@ -243,6 +244,7 @@ impl ClassicGroup {
         }
     }
 
+    /// Handles a JoinGroup with a member id, from a member or a pending member (KIP-394).
     fn join_existing_member(
         &mut self,
         client: &ClientContext,
@@ -478,6 +480,7 @@ impl ClassicGroup {
         context: &mut OpContext<'_>,
     ) {
         let new_id = replaced.new_member_id.as_str();
+        // The JoinGroup is no longer parked, so it has had its response.
         if self
             .member(new_id)
             .is_none_or(|member| member.awaiting_join != Some(replaced.waiter))

@@ -690,6 +690,7 @@ fn utf16_len_exceeds(text: &str, limit: usize) -> bool {
     text.len() > limit && text.encode_utf16().count() > limit
 }
 
+/// Rebuilds a classic group from its stored metadata. Each member has only the selected protocol.
 fn group_from_record(group_id: &str, value: GroupMetadataValue) -> ClassicGroup {
     let mut group = ClassicGroup::empty(
         group_id,

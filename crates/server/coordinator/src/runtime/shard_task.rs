@@ -122,6 +122,9 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
         }
     }
 
+    /// Loads the shard from its log and serves `jobs`. `loads` limits the number of concurrent
+    /// loads. `state` becomes `ACTIVE` after the load, and `FAILED` when the load fails or serving
+    /// ends.
     pub(super) async fn load_and_run(
         mut self,
         loads: Arc<Semaphore>,
@@ -210,6 +213,8 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
         }
     }
 
+    /// Runs jobs and timers, and completes committed batches, until the shard is unloaded or this
+    /// broker loses the leadership.
     async fn serve(mut self, mut jobs: mpsc::UnboundedReceiver<ShardJob<S>>) {
         let mut commit_wait: Option<CommitWait> = None;
         loop {
@@ -330,6 +335,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
     }
 
     /// Runs a job and all jobs queued after it. Returns false if the task must end.
+    /// `first` is `None` if the job channel has closed.
     async fn run_queued(
         &mut self,
         first: Option<ShardJob<S>>,
@@ -375,6 +381,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
                 }
                 Some(ShardJob::Read(read)) => {
                     self.flush().await;
+                    // The read waits until the records that it could see are committed.
                     let wait = self.uncommitted.back().map(|last| {
                         let deadline_ms = self.commit_deadline(self.clock.monotonic_ms());
                         (last.end_offset, deadline_ms)

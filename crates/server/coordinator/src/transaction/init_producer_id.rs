@@ -48,6 +48,7 @@ pub fn validate_init_producer_id(
 impl TransactionShard {
     /// Assigns a producer id and epoch. If the previous producer has an open transaction, starts
     /// aborting it and responds with CONCURRENT_TRANSACTIONS so that the client retries.
+    /// The inner error is the response to send after the effects; the outer one has no effects.
     pub fn init_producer_id(
         &mut self,
         now: Now,

@@ -408,6 +408,7 @@ impl Sim {
         self.numbers
     }
 
+    /// Performs one random action, and periodically checks the invariants.
     fn step(&mut self) {
         match self.random.below(66) {
             0 => self.crash_coordinator(),
@@ -416,6 +417,7 @@ impl Sim {
                 let max = 1 + self.random.below(6) as usize;
                 self.fetch(&at, max);
             }
+            // Start delaying commits, unless they are delayed already.
             1 => self.harness.held = Some(self.harness.held.take().unwrap_or_default()),
             2..=4 => self.release(),
             5 => {
@@ -718,6 +720,7 @@ impl Sim {
         }
 
         producer.is_waiting = false;
+        // The response is lost.
         if self.random.one_in(25) {
             return;
         }

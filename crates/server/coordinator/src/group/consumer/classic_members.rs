@@ -103,6 +103,7 @@ impl GroupShard {
             return Ok(());
         }
 
+        // A classic member reports no epoch to check (`None`), and always counts as joining.
         let member = match instance {
             None => resolve_dynamic_member(group, &member_id, None, true)?,
             Some(instance) => resolve_static_member(

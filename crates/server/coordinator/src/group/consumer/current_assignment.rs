@@ -104,6 +104,7 @@ impl Reconciliation<'_> {
     }
 
     /// Computes the member's next assignment by comparing the current one with the target.
+    /// `member_epoch` is the epoch in which it stays if it must first revoke partitions.
     fn advance(&self, member: &ConsumerGroupMember, member_epoch: i32) -> ConsumerGroupMember {
         let mut assigned = PartitionEpochs::new();
         let mut to_revoke = PartitionEpochs::new();

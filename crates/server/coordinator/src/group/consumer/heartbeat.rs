@@ -66,6 +66,7 @@ pub fn validate_consumer_group_heartbeat(
     let has_empty_partitions = request.topic_partitions.as_ref().is_some_and(Vec::is_empty);
     let has_subscription =
         request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some();
+    // Epoch 0 means that the member is joining.
     match request.member_epoch {
         0 if request.rebalance_timeout_ms == -1 => {
             return invalid("RebalanceTimeoutMs must be provided in first request.");
@@ -560,6 +561,7 @@ impl GroupShard {
         }
 
         if self.may_downgrade_without(group, &members) {
+            // The members' departure requires a rebalance (`true`).
             self.downgrade(now, group, &members, None, true, effects)?;
             return Ok(());
         }
@@ -734,6 +736,7 @@ pub(super) fn resolve_static_member(
     is_joining: bool,
     records: &mut Vec<GroupRecord>,
 ) -> Result<ConsumerGroupMember, GroupError> {
+    // Only a member with the consumer protocol reports an epoch.
     let uses_classic_protocol = reported.is_none();
     if !is_joining {
         let member = known_static_member(group, member_id, instance)?;

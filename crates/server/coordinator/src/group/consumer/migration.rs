@@ -197,6 +197,7 @@ impl GroupShard {
 
     /// Converts the group to a classic one without the members in `leaving`. `joining` is a static
     /// member that replaces another.
+    /// `rebalance` makes the classic group start a rebalance once the conversion is committed.
     pub(super) fn downgrade(
         &mut self,
         now: Now,

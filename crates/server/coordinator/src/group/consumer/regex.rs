@@ -144,6 +144,7 @@ impl GroupShard {
         let mut has_new_regex = false;
         if old.subscribed_topic_regex != new.subscribed_topic_regex {
             update = RegexUpdate::Updated;
+            // This member was the old regex's last subscriber.
             if let Some(regex) = old.regex()
                 && group.regex_subscribers(regex) == 1
             {
@@ -158,6 +159,7 @@ impl GroupShard {
                 Some(regex) if group.resolved_regexes.contains_key(regex) => {
                     update = RegexUpdate::UpdatedAndResolved
                 }
+                // Another member has subscribed to the regex, which is not resolved yet.
                 Some(_) => {}
                 None if old.regex().is_some() => update = RegexUpdate::UpdatedAndResolved,
                 None => {}
@@ -218,14 +220,14 @@ impl GroupShard {
 
         let group = &mut detached.group;
         let mut topics: SubscribedTopics = group.common.subscribed_topics().clone();
-        let mut changed = false;
+        let mut topics_changed = false;
         for (regex, resolved) in &resolved {
             if group.regex_subscribers(regex) == 0 {
                 continue;
             }
             let old = group.resolved_regexes.get(regex).map(|old| &old.topics);
             if old.unwrap_or(&BTreeSet::new()) != &resolved.topics {
-                changed = true;
+                topics_changed = true;
                 topics.add_regex(&resolved.topics);
                 topics.remove_regex(old.into_iter().flatten());
             }
@@ -237,7 +239,7 @@ impl GroupShard {
         let old_hash = group.common.metadata_hash();
         let group_epoch = group.common.group_epoch() + 1;
         let hash = self.topics.group_hash(topics.names());
-        if changed || hash != old_hash {
+        if topics_changed || hash != old_hash {
             effects
                 .records
                 .push(records::group_epoch(group_id, group_epoch, hash));

@@ -41,6 +41,7 @@ impl GroupShard {
             _ => return,
         };
 
+        // A tombstone does not create the group.
         let new_group = |id: &str| Group::Consumer(Box::new(ConsumerGroup::new(id)));
         let Some(Group::Consumer(group)) =
             self.persisted_group(&group_id, GroupType::Consumer, has_value, new_group)
@@ -84,6 +85,7 @@ fn topic_names(group: &ConsumerGroup) -> BTreeSet<String> {
 }
 
 impl ConsumerGroup {
+    /// Applies one of this group's records. The caller handles the group's own tombstone.
     pub(super) fn replay(&mut self, record: GroupRecord) {
         match record {
             GroupRecord::ConsumerGroupMetadata(_, Some(value)) => {

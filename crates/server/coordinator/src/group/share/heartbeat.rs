@@ -121,6 +121,8 @@ impl GroupShard {
         result
     }
 
+    /// Handles the heartbeat of a member that joins or stays, and returns the records of its
+    /// changes.
     fn apply_share_heartbeat(
         &mut self,
         now: Now,

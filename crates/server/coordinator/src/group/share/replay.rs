@@ -15,6 +15,7 @@ use crate::group::records::GroupRecord;
 use crate::group::{Group, GroupShard, GroupType};
 
 impl GroupShard {
+    /// Applies a record of a share group, and ignores other records.
     pub(in crate::group) fn replay_share_group(&mut self, record: GroupRecord) {
         let (group_id, has_value) = match &record {
             GroupRecord::ShareGroupMetadata(key, value) => (key.group_id.clone(), value.is_some()),
@@ -36,6 +37,7 @@ impl GroupShard {
             _ => return,
         };
 
+        // A tombstone does not create the group.
         let new_group = |id: &str| Group::Share(Box::new(ShareGroup::new(id)));
         let Some(Group::Share(group)) =
             self.persisted_group(&group_id, GroupType::Share, has_value, new_group)
@@ -87,6 +89,7 @@ fn topic_names(group: &ShareGroup) -> BTreeSet<String> {
 }
 
 impl ShareGroup {
+    /// Applies one of this group's records. The caller handles the group's own tombstone.
     fn replay(&mut self, record: GroupRecord) {
         match record {
             GroupRecord::ShareGroupMetadata(_, Some(value)) => {

@@ -218,14 +218,14 @@ impl Assignor {
         subtopologies: &BTreeMap<String, ConfiguredSubtopology>,
         standby_replicas: usize,
     ) -> Assignor {
-        let count = |subtopology: &ConfiguredSubtopology| {
+        let task_count_of = |subtopology: &ConfiguredSubtopology| {
             usize::try_from(subtopology.number_of_tasks).unwrap_or(0)
         };
-        let active: usize = subtopologies.values().map(count).sum();
+        let active: usize = subtopologies.values().map(task_count_of).sum();
         let stateful: usize = subtopologies
             .values()
             .filter(|subtopology| subtopology.is_stateful())
-            .map(count)
+            .map(task_count_of)
             .sum();
 
         let mut assignor = Assignor {

@@ -95,6 +95,7 @@ pub fn validate_streams_group_heartbeat(
         return invalid("RackId can't be empty.");
     }
 
+    // Epoch 0 means that the member is joining.
     match request.member_epoch {
         0 if request.rebalance_timeout_ms == -1 => {
             return invalid("RebalanceTimeoutMs must be provided in first request.");
@@ -509,6 +510,7 @@ impl GroupShard {
         }
 
         let interval_ms = i64::from(self.streams_assignment_interval_ms(group_id));
+        // Timestamp 0 exempts the next assignment from the interval.
         if group.assignment_timestamp_ms != 0
             && !now.is_past(group.assignment_timestamp_ms, interval_ms)
         {
@@ -1024,6 +1026,7 @@ fn check_tasks(
 }
 
 /// Computes the target assignment. Members get no tasks until the topology is ready.
+/// Returns `None` if there are tasks to assign but no members.
 fn compute_target(
     group: &StreamsGroup,
     input: &AssignmentInput<'_>,

@@ -272,10 +272,12 @@ fn repartition_source_topics(topology: &StreamsTopology) -> impl Iterator<Item =
 }
 
 /// Propagates partition counts through the subtopologies to every repartition topic.
+/// `partitions` returns the partition count of an external topic.
 fn repartition_counts(
     topology: &StreamsTopology,
     partitions: &dyn Fn(&str) -> Option<i32>,
 ) -> Result<BTreeMap<String, i32>, StreamsError> {
+    // A count of 0 means that the topology leaves it open.
     let mut counts: BTreeMap<String, i32> = repartition_source_topics(topology)
         .filter(|topic| topic.partitions != 0)
         .map(|topic| (topic.name.clone(), topic.partitions))

@@ -16,6 +16,7 @@ use crate::group::records::GroupRecord;
 use crate::group::{Group, GroupShard, GroupType, empty_since};
 
 impl GroupShard {
+    /// Applies a record of a streams group, and ignores other records.
     pub(in crate::group) fn replay_streams_group(&mut self, record: GroupRecord) {
         let (group_id, has_value) = match &record {
             GroupRecord::StreamsGroupMetadata(key, value) => {
@@ -39,6 +40,7 @@ impl GroupShard {
             _ => return,
         };
 
+        // A tombstone does not create the group.
         let new_group = |id: &str| Group::Streams(Box::new(StreamsGroup::new(id)));
         let Some(Group::Streams(group)) =
             self.persisted_group(&group_id, GroupType::Streams, has_value, new_group)
@@ -76,6 +78,7 @@ fn required_topics(group: &StreamsGroup) -> BTreeSet<String> {
 }
 
 impl StreamsGroup {
+    /// Applies one of this group's records. The caller removes the group on its own tombstone.
     fn replay(&mut self, record: GroupRecord) {
         match record {
             GroupRecord::StreamsGroupMetadata(_, Some(value)) => self.set_metadata(value),

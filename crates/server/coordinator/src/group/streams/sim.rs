@@ -81,6 +81,7 @@ impl Sim {
         set_topics(&mut self.harness, &topics);
     }
 
+    /// Performs one random action, and then checks the invariants.
     fn step(&mut self) {
         match self.random.below(60) {
             0 => self.restart(),

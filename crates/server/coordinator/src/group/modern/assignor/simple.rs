@@ -102,6 +102,7 @@ fn balance(targets: &[(Uuid, i32)], members: &[usize], assigned: &mut [BTreeSet<
     // Each partition gets the same number of members. The remainder is spread over the members.
     let members_per_partition = members.len().div_ceil(targets.len());
     let total = members_per_partition * targets.len();
+    // Rounding the running total makes the members' shares add up to `total`.
     let share_of_first = |count: usize| (total * count).div_ceil(members.len());
     let desired: Vec<usize> = (0..members.len())
         .map(|index| share_of_first(index + 1) - share_of_first(index))

@@ -34,6 +34,7 @@ impl PartitionAssignor for UniformAssignor {
     }
 }
 
+/// Assigns partitions when all members subscribe to the same topics.
 fn assign_homogeneous(
     group: &GroupSpec<'_>,
 ) -> Result<BTreeMap<String, TopicPartitions>, PartitionAssignorError> {

@@ -142,6 +142,7 @@ fn balance_topic(topic: &mut Topic, loads: &mut [usize]) -> usize {
     }
 
     // Any subscriber can receive a partition, but only an owner can give one up.
+    // Both sets hold (load, member index), least loaded first.
     let mut receivers = subscribers_by_load(topic, loads);
     let mut donors: BTreeSet<(usize, usize)> = topic
         .subscribers
