@@ -69,6 +69,7 @@ impl ColdReads {
             .max(self.guaranteed_bytes)
             .saturating_sub(response_bytes + self.reserved_bytes);
 
+        // A read that was only planned starts no load.
         if cold.planned_bytes == 0
             && allowed_bytes > 0
             && let Ok(log) = partition.log()

@@ -475,17 +475,19 @@ impl SessionCache {
     /// Evicts a session for a new one with `size` partitions. Returns false if no session is
     /// evictable. Source: `FetchSessionCacheShard.tryEvict`.
     fn evict(&mut self, is_privileged: bool, size: usize, now_ms: u64) -> bool {
-        let stale = self
+        let least_recently_used = self
             .slots
             .iter()
             .min_by_key(|(_, slot)| slot.last_used_ms)
             .map(|(&id, slot)| (id, slot.last_used_ms));
 
-        let victim = match stale {
+        let victim = match least_recently_used {
             Some((id, last_used_ms)) if now_ms.saturating_sub(last_used_ms) > EVICTION_AGE_MS => {
                 Some(id)
             }
             _ => {
+                // No session is stale. Evict the least valuable one that may be replaced, if the
+                // new one is worth more.
                 let is_old =
                     |slot: &SessionSlot| now_ms.saturating_sub(slot.created_ms) > EVICTION_AGE_MS;
                 let worth = |slot: &SessionSlot| (slot.is_privileged, slot.size);
@@ -507,6 +509,7 @@ impl SessionCache {
 }
 
 impl FetchSession {
+    /// Applies an incremental request: adds or changes `requested`, and removes `forgotten`.
     fn update(&mut self, requested: &[PartitionFetch], forgotten: &[(TopicKey, i32)]) {
         for wanted in requested {
             let at = *self
@@ -540,6 +543,7 @@ impl FetchSession {
             }
         }
 
+        // Forgotten partitions leave empty slots. Compact once they are the majority.
         if self.partitions.len() > 2 * self.index.len() {
             self.compact_partitions();
         }
@@ -628,22 +632,23 @@ impl FetchSession {
 impl CachedPartition {
     /// Returns whether the response must include this partition, and caches the values sent.
     fn must_respond(&mut self, data: &PartitionData) -> bool {
-        let mut dirty = has_records(data)
+        let mut has_update = has_records(data)
             || data.preferred_read_replica >= 0
             || data.diverging_epoch.epoch >= 0;
         if self.high_watermark != data.high_watermark {
             self.high_watermark = data.high_watermark;
-            dirty = true;
+            has_update = true;
         }
         if self.log_start_offset != data.log_start_offset {
             self.log_start_offset = data.log_start_offset;
-            dirty = true;
+            has_update = true;
         }
         if data.error_code != ErrorCode::None.code() {
+            // Invalidate the cached value, so that the recovery is reported too.
             self.high_watermark = -1;
-            dirty = true;
+            has_update = true;
         }
-        dirty
+        has_update
     }
 }
 

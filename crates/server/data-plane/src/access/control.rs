@@ -69,6 +69,7 @@ impl AccessControl {
         Arc::clone(&self.authorizer.read())
     }
 
+    /// Checks an action against the ACLs, using the connection's cached decisions if possible.
     pub(super) fn authorize(
         &self,
         ctx: &RequestContext,
@@ -77,6 +78,7 @@ impl AccessControl {
         // Read the version first, so that a stale decision is never cached under a newer version.
         let version = self.version.load(Ordering::Acquire);
         let decide = || self.decide(ctx, action, version > 0);
+        // A cached decision would be missing from the audit log.
         match audit::should_log_allowed() {
             true => decide(),
             false => ctx.connection.rights.check(
@@ -89,6 +91,8 @@ impl AccessControl {
         }
     }
 
+    /// Decides without the cache, and logs the decision. Until the ACLs are loaded, only super
+    /// users pass.
     fn decide(
         &self,
         ctx: &RequestContext,

@@ -107,6 +107,7 @@ fn share_topics(
         .map(|topic| &topic.topic_name)
 }
 
+/// Returns every topic that the group's topology names.
 fn streams_topics(
     group: &streams_group_describe_response::DescribedGroup,
 ) -> impl Iterator<Item = &String> {

@@ -51,10 +51,10 @@ impl AddPartitionsToTxn {
 
     /// Sends the call to the coordinator, without retries.
     pub(crate) async fn ask(&self, call: AddPartitions) -> PartitionResults {
-        let coordinator = self.coordinator.partition_for(&call.transactional_id);
+        let state_partition = self.coordinator.partition_for(&call.transactional_id);
         match self
             .brokers
-            .leader(topic_name::TRANSACTION_STATE, coordinator)
+            .leader(topic_name::TRANSACTION_STATE, state_partition)
         {
             Some(LeaderLocation::ThisBroker) => self.call_local(call).await,
             Some(LeaderLocation::Other(broker)) => {

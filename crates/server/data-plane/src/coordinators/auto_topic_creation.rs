@@ -119,6 +119,7 @@ pub(crate) async fn create_with_configs(
     refused
 }
 
+/// Logs the results of an auto-creation. A topic's failure is logged only if its text has changed.
 fn log_results(response: CreateTopicsResponse) {
     let mut logged = LOGGED_FAILURES.lock();
     if logged.len() > MAX_LOGGED_FAILURES {

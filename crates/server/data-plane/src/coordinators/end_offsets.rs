@@ -21,6 +21,7 @@ use crate::inter_broker::{InterBrokerClient, LeaderLocation};
 /// The high watermark of each partition, or the error from looking it up.
 pub(crate) type EndOffsets = BTreeMap<TopicPartition, Result<i64, ErrorCode>>;
 
+/// Returns the high watermark of each partition, or why it is not available.
 pub async fn end_offsets(
     brokers: &Arc<InterBrokerClient>,
     replicas: &Replicas,
@@ -83,18 +84,19 @@ fn build_request(partitions: &[TopicPartition]) -> ListOffsetsRequest {
     }
 }
 
+/// Returns an entry for each of `partitions`, with an error for those that have no result.
 fn extract_end_offsets(
     partitions: Vec<TopicPartition>,
     response: Result<ListOffsetsResponse, ErrorCode>,
 ) -> EndOffsets {
-    let missing = response
+    let missing_error = response
         .as_ref()
         .err()
         .copied()
         .unwrap_or(ErrorCode::UnknownTopicOrPartition);
     let mut ends: EndOffsets = partitions
         .into_iter()
-        .map(|partition| (partition, Err(missing)))
+        .map(|partition| (partition, Err(missing_error)))
         .collect_map();
 
     for topic in response.into_iter().flat_map(|response| response.topics) {

@@ -191,6 +191,8 @@ impl GroupCoordinator {
         }
     }
 
+    /// Handles JoinGroup. If `visible` is set, regex subscriptions match only the topics that pass
+    /// it.
     pub async fn join_group(
         &self,
         ctx: &RequestContext,
@@ -274,6 +276,8 @@ impl GroupCoordinator {
                 >= 1
     }
 
+    /// Handles ConsumerGroupHeartbeat. If `visible` is set, regex subscriptions match only the
+    /// topics that pass it.
     pub(crate) async fn consumer_group_heartbeat(
         &self,
         ctx: &RequestContext,
@@ -308,6 +312,7 @@ impl GroupCoordinator {
             .await
             .unwrap_or_else(|error| failed(error, Some(error.message().to_owned())));
 
+        // Works around a race in librdkafka; see `RESUBSCRIPTION_LINGER`.
         if changes_subscription && response.assignment.is_some() {
             tokio::time::sleep(RESUBSCRIPTION_LINGER).await;
             ctx.waited.add(RESUBSCRIPTION_LINGER);

@@ -49,6 +49,8 @@ impl CoordinatorLog {
         Ok(builder)
     }
 
+    /// Appends a batch and returns its base offset. `since_epoch` is the leader epoch in which the
+    /// shard was loaded.
     async fn append_batch(
         &self,
         partition: i32,

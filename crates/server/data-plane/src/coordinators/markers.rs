@@ -115,42 +115,45 @@ impl MarkerWriter {
     ) -> Vec<MarkerResults> {
         let mut results = vec![Vec::new(); markers.len()];
         let mut appended = Vec::new();
-        let mut of_groups = Vec::new();
-        for (at, (marker, partitions)) in markers.into_iter().enumerate() {
+        let mut group_writes = Vec::new();
+        for (marker_index, (marker, partitions)) in markers.into_iter().enumerate() {
             for topic_partition in partitions {
                 if topic_partition.topic == topic_name::CONSUMER_OFFSETS {
                     let ended = self
                         .groups
                         .end_transaction(topic_partition.partition, marker);
-                    of_groups.push((at, topic_partition, ended));
+                    group_writes.push((marker_index, topic_partition, ended));
                     continue;
                 }
                 match self.append(&marker, &topic_partition) {
-                    Ok((partition, info)) => appended.push((at, topic_partition, partition, info)),
-                    Err(error) => results[at].push((topic_partition, error)),
+                    Ok((partition, info)) => {
+                        appended.push((marker_index, topic_partition, partition, info))
+                    }
+                    Err(error) => results[marker_index].push((topic_partition, error)),
                 }
             }
         }
 
-        for (at, topic_partition, ended) in of_groups {
-            results[at].push((
+        for (marker_index, topic_partition, ended) in group_writes {
+            results[marker_index].push((
                 topic_partition,
                 ended.await.err().unwrap_or(ErrorCode::None),
             ));
         }
 
         let deadline = tokio::time::Instant::now() + self.timeout;
-        for (at, topic_partition, partition, info) in appended {
+        for (marker_index, topic_partition, partition, info) in appended {
             let committed = partition.committed(info.last_offset + 1, info.last_leader_epoch);
             let outcome = tokio::time::timeout_at(deadline, committed)
                 .await
                 .unwrap_or(Err(ErrorCode::RequestTimedOut));
-            results[at].push((topic_partition, outcome.err().unwrap_or(ErrorCode::None)));
+            results[marker_index].push((topic_partition, outcome.err().unwrap_or(ErrorCode::None)));
         }
 
         results
     }
 
+    /// Appends a marker as with `acks=all`, but does not wait for its replication.
     fn append(
         &self,
         marker: &TransactionMarker,
@@ -236,7 +239,7 @@ impl BatchedCall for SentMarker {
     }
 
     fn answer(self, response: Result<&WriteTxnMarkersResponse, ErrorCode>) -> MarkerResults {
-        let of_producer = |response: &WriteTxnMarkersResponse| {
+        let errors_by_partition = |response: &WriteTxnMarkersResponse| {
             let results = response
                 .markers
                 .iter()
@@ -253,7 +256,7 @@ impl BatchedCall for SentMarker {
             partitions.collect_map()
         };
 
-        match response.map(of_producer) {
+        match response.map(errors_by_partition) {
             Ok(errors) => {
                 let error = |partition: &TopicPartition| {
                     errors

@@ -127,6 +127,7 @@ async fn abort(broker: &Broker, orphans: Vec<OpenTransaction>) {
     let markers = orphans.iter().map(|orphan| {
         let marker = TransactionMarker {
             producer_id: orphan.producer.producer_id,
+            // The log accepts an orphan's marker only with a higher epoch.
             producer_epoch: orphan.producer.producer_epoch.saturating_add(1),
             coordinator_epoch: orphan.producer.coordinator_epoch.max(0),
             commit: false,

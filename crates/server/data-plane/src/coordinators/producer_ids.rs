@@ -91,6 +91,7 @@ impl ProducerIds {
         }
     }
 
+    /// Requests the next block of ids from the controller. A failure is only logged.
     async fn fetch(&self, controller: &ControllerHandle) {
         let broker_id = self.broker_id;
         let broker_epoch = controller.broker_epoch();

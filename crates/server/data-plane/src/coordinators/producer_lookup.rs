@@ -110,6 +110,7 @@ impl LookupAnswer {
         answer
     }
 
+    /// Encodes the answer as a tagged field of an otherwise empty response.
     pub fn into_response(self) -> ListTransactionsResponse {
         let mut writer = Writer::new();
         writer.i64(self.coverage.0);
@@ -133,6 +134,7 @@ impl LookupAnswer {
         response
     }
 
+    /// Decodes the tagged field that `into_response` writes.
     fn decode(data: Bytes) -> Result<LookupAnswer, DecodeError> {
         let mut reader = Reader::new(data);
         let coverage = Coverage(reader.i64()?);
@@ -189,6 +191,7 @@ pub(super) async fn ask_leaders<F: Future<Output = LookupAnswer>>(
         }
         let response = brokers.call(leader, &request).await?;
         ErrorCode::from_code(response.error_code).into_result()?;
+        // A broker that does not know the lookup responds without the field.
         let data = lookup_field(&response.unknown_tagged_fields);
         data.and_then(|data| LookupAnswer::decode(data.clone()).ok())
             .ok_or(ErrorCode::UnsupportedVersion)
@@ -202,6 +205,7 @@ pub(super) async fn ask_leaders<F: Future<Output = LookupAnswer>>(
     for (answer, coverage) in answers.await.into_iter().zip(expected.values()) {
         match answer {
             Ok(Ok(answer)) => {
+                // A different checksum means that the broker inspected other partitions or epochs.
                 lookup.has_unavailable |= answer.coverage != *coverage;
                 lookup.found.extend(answer.found);
             }

@@ -135,6 +135,7 @@ impl ShareCoordinator {
     }
 
     /// Runs a write operation on a shard. `what` names it in error messages.
+    /// `operation`'s last argument tells whether the key's topic partition exists.
     async fn write<T: Send + 'static>(
         &self,
         key: SharePartitionKey,

@@ -70,6 +70,7 @@ impl SharePersister {
         with_retries(|| self.try_initialize(key, state_epoch, start_offset)).await
     }
 
+    /// Makes one attempt to initialize the state at its coordinator.
     async fn try_initialize(
         &self,
         key: &SharePartitionKey,
@@ -112,6 +113,7 @@ impl SharePersister {
         with_retries(|| self.try_read(key, leader_epoch)).await
     }
 
+    /// Makes one attempt to read the state. Also returns the log epoch stored with it.
     async fn try_read(
         &self,
         key: &SharePartitionKey,
@@ -156,6 +158,7 @@ impl SharePersister {
         with_retries(|| self.try_write(key, state, log_epoch)).await
     }
 
+    /// Makes one attempt to write the state at its coordinator.
     async fn try_write(
         &self,
         key: &SharePartitionKey,

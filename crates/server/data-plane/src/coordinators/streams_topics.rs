@@ -141,6 +141,7 @@ impl CreationState {
     }
 
     /// Records the end of the create request for these topics, and caches its errors.
+    /// `errors` holds (topic, message) pairs, which are kept for `keep_ms`.
     fn finish_creation(
         &mut self,
         asked: &[String],
@@ -155,13 +156,13 @@ impl CreationState {
         self.errors.retain(|_, error| error.expires_ms > now_ms);
         for (name, text) in errors {
             if self.errors.len() >= MAX_CACHED_ERRORS
-                && let Some(first) = self
+                && let Some(first_to_expire) = self
                     .errors
                     .iter()
                     .min_by_key(|(_, error)| error.expires_ms)
                     .map(|(name, _)| name.clone())
             {
-                self.errors.remove(&first);
+                self.errors.remove(&first_to_expire);
             }
 
             self.errors.insert(

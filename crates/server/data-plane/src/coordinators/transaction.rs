@@ -539,6 +539,7 @@ async fn write_requested_markers(
     }
 }
 
+/// Passes the results of a transaction's markers to its shard, waiting while the shard loads.
 async fn report_marker_results(
     runtime: &Weak<TransactionRuntime>,
     partition: i32,

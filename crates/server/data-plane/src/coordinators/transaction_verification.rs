@@ -94,6 +94,7 @@ pub(crate) async fn verify(
         let mut completed = std::pin::pin!(broker.transactions.completions().notified());
         completed.as_mut().enable();
         let verified = verify_once(broker, transactional_id, producer, partitions, support).await;
+        // The producer's previous transaction may still be completing, so retry for a while.
         let is_concurrent = verified
             .values()
             .any(|outcome| *outcome == Err(ErrorCode::ConcurrentTransactions));

@@ -48,6 +48,7 @@ async fn handle(
         producer_id: request.producer_id,
         producer_epoch: request.producer_epoch,
     };
+    // Client version 0: only clients without transaction.version 2 send this request.
     let added = broker
         .transactions
         .add_partitions(request.transactional_id, producer, [partition].into(), 0)

@@ -39,6 +39,7 @@ async fn handle(
     ctx: &RequestContext,
     request: AddPartitionsToTxnRequest,
 ) -> AddPartitionsToTxnResponse {
+    // Versions before 4 come from producers, and later ones from brokers.
     if ctx.api_version < 4 {
         let transaction = AddPartitionsToTxnTransaction {
             transactional_id: request.v3_and_below_transactional_id,
@@ -69,6 +70,7 @@ async fn handle(
     }
 }
 
+/// Handles a producer's own request, which needs WRITE on the transactional id and the topics.
 async fn add_for_producer(
     broker: &Arc<Broker>,
     ctx: &RequestContext,

@@ -142,6 +142,7 @@ fn advertised_apis(served: &[ApiVersion]) -> Vec<ApiVersion> {
 
 /// Limits an API to the versions that the active controller serves, if this broker forwards the
 /// requests to another node. Source: `ApiVersionsResponse.intersectForwardableApis`.
+/// Returns `None` if the two have no version in common.
 fn limit_to_controller_versions(
     node: &Node,
     ctx: &RequestContext,
@@ -149,12 +150,13 @@ fn limit_to_controller_versions(
 ) -> Option<ApiVersion> {
     let key = Api::from_code(api.api_key)
         .filter(|&key| ctx.listener_kind == ListenerKind::Broker && is_forwardable(key));
-    let Some(there) = key.and_then(|key| node.controller.versions_at_controller(key)) else {
+    let Some(at_controller) = key.and_then(|key| node.controller.versions_at_controller(key))
+    else {
         return Some(api);
     };
     let common = ApiVersion {
-        min_version: api.min_version.max(there.min),
-        max_version: api.max_version.min(there.max),
+        min_version: api.min_version.max(at_controller.min),
+        max_version: api.max_version.min(at_controller.max),
         ..api
     };
     (common.min_version <= common.max_version).then_some(common)
@@ -175,6 +177,7 @@ fn supported(image: &MetadataImage, node_id: i32, version: i16) -> Vec<Supported
     });
 
     // Hide the internal feature, which admin tools would otherwise offer to upgrade.
+    // Clients before version 4 cannot handle a minimum version of 0.
     let shown = features.into_iter().flatten().filter(|&(name, &(min, _))| {
         name != schema_validation::VALIDATION_FEATURE && (version >= 4 || min > 0)
     });

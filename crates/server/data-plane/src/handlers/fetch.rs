@@ -512,6 +512,7 @@ async fn wait_for_disk(
     mut pass: ReadPass,
     read: impl Fn() -> ReadPass,
 ) -> ReadPass {
+    // The finished loads are kept until the last read is done.
     let mut awaited = Vec::new();
 
     // A peer would conclude from an empty response that this replica lacks the records.
@@ -787,6 +788,7 @@ pub fn read_partitions(
     pass
 }
 
+/// Reads for a consumer, or for a broker that is not a follower of the partition.
 #[inline]
 fn read_as_client_or_peer(
     partition: &Partition,
@@ -873,6 +875,7 @@ pub fn is_caught_up(info: &ReadInfo, fetch_offset: i64, isolation: FetchIsolatio
 /// Reads for a follower, but no records if it is not in sync and the replication quota is exceeded
 /// (KIP-73). Adds the records that count towards that quota to `throttled_bytes`.
 /// Source: `ReplicaManager.shouldLeaderThrottle`.
+/// `is_first` is set for a request's first read, which records the follower's progress.
 #[inline]
 fn read_as_follower(
     broker: &Broker,

@@ -207,6 +207,7 @@ async fn run_searches(
     ctx.waited.add(begun.elapsed());
 }
 
+/// Converts a lookup's result to a response of `version`.
 fn to_partition_response(
     partition_index: i32,
     found: OffsetResult,
@@ -250,6 +251,7 @@ fn denied_topic(topic: ListOffsetsTopic) -> ListOffsetsTopicResponse {
     }
 }
 
+/// Returns the requested offset if that needs no search, and otherwise the search to run.
 fn look_up_offset(
     broker: &Broker,
     topic: &str,
@@ -263,11 +265,13 @@ fn look_up_offset(
         DEBUGGING_REPLICA => partition.log()?,
         _ => partition.leader_log(wanted.current_leader_epoch)?,
     };
+    // Isolation level 1 is `read_committed`.
     let last_fetchable = match (replica_id, isolation_level) {
         (CONSUMER_REPLICA_ID, 1) => log.last_stable_offset(),
         (CONSUMER_REPLICA_ID, _) => log.high_watermark(),
         _ => log.log_end_offset(),
     };
+    // A new leader's high watermark may be below one that clients have already seen.
     let is_behind = replica_id == CONSUMER_REPLICA_ID && !partition.knows_committed_offsets();
     let search = OffsetSearch {
         partition,

@@ -55,6 +55,7 @@ async fn handle(
         .into_iter()
         .zip(broker.transactions.markers().write_local(markers).await)
     {
+        // Markers of the same producer share one result.
         let at = response
             .markers
             .iter()

@@ -57,6 +57,7 @@ impl MockBroker {
         mock
     }
 
+    /// Publishes the mock's broker registration.
     pub fn register(&self, fenced: bool) {
         let endpoint = BrokerEndpoint {
             name: "PLAINTEXT".to_owned(),
@@ -83,6 +84,7 @@ impl MockBroker {
     }
 }
 
+/// Serves one connection. Every request other than `R` is taken for ApiVersions.
 async fn serve<R, F>(mut stream: TcpStream, answer: impl Fn(R) -> F) -> std::io::Result<()>
 where
     R: Request,

@@ -219,9 +219,11 @@ impl ApiMetrics {
 
 /// Returns the sum of the counters in `parts`, excluding error counts.
 fn sum(name: &'static str, parts: &[&ApiMetrics]) -> ApiSnapshot {
-    let durations = |of: fn(&ApiMetrics) -> &Histogram| {
+    let durations = |histogram_of: fn(&ApiMetrics) -> &Histogram| {
         let mut all = Observations::default();
-        parts.iter().for_each(|part| all.add(&of(part).read()));
+        parts
+            .iter()
+            .for_each(|part| all.add(&histogram_of(part).read()));
         all
     };
 

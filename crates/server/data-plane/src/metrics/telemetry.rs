@@ -85,6 +85,7 @@ impl ClientAttributes {
 }
 
 impl Subscription {
+    /// Parses a subscription's configs. An invalid `match` pattern matches no client.
     fn parse(name: &str, configs: &BTreeMap<String, String>) -> Subscription {
         let list = |key: &str| {
             let text = configs.get(key).map_or("", String::as_str);
@@ -143,6 +144,7 @@ struct ClientInstance {
 }
 
 impl ClientInstance {
+    /// Combines the subscriptions that match a client. `version` is the version of `subscriptions`.
     fn new(
         id: Uuid,
         facts: ClientAttributes,
@@ -262,6 +264,7 @@ impl Telemetry {
         i64::try_from(self.clock.monotonic_ms()).unwrap_or(i64::MAX)
     }
 
+    /// Handles GetTelemetrySubscriptions, assigning an instance id if the client has none.
     pub fn subscriptions(
         &self,
         ctx: &RequestContext,
@@ -274,13 +277,14 @@ impl Telemetry {
         };
         let mut state = self.state.lock();
         let instance = state.instance(id, ctx, now_ms);
-        let forgiven = [
+        // After these push errors a client may ask again without waiting for the interval.
+        let may_ask_early = [
             ErrorCode::UnknownSubscriptionId,
             ErrorCode::UnsupportedCompressionType,
         ]
         .contains(&instance.last_error);
 
-        if !instance.may_get_subscriptions(now_ms) && !forgiven {
+        if !instance.may_get_subscriptions(now_ms) && !may_ask_early {
             self.counters.throttled.fetch_add(1, Ordering::Relaxed);
             let error_code = ErrorCode::ThrottlingQuotaExceeded.code();
             return GetTelemetrySubscriptionsResponse {
@@ -302,6 +306,7 @@ impl Telemetry {
         }
     }
 
+    /// Handles PushTelemetry. The metrics are counted, but not stored.
     pub fn push(
         &self,
         ctx: &RequestContext,
@@ -330,12 +335,14 @@ impl Telemetry {
         }
     }
 
+    /// Validates a push, and records its outcome in the client's state.
     fn accept(
         &self,
         ctx: &RequestContext,
         request: &PushTelemetryRequest,
     ) -> Result<(), ErrorCode> {
         let id = request.client_instance_id;
+        // Kafka reserves these two ids.
         if id == Uuid::ZERO || id == Uuid::from_u128(1) {
             return Err(ErrorCode::InvalidRequest);
         }
@@ -377,6 +384,8 @@ impl TelemetryState {
             .instances
             .get(&id)
             .filter(|instance| instance.expires_ms > now_ms);
+        // `Some` if the state must be rebuilt: the client is new, expired, or has old
+        // subscriptions.
         let facts = match known {
             Some(instance) if instance.version >= self.version => None,
             Some(instance) => Some(instance.facts.clone()),

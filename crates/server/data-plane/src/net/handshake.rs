@@ -30,6 +30,7 @@ pub(super) async fn authenticate(
     let deadline = Instant::now() + security.time_limit;
     let transport = accept_tls(security, stream, peer, deadline)
         .await
+        // There is no SASL mechanism yet, so the outcome is counted under an empty name.
         .inspect_err(|failure| failure.count(security, AuthOutcome::Refused, ""))?;
 
     let mut socket = Socket::new(transport, dispatcher.role.node(), peer);

@@ -90,6 +90,7 @@ impl Session {
         };
 
         let now = Instant::now();
+        // A handshake too soon after the last one is dispatched like any other request.
         if api_key(&request) == Some(Api::SaslHandshake)
             && self
                 .renewed_at
@@ -180,6 +181,7 @@ impl<'a> Login<'a> {
         ))
     }
 
+    /// Re-authenticates a session of `mechanism`, and returns when the new session ends, if ever.
     async fn renew(
         mut self,
         mechanism: &'static str,
@@ -466,6 +468,7 @@ enum SaslFraming {
 }
 
 impl SaslFraming {
+    /// Frames a SASL reply. Raw tokens cannot carry `session_lifetime_ms`.
     fn reply(&self, reply: Vec<u8>, session_lifetime_ms: i64) -> Result<Frame, AuthFailure> {
         match self {
             SaslFraming::Bare => {

@@ -92,6 +92,7 @@ impl Pool {
             acquired = match timeout(LONG_WAIT, &mut acquiring).await {
                 Ok(acquired) => acquired.ok(),
                 Err(_) => {
+                    // Holding this clone asks stalled uploads to give up their memory.
                     let _waiter = Arc::clone(&self.waiters);
                     acquiring.await.ok()
                 }
@@ -142,6 +143,7 @@ impl RequestMemory {
         let permits = if may_be_from_node {
             [None, self.nodes.acquire(bytes).await]
         } else if bytes > self.clients.bytes / 16 {
+            // A very large request takes from both pools, so that such requests leave room.
             let capped = bytes.min(self.very_large.bytes);
             [
                 self.very_large.acquire(capped).await,
@@ -167,6 +169,7 @@ impl Reservation {
         let timer = self
             .stall_timer
             .get_or_insert_with(|| Box::pin(sleep(STALL_TIMEOUT)));
+        // The timer restarts only after a whole step, so a trickle of bytes counts as a stall.
         if received >= self.next_step {
             self.next_step = received + self.step_bytes;
             timer.as_mut().reset(Instant::now() + STALL_TIMEOUT);
@@ -175,6 +178,7 @@ impl Reservation {
         loop {
             timer.as_mut().await;
             let mut permits = self.permits.iter().flatten();
+            // The pool holds one reference, and each request that has waited long holds another.
             if permits.any(|permit| permit.waiters.strong_count() > 1) {
                 return;
             }

@@ -76,14 +76,16 @@ pub(super) struct PlainSender<'a> {
 }
 
 impl PlainSender<'_> {
+    /// Writes all of `frame`.
     pub(super) async fn send(&self, frame: Frame) -> io::Result<()> {
         let mut chunks = frame.chunks;
-        let mut room = COPIED_REGIONS_BYTES;
+        // Copy small file regions into memory, so that they share a write with their neighbours.
+        let mut copy_budget = COPIED_REGIONS_BYTES;
         for chunk in &mut chunks {
             if let Chunk::File(slice) = chunk
-                && slice.len <= SMALL_REGION_BYTES.min(room)
+                && slice.len <= SMALL_REGION_BYTES.min(copy_budget)
             {
-                room -= slice.len;
+                copy_budget -= slice.len;
                 *chunk = Chunk::Bytes(read_region(slice, slice.position, slice.len).await?);
             }
         }
@@ -155,6 +157,7 @@ impl PlainSender<'_> {
         }
     }
 
+    /// Sends a file region with `sendfile`, first reloading any part that has left the page cache.
     async fn write_file(&self, slice: &FileSlice) -> io::Result<()> {
         let mut position = slice.position;
         let mut left = slice.len;
@@ -165,6 +168,7 @@ impl PlainSender<'_> {
             let send = |stream: &TcpStream| {
                 let _call = Call::begin_read(&slice.file);
                 match reloaded_to.saturating_sub(position) {
+                    // Probe one byte. `ResourceBusy` stands for "not in the page cache".
                     0 if read_cached(&slice.file, &mut [0], position) == Err(Errno::AGAIN) => {
                         Err(io::ErrorKind::ResourceBusy.into())
                     }
@@ -216,6 +220,8 @@ impl PlainSender<'_> {
         Ok(())
     }
 
+    /// Retries `write` until the socket takes it. Fails if it stays unwritable for the idle
+    /// timeout.
     async fn write_when_ready(
         &self,
         mut write: impl FnMut(&TcpStream) -> io::Result<usize>,
@@ -247,6 +253,7 @@ async fn read_region(slice: &FileSlice, position: u64, len: usize) -> io::Result
     Ok(bytes.into())
 }
 
+/// Fills `bytes` from the slice's file at `position`, awaiting a reload if they are not cached.
 async fn read_into(bytes: &mut [u8], slice: &FileSlice, position: u64) -> io::Result<()> {
     let cached = {
         let _call = Call::begin_read(&slice.file);

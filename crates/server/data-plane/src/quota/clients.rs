@@ -95,9 +95,12 @@ impl ClientQuotas {
         self.levels != 0
     }
 
+    /// Returns the (user, client id) whose usage this client shares. A part that the applicable
+    /// quota does not distinguish is empty.
     fn usage_key(&self, user: &str, client_id: &str) -> UsageKey {
         let both = || (user.to_owned(), client_id.to_owned());
         let by_user = || (user.to_owned(), String::new());
+        // `levels` has a bit for each kind of quota that exists. One kind needs no lookup.
         match self.levels {
             0 | BY_CLIENT_ID => (String::new(), client_id.to_owned()),
             BY_USER => by_user(),
@@ -126,6 +129,7 @@ impl ClientQuotas {
         }
     }
 
+    /// Returns the most specific quota for a key from `usage_key`.
     fn limit_of(&self, (user, client_id): &UsageKey) -> Option<f64> {
         let find = |user: EntityName, client: EntityName| self.limits.get(&(user, client)).copied();
         let named = |name: &str| EntityName::Named(name.to_owned());

@@ -77,13 +77,13 @@ impl Quotas {
                 .saturating_mul(1000),
         };
 
-        let requests = windows("");
-        let mutations = windows("controller.");
-        let quotas = |kind| {
+        let request_windows = windows("");
+        let mutation_windows = windows("controller.");
+        let windows_of = |kind| {
             if kind == QuotaKind::ControllerMutation {
-                mutations
+                mutation_windows
             } else {
-                requests
+                request_windows
             }
         };
 
@@ -91,12 +91,12 @@ impl Quotas {
             clock,
             any: AtomicBool::new(false),
             set: Default::default(),
-            clients: KINDS.map(|(kind, _)| Mutex::new(ClientQuotas::new(quotas(kind)))),
+            clients: KINDS.map(|(kind, _)| Mutex::new(ClientQuotas::new(windows_of(kind)))),
             connections: Mutex::new(Connections::new(
-                requests,
+                request_windows,
                 ConnectionLimits::from_config(config),
             )),
-            window_ms: requests.size_ms,
+            window_ms: request_windows.size_ms,
         }
     }
 
@@ -119,6 +119,8 @@ impl Quotas {
         self.clients[kind as usize].lock()
     }
 
+    /// Charges `amount` to the client's quota of this kind, if any. Returns the throttle time in
+    /// milliseconds, at most `at_most_ms`.
     fn record(
         &self,
         kind: QuotaKind,
@@ -234,9 +236,9 @@ impl Quotas {
         strict_since: i16,
     ) -> Option<PartitionChangeQuota> {
         let account = Arc::clone(ctx.account.as_ref()?);
-        let mut take = self.mutation_recorder(ctx, ctx.api_version >= strict_since)?;
+        let mut charge = self.mutation_recorder(ctx, ctx.api_version >= strict_since)?;
         Some(Box::new(move |partitions| {
-            let (allowed, throttle_ms) = take(partitions);
+            let (allowed, throttle_ms) = charge(partitions);
             account
                 .mutation_ms
                 .fetch_max(throttle_ms, Ordering::Relaxed);

@@ -140,6 +140,8 @@ impl RequestReads {
         }
     }
 
+    /// Returns the read for the request's partition number `at`, joining or starting one for
+    /// `place` if necessary. Returns `None` if the limits allow no new read.
     fn join(
         &mut self,
         at: usize,

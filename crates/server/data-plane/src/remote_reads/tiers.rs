@@ -95,16 +95,17 @@ impl<'a> TieredLogReader<'a> {
         isolation: FetchIsolation,
     ) -> Result<ReadBatches, ReadFailure> {
         let (records, span) = self.batches(offset, max_bytes, isolation).await?;
-        let in_transaction = || {
+        let transactional_batches = || {
             Batches::new(&records)
                 .map_while(Result::ok)
                 .filter(|batch| batch.header().is_transactional())
         };
-        let is_committed = isolation == FetchIsolation::TransactionCommitted;
+        let is_read_committed = isolation == FetchIsolation::TransactionCommitted;
 
-        let Some(to) = is_committed
+        // Only `read_committed` needs aborted transactions, up to the last transactional batch.
+        let Some(to) = is_read_committed
             .then(|| {
-                in_transaction()
+                transactional_batches()
                     .last()
                     .map(|batch| batch.header().next_offset())
             })
@@ -229,6 +230,7 @@ impl<'a> TieredLogReader<'a> {
             return self.add_aborts_from_markers(span, records, found).await;
         };
 
+        // Only the transactions that end after the span are in later indexes.
         for txn in &listed[listed.partition_point(|txn| txn.last_offset <= span.end_offset)..] {
             let known = AbortedTransaction {
                 producer_id: txn.producer_id,
@@ -264,13 +266,16 @@ impl<'a> TieredLogReader<'a> {
                 producer_id: txn.producer_id,
                 first_offset: txn.first_offset,
             };
-            let is_read = Batches::new(records).map_while(Result::ok).any(|batch| {
+            let has_records_in_read = Batches::new(records).map_while(Result::ok).any(|batch| {
                 let header = batch.header();
                 header.producer_id == txn.producer_id
                     && header.base_offset >= txn.first_offset
                     && header.record_count > 0
             });
-            if is_read && !found.contains(&known) && self.ends_in_abort(span, &open, txn).await? {
+            if has_records_in_read
+                && !found.contains(&known)
+                && self.ends_in_abort(span, &open, txn).await?
+            {
                 add_overlapping_abort(found, known);
             }
         }
@@ -386,6 +391,7 @@ impl<'a> TieredLogReader<'a> {
                             first_offset: txn.first_offset,
                         });
                     }
+                    // Every transaction that began before `to` had ended at this point.
                     if txn.last_stable_offset >= to {
                         return Ok(found);
                     }
@@ -397,6 +403,7 @@ impl<'a> TieredLogReader<'a> {
                 .look_up(move |log| log.aborted_transactions(at, to))
                 .await
                 .map_err(|error| self.disk_failed(&error))?;
+            // Otherwise local segments were deleted meanwhile, so scan their remote copies.
             if self.log.local_log_start_offset() <= at {
                 found.extend(local);
                 return Ok(found);
@@ -423,6 +430,7 @@ impl<'a> TieredLogReader<'a> {
                 .look_up(move |log| log.offset_for_timestamp(timestamp))
                 .await
                 .map_err(|error| self.disk_failed(&error))?;
+            // Otherwise local segments were deleted meanwhile, so scan their remote copies.
             if self.log.local_log_start_offset() <= at {
                 return Ok(local);
             }
@@ -437,12 +445,15 @@ impl<'a> TieredLogReader<'a> {
             .look_up(move |log| log.offset_for_timestamp(MAX_TIMESTAMP))
             .await
             .map_err(|error| self.disk_failed(&error))?;
+        // Among equal timestamps, the lowest offset ranks highest.
         let rank = |timestamp: i64, offset: i64| (timestamp, std::cmp::Reverse(offset));
-        let least = best.map_or(0, |best| best.timestamp);
+        let min_timestamp = best.map_or(0, |best| best.timestamp);
         let mut at = self.log.log_start_offset();
         let mut candidates = Vec::new();
 
-        while let Some(span) = self.next_span(&mut at, |max_timestamp, _| max_timestamp >= least)? {
+        while let Some(span) =
+            self.next_span(&mut at, |max_timestamp, _| max_timestamp >= min_timestamp)?
+        {
             candidates.push((span.segment.max_timestamp_ms, span.start_offset));
             tokio::task::consume_budget().await;
         }
@@ -482,6 +493,7 @@ impl<'a> TieredLogReader<'a> {
         Ok(best)
     }
 
+    /// Returns the first record within `span` whose timestamp is at least `timestamp`.
     async fn find_timestamp_in_span(
         &self,
         span: &SegmentSpan,

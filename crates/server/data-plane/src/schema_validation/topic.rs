@@ -243,6 +243,7 @@ impl ValidatedTopic {
     }
 
     /// Rejects a batch and logs why, as producers with `acks=0` or old versions get no reason.
+    /// `count` is the number of invalid records, and `errors` holds (batch index, reason) pairs.
     fn refuse(
         &self,
         produced: &ProducedBatch<'_>,

@@ -127,6 +127,8 @@ pub(crate) fn apply_acknowledgements(
     begun
 }
 
+/// Returns whether the batches are in offset order, and each has one allowed acknowledge type for
+/// all of its offsets or one per offset.
 fn are_valid(batches: &[AcknowledgementBatch], rules: AcknowledgementRules) -> bool {
     let last_type = if rules.supports_renew {
         acknowledge_type::RENEW
@@ -137,10 +139,11 @@ fn are_valid(batches: &[AcknowledgementBatch], rules: AcknowledgementRules) -> b
 
     batches.iter().all(|batch| {
         let types = &batch.acknowledge_types;
-        let follows = batch.first_offset <= batch.last_offset && batch.first_offset >= last_offset;
+        let is_in_order =
+            batch.first_offset <= batch.last_offset && batch.first_offset >= last_offset;
         last_offset = batch.last_offset;
 
-        let fits = match types.len() {
+        let has_valid_type_count = match types.len() {
             0 => false,
             1 => true,
             count => {
@@ -149,10 +152,13 @@ fn are_valid(batches: &[AcknowledgementBatch], rules: AcknowledgementRules) -> b
             }
         };
 
-        let known = types
+        let has_known_types = types
             .iter()
             .all(|kind| (acknowledge_type::GAP..=last_type).contains(kind));
-        follows && fits && known && (rules.is_renew || !types.contains(&acknowledge_type::RENEW))
+        is_in_order
+            && has_valid_type_count
+            && has_known_types
+            && (rules.is_renew || !types.contains(&acknowledge_type::RENEW))
     })
 }
 

@@ -300,6 +300,7 @@ impl PendingFetch<'_> {
         candidates
     }
 
+    /// Reads from the partition's log. An incomplete first batch yields no records.
     fn read(loaded: &LoadedShare, params: &FetchParams) -> Result<ReadInfo, ErrorCode> {
         let outcome = if loaded.partition.is_stalled() {
             loaded.partition.fetch_while_stalled()
@@ -322,7 +323,7 @@ impl PendingFetch<'_> {
     /// another member won the race or the share partition skipped offsets without records.
     fn acquire(&self, candidates: Vec<Candidate>) -> (Vec<FetchedPartition>, bool) {
         let mut remaining = self.fetch.max_records;
-        let mut again = false;
+        let mut should_retry = false;
         let mut fetched = Vec::with_capacity(candidates.len());
         for candidate in candidates {
             let (id, Ok(loaded)) = &self.partitions[candidate.at] else {
@@ -339,7 +340,7 @@ impl PendingFetch<'_> {
                 .iter()
                 .map(|range| range.last_offset - range.first_offset + 1)
                 .sum::<i64>();
-            again |= result.acquired.is_empty()
+            should_retry |= result.acquired.is_empty()
                 && matches!(
                     &loaded.lock().state,
                     State::Active(active) if active.next_fetch_offset() != candidate.fetch_offset
@@ -347,7 +348,7 @@ impl PendingFetch<'_> {
             fetched.push(result);
         }
 
-        (fetched, again)
+        (fetched, should_retry)
     }
 
     /// Acquires up to `max_records` of the records that were read at `fetch_offset`.

@@ -126,6 +126,7 @@ impl GroupCoordinator {
         initialized.await
     }
 
+    /// Reports to the group's shard whether the share coordinator has initialized `partitions`.
     async fn share_state_initialized(
         &self,
         group_id: String,
@@ -291,6 +292,7 @@ pub fn initialize_in_background(broker: &Arc<Broker>, wanted: WantedStates) {
     let broker = Arc::clone(broker);
     tokio::spawn(boxed(async move {
         let initialization = wanted.initialization;
+        // A state whose deletion has begun is overwritten rather than resumed.
         let replaces = |topic_id| wanted.deleting.contains(&topic_id);
         let errors = initialize(&broker, &initialization, &replaces).await;
         let partitions = initialization.topic_partitions();

@@ -255,6 +255,7 @@ impl InFlight {
             let (Some(left), Some(right)) = (self.runs.get(&current), self.runs.get(&start)) else {
                 continue;
             };
+            // Ranges are never merged across the start of a batch.
             let adjacent = left.last_offset + 1 == start && !self.batches.contains_key(&start);
             if adjacent && left.same_state(right) {
                 let last_offset = right.last_offset;

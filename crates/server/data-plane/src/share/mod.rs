@@ -437,6 +437,8 @@ impl SharePartitions {
         }
     }
 
+    /// Applies acknowledgements in memory. Returns the channel for the result of their state write,
+    /// or `None` if there is nothing to persist.
     fn begin_acknowledge(
         &self,
         key: &SessionKey,
@@ -542,6 +544,7 @@ impl SharePartitions {
         let is_idle = |share: &LoadedShare| {
             let inner = share.lock();
             let has_dead_records = inner.dead_record_count() > 0;
+            // A partition that stays loaded only for its dead letters is marked as abandoned.
             share
                 .is_abandoned
                 .fetch_or(has_dead_records && !inner.is_writing, Ordering::Relaxed);

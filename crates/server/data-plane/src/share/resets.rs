@@ -118,6 +118,7 @@ impl SharePartitions {
         };
 
         let own = partition.write_state(Vec::new());
+        // A start offset between the last confirmed and the last sent one is this broker's own.
         let has_moved = !(before.start_offset..=inner.persisted.sent_start_offset)
             .contains(&summary.start_offset);
         let was_emptied = before.has_completed

@@ -440,6 +440,7 @@ impl SharePartition {
         gaps: &[(i64, i64)],
         max_records: i64,
     ) -> Vec<(i64, i64)> {
+        // `gaps` holds inclusive offset ranges. Skip the one at the first new offset, if any.
         let first_new = self.first_new_offset();
         if let Some(&(_, last)) = gaps.iter().rfind(|&&(first, _)| first <= first_new) {
             self.skip_new_offsets(last);
@@ -492,6 +493,7 @@ impl SharePartition {
                 transition,
                 &mut state_batches,
             ) {
+                // Roll back the batches that were already applied.
                 self.complete(now_ms, settings, transition, false);
                 return Err(error);
             }
@@ -669,7 +671,7 @@ impl SharePartition {
     ) -> Option<StateChange> {
         self.next_transition += 1;
         let transition = self.next_transition;
-        let has = |run: &RecordRange| {
+        let is_held_by_member = |run: &RecordRange| {
             run.transition.is_none()
                 && run
                     .lock
@@ -680,7 +682,7 @@ impl SharePartition {
         let held: Vec<(i64, i64)> = self
             .in_flight
             .runs()
-            .filter(|(_, run)| has(run))
+            .filter(|(_, run)| is_held_by_member(run))
             .map(|(first, run)| (first, run.last_offset))
             .collect();
         let mut state_batches = Vec::with_capacity(held.len());
@@ -778,6 +780,8 @@ impl SharePartition {
         self.advance_start_offset();
     }
 
+    /// Follows a raised log start offset. In-flight records below it are dropped, except that those
+    /// which may still need a dead letter are kept.
     pub(crate) fn advance_log_start_offset(
         &mut self,
         settings: &ShareSettings,
@@ -806,20 +810,20 @@ impl SharePartition {
     /// Advances the start offset past delivery-complete records.
     fn advance_start_offset(&mut self) {
         let mut done_to = None;
-        let mut next = None;
+        let mut first_unfinished = None;
         for (first, run) in self.in_flight.runs() {
             if !run.is_done() {
-                next = Some(first);
+                first_unfinished = Some(first);
                 break;
             }
             done_to = Some(run.last_offset);
         }
 
         let Some(done_to) = done_to else { return };
-        match next {
-            Some(next) => {
-                self.start_offset = self.start_offset.max(next);
-                self.in_flight.remove_before(next);
+        match first_unfinished {
+            Some(first_unfinished) => {
+                self.start_offset = self.start_offset.max(first_unfinished);
+                self.in_flight.remove_before(first_unfinished);
             }
             None => {
                 self.start_offset = self.start_offset.max(done_to + 1);

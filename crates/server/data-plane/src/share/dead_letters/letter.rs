@@ -188,6 +188,8 @@ impl Copier<'_> {
         }
     }
 
+    /// Copies a record from the log if it is the next dead record. Dead records before `offset` are
+    /// missing from the log, and get headers only.
     fn offer(&mut self, offset: i64, key: Option<&[u8]>, value: Option<&[u8]>) {
         self.skip_to(offset, NO_RECORD);
         let Some(record) = self.wanted().filter(|record| record.offset == offset) else {

@@ -175,6 +175,7 @@ impl<'a> Queue<'a> {
         Ok(())
     }
 
+    /// Sends `batch` to the queue's remote `leader` with `acks=all`.
     async fn produce(&self, broker: &Broker, leader: i32, batch: Bytes) -> Result<(), ShareError> {
         let partition_data = vec![PartitionProduceData {
             index: self.partition,

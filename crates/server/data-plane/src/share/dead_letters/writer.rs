@@ -66,12 +66,13 @@ impl Writer {
         let group_id = &loaded.key.group_id;
         let source = loaded.partition.topic_partition();
         let mut failures = 0_u32;
-        let mut told = None::<(String, u64)>;
+        // The failure that was last logged, and when.
+        let mut last_logged = None::<(String, u64)>;
         let mut progress_ms = self.broker.clock.monotonic_ms();
 
         while has_more_work(&loaded) {
             let Err(reason) = self.archive_next(&loaded, failures > 0).await else {
-                if told.take().is_some() {
+                if last_logged.take().is_some() {
                     tracing::info!(
                         "dead letters of share group {group_id} from {source} are no longer blocked"
                     );
@@ -91,7 +92,7 @@ impl Writer {
                 (now_ms >= progress_ms + REPORT_AFTER_MS).then(|| reason.clone());
 
             if failures >= MAX_UNLOGGED_FAILURES
-                && told.as_ref().is_none_or(|(last, at_ms)| {
+                && last_logged.as_ref().is_none_or(|(last, at_ms)| {
                     *last != reason || now_ms >= at_ms + LOG_INTERVAL_MS
                 })
             {
@@ -99,7 +100,7 @@ impl Writer {
                     "dead letters of share group {group_id} from {source} cannot be written, which \
                      blocks the group: {reason}"
                 );
-                told = Some((reason, now_ms));
+                last_logged = Some((reason, now_ms));
             }
 
             tokio::time::sleep(RETRY_BACKOFF.exact(failures)).await;
@@ -378,6 +379,7 @@ impl Writer {
         }
     }
 
+    /// Marks `records` as archived and queues the state write, without waiting for it.
     async fn archive(
         &self,
         loaded: &Arc<LoadedShare>,

@@ -31,6 +31,7 @@ impl SharePartition {
                 let delivery_count = run.delivery_count;
                 let cause = match run.state {
                     RecordState::Archiving(Some(cause)) => cause,
+                    // The cause is not persisted, so after a load it is inferred from the count.
                     _ if delivery_count >= settings.max_delivery_count => {
                         DeadLetterCause::DeliveryCountExceeded
                     }

@@ -27,6 +27,7 @@ impl LogBatch {
 }
 
 /// Returns the gaps in and between `batches`, which were read from `fetch_offset`.
+/// Each gap is an inclusive offset range, and adjacent ones are merged.
 pub(super) fn find(fetch_offset: i64, batches: &[LogBatch]) -> Vec<(i64, i64)> {
     let mut gaps: Vec<(i64, i64)> = Vec::new();
     let mut add = |first: i64, last: i64| match gaps.last_mut() {
