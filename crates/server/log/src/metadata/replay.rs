@@ -116,6 +116,7 @@ impl MetadataDelta {
             MetadataRecord::ZkMigrationState(record) => {
                 self.next.features.zk_migration_state = record.zk_migration_state
             }
+            // Record types from after Kafka 4.3 are carried in a `NoOp`.
             MetadataRecord::NoOp(_) => match record.later() {
                 Some(LaterRecord::UnregisterController(record)) => {
                     self.controllers.insert(record.controller_id);

@@ -265,6 +265,7 @@ impl Sim {
             .insert((self.now_ms + delay_ms, self.scheduled), happening);
     }
 
+    /// Starts or restarts a replica from what is on its disk.
     fn start(&mut self, id: i32) {
         let seed = self.random.next_u64();
         let replica = self.replicas.get_mut(&id).expect("a replica");
@@ -362,6 +363,7 @@ impl Sim {
         }
     }
 
+    /// Executes the commands of replica `id`, and schedules its next tick.
     fn execute_commands(&mut self, id: i32, commands: Vec<Command>) {
         let mut commands = VecDeque::from(commands);
         while let Some(command) = commands.pop_front() {
@@ -478,6 +480,7 @@ impl Sim {
         commands.unwrap_or_default()
     }
 
+    /// Delivers a message to replica `to`.
     fn receive(&mut self, from: i32, to: i32, message: Message) {
         let now_ms = self.now_ms;
         let Some(Replica {
@@ -716,6 +719,7 @@ impl Sim {
         }
     }
 
+    /// Has a random running replica take a snapshot at its high watermark.
     fn take_snapshot(&mut self) {
         let ids: Vec<i32> = self.replicas.keys().copied().collect();
         let id = ids[self.random.below(ids.len() as u64) as usize];
@@ -893,6 +897,7 @@ impl Sim {
         self.schedule_after(delay_ms, SimEvent::Fault);
     }
 
+    /// Runs the queued events up to `end_ms`, or until `is_done` returns true.
     fn run_until(&mut self, end_ms: u64, is_done: impl Fn(&Sim) -> bool) {
         while self
             .event_queue
@@ -1049,10 +1054,10 @@ impl Sim {
     /// Checks that committed batches never differ or change, and are durable on a majority.
     fn check_committed_records(&mut self, id: i32, high_watermark: i64) {
         let replica = self.replicas.get_mut(&id).expect("a replica");
-        let known = std::mem::replace(&mut replica.high_watermark, high_watermark);
+        let previous = std::mem::replace(&mut replica.high_watermark, high_watermark);
         assert!(
-            high_watermark > known,
-            "the high watermark of replica {id} went from {known} to {high_watermark}"
+            high_watermark > previous,
+            "the high watermark of replica {id} went from {previous} to {high_watermark}"
         );
 
         if high_watermark == replica.log.start_offset() {
@@ -1066,11 +1071,11 @@ impl Sim {
             return;
         }
 
-        let told: Vec<Entry> = entries(&replica.log)
-            .filter(|entry| entry.last_offset >= known && entry.base_offset < high_watermark)
+        let newly_committed: Vec<Entry> = entries(&replica.log)
+            .filter(|entry| entry.last_offset >= previous && entry.base_offset < high_watermark)
             .collect();
         let mut next_offset = None;
-        for &entry in &told {
+        for &entry in &newly_committed {
             assert!(
                 next_offset.is_none_or(|next_offset| next_offset == entry.base_offset),
                 "replica {id} has a gap at {next_offset:?}"
@@ -1095,11 +1100,11 @@ impl Sim {
             .filter(|engine| engine.is_leader())
             .and_then(|engine| engine.voters().latest())
             .cloned();
-        let (Some(&last), Some(voters)) = (told.last(), voters) else {
+        let (Some(&last), Some(voters)) = (newly_committed.last(), voters) else {
             return;
         };
 
-        let has_it = |voter: &&Voter| {
+        let stores_last_batch = |voter: &&Voter| {
             let replica = &self.replicas[&voter.key.id];
             let is_in_log = || {
                 replica.log.durable_end_offset() > last.last_offset
@@ -1109,7 +1114,7 @@ impl Sim {
                 && (replica.log.start_offset() > last.last_offset || is_in_log())
         };
 
-        let on_disk = voters.iter().filter(has_it).count();
+        let on_disk = voters.iter().filter(stores_last_batch).count();
 
         // The majority may have included the replica that lost its disk.
         let lost = usize::from(self.has_lost_a_disk);

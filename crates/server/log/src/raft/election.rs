@@ -168,6 +168,7 @@ impl Engine {
         }
     }
 
+    /// Counts the response of voter `from`. `epoch` and `pre_vote` are those of the request.
     pub(super) fn handle_vote_response(
         &mut self,
         from: i32,
@@ -516,6 +517,7 @@ impl Engine {
         });
     }
 
+    /// Starts leading the current epoch, which begins with a LeaderChange record.
     fn become_leader(&mut self, now_ms: u64, commands: &mut Vec<Command>) {
         let granting = match &self.state {
             EpochState::Candidate { ballot, .. } => ballot.granted.clone(),

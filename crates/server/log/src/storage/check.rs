@@ -247,7 +247,7 @@ impl<'a> Checker<'a> {
         let paths = fs::list(dir)?;
         self.check_meta_properties(dir);
 
-        let starts = self.read_checkpoint(dir, LOG_START_OFFSET_CHECKPOINT);
+        let log_start_offsets = self.read_checkpoint(dir, LOG_START_OFFSET_CHECKPOINT);
         let recovery_points = self.read_checkpoint(dir, RECOVERY_POINT_CHECKPOINT);
         let high_watermarks = self.read_checkpoint(dir, HIGH_WATERMARK_CHECKPOINT);
         let cleaned_to = self.read_checkpoint(dir, CLEANER_OFFSET_CHECKPOINT);
@@ -259,7 +259,10 @@ impl<'a> Checker<'a> {
                 self.report_truncated_records(path, &topic_partition);
             }
             if let Some(topic_partition) = parse_topic_partition_name(path) {
-                let start = starts.get(&topic_partition).copied().unwrap_or(0);
+                let start = log_start_offsets
+                    .get(&topic_partition)
+                    .copied()
+                    .unwrap_or(0);
                 self.check_log_with_retries(path, &topic_partition, start)?;
             }
         }
@@ -285,7 +288,7 @@ impl<'a> Checker<'a> {
             |topic_partition: &TopicPartition| fs::is_dir(&dir.join(topic_partition.to_string()));
 
         // A missing log that also has a recovery point is reported for that, below.
-        for topic_partition in starts.keys() {
+        for topic_partition in log_start_offsets.keys() {
             if !recovery_points.contains_key(topic_partition)
                 && !has_dir(topic_partition)
                 && log_of(topic_partition).is_none()
@@ -614,6 +617,7 @@ impl<'a> Checker<'a> {
     }
 
     /// Reads a segment. Returns false if recovery would truncate the log in it.
+    /// `later` holds the base offsets of the following segments.
     fn check_segment(
         &mut self,
         dir: &Path,
@@ -820,6 +824,7 @@ impl<'a> Checker<'a> {
 
 impl LogScan {
     /// Compares the `(epoch, start offset)` entries of the epoch file with the batches.
+    /// Returns the first disagreement.
     fn find_epoch_problem(
         &self,
         entries: &[(i32, i64)],

@@ -148,7 +148,9 @@ impl Cleaner<'_> {
         }
     }
 
+    /// Runs one round of compaction over the `cleanable` part of `log`.
     fn run(&self, log: &Log, cleanable: &Cleanable) -> Result<CompactionResult, CleanError> {
+        // A later change of this count shows that the log was truncated during the round.
         let truncations = log.truncations();
         let segments = log.all_segments();
         let mut aborted = Vec::new();
@@ -332,6 +334,7 @@ impl Cleaner<'_> {
     }
 
     /// Compacts a group of adjacent segments into one segment.
+    /// `truncations` is the log's count from the start of the round.
     fn clean_group(
         &self,
         log: &Log,

@@ -210,6 +210,8 @@ impl LogLoader<'_> {
         self.found.iter().any(|path| file_name(path) == name)
     }
 
+    /// Loads and recovers the log. `is_start_known` means that it has an entry in the log start
+    /// offset checkpoint.
     fn load(&self, is_start_known: bool) -> Result<LoadedLog, StorageError> {
         let options = self.options;
         let found = self.handle_orphan_indexes()?;
@@ -1088,6 +1090,7 @@ impl LogLoader<'_> {
             }
 
             self.recover_segment(&segment, &before, &unflushed[n + 1..], false, epochs)?;
+            // `recover_segment` has recorded whether it truncated the segment.
             let is_cut = self.recovered.borrow()[base_offset];
             if is_cut {
                 segments.retain(|base, _| base <= base_offset);

@@ -250,6 +250,8 @@ impl Log {
         options.dir_health.note(loaded)
     }
 
+    /// `is_new` means that the directory was just created, and `is_start_known` that the log has an
+    /// entry in the log start offset checkpoint.
     fn open_inner(
         options: &LogOptions,
         is_new: bool,

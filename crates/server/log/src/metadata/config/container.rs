@@ -83,6 +83,7 @@ pub struct Accounts {
 
 impl Accounts {
     pub fn read(variables: ContainerEnv<'_>) -> Result<Accounts, String> {
+        // These are the names of the variables, not their values.
         let [
             users,
             passwords,
@@ -115,7 +116,7 @@ impl Accounts {
             ));
         }
 
-        let single = |user: &str, password: &str, default: &str| match (
+        let read_account = |user: &str, password: &str, default: &str| match (
             variables.get(user)?,
             variables.get(password)?,
         ) {
@@ -134,8 +135,8 @@ impl Accounts {
                 .zip(secrets)
                 .map(|(name, password)| parse_account(users, name, password))
                 .collect::<Result<_, _>>()?,
-            inter_broker: single(inter_broker_user, inter_broker_password, "user")?,
-            controller: single(controller_user, controller_password, "controller_user")?,
+            inter_broker: read_account(inter_broker_user, inter_broker_password, "user")?,
+            controller: read_account(controller_user, controller_password, "controller_user")?,
         })
     }
 

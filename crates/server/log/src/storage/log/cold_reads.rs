@@ -183,6 +183,8 @@ impl Log {
         };
         let loads = self.loads.0.get();
         let known_load = loads.and_then(|loads| self.find_load(&mut loads.lock(), &cold));
+        // If the read pool has finished this read, use its result. If it has not started it, try
+        // the page cache. Every case that does not return defers the read.
         if let Some(load) = known_load {
             if let Some(LoadOutcome { verified_bytes, .. }) = load.outcome() {
                 load.is_used.store(true, Ordering::Relaxed);

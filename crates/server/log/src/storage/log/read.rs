@@ -569,6 +569,7 @@ impl Log {
         self.reading(|| self.find_offset_for_timestamp(timestamp))
     }
 
+    /// Returns the offset for a ListOffsets timestamp, which may be one of the special values.
     pub(super) fn find_offset_for_timestamp(
         &self,
         timestamp: i64,

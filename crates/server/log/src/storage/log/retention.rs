@@ -20,6 +20,7 @@ impl Log {
         self.note_unless_full(deleted)
     }
 
+    /// Deletes segments by log start offset, then by size and by age. Returns how many.
     fn delete_past_retention(&self) -> Result<usize, StorageError> {
         if self.is_frozen() {
             return Ok(0);
@@ -44,6 +45,7 @@ impl Log {
             return Ok(deleted);
         }
 
+        // A negative `retention.bytes` means no limit.
         if let Ok(limit) = u64::try_from(config.retention_bytes) {
             let mut surplus = self.size_bytes().saturating_sub(limit);
             deleted += self.delete_while(&config, "retention.bytes", |segment, _| {

@@ -55,6 +55,7 @@ impl Log {
         Ok(true)
     }
 
+    /// Swaps `new` in for `old`, first on disk and then in memory.
     fn replace(&self, old: &[Arc<Segment>], new: &Segment) -> Result<(), StorageError> {
         let dir = self.dir();
         let base_offset = new.base_offset();

@@ -119,6 +119,7 @@ impl Log {
         Err(StorageError::new(self.dir(), reason))
     }
 
+    /// Truncates the log to end at or before `offset`. Returns whether anything was removed.
     pub(super) fn truncate(
         &self,
         writer: &mut WriterState,

@@ -102,6 +102,8 @@ impl Log {
             .map(Some)
     }
 
+    /// Verifies a segment that ends before `next_offset`, and collects what its upload needs. Fails
+    /// if records at or after the log start offset are damaged.
     fn read_for_upload(
         &self,
         segment: &Segment,
@@ -130,7 +132,7 @@ impl Log {
         segment.verify_max_timestamp()?;
 
         let history = self.epochs().before(next_offset);
-        let first = history
+        let first_epoch_index = history
             .partition_point(|&(_, start)| start <= base_offset)
             .saturating_sub(1);
         let indexes = segment.index_bytes()?;
@@ -141,7 +143,7 @@ impl Log {
             file: segment.file()?,
             path: segment.path().to_owned(),
             size_bytes,
-            epochs: history[first..]
+            epochs: history[first_epoch_index..]
                 .iter()
                 .map(|&(epoch, start)| (epoch, start.max(base_offset)))
                 .collect(),

@@ -97,6 +97,7 @@ impl LogDirs {
         }
     }
 
+    /// Opens the current and future logs of directory `index`, and returns its checkpoints.
     fn load_dir(
         &self,
         index: usize,

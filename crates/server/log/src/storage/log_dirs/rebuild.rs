@@ -225,6 +225,7 @@ impl LogRebuild<'_> {
 
         copy.write_back(i64::MAX)?;
         let offset = copy.log_end_offset();
+        // Below `local_from`, batches come from the sources instead of the local log.
         if let Some(local_from) = self
             .local_from
             .get()

@@ -96,6 +96,7 @@ impl Scrub {
         };
 
         let content = String::from_utf8_lossy(&content);
+        // The file holds the scrub's start time and, if it is unfinished, where it resumes.
         let (began_ms, resume_at) = match content.split_whitespace().collect::<Vec<_>>()[..] {
             [began_ms] => (began_ms.parse().ok(), None),
             [began_ms, topic, partition, offset] => {
@@ -175,6 +176,7 @@ impl Scrub {
             .flat_map(|log| log.all_segments())
             .find(|segment| segment.end().offset > self.offset && segment.size_bytes() > 0);
         let (Some(log), Some(segment)) = (log, segment) else {
+            // This partition is finished, or its log is gone.
             self.left.pop_first();
             self.offset = 0;
             self.within = None;

@@ -161,6 +161,7 @@ impl Model {
         panic!("the file differed from the written data even before the bit flip");
     }
 
+    /// Checks how `ottla check` and recovery treat a bit flip in one of a segment's `batches`.
     fn check_flip_in_segment(&mut self, flip: &BitFlip, batches: &[LocatedBatch]) {
         let at = batches
             .iter()
@@ -171,6 +172,7 @@ impl Model {
         let base_offset = batch.header.base_offset;
 
         let found = check_findings(self);
+        // The checksum covers neither the base offset (0..8) nor the leader epoch (12..16).
         match field {
             0..8 => {
                 let is_last = batch.header.next_offset() == self.expected.log_end_offset;

@@ -559,12 +559,12 @@ pub(super) fn check_retention(model: &Model, start: i64, size_bytes: u64) {
             .written
             .range(start, new_start)
             .filter(|(offset, _)| !model.gone.contains(offset));
-        let youngest = taken
+        let oldest = taken
             .map(|(_, record)| record.timestamp)
             .min()
             .unwrap_or(i64::MIN);
         assert!(
-            config.retention_ms >= 0 && model.now_ms() - youngest > config.retention_ms,
+            config.retention_ms >= 0 && model.now_ms() - oldest > config.retention_ms,
             "nothing was old"
         );
     }

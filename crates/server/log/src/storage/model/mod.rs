@@ -130,9 +130,9 @@ impl Model {
     fn new(seed: u64, compact: bool) -> Model {
         let mut random = Random::new(seed);
         let is_retained = random.one_in(2);
-        let mut chosen = |or: i64| {
+        let mut chosen = |limit: i64| {
             if is_retained && random.one_in(2) {
-                or
+                limit
             } else {
                 -1
             }
@@ -301,6 +301,7 @@ impl Model {
         }
     }
 
+    /// Appends a random batch of one to four records, and adds them to the model.
     fn append(&mut self, transactional: bool) -> Result<(), StorageError> {
         let producer_id = self.random.below(3) as i64 + if transactional { 100 } else { 0 };
 

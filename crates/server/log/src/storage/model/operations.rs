@@ -64,11 +64,11 @@ fn crash_at_each_step(
             is_done = operation(&log);
             drop(log);
 
-            for most in [random.below(40), u64::MAX] {
+            for allowed_operations in [random.below(40), u64::MAX] {
                 if seed > 1 {
                     disk.cut_power(&mut random);
                 }
-                faults::fail_with(most, ErrorKind::Other);
+                faults::fail_with(allowed_operations, ErrorKind::Other);
                 drop(Log::open(LogOptions {
                     recovery_point,
                     ..options()
@@ -87,6 +87,7 @@ fn crash_at_each_step(
                 .iter()
                 .map(|(offset, ..)| *offset)
                 .collect();
+            // `fill_log` writes an aborted record, its marker and a valid record, in turn.
             let valid =
                 (log.log_start_offset()..log.log_end_offset()).filter(|offset| offset % 3 == 2);
             assert_eq!(

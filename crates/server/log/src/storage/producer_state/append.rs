@@ -173,6 +173,7 @@ impl ProducerAppend {
         self.check_epoch(batch, origin, tp)
     }
 
+    /// Checks that a batch's first sequence number may follow the producer's last one.
     fn check_sequence(
         &self,
         batch: &ProducerBatch,

@@ -52,6 +52,7 @@ pub enum SnapshotProblem {
     Trailing(usize),
 }
 
+/// Parses a snapshot into (producer id, state) pairs, and verifies its checksum.
 pub(super) fn parse_snapshot(bytes: &[u8]) -> Result<Vec<(i64, ProducerEntry)>, SnapshotProblem> {
     fn take<'a, const N: usize>(rest: &mut &'a [u8]) -> Result<&'a [u8; N], SnapshotProblem> {
         let (head, tail) = rest

@@ -78,6 +78,8 @@ impl<'w, 'f> BatchWalker<'w, 'f> {
         }
     }
 
+    /// Implements `step`, but returns an unreadable block as an outer error. The inner error
+    /// describes a batch that is invalid.
     fn step_readable(
         &mut self,
         verified_to: u64,
