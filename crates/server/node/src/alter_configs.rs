@@ -352,6 +352,7 @@ fn validate_broker_change(
         })
 }
 
+/// Applies one incremental change to a broker's `configs`.
 fn apply(configs: &mut Properties, change: &Change<'_>) -> Result<(), ResourceResult> {
     let value = change.value.unwrap_or_default();
     match change.operation {

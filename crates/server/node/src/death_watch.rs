@@ -224,6 +224,7 @@ impl BrokerMonitor {
             }
 
             begun.insert(process);
+            // A broker without a known address is first probed for one that is reachable.
             let Some(address) = watched.address.clone() else {
                 let addresses = image
                     .cluster

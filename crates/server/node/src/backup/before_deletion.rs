@@ -129,6 +129,8 @@ pub(crate) async fn upload_if_requested(broker: &Arc<Broker>, request: &Describe
     }
 }
 
+/// Uploads the tiered and backed-up logs of `topics` that this broker leads, and the metadata.
+/// Gives up if the store is not reachable within a fraction of `limit`.
 async fn upload(
     backup_loop: &Arc<BackupLoop>,
     topics: &BTreeSet<String>,

@@ -107,6 +107,7 @@ fn discard_logs(broker: &Broker, topic_id: Uuid) {
     }
 }
 
+/// Builds and flushes the requested partitions' logs from the deleted topic's backup.
 async fn build_logs(broker: &Broker, request: &PrepareLogsRequest) -> anyhow::Result<()> {
     let tiering = broker
         .tiering

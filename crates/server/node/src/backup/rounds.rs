@@ -300,6 +300,7 @@ impl BackupLoop {
 
     /// Backs up the changed logs, and then stores a checkpoint if it has changed, in each round.
     async fn run_checkpoints(self: &Arc<Self>) {
+        // The content of the last stored checkpoint, or `None` if it must be stored again.
         let mut stored = None;
         let mut requests = self.backups.positions_requested.subscribe();
         let tails = &self.backups.tails;
@@ -453,10 +454,10 @@ impl BackupLoop {
             .iter()
             .map(|(name, (_, fingerprint))| ((fingerprint.topic_id, name.partition), *fingerprint))
             .collect_map();
-        let schemas = led
+        let schemas_key = led
             .get(&TopicPartition::new(SCHEMAS_TOPIC, 0))
             .map(|(_, fingerprint)| (fingerprint.topic_id, 0));
-        let was_running = schemas.is_some_and(|key| logs.running.contains(&key));
+        let was_running = schemas_key.is_some_and(|key| logs.running.contains(&key));
 
         logs.stored
             .retain(|key, old| fingerprints.get(key) == Some(&*old));
@@ -493,7 +494,7 @@ impl BackupLoop {
             .iter()
             .map(|(key, stored)| (*key, (stored.leader_epoch, stored.last_stable_offset)))
             .collect();
-        !was_running && schemas.is_none_or(|key| !logs.running.contains(&key))
+        !was_running && schemas_key.is_none_or(|key| !logs.running.contains(&key))
     }
 
     /// Starts to release the tails of the logs that this broker no longer backs up.

@@ -198,6 +198,7 @@ impl Journal {
                 format_move_count(planned.len())
             );
 
+            // The reasons that sort before `Racks` are a broker down, a failed disk, a full volume.
             if *reason < Reason::Racks {
                 warn!("{text}")
             } else {

@@ -427,11 +427,13 @@ impl BalancerLoop {
     }
 
     /// Sends brokers the target directories of new replicas. Returns the moves that can start.
+    /// `unthrottled` maps each topic whose throttle was rejected to the reason.
     async fn prepare(
         &mut self,
         moves: Vec<Move>,
         unthrottled: &BTreeMap<String, String>,
     ) -> Vec<Move> {
+        // The settings have changed since this round's configuration was built from them.
         if self.stored != Some(stored_settings(&self.node.image())) {
             self.mark_not_sent(&moves);
             return Vec::new();

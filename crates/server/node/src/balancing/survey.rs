@@ -75,6 +75,7 @@ pub(super) fn build_cluster_model(
     cluster
 }
 
+/// Converts every partition in the metadata to the balancer's model.
 fn partitions(
     image: &MetadataImage,
     config: &BalancerConfig,

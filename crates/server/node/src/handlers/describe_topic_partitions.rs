@@ -47,6 +47,8 @@ pub(crate) async fn handle(
     )
 }
 
+/// Returns one page of at most `limit` partitions. `operations` returns a topic's authorized
+/// operations as a bit field.
 fn describe(
     image: &MetadataImage,
     listener_name: &str,
@@ -116,7 +118,7 @@ fn describe(
             .filter(|_| name == first_topic)
             .map_or(0, |cursor| cursor.partition_index);
         let partitions = describe_partitions(image, listener_name, topic, start, remaining);
-        let end = usize::try_from(start)
+        let page_end = usize::try_from(start)
             .unwrap_or(0)
             .saturating_add(remaining);
         remaining = remaining.saturating_sub(partitions.len());
@@ -130,8 +132,9 @@ fn describe(
             ..Default::default()
         });
 
-        if end < topic.partition_count() {
-            response.next_cursor = Some(cursor_at(name, i32::try_from(end).unwrap_or(i32::MAX)));
+        if page_end < topic.partition_count() {
+            response.next_cursor =
+                Some(cursor_at(name, i32::try_from(page_end).unwrap_or(i32::MAX)));
             break;
         }
     }

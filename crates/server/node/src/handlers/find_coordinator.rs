@@ -91,6 +91,7 @@ fn no_node() -> (i32, String, i32) {
 }
 
 /// Finds one key's coordinator. Clears `may_create` once it has tried to create the topic.
+/// Returns the coordinator's (node id, host, port).
 async fn find(
     broker: &Arc<Broker>,
     ctx: &RequestContext,

@@ -31,6 +31,7 @@ pub(crate) async fn handle(
         error_code: error.code(),
         ..Default::default()
     };
+    // Another broker asks about producer ids, through a tagged field.
     if let Some(source) = LookupSource::of(&request) {
         if let Err(error) = broker.access(ctx).check(ClusterAction, Resource::CLUSTER) {
             return failed(error);

@@ -80,6 +80,7 @@ async fn remove(node: &Node, request: &RemoveRaftVoterRequest) -> Result<(), (Er
         id: request.voter_id,
         directory_id: request.voter_directory_id,
     };
+    // `true` waits until the change is committed.
     node.controller
         .change_voters(VoterChange::Remove(key), true)
         .await

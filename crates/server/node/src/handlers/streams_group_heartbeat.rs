@@ -85,7 +85,7 @@ fn create_topics(
 ) {
     let mut names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
     let status_code = StatusCode::MissingInternalTopics as i8;
-    let missing = response
+    let missing_topics_status = response
         .status
         .iter_mut()
         .flatten()
@@ -103,7 +103,7 @@ fn create_topics(
 
     if !denied.is_empty() {
         let status_detail = format!("Unauthorized to CREATE on topics {}.", denied.join(", "));
-        match missing {
+        match missing_topics_status {
             Some(status) => status.status_detail += &format!("; {status_detail}"),
             None => response.status.get_or_insert_default().push(Status {
                 status_code,
@@ -127,7 +127,7 @@ fn create_topics(
         .create(ctx, broker.quotas.topic_creation(ctx), topics, keep_ms);
 
     let errors = broker.streams_topics.errors(&names);
-    if let Some(status) = missing
+    if let Some(status) = missing_topics_status
         && !errors.is_empty()
     {
         let mut shown = errors

@@ -98,6 +98,7 @@ async fn update(node: &Node, request: &UpdateRaftVoterRequest) -> Result<(), Err
         endpoints,
         kraft_versions: (min, max),
     };
+    // `false` responds once the change is in the log, without waiting for its commit.
     node.controller
         .change_voters(VoterChange::Update(voter), false)
         .await

@@ -103,6 +103,7 @@ impl Acceptors {
     /// that failed to open earlier, because the change may have fixed them.
     async fn follow(&mut self, old: &BrokerConfig, new: &BrokerConfig) {
         let node = Arc::clone(self.role.node());
+        // Whether the listener is missing from the node's static properties.
         let is_added = |endpoint: &Endpoint| {
             node.dynamic_config
                 .static_config()

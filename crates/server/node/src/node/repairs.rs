@@ -118,6 +118,7 @@ pub(super) async fn run(broker: Arc<Broker>) {
     while tasks.join_next().await.is_some() {}
 }
 
+/// Repairs a log until it has no damage or the broker stops. `permits` limits concurrent repairs.
 async fn repair_with_retries(
     broker: &Arc<Broker>,
     topic_partition: &TopicPartition,
@@ -258,6 +259,7 @@ fn has_better_leader(broker: &Broker, partition: &Partition) -> bool {
 
 /// Tries to repair all corruption in a log. If `may_mix` is set, a new copy of a compacted log may
 /// combine its batches with those of a damaged replica. Blocks.
+/// `retries_reads` first rereads the blocks that were unreadable.
 fn repair(
     broker: &Broker,
     topic_partition: &TopicPartition,

@@ -168,11 +168,11 @@ pub(super) fn write_metadata_lag(
 
     // The quorum leader writes a no-op record twice a second, but only while it has followers. So
     // the last record's age reveals a disconnected follower, but is meaningless on the leader.
-    let is_source = quorum.is_some_and(|quorum| {
+    let is_caught_up_leader = quorum.is_some_and(|quorum| {
         quorum.state == "leader" && applied.offset + 1 >= quorum.high_watermark
     });
 
-    let lag_ms = if is_source {
+    let lag_ms = if is_caught_up_leader {
         0.0
     } else {
         node.clock

@@ -310,6 +310,7 @@ async fn look_up_next_records(
     next_records::look_up(broker, wanted.iter_mut().collect()).await;
 }
 
+/// Writes each group's offsets and lag, summed over the partitions of each topic.
 async fn write_topic_lag(
     out: &mut Exposition,
     broker: &Broker,
@@ -346,6 +347,7 @@ async fn write_topic_lag(
             *sum = parts.chain([*sum]).sum();
         }
         match detail {
+            // Summed groups get only the offset and lag sums; see `SUMMED_GROUPS`.
             Detail::Summed => sums[2..].fill(None),
             _ => *age_ms = Position::max_lag_ms(positions.iter(), broker.clock.now_ms()),
         }

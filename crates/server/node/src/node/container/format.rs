@@ -154,6 +154,7 @@ fn resolved_password(config: &BrokerConfig, user: &str, text: &str) -> anyhow::R
 }
 
 /// Returns the `kafka-storage format` option that selects the initial quorum voters.
+/// `others` describes the setting that refers to other nodes, if there is one.
 fn quorum_option(
     config: &BrokerConfig,
     variables: ContainerEnv<'_>,

@@ -99,7 +99,7 @@ pub(super) fn check(mut properties: BTreeMap<String, String>) -> anyhow::Result<
 
     // Prefer a PLAINTEXT listener, on which the probe can send a request.
     let plain = config.broker_listeners().find(is_plain);
-    let Some(clients) = plain.or_else(|| config.broker_listeners().next()) else {
+    let Some(client_listener) = plain.or_else(|| config.broker_listeners().next()) else {
         return controller.map_or(Ok(()), |controller| {
             probe_listener(controller).with_context(|| failure(controller))
         });
@@ -113,12 +113,12 @@ pub(super) fn check(mut properties: BTreeMap<String, String>) -> anyhow::Result<
     let began = Instant::now();
 
     loop {
-        let answer = probe_listener(clients);
+        let answer = probe_listener(client_listener);
         let is_closed = answer
             .as_ref()
             .is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused);
         let Some(controller) = controller.filter(|_| is_closed && !is_sole_voter) else {
-            return answer.with_context(|| failure(clients));
+            return answer.with_context(|| failure(client_listener));
         };
 
         // The broker's port opens only once there is a quorum, which needs the other containers.

@@ -156,13 +156,19 @@ fn backfill_follower(
         return Ok(());
     }
 
-    let last = match source.read(own_start - 1) {
-        Ok(last) => last,
+    let records_before_start = match source.read(own_start - 1) {
+        Ok(records_before_start) => records_before_start,
         Err(_) if source.is_out_of_range() => return Ok(()),
         Err(refusal) => return Err(RepairError::NoSource(format!("{source} {refusal}"))),
     };
     let start = local_start()?.max(if drains { log.log_start_offset() } else { 0 });
-    if start >= own_start || has_expired(log, &last, broker.replicas.host().clock.now_ms()) {
+    if start >= own_start
+        || has_expired(
+            log,
+            &records_before_start,
+            broker.replicas.host().clock.now_ms(),
+        )
+    {
         return Ok(());
     }
 
