@@ -53,6 +53,7 @@ pub(super) async fn run(broker: Arc<Broker>, dir: usize, initial_delay: Duration
         return;
     };
 
+    // Aim for ten steps per second.
     let step_bytes = (bytes_per_second / 10).clamp(MIN_STEP_BYTES, MAX_STEP_BYTES);
     let mut checkpointed_at = Instant::now();
     let mut is_scrubbing = scrub.is_running() && interval_ms.is_some();

@@ -75,6 +75,7 @@ impl Disk {
     }
 }
 
+/// Watches the disks, withdraws the replicas on troubled ones, and lets them rejoin afterwards.
 /// `metadata_without_space` counts the writes that the metadata log has rejected.
 pub(super) async fn run(broker: Arc<Broker>, metadata_without_space: Arc<AtomicU64>) {
     let log_dirs = broker.replicas.log_dirs();
@@ -89,16 +90,16 @@ pub(super) async fn run(broker: Arc<Broker>, metadata_without_space: Arc<AtomicU
 
     let mut disks: Vec<Disk> = log_dirs.health_by_dir().into_iter().map(disk).collect();
     let mut held_space = None;
-    let mut rejected = 0;
-    let mut next_attempt = Instant::now();
+    let mut seen_rejections = 0;
+    let mut next_withdrawal = Instant::now();
     loop {
         sleep(INTERVAL).await;
         let was_troubled = disks.iter().any(|disk| disk.is_troubled);
 
         for disk in &mut disks {
-            let now_rejected = metadata_without_space.load(Ordering::Relaxed);
-            if disk.has_metadata && now_rejected != rejected {
-                rejected = now_rejected;
+            let rejections = metadata_without_space.load(Ordering::Relaxed);
+            if disk.has_metadata && rejections != seen_rejections {
+                seen_rejections = rejections;
                 // This comes first, so that records do not take the released space.
                 let full = StorageError::new(&disk.path, std::io::ErrorKind::StorageFull.into());
                 let _ = disk.health.note_unless_full::<()>(Err(full));
@@ -121,8 +122,8 @@ pub(super) async fn run(broker: Arc<Broker>, metadata_without_space: Arc<AtomicU
         }
 
         if disks.iter().any(|disk| disk.is_troubled) {
-            if Instant::now() >= next_attempt {
-                next_attempt = Instant::now() + RETRY_INTERVAL;
+            if Instant::now() >= next_withdrawal {
+                next_withdrawal = Instant::now() + RETRY_INTERVAL;
                 withdraw(&broker, &disks).await;
             }
         } else if held_space.is_none() && broker.has_failover_brokers() {
@@ -165,8 +166,11 @@ fn rejoin(broker: &Broker, disks: &[Disk]) {
 /// Takes the replicas on unusable disks out of their ISRs, where others can take over.
 async fn withdraw(broker: &Broker, disks: &[Disk]) {
     let own_id = broker.node_id();
-    let is_affected =
-        |partition: &Partition, ms| disks.iter().any(|disk| disk.affects(partition, ms));
+    let is_affected = |partition: &Partition, unusable_ms| {
+        disks
+            .iter()
+            .any(|disk| disk.affects(partition, unusable_ms))
+    };
 
     let mut partitions = Vec::new();
     let mut peers = BTreeSet::new();
@@ -202,7 +206,7 @@ async fn withdraw(broker: &Broker, disks: &[Disk]) {
             return false;
         };
 
-        let healthy = registration
+        let successor_count = registration
             .isr
             .iter()
             .filter(|&&id| successors.can_take(id, name))
@@ -211,11 +215,12 @@ async fn withdraw(broker: &Broker, disks: &[Disk]) {
             .unwrap_or(1)
             .min(registration.replicas.len());
 
-        if healthy == 0 {
+        // The more a handover would cost, the longer the disk must have been unusable.
+        if successor_count == 0 {
             false
         } else if !is_fenced && partition.would_lose_records(&log, &registration) {
             is_affected(partition, NEVER_MS)
-        } else if healthy >= min_isr || is_fenced {
+        } else if successor_count >= min_isr || is_fenced {
             is_affected(partition, HAND_OVER_MS)
         } else {
             registration.leader == own_id && is_affected(partition, HAND_OVER_BELOW_MIN_ISR_MS)

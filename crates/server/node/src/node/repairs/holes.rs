@@ -105,6 +105,7 @@ impl GapCheck {
             return false;
         };
 
+        // Wait until the holes that were already found are repaired.
         if has_holes(&log) {
             return false;
         }
@@ -116,6 +117,7 @@ impl GapCheck {
         }
 
         let mut peers = Peer::all(broker, &partition);
+        // A follower compares its log only with the leader's, and gives up after repeated failures.
         if let Some((leader, _)) = partition.leader_to_follow()
             && partition.awaits_hole_repair()
         {

@@ -87,6 +87,8 @@ struct Check {
 }
 
 impl Check {
+    /// Checks the node that the properties `file` and `overrides` configure. A failed step skips
+    /// only the steps that depend on it.
     fn node(&mut self, file: &str, overrides: &[&str], open_validator: ValidatorFactory) {
         let Some((options, config)) = self.settings(file, overrides) else {
             return;
@@ -397,6 +399,8 @@ fn check_metadata(
     Ok(stored)
 }
 
+/// Opens the metrics endpoint and the listeners as a startup would, and closes them again.
+/// `is_running` means that a node is already using the directories.
 async fn check_listeners(
     config: &BrokerConfig,
     parts: &NodeParts,
@@ -404,7 +408,7 @@ async fn check_listeners(
     is_running: bool,
 ) -> Result<(), StartError> {
     MetricsSources::new(config).map_err(StartError::Config)?;
-    let is_of_listener = |address: &str| {
+    let has_listener_port = |address: &str| {
         config
             .listeners
             .iter()
@@ -414,7 +418,9 @@ async fn check_listeners(
     let _metrics = match endpoints::open_metrics(config).await {
         // The port may be in use by the running node itself.
         Err(StartError::Listen { address, source })
-            if is_running && source.kind() == ErrorKind::AddrInUse && !is_of_listener(&address) =>
+            if is_running
+                && source.kind() == ErrorKind::AddrInUse
+                && !has_listener_port(&address) =>
         {
             None
         }
@@ -433,6 +439,7 @@ async fn check_listeners(
     parts.authentication().advise(config, &stored.image);
 
     let current = parts.dynamic_config().current();
+    // Check the listeners that only the dynamic config has.
     for endpoint in &current.listeners {
         if config
             .listeners

@@ -34,7 +34,7 @@ impl SecureSetup {
         options: &Options,
         node: &mut BTreeMap<String, String>,
     ) -> anyhow::Result<SecureSetup> {
-        let list = |keys: &[&str]| {
+        let list_values = |keys: &[&str]| {
             keys.iter()
                 .filter_map(|key| node.get(*key))
                 .flat_map(|list| list.split(','))
@@ -42,12 +42,12 @@ impl SecureSetup {
                 .collect::<Vec<_>>()
         };
 
-        let hosts = list(&["listeners", "advertised.listeners"])
+        let hosts = list_values(&["listeners", "advertised.listeners"])
             .into_iter()
             .filter_map(endpoint::split)
             .map(|(_, host, _)| host);
 
-        let data = list(&["log.dirs", "log.dir", "metadata.log.dir"])
+        let data = list_values(&["log.dirs", "log.dir", "metadata.log.dir"])
             .into_iter()
             .map(std::path::absolute)
             .collect::<Result<Vec<_>, _>>()?;

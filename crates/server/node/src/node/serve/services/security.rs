@@ -136,6 +136,7 @@ impl Host<'_> {
         inter_broker: &Endpoint,
         context: &mut ServiceContext,
     ) -> anyhow::Result<()> {
+        // The first listener that checks passwords, and its SASL mechanism.
         let users = self
             .listeners()
             .find_map(|listener| Some((listener, self.password_mechanism(listener)?)));
@@ -157,7 +158,7 @@ impl Host<'_> {
 
         let name = service.colocated.name;
         let mut logins = Properties::new();
-        let sets = |keys: &[&str]| service.sets(keys, context.in_container);
+        let service_sets = |keys: &[&str]| service.sets(keys, context.in_container);
         if let Some((listener, mechanism)) = users {
             logins = self.client(listener)?;
             logins.insert("sasl.mechanism".to_owned(), mechanism.to_owned());
@@ -167,7 +168,7 @@ impl Host<'_> {
             );
         } else if name != CONSOLE
             && (self.config.authorizer.is_some() || self.asks_for_certificates(service_listener))
-            && !sets(&["authentication.password.file", "authentication.method"])
+            && !service_sets(&["authentication.password.file", "authentication.method"])
         {
             bail!(
                 "no listener has PLAIN or SCRAM, so the service cannot check its users; add one to \
@@ -187,7 +188,7 @@ impl Host<'_> {
             && login.is_none()
             && !is_alone
             && has_registry(chosen)
-            && !sets(&[REGISTRY_USER, "ksql.schema.registry.url"])
+            && !service_sets(&[REGISTRY_USER, "ksql.schema.registry.url"])
         {
             bail!(
                 "the node has no password with which queries could register schemas; set \
@@ -200,6 +201,7 @@ impl Host<'_> {
             None => (NODE_USER.to_owned(), local_password()?),
         };
 
+        // `tls` has the settings for the service's own port, and `trust` those for a client.
         let mut tls = Properties::new();
         let mut trust = Properties::new();
         let mut candidates = users_listener.into_iter().chain(self.listeners());
@@ -207,7 +209,7 @@ impl Host<'_> {
             tls = self.tls(listener, false)?;
             trust = self.tls(listener, true)?;
             trust.retain(|key, _| !is_own_certificate(key));
-            if sets(&["ssl.keystore."]) {
+            if service_sets(&["ssl.keystore."]) {
                 tls.retain(|key, _| !KEY_FILES.contains(&key.as_str()));
             }
             context.broker_host = Some(first_host(self.address(listener)).to_owned());

@@ -235,9 +235,9 @@ impl Supervisor {
 
         let mut pings = interval(PING_INTERVAL);
         pings.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut unanswered = 0;
+        let mut unanswered_pings = 0;
         let mut failure = None;
-        let mut pinged = 0;
+        let mut sent_pings = 0;
 
         loop {
             let report = tokio::select! {
@@ -248,33 +248,34 @@ impl Supervisor {
                     continue;
                 }
                 _ = pings.tick() => {
-                    if unanswered == KILL_AFTER_PINGS {
+                    if unanswered_pings == KILL_AFTER_PINGS {
                         process.end(Instant::now()).await;
-                        let seconds = (PING_INTERVAL * unanswered).as_secs();
+                        let seconds = (PING_INTERVAL * unanswered_pings).as_secs();
                         return format!(
                             "it did not answer for {seconds} s, so the node has killed it"
                         );
                     }
-                    if unanswered == SILENT_AFTER_PINGS && self.ready_at.is_some() {
+                    if unanswered_pings == SILENT_AFTER_PINGS && self.ready_at.is_some() {
                         warn!("the service {name} does not answer");
                         service_states::set_state(name, State::Silent);
                     }
-                    if pinged == SLOW_AFTER_PINGS && self.ready_at.is_none() {
+                    if sent_pings == SLOW_AFTER_PINGS && self.ready_at.is_none() {
                         warn!("the service {name} is still starting");
                         service_states::set_state(name, State::Restarting);
                     }
-                    pinged += 1;
-                    unanswered += 1;
+                    sent_pings += 1;
+                    unanswered_pings += 1;
                     process.send(ServiceCommand::Ping);
                     continue;
                 }
             };
 
-            if unanswered > SILENT_AFTER_PINGS && report.is_some() && self.ready_at.is_some() {
+            if unanswered_pings > SILENT_AFTER_PINGS && report.is_some() && self.ready_at.is_some()
+            {
                 info!("the service {name} answers again");
                 service_states::set_state(name, State::Running);
             }
-            unanswered = 0;
+            unanswered_pings = 0;
 
             match report {
                 Some(Report::Alive(used)) => used.iter().for_each(|logger| loggers().see(logger)),
