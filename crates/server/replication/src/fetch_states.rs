@@ -291,6 +291,7 @@ impl FetchStates {
         }
 
         let diverging = &data.diverging_epoch;
+        // A probe asks only for the leader's log start and end. The end comes as a divergence.
         if asked.fetch_offset == PROBE_OFFSET {
             return self.reset(key, Ok(data.log_start_offset), Ok(diverging.end_offset));
         }
@@ -305,6 +306,7 @@ impl FetchStates {
         }
 
         let partition = &followed.partition;
+        // If this log lacks records that the leader has, truncate it as if it had diverged there.
         match partition.has_hole(asked.fetch_offset, records) {
             Ok(false) => {}
             Ok(true) => {

@@ -640,6 +640,8 @@ impl Fetcher {
         }
     }
 
+    /// Applies a Fetch response to each partition, and then starts the rebuilds and resets that it
+    /// calls for.
     async fn process(&mut self, response: FetchResponse) {
         let error = ErrorCode::from_code(response.error_code);
         if error != ErrorCode::None {
@@ -659,7 +661,7 @@ impl Fetcher {
         self.states.session.confirm(response.session_id);
 
         let clock = Arc::clone(&self.context.host.clock);
-        let mut begun_ms = clock.monotonic_ms();
+        let mut last_yield_ms = clock.monotonic_ms();
         let mut follow_ups = FollowUps::default();
         for topic in response.responses {
             for data in topic.partitions {
@@ -672,9 +674,9 @@ impl Fetcher {
 
                 self.states.apply_response(key, &data, &mut follow_ups);
 
-                if clock.monotonic_ms().saturating_sub(begun_ms) >= YIELD_AFTER_MS {
+                if clock.monotonic_ms().saturating_sub(last_yield_ms) >= YIELD_AFTER_MS {
                     tokio::task::yield_now().await;
-                    begun_ms = clock.monotonic_ms();
+                    last_yield_ms = clock.monotonic_ms();
                 }
             }
         }

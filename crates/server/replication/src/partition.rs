@@ -618,9 +618,9 @@ impl Partition {
 }
 
 impl<L: ReplicaLog> State<L> {
-    /// Becomes leader or follower according to the registration. `is_new` is false if its partition
-    /// epoch is unchanged.
-    fn take_role(&mut self, host: &Host, is_new: bool) -> Result<(), StorageError> {
+    /// Becomes leader or follower according to the registration. `is_new_registration` is false if
+    /// its partition epoch is unchanged.
+    fn take_role(&mut self, host: &Host, is_new_registration: bool) -> Result<(), StorageError> {
         self.tier_status = self.next_tier_status(host);
 
         let registration = &self.registration;
@@ -653,7 +653,7 @@ impl<L: ReplicaLog> State<L> {
         } else {
             let is_new_leader = is_new_leader || self.followers.is_none();
             let followers = self.followers.get_or_insert_default().get_mut();
-            followers.register(host.broker_id, registration, is_new);
+            followers.register(host.broker_id, registration, is_new_registration);
             if begins_epoch || is_new_leader {
                 followers.begin_epoch(
                     &registration.isr,

@@ -633,6 +633,7 @@ impl Replicas {
         image: &MetadataImage,
     ) -> Option<Arc<Log>> {
         let tier_config = self.tier_config(image, &topic.name);
+        // A tiered partition is rejected if this broker has no remote storage.
         if self.apply_tier_config_or_reject(topic, topic_partition, tier_config, None) {
             return None;
         }

@@ -457,6 +457,8 @@ impl Sim {
         }
     }
 
+    /// Lets the receiver handle a message. A broker ignores responses meant for an earlier broker
+    /// epoch.
     fn deliver(&mut self, message: Message) {
         let now_ms = self.now_ms;
         match message {

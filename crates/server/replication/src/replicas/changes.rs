@@ -168,13 +168,13 @@ impl Replicas {
                 partition
                     .set_max_decompressed_message_bytes((self.record_limits)(image, &name.topic));
 
-                let has_other_log = self.configure_tier(&partition, image);
+                let gained_or_lost_log = self.configure_tier(&partition, image);
                 if let Ok(log) = partition.log() {
                     log.update_config(context.config(self, &partition));
                     partition.note_config_change();
                     self.register_group_commit(&partition);
                 }
-                has_other_log.then_some(partition)
+                gained_or_lost_log.then_some(partition)
             }
             PartitionAction::OpenLog => {
                 let partition = hosted()?;

@@ -61,7 +61,8 @@ impl Replicas {
         self.tiers.state().draining.contains_key(name)
     }
 
-    /// Applies the topic's tiering `config` to a log, or starts draining it.
+    /// Applies the topic's tiering `config` to a log, or starts draining it. `led_in_epoch` is set
+    /// if this broker leads both before and after the change.
     pub(super) fn switch_tiering(
         &self,
         log: &Log,
