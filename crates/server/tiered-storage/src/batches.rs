@@ -207,9 +207,10 @@ impl SegmentVerifier {
         }
     }
 
+    /// Verifies the next bytes of the segment. They may begin and end anywhere in a batch.
     pub(crate) fn feed(&mut self, mut bytes: &[u8]) -> Result<(), InvalidBatch> {
         while !bytes.is_empty() {
-            let (header, left, crc) = match self.current.take() {
+            let (header, remaining_len, crc) = match self.current.take() {
                 Some(current) => current,
                 None => {
                     let (head, rest) =
@@ -228,15 +229,15 @@ impl SegmentVerifier {
                 }
             };
 
-            let (body, rest) = bytes.split_at(bytes.len().min(left));
+            let (body, rest) = bytes.split_at(bytes.len().min(remaining_len));
             bytes = rest;
             if header.is_control() && header.size_bytes() < MAX_MARKER_SIZE {
                 self.head.extend_from_slice(body);
             }
 
             let crc = crc32c::crc32c_append(crc, body);
-            if body.len() < left {
-                self.current = Some((header, left - body.len(), crc));
+            if body.len() < remaining_len {
+                self.current = Some((header, remaining_len - body.len(), crc));
                 break;
             }
 
@@ -259,8 +260,8 @@ impl SegmentVerifier {
         }
     }
 
-    /// Fails if the transaction index lacks an entry, because consumers would then see aborted
-    /// records.
+    /// Tracks the open transactions. Fails if the transaction index lacks the abort of one, because
+    /// consumers would then see aborted records.
     fn track_transaction(&mut self, header: &BatchHeader) -> Result<(), InvalidBatch> {
         if !header.is_control() {
             if header.is_transactional() && header.record_count > 0 {
@@ -285,29 +286,31 @@ impl SegmentVerifier {
         Ok(())
     }
 
+    /// Confirms the offset and time index entries that fit this batch, and extends the rebuilt
+    /// indexes.
     fn index(&mut self, header: &BatchHeader) {
         let position = self.walk.position;
-        let before = self.latest.0;
+        let earlier_max_timestamp = self.latest.0;
         let points_here = |entry: OffsetPosition| {
             u64::try_from(entry.position) == Ok(position) && entry.offset >= header.base_offset
         };
         self.offset_index
             .confirm::<OffsetPosition, 8>(self.base_offset, points_here);
         let skips_nothing = |entry: TimestampOffset| {
-            entry.offset <= header.last_offset() && entry.timestamp >= before
+            entry.offset <= header.last_offset() && entry.timestamp >= earlier_max_timestamp
         };
         self.time_index
             .confirm::<TimestampOffset, 12>(self.base_offset, skips_nothing);
 
-        let Ok(relative) = i32::try_from(header.last_offset() - self.base_offset) else {
+        let Ok(relative_offset) = i32::try_from(header.last_offset() - self.base_offset) else {
             return;
         };
-        if header.max_timestamp > before {
-            self.latest = (header.max_timestamp, relative);
+        if header.max_timestamp > earlier_max_timestamp {
+            self.latest = (header.max_timestamp, relative_offset);
         }
         if position - self.indexed_position > INDEX_INTERVAL_BYTES {
             self.offset_index.rebuilt.extend(
-                relative
+                relative_offset
                     .to_be_bytes()
                     .into_iter()
                     .chain((position as u32).to_be_bytes()),

@@ -361,6 +361,8 @@ impl State {
         }
     }
 
+    /// Removes the least recently used entries until all pools are within their limits, and
+    /// together take at most three quarters of `budget`.
     fn evict(&mut self, budget: u64) {
         loop {
             let is_full = self.bytes() > budget / 4 * 3;

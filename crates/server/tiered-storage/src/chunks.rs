@@ -119,11 +119,11 @@ pub(crate) fn pack_sizes(ends: &[u32]) -> Vec<u8> {
     let mut packed = (sizes.len() as u32).to_be_bytes().to_vec();
     if let Some((last, others)) = sizes.split_last() {
         if let (Some(base), Some(largest)) = (others.iter().min(), others.iter().max()) {
-            let unused = ((largest - base).leading_zeros() as usize / 8).min(3);
+            let leading_zero_bytes = ((largest - base).leading_zeros() as usize / 8).min(3);
             packed.extend(base.to_be_bytes());
-            packed.push(4 - unused as u8);
+            packed.push(4 - leading_zero_bytes as u8);
             for size in others {
-                packed.extend_from_slice(&(size - base).to_be_bytes()[unused..]);
+                packed.extend_from_slice(&(size - base).to_be_bytes()[leading_zero_bytes..]);
             }
         }
         packed.extend(last.to_be_bytes());
@@ -133,11 +133,13 @@ pub(crate) fn pack_sizes(ends: &[u32]) -> Vec<u8> {
 
 /// Decodes `count` chunk end positions. Returns `None` if malformed or a size exceeds `max_size`.
 pub(crate) fn unpack_sizes(frame: &[u8], count: usize, max_size: u64) -> Option<Vec<u32>> {
-    let number = |bytes: &[u8]| {
+    let big_endian = |bytes: &[u8]| {
         bytes
             .iter()
             .fold(0_u64, |number, byte| (number << 8) | u64::from(*byte))
     };
+    // The layout is that of `pack_sizes`. The count, minimum and width take 9 bytes, and each chunk
+    // at most 4.
     let packed = zstd::bulk::decompress(frame, 9 + 4 * count).ok()?;
     let rest = packed.strip_prefix((count as u32).to_be_bytes().as_slice())?;
     if count == 0 {
@@ -145,24 +147,24 @@ pub(crate) fn unpack_sizes(frame: &[u8], count: usize, max_size: u64) -> Option<
     }
 
     let (rest, last) = rest.split_last_chunk::<4>()?;
-    let (base, width, others) = if count == 1 {
+    let (base, width, deltas) = if count == 1 {
         (0, 1, rest)
     } else {
         (
-            number(rest.get(..4)?),
+            big_endian(rest.get(..4)?),
             usize::from(*rest.get(4)?),
             &rest[5..],
         )
     };
-    if !(1..=4).contains(&width) || others.len() != (count - 1) * width {
+    if !(1..=4).contains(&width) || deltas.len() != (count - 1) * width {
         return None;
     }
 
     let mut end = 0_u64;
-    let sizes = others
+    let sizes = deltas
         .chunks(width)
-        .map(|difference| base + number(difference))
-        .chain([number(last)]);
+        .map(|difference| base + big_endian(difference))
+        .chain([big_endian(last)]);
 
     sizes
         .map(|size| {

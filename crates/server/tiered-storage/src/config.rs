@@ -169,6 +169,8 @@ impl Config {
         Ok(())
     }
 
+    /// Reads the encryption settings. With encryption off, any keys are still loaded, to read older
+    /// objects.
     fn read_keys(&mut self, settings: &mut SettingsReader<'_>) -> Result<(), String> {
         self.encrypts = settings.flag("encryption.enabled", false)?;
         self.has_encryption_setting = settings.text("encryption.enabled").is_some();
@@ -287,6 +289,7 @@ impl<'a> SettingsReader<'a> {
         }
     }
 
+    /// Returns the warning for a setting that has no effect.
     fn warning(&self, name: &str) -> String {
         if let Some((_, reason)) = IGNORED_SETTINGS
             .iter()

@@ -78,6 +78,7 @@ impl Keys {
             active: setting("encryption.key.pair.id")?.to_owned(),
             by_id: Arc::new(by_id),
         };
+        // Fail early if the active key is missing or cannot encrypt.
         keys.new_data_key(Vec::new())
             .map_err(|error| error.to_string())?;
         Ok(keys)
@@ -130,6 +131,7 @@ impl Keys {
             object: name.to_owned(),
             reason: reason.to_owned(),
         };
+        // The layout is: magic, wrapped data key, newline, encrypted bytes.
         let rest = sealed
             .strip_prefix(ENCRYPTED_OBJECT_MAGIC)
             .ok_or_else(|| damaged("it is not encrypted"))?;
@@ -196,6 +198,7 @@ impl DataKey {
         })
     }
 
+    /// Decrypts a data key of the form `KEYID:BASE64`. `object` is used only in error messages.
     pub(crate) fn from_wrapped(
         keys: Option<&Keys>,
         object: &str,
@@ -258,6 +261,7 @@ impl DataKey {
         Ok(plain)
     }
 
+    /// Decrypts a chunk (nonce, encrypted bytes, tag), replacing the content of `plain`.
     pub(crate) fn decrypt_into<'a>(
         &self,
         chunk: &[u8],

@@ -133,6 +133,7 @@ impl History {
             .last()
             .filter(|last| offset <= last.end_offset)?
             .clone();
+        // Drop the epochs before the one that contains `offset`, and let that one start there.
         self.leader_epochs.drain(
             ..self
                 .leader_epochs
@@ -154,6 +155,8 @@ impl History {
             .chain(theirs.first())
             .map(|(_, start)| *start)
             .fold(segment.start_offset, i64::max);
+        // The range ends at the first offset where the two disagree on the epoch. Only `start` and
+        // the epoch boundaries need to be compared.
         let later = ours[ours.partition_point(|(_, offset)| *offset <= start)..]
             .iter()
             .take_while(|(_, offset)| *offset <= segment.end_offset);

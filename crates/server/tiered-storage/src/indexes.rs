@@ -28,20 +28,22 @@ pub(crate) fn validate_index(index: IndexType, bytes: Bytes) -> Result<Bytes, St
 }
 
 /// Checks that both big-endian fields (the second is 4 bytes) are non-negative and non-decreasing.
+/// Returns the entries without trailing all-zero ones, which are padding.
 fn validate_ascending<const SIZE: usize>(bytes: Bytes) -> Option<Bytes> {
     let (entries, rest) = bytes.as_chunks::<SIZE>();
     let entries = &entries[..entries
         .iter()
         .rposition(|entry| *entry != [0; SIZE])
         .map_or(0, |last| last + 1)];
-    let second = SIZE - 4;
+    let second_field_at = SIZE - 4;
     let is_sorted = entries.windows(2).all(|pair| {
-        pair[0][..second] <= pair[1][..second] && pair[0][second..] <= pair[1][second..]
+        pair[0][..second_field_at] <= pair[1][..second_field_at]
+            && pair[0][second_field_at..] <= pair[1][second_field_at..]
     });
-    let is_positive = entries
+    let is_non_negative = entries
         .last()
-        .is_none_or(|last| last[0] < 0x80 && last[second] < 0x80);
-    (rest.is_empty() && is_sorted && is_positive).then(|| bytes.slice(..entries.len() * SIZE))
+        .is_none_or(|last| last[0] < 0x80 && last[second_field_at] < 0x80);
+    (rest.is_empty() && is_sorted && is_non_negative).then(|| bytes.slice(..entries.len() * SIZE))
 }
 
 /// Returns the last entry of an offset index that is below `offset`.
@@ -97,6 +99,7 @@ pub(crate) fn parse_leader_epochs(bytes: &[u8]) -> Result<Vec<(i32, i64)>, Strin
 pub(crate) fn parse_aborted_txns(bytes: &[u8]) -> Result<Vec<AbortedTxn>, String> {
     let (entries, rest) = bytes.as_chunks::<TXN_ENTRY_SIZE>();
     let parse = |entry: &[u8; TXN_ENTRY_SIZE]| {
+        // An entry is a two-byte version, which must be 0, and four 8-byte fields.
         let field = |n: usize| i64::from_be_bytes(entry[2..].as_chunks::<8>().0[n]);
         let txn = AbortedTxn {
             producer_id: field(0),
@@ -116,6 +119,7 @@ pub(crate) fn parse_aborted_txns(bytes: &[u8]) -> Result<Vec<AbortedTxn>, String
 pub(crate) fn encode_txn_index(txns: &[AbortedTxn]) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(txns.len() * TXN_ENTRY_SIZE);
     for txn in txns {
+        // The entry's version.
         bytes.extend_from_slice(&[0, 0]);
         bytes.extend(
             [

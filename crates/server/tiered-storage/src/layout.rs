@@ -120,13 +120,15 @@ fn split_id(text: &str) -> Option<(&str, Uuid)> {
 /// The values of `custom.metadata.fields.include`, in the order of their tags.
 pub(crate) const CUSTOM_FIELDS: [&str; 3] = ["REMOTE_SIZE", "OBJECT_PREFIX", "OBJECT_KEY"];
 
-/// Encodes the `included` [`CUSTOM_FIELDS`] as custom metadata.
+/// Encodes the `included` [`CUSTOM_FIELDS`] as custom metadata. Returns `None` if no field is
+/// included.
 pub(crate) fn encode_custom_metadata(
     included: [bool; 3],
     stored_bytes: u64,
     prefix: &str,
     path: &str,
 ) -> Option<Bytes> {
+    // The size is a zigzag varint, and the texts are compact strings.
     let mut size = Vec::new();
     let mut zigzag = stored_bytes << 1;
     while zigzag >= 0x80 {
@@ -173,6 +175,7 @@ pub(crate) fn parse_custom_location(
         let tag = reader.uvarint()?;
         let len = reader.uvarint()?;
         let mut value = Reader::new(reader.take(len as usize)?);
+        // A tag is a position in `CUSTOM_FIELDS`.
         match tag {
             1 => prefix = value.nullable_string(true)?,
             2 => path = value.nullable_string(true)?,

@@ -39,12 +39,13 @@ struct RareFields {
 }
 
 impl SegmentEntry {
+    /// Returns `None` if the segment is invalid, or its size does not fit 32 bits.
     fn new(segment: &SegmentMetadata, state: SegmentState) -> Option<SegmentEntry> {
         let &(last_epoch, _) = segment
             .leader_epochs
             .last()
             .filter(|_| is_valid_segment(segment))?;
-        let is_plain = segment.leader_epochs == [(last_epoch, segment.start_offset)];
+        let has_one_epoch = segment.leader_epochs == [(last_epoch, segment.start_offset)];
 
         let mut entry = SegmentEntry {
             id: segment.id,
@@ -55,7 +56,7 @@ impl SegmentEntry {
             last_epoch,
             state,
             txn_index_empty: segment.txn_index_empty,
-            rare: (!is_plain).then(|| {
+            rare: (!has_one_epoch).then(|| {
                 Box::new(RareFields {
                     epochs: segment.leader_epochs[..].into(),
                     custom_metadata: None,
@@ -146,12 +147,14 @@ impl SegmentList {
             .insert(self.first_index_reaching(entry.end_offset), entry);
     }
 
+    /// Moves the entry at index `at` to `state`. The caller has checked the transition.
     fn update(&mut self, at: usize, segment: &SegmentMetadata, state: SegmentState) {
         let entry = &mut self.entries[at];
         entry.take_custom_metadata(segment);
 
         match (std::mem::replace(&mut entry.state, state), state) {
             (SegmentState::CopyFinished, SegmentState::DeleteStarted) => {
+                // Merge its offsets with the deleted ranges that they overlap or adjoin.
                 let offsets = entry.start_offset..entry.end_offset + 1;
                 let touched = self
                     .deleted

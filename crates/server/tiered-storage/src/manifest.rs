@@ -68,8 +68,8 @@ impl Manifest {
         } else {
             0
         };
-        let additions = self.additions.as_ref().map_or(0, |ours| {
-            4 * ours.chunk_crcs.len() + 32 * ours.aborted.len()
+        let additions = self.additions.as_ref().map_or(0, |extensions| {
+            4 * extensions.chunk_crcs.len() + 32 * extensions.aborted.len()
         });
         let key = self
             .encryption
@@ -311,12 +311,14 @@ fn chunks_from_json(
                 .ok_or(INVALID_CHUNK_SIZES)?,
         };
     } else {
+        // Without compression, all stored sizes follow from the two original sizes.
         require(json == chunks_to_json(&index), INVALID_CHUNK_SIZES)?;
     }
 
     Ok(index)
 }
 
+/// Returns the size of each index. Fails unless they follow each other without gaps.
 fn index_sizes(json: json::Indexes) -> Result<[u32; 5], String> {
     let mut sizes = [0; 5];
     let mut position = 0;

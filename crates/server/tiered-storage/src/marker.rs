@@ -262,6 +262,8 @@ impl OwnerLog {
             && matches!(found, MarkerState::Marker(marker) if marker.cluster_id == cluster_id)
     }
 
+    /// Decides who owns the store, by comparing the marker `found` in it with this cluster's
+    /// records.
     pub fn judge(&self, found: &MarkerState, cluster_id: &str) -> OwnerStatus {
         const WRONG_BUCKET_MESSAGE: &str =
             "this broker has another bucket or prefix than its cluster has used";
@@ -281,6 +283,7 @@ impl OwnerLog {
                 format!("belongs to cluster {}", marker.cluster_id),
                 &marker.token,
             ),
+            // `transfer_ownership` leaves a zero store id, for the new owner to claim.
             MarkerState::Marker(marker) if marker.store_id.is_zero() => OwnerStatus::Free,
             MarkerState::Marker(marker)
                 if !self.tokens.values().any(|token| *token == marker.token) =>

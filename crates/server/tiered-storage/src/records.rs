@@ -78,15 +78,16 @@ impl Event {
     pub fn decode(value: Bytes) -> Result<Option<Event>, String> {
         let malformed = |error: DecodeError| error.to_string();
         let mut reader = Reader::new(value);
-        let mut number = || reader.uvarint().map_err(malformed);
-        let frame = number()?;
-        let kind = number()?;
-        let version = number()?;
+        let mut next_uvarint = || reader.uvarint().map_err(malformed);
+        let frame = next_uvarint()?;
+        let kind = next_uvarint()?;
+        let version = next_uvarint()?;
         if frame != u32::from(FRAME_VERSION) || kind > 3 || version != 0 {
             return Err(format!(
                 "unknown frame {frame}, type {kind} or version {version}"
             ));
         }
+        // Type 0 is a new segment, and type 1 an update of one.
         match kind {
             0 => Event::from_segment_record(Message::decode(&mut reader, 0).map_err(malformed)?)
                 .map(Some),

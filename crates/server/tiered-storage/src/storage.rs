@@ -292,6 +292,8 @@ impl RemoteStorage {
         Ok(())
     }
 
+    /// Returns the key of a segment's object. In Aiven's layout, custom metadata can override its
+    /// prefix and its path.
     fn key(&self, segment: &SegmentMetadata, suffix: &str) -> Result<String, RemoteError> {
         let prefix = &self.0.config.prefix;
         let path = self.0.layout.path(segment);
@@ -299,12 +301,12 @@ impl RemoteStorage {
         let (Layout::Aiven, Some(custom)) = (self.0.layout, &segment.custom_metadata) else {
             return Ok(usual);
         };
-        let place = layout::parse_custom_location(custom)
+        let prefix_and_path = layout::parse_custom_location(custom)
             .map_err(|_| self.damaged(&usual, "its custom metadata is malformed"))?;
         Ok(format!(
             "{}{}.{suffix}",
-            place.0.as_ref().unwrap_or(prefix),
-            place.1.unwrap_or(path)
+            prefix_and_path.0.as_ref().unwrap_or(prefix),
+            prefix_and_path.1.unwrap_or(path)
         ))
     }
 

@@ -137,6 +137,7 @@ impl MetadataBackup {
         })
     }
 
+    /// Replays the backed-up metadata records into an image.
     pub fn image(&self) -> Result<MetadataImage> {
         let unreadable = |reason: String| {
             backup_error(format!(
@@ -553,6 +554,8 @@ impl Backup {
         let time_ms = positions.time_ms;
         logs::add_tails(&mut self.tails, positions.tails);
 
+        // `new` and `known` are pairs of a time and a replica's offsets. A removed replica has its
+        // removal time, and a present one the checkpoint's.
         for new in positions.gone.into_iter().chain(
             positions
                 .present

@@ -204,6 +204,7 @@ impl GroupAdjuster<'_> {
             _ => entry
                 .change(|state: &mut ShareUpdateValue| is_cut = cut_state!(state, partition))?,
         }
+        // Record the group, and also the partition if its offsets were adjusted.
         self.groups
             .entry(key.group_id.clone())
             .or_default()
@@ -245,6 +246,7 @@ impl GroupAdjuster<'_> {
         };
 
         let offset = partition.translate_offset(old.offset);
+        // Record the group, and also the partition if its offsets were adjusted.
         self.groups
             .entry(key.group)
             .or_default()

@@ -249,15 +249,17 @@ fn list_data_entries(dir: &Path) -> Result<Vec<PathBuf>> {
 /// Detects an interrupted restore. Fails if a directory contains any other data.
 pub fn detect_restore_state(dirs: &[&PathBuf]) -> Result<RestoreState> {
     let mut found = RestoreState::Nothing;
-    let mut used = Vec::<&PathBuf>::new();
+    let mut non_empty_dirs = Vec::<&PathBuf>::new();
     for dir in dirs {
         let mark = fs::read_if_exists(&dir.join(IN_PROGRESS_MARKER))
             .map_err(backup_error)?
             .unwrap_or_default();
         let mark = String::from_utf8_lossy(&mark);
+        // A marker has the new cluster id, followed by the suffix once the restore is complete. One
+        // unfinished directory makes the whole restore unfinished.
         match mark.strip_suffix(COMPLETE_SUFFIX) {
             _ if mark.is_empty() => {
-                used.extend((!list_data_entries(dir)?.is_empty()).then_some(*dir))
+                non_empty_dirs.extend((!list_data_entries(dir)?.is_empty()).then_some(*dir))
             }
             Some(_) if matches!(found, RestoreState::Unfinished(_)) => {}
             Some(id) => found = RestoreState::Whole(id.to_owned()),
@@ -277,7 +279,7 @@ pub fn detect_restore_state(dirs: &[&PathBuf]) -> Result<RestoreState> {
         found = RestoreState::Unfinished(id.clone());
     }
 
-    match used.first() {
+    match non_empty_dirs.first() {
         Some(dir) => Err(backup_error(format!(
             "{} is not empty, and a restore overwrites nothing; move it away, or name another \
              directory",

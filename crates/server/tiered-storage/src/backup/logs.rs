@@ -165,6 +165,7 @@ impl LogTail {
 }
 
 impl BackupIndex {
+    /// Returns this index extended by `tail`, or replaced by it if the tail has the whole log.
     fn with_tail(self, tail: Option<&LogTail>) -> BackupIndex {
         match tail {
             None => self,
@@ -301,6 +302,8 @@ impl BackupIndex {
                 let batch = batch
                     .and_then(|batch| batch.verify_crc().map(|()| batch))
                     .map_err(|error| store.damaged(name, error))?;
+                // Compare the previous batch's end with this one's start. `None` is below any
+                // offset.
                 if next_offset.replace(batch.header().next_offset())
                     > Some(batch.header().base_offset)
                 {
@@ -335,6 +338,7 @@ impl BackupIndex {
         Ok(None)
     }
 
+    /// Visits the records of all batches except control batches, including aborted records.
     pub(super) async fn for_each_record(
         &self,
         store: &Store,
@@ -413,6 +417,7 @@ impl IndexBuilder {
         .into()
     }
 
+    /// Appends a batch to the tail, and updates the index and its producer's transaction state.
     fn add(&mut self, batch: &BatchView<'_>) {
         let header = batch.header();
         let index = &mut self.index;
@@ -567,7 +572,8 @@ fn filter_index_names(names: &[String]) -> Vec<String> {
 }
 
 /// Deletes the expired indexes among `objects`, and the pieces that no other index lists. `sound`
-/// is the newest index that is known to be intact.
+/// is the newest index that is known to be intact. `is_rewritten` means that the latest index does
+/// not extend its predecessor.
 async fn delete_superseded(
     store: &Store,
     objects: ModifiedTimes,
@@ -737,6 +743,7 @@ pub struct BackupEnd {
 }
 
 impl BackupEnd {
+    /// Reads the end of a partition's newest intact backup, including its tail in `tails`.
     pub async fn load(
         store: &Store,
         tails: &TailsByIndex,
@@ -752,6 +759,7 @@ impl BackupEnd {
             .unwrap_or_default();
         let index = index.with_tail(tails.get(&name));
 
+        // The last batch is in the inline tail, or in the last piece if the tail is empty.
         let last_part = index
             .part(
                 store,

@@ -30,10 +30,12 @@ stored!(PartialTxn: producer_id, transactional_id, cut, undecided, behind);
 /// Maps a producer id to its transactional id and the partitions in its transactions.
 type TxnsByProducer = BTreeMap<i64, (String, BTreeSet<(String, i32)>)>;
 
+/// Collects each producer's transactional id and partitions from a backup of `__transaction_state`.
 async fn read_txn_state(store: &Store, index: &BackupIndex) -> Result<TxnsByProducer> {
     let mut known = TxnsByProducer::new();
     index
         .for_each_record(store, &mut |record| {
+            // Skip tombstones, and keys whose version is not that of `TransactionLogKey`.
             let (Some((0, key)), Some(value)) =
                 (record.key.map(split_i16_prefix).transpose()?, record.value)
             else {

@@ -83,6 +83,7 @@ pub(super) fn is_tiered(topic: &str, configs: &[(String, String)]) -> bool {
         })
 }
 
+/// Plans the `wanted` partitions concurrently, and returns them in the same order.
 pub(super) async fn plan_partitions(
     store: &Store,
     backup: &Backup,
@@ -258,7 +259,8 @@ impl RestoredPartition {
         }
     }
 
-    /// Returns this partition with the newer backup that a running cluster has written.
+    /// Returns this partition with the newer backup that a running cluster has written. Returns
+    /// `None` if there is no backup, or if loading it gave warnings.
     pub(super) async fn with_newer_backup(
         &self,
         store: &Store,

@@ -129,6 +129,8 @@ pub(super) async fn has_cluster_run(store: &Store, cluster_id: &str) -> Result<b
     )
 }
 
+/// Returns the partitions of the topics whose name `is_wanted`. `is_final` says whether their
+/// backed-up offsets are known to be final.
 pub(super) fn partitions_in(
     image: &MetadataImage,
     is_final: bool,
@@ -467,6 +469,7 @@ impl RestorePlan {
             .await
     }
 
+    /// Stores the backup indexes of the internal topics' partitions.
     async fn save_logs(&self, store: &Store) -> Result<()> {
         let internal = self
             .partitions
@@ -508,15 +511,15 @@ impl RestorePlan {
     pub async fn claim_bucket(self, store: &Store, now_ms: i64) -> Result<RestorePlan> {
         self.hand_over(store).await?;
         let id = self.cluster_id.clone();
-        let settled = store
+        let final_plan = store
             .newest(&store.list(&final_plan_object_name(&id)).await?)
             .await?
             .into_result(&mut Vec::new())?;
         if has_cluster_run(store, &id).await? {
-            return Ok(settled.unwrap_or(self));
+            return Ok(final_plan.unwrap_or(self));
         }
 
-        let plan = match settled {
+        let plan = match final_plan {
             Some(plan) => plan,
             None if self.is_outdated(store).await? => {
                 store
@@ -541,7 +544,7 @@ impl RestorePlan {
     /// Returns whether a planned backup was replaced. A leader deletes only objects that its
     /// latest index omits, so an in-flight backup cannot delete the objects found here.
     async fn is_outdated(&self, store: &Store) -> Result<bool> {
-        let mut parts = Vec::new();
+        let mut keeps_pieces_checks = Vec::new();
         for partition in &self.partitions {
             let Some(planned) = partition
                 .index
@@ -550,7 +553,7 @@ impl RestorePlan {
             else {
                 continue;
             };
-            parts.push(
+            keeps_pieces_checks.push(
                 retry_if_replaced(move || async move {
                     let newest = BackupIndex::load(
                         store,
@@ -566,11 +569,15 @@ impl RestorePlan {
             );
         }
 
-        let has_gone_on =
+        let has_other_metadata_backup =
             Backup::load(store, &self.old_cluster_id).await?.time_ms() != self.metadata.time_ms;
-        Ok(has_gone_on || run_concurrently(32, parts).await?.contains(&false))
+        Ok(has_other_metadata_backup
+            || run_concurrently(32, keeps_pieces_checks)
+                .await?
+                .contains(&false))
     }
 
+    /// Plans the same restore again from the bucket's current content.
     async fn rebuild_plan(&self, store: &Store, now_ms: i64) -> Result<RestorePlan> {
         let request = RestoreRequest {
             cluster_id: self.cluster_id.clone(),
@@ -609,6 +616,7 @@ impl RestorePlan {
             .map(drop)
     }
 
+    /// Makes the new cluster the bucket's owner. Fails if the owner has changed since planning.
     async fn hand_over(&self, store: &Store) -> Result<()> {
         let id = &self.cluster_id;
         let owner = marker::owner(&store.storage).await?;
@@ -628,6 +636,9 @@ impl RestorePlan {
     }
 }
 
+/// Returns the id of the cluster to restore: the requested one, or else the bucket's `owner`. Fails
+/// if the new id was used before, or if the owner is itself an unfinished restore and no cluster
+/// was requested.
 async fn source_cluster_id(
     store: &Store,
     request: &RestoreRequest,
@@ -677,7 +688,9 @@ pub fn is_restored(image: &MetadataImage) -> bool {
 /// Returns whether a registering broker lacks its restored data while one of its partitions is
 /// still leaderless. If it were elected, the other replicas would truncate their restored records.
 pub fn awaits_restore(image: &MetadataImage, broker_id: i32, previous_broker_epoch: i64) -> bool {
-    let is_first = image
+    // A restore simulates a clean shutdown in `BROKER_EPOCH`, so a broker that has its restored
+    // data reports that as its previous epoch.
+    let is_first_registration = image
         .cluster
         .broker(broker_id)
         .is_some_and(|broker| broker.epoch == BROKER_EPOCH && broker.incarnation_id.is_zero());
@@ -685,7 +698,7 @@ pub fn awaits_restore(image: &MetadataImage, broker_id: i32, previous_broker_epo
         .topics
         .iter()
         .flat_map(|topic| topic.partitions.values());
-    is_first
+    is_first_registration
         && previous_broker_epoch != BROKER_EPOCH
         && is_restored(image)
         && partitions

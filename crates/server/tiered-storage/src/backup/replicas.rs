@@ -108,6 +108,8 @@ async fn download(store: &Store, logs: &[Arc<Log>], partition: &RestoredPartitio
     Ok(())
 }
 
+/// Creates a log without local records. A tiered one continues after its remote segments, and any
+/// other begins at its log start offset.
 fn create_empty_log(dirs: &LogDirs, partition: &RestoredPartition) -> Result<Arc<Log>> {
     // The log gets its topic's configs when the broker begins to serve it.
     let config = Arc::new(LogConfig {

@@ -167,6 +167,7 @@ impl RetentionSetting {
 
     /// Returns a value that retains at least as much as both, preferring `first`.
     fn merge(self, first: &str, second: &str) -> String {
+        // A negative limit means unlimited, and does not parse as `u64`.
         let limit = |text: &str| text.parse::<u64>().unwrap_or(u64::MAX);
         match self.kind {
             SettingKind::Policy => Vec::from_iter(

@@ -24,23 +24,25 @@ pub(super) async fn last_skipped_id(
     index: &BackupIndex,
     restores: i32,
 ) -> Result<Option<i64>> {
+    // A registry's topic with another name is recognized by the fields of its keys.
     let key = parse_json(index.sample_key(store).await?);
     if topic != "_schemas" && !(key["keytype"].is_string() && key["magic"].is_u64()) {
         return Ok(None);
     }
-    let mut highest = 0;
+    let mut highest_id = 0;
     let max_id = i64::from(i32::MAX);
     index
         .for_each_record(store, &mut |record| {
-            highest = parse_json(record.value)["id"]
+            highest_id = parse_json(record.value)["id"]
                 .as_i64()
                 .unwrap_or(0)
-                .clamp(highest, max_id);
+                .clamp(highest_id, max_id);
             Ok(())
         })
         .await?;
+    // Skip at most half of the remaining ids.
     Ok(Some(
-        highest + (SCHEMA_ID_BUMP * i64::from(restores)).min((max_id - highest) / 2),
+        highest_id + (SCHEMA_ID_BUMP * i64::from(restores)).min((max_id - highest_id) / 2),
     ))
 }
 

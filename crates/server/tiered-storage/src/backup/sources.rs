@@ -82,6 +82,7 @@ struct OutputTopics {
 }
 
 impl OutputTopics {
+    /// Reads each connector's active topics from the partitions of a Connect status topic.
     async fn read_status(&mut self, store: &Store, topic: &[RestoredPartition]) -> Result<()> {
         let until_ms = topic
             .iter()
@@ -96,10 +97,10 @@ impl OutputTopics {
             index
                 .for_each_record(store, &mut |record| {
                     let key = String::from_utf8_lossy(record.key.as_deref().unwrap_or_default());
-                    let used = key
+                    let topic_and_connector = key
                         .strip_prefix("status-topic-")
                         .and_then(|names| names.split_once(":connector-"));
-                    if let Some(connector) = used
+                    if let Some(connector) = topic_and_connector
                         .map(|(_, connector)| connector)
                         .or(key.strip_prefix("status-connector-"))
                     {
@@ -107,7 +108,7 @@ impl OutputTopics {
                             .tracked
                             .entry(connector.to_owned())
                             .or_insert((BTreeSet::new(), until_ms));
-                        topics.extend(used.map(|(topic, _)| topic.to_owned()));
+                        topics.extend(topic_and_connector.map(|(topic, _)| topic.to_owned()));
                         *known_ms = until_ms.min(*known_ms);
                     }
 
@@ -130,19 +131,19 @@ impl OutputTopics {
         };
 
         // MirrorMaker preserves partition numbers, and at most adds a prefix to topic names.
-        let mut only = None;
+        let mut mirrored_partition = None;
         if has_only_fields(partition, &["cluster", "topic", "partition"])
             && let Some(source) = partition["topic"].as_str()
             && topics.iter().any(|topic| topic.ends_with(source))
         {
             topics.retain(|topic| topic.ends_with(source));
-            only = partition["partition"]
+            mirrored_partition = partition["partition"]
                 .as_u64()
                 .and_then(|index| usize::try_from(index).ok());
         }
 
         let until_ms = |topic: &String| match self.complete_until_ms.get(topic) {
-            Some(all) => only
+            Some(all) => mirrored_partition
                 .and_then(|index| all.get(index))
                 .or_else(|| all.iter().min())
                 .copied()

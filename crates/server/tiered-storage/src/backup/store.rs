@@ -168,7 +168,7 @@ impl Store {
     ) -> Result<(Vec<String>, ModifiedTimes)> {
         let objects = self.storage.bucket().list(&self.key(prefix)).await?;
         let root = self.key("");
-        let is_ours = |name: &&str| {
+        let is_backup_name = |name: &&str| {
             name.rsplit('/')
                 .next()
                 .unwrap_or_default()
@@ -176,7 +176,7 @@ impl Store {
                 .all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
         };
         let times = ModifiedTimes::from_iter(objects.iter().filter_map(|object| {
-            let name = object.key.strip_prefix(&root).filter(is_ours)?;
+            let name = object.key.strip_prefix(&root).filter(is_backup_name)?;
             Some((name.to_owned(), object.modified_ms))
         }));
 

@@ -28,6 +28,8 @@ pub(super) fn expired_versions(
     now_ms: i64,
 ) -> Vec<String> {
     let versions = Vec::from_iter(versions);
+    // Each window starts with a version and its successor. Its third element only excludes the last
+    // two versions.
     let expired = versions.windows(3).filter_map(|window| {
         let ((name, &written_ms), (_, &superseded_ms)) = (window[0], window[1]);
         let age_ms = now_ms.saturating_sub(superseded_ms);

@@ -119,13 +119,13 @@ impl LogTails {
     ) -> bool {
         let key = (topic_id, log.topic_partition().partition);
         let log = Arc::clone(log);
-        let open = self
+        let open_tail = self
             .tails
             .lock()
             .get(&key)
             .filter(|state| state.open_in_epoch == Some(leader_epoch))
             .map(|state| state.tail.clone());
-        let Some(tail) = open else { return false };
+        let Some(tail) = open_tail else { return false };
         let max_bytes = (CHECKPOINT_BYTES / self.tails.lock().len().max(1))
             .clamp(MIN_TAIL_BYTES, MAX_INLINE_TAIL_BYTES);
 

@@ -255,6 +255,7 @@ impl CommitRestoreRequest {
             .join(" ")
     }
 
+    /// Parses `TOPIC_ID LEADER_EPOCH BROKER_ID:BROKER_EPOCH ...`.
     pub fn parse(text: &str) -> Option<CommitRestoreRequest> {
         let mut words = text.split(' ');
         let topic_id = words.next()?.parse().ok()?;

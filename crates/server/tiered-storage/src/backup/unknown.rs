@@ -71,6 +71,7 @@ pub struct AddedTopic {
 }
 stored!(AddedTopic: id, name);
 
+/// Returns the topic's entry in `traces`, with its partition count raised to include `partition`.
 fn record_unknown_partition(
     traces: &mut BTreeMap<Uuid, UnknownTopic>,
     id: Uuid,

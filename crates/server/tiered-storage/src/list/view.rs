@@ -85,6 +85,8 @@ impl<'a> ReplicaView<'a> {
     /// Returns the slice that contains `offset`, or else the next slice. Prefers whole segments.
     fn part(self, offset: i64) -> Option<SegmentSlice<'a>> {
         let offset = offset.max(self.log_start_offset);
+        // Lower is better, and `(offset, false)` is the best: a whole segment that contains
+        // `offset`.
         let rank = |part: &SegmentSlice<'_>| (part.1.start.max(offset), !is_whole_segment(part));
         let mut best: Option<SegmentSlice<'a>> = None;
         for entry in self
@@ -174,19 +176,20 @@ impl<'a> ReplicaView<'a> {
     /// whole segment if possible, because a new replica can begin only there.
     pub fn highest_remote_offset(self) -> i64 {
         let first = self.local_log_start_offset.max(self.log_start_offset);
-        let before = || {
-            let kept = self
+        let end_without_whole_segment = || {
+            let listed_end = self
                 .list
                 .finished_segments_from(0)
                 .next_back()
                 .map(|entry| entry.end_offset + 1);
-            kept.max(self.list.deleted.last().map(|range| range.end))
+            listed_end
+                .max(self.list.deleted.last().map(|range| range.end))
                 .map_or(0, |end| end.min(first))
         };
         self.chain(first)
             .filter(is_whole_segment)
             .last()
-            .map_or_else(before, |(_, offsets)| offsets.end)
+            .map_or_else(end_without_whole_segment, |(_, offsets)| offsets.end)
             - 1
     }
 
@@ -292,15 +295,15 @@ impl<'a> ReplicaView<'a> {
             log_start_offset: self.log_start_offset,
             next_ms: None,
         };
-        let too_large = u64::try_from(retention.bytes)
+        let over_size_count = u64::try_from(retention.bytes)
             .map_or(0, |limit| count_over_size_limit(&parts, local, limit));
         for (at, (entry, offsets)) in parts.iter().enumerate() {
-            let last_ms = entry
+            let kept_until_ms = entry
                 .max_timestamp_ms
                 .checked_add(retention.ms)
                 .filter(|_| retention.ms >= 0);
-            if at >= too_large && last_ms.is_none_or(|last_ms| now_ms <= last_ms) {
-                expiry.next_ms = last_ms.and_then(|last_ms| last_ms.checked_add(1));
+            if at >= over_size_count && kept_until_ms.is_none_or(|last_ms| now_ms <= last_ms) {
+                expiry.next_ms = kept_until_ms.and_then(|last_ms| last_ms.checked_add(1));
                 break;
             }
             expiry.log_start_offset = offsets.end;
@@ -316,7 +319,7 @@ impl<'a> ReplicaView<'a> {
         local: &[(i64, u64)],
         now_ms: i64,
     ) -> i64 {
-        let from = |log_start_offset: i64| {
+        let expire_from = |log_start_offset: i64| {
             ReplicaView {
                 log_start_offset,
                 ..self
@@ -328,8 +331,8 @@ impl<'a> ReplicaView<'a> {
             .holes()
             .into_iter()
             .rev()
-            .find_map(|hole| Some(from(hole.end)).filter(|&offset| offset > hole.end));
-        past_hole.unwrap_or_else(|| from(self.log_start_offset))
+            .find_map(|hole| Some(expire_from(hole.end)).filter(|&offset| offset > hole.end));
+        past_hole.unwrap_or_else(|| expire_from(self.log_start_offset))
     }
 
     /// Returns whether the log start has passed a segment. Diverged segments stay until then too,
@@ -406,24 +409,26 @@ impl<'a> ReplicaView<'a> {
 /// Returns how many slices can be deleted while retaining at least `limit` bytes. Only
 /// non-overlapping segments are counted, because the size of an overlap is unknown.
 fn count_over_size_limit(parts: &[SegmentSlice<'_>], local: &[(i64, u64)], limit: u64) -> usize {
-    let mut kept = 0;
+    let mut kept_bytes = 0;
     let mut counted_from = i64::MAX;
     let mut local = local.iter().rev().peekable();
     let mut remote = parts.iter().rev().peekable();
+    // Go from newest to oldest, and add up the segments that would remain if the slice at `at` and
+    // all older ones were deleted.
     for (at, (_, offsets)) in parts.iter().enumerate().rev() {
         while let Some(&(base_offset, size_bytes)) =
             local.next_if(|segment| segment.0 >= offsets.end)
         {
-            kept += size_bytes;
+            kept_bytes += size_bytes;
             counted_from = base_offset;
         }
         while let Some(part) = remote.next_if(|part| part.0.start_offset >= offsets.end) {
             if local.peek().is_none() && is_whole_segment(part) && part.1.end <= counted_from {
-                kept += u64::from(part.0.size_bytes);
+                kept_bytes += u64::from(part.0.size_bytes);
                 counted_from = part.0.start_offset;
             }
         }
-        if kept >= limit {
+        if kept_bytes >= limit {
             return at + 1;
         }
     }

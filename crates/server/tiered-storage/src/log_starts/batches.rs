@@ -42,6 +42,7 @@ pub struct LogStartBatches {
 }
 
 impl LogStartBatches {
+    /// Reads and merges the newest objects. Lists them again if one is deleted meanwhile.
     pub async fn read(storage: &RemoteStorage) -> Result<LogStartBatches, RemoteError> {
         'listing: for _ in 0..MAX_LISTINGS {
             let mut batches = LogStartBatches::default();
@@ -110,6 +111,7 @@ impl LogStartBatches {
             );
         }
 
+        // The keys are ordered newest first.
         let number = self
             .keys
             .first()
@@ -122,6 +124,7 @@ impl LogStartBatches {
             crc32c::crc32c(text.as_bytes())
         );
         bucket.put(&key, text.clone().into()).await?;
+        // Read the object back before deleting those that it replaces.
         if bucket.get(&key, MAX_OBJECT_BYTES).await? != text {
             bucket.delete(&key).await?;
             return Err(damaged(storage, &key));

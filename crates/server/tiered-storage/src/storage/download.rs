@@ -46,6 +46,8 @@ impl OpenSegment {
         self.key.is_none() && !self.manifest.chunks.is_compressed()
     }
 
+    /// Compares `stored` with the CRC that `crc` selects from the manifest. A manifest from Aiven's
+    /// plug-in has no CRCs, so it always passes.
     fn check(
         &self,
         stored: &[u8],
@@ -55,7 +57,7 @@ impl OpenSegment {
             .manifest
             .additions
             .as_ref()
-            .is_some_and(|ours| crc(ours) != crc32c::crc32c(stored));
+            .is_some_and(|extensions| crc(extensions) != crc32c::crc32c(stored));
         if differs {
             Err("the bytes do not match the CRC in the manifest")
         } else {
@@ -87,6 +89,7 @@ impl OpenSegment {
         [if self.key.is_some() { stored_len } else { 0 }, size].map(Buffer::with_capacity)
     }
 
+    /// Verifies, decrypts and decompresses each chunk of a block, and returns the original bytes.
     fn decode_block(
         &self,
         block: u64,
@@ -103,7 +106,7 @@ impl OpenSegment {
             let size = chunks::len(index.original_range(chunk..chunk + 1)) as usize;
             let bytes = rest.split_to(chunks::len(index.stored(chunk..chunk + 1)) as usize);
             let in_chunk = |reason: &str| format!("in chunk {chunk}, {reason}");
-            self.check(&bytes, |ours| ours.chunk_crcs[chunk as usize])
+            self.check(&bytes, |extensions| extensions.chunk_crcs[chunk as usize])
                 .map_err(in_chunk)?;
 
             let bytes = match &self.key {
@@ -161,11 +164,14 @@ impl RemoteStorage {
         )))
     }
 
+    /// Downloads and parses a segment's manifest, and checks that it describes that segment.
     pub(super) async fn download_manifest(
         &self,
         segment: &SegmentMetadata,
     ) -> Result<Manifest, RemoteError> {
         let key = self.key(segment, MANIFEST_SUFFIX)?;
+        // An object above the size limit is reported as damaged. Large manifests are read one at a
+        // time, which limits their memory.
         let (_turn, bytes) = match self.get(&key, USUAL_MANIFEST_SIZE).await {
             Err(RemoteError::Damaged { .. }) => (
                 Some(self.0.large_manifest.lock().await),
@@ -179,7 +185,7 @@ impl RemoteStorage {
             .await?
             .map_err(|reason| self.damaged(&key, reason))?;
 
-        let name = |segment: &SegmentMetadata| {
+        let identity = |segment: &SegmentMetadata| {
             (
                 segment.topic_id,
                 segment.partition,
@@ -187,7 +193,7 @@ impl RemoteStorage {
                 segment.start_offset,
             )
         };
-        if name(&manifest.segment) != name(segment) {
+        if identity(&manifest.segment) != identity(segment) {
             return Err(self.damaged(&key, "it describes another segment"));
         }
 
@@ -223,6 +229,7 @@ impl RemoteStorage {
         Ok(manifest)
     }
 
+    /// Returns a segment's manifest and data key, through the cache.
     pub(super) async fn open(
         &self,
         segment: &SegmentMetadata,
@@ -244,6 +251,7 @@ impl RemoteStorage {
             .await
     }
 
+    /// Downloads a segment's manifest, and decrypts its data key if it has one.
     pub(super) async fn open_uncached(
         &self,
         segment: &SegmentMetadata,
@@ -266,6 +274,7 @@ impl RemoteStorage {
                 .await??,
             );
         } else if manifest.additions.is_none() && !manifest.chunks.is_compressed() {
+            // Without chunk CRCs, compression or encryption, the file can be read at any position.
             manifest.chunks = ChunkIndex::for_plain_file(manifest.chunks.file_size);
         }
 
@@ -338,7 +347,9 @@ impl RemoteStorage {
         let check = move || -> Result<Bytes, String> {
             indexes::validate_index(
                 index,
-                opened.verify_and_decrypt(stored, |ours| ours.index_crcs[index as usize])?,
+                opened.verify_and_decrypt(stored, |extensions| {
+                    extensions.index_crcs[index as usize]
+                })?,
             )
         };
         self.decode(check)
@@ -346,6 +357,7 @@ impl RemoteStorage {
             .map_err(|reason| self.damaged(&key, reason))
     }
 
+    /// Downloads an index as it is stored, without verifying or decrypting it.
     async fn stored_index(
         &self,
         key: &str,

@@ -47,7 +47,7 @@ impl RemoteStorage {
     pub(crate) async fn list_folders(&self) -> Result<Vec<(String, Uuid, i32)>, RemoteError> {
         let prefix = self.0.config.prefix.as_str();
         let layout = self.0.layout;
-        let below = |start: String| async move {
+        let folders_below = |start: String| async move {
             self.0
                 .bucket
                 .folders(&start)
@@ -55,7 +55,8 @@ impl RemoteStorage {
                 .map_err(|error| RemoteError::Unavailable(self.mask(error.to_string())))
         };
 
-        let mut folders = below(prefix.to_owned()).await?;
+        let mut folders = folders_below(prefix.to_owned()).await?;
+        // This layout has a folder for each topic, with one for each partition in it.
         if layout == Layout::Aiven {
             folders.retain(|topic| {
                 topic
@@ -63,7 +64,7 @@ impl RemoteStorage {
                     .is_some_and(|topic| layout.parse_folder(&format!("{topic}/0")).is_some())
             });
             let partitions = run_concurrently(folders.len(), |n| {
-                Box::pin(below(format!("{}/", folders[n])))
+                Box::pin(folders_below(format!("{}/", folders[n])))
             })
             .await?;
             folders = partitions.concat();
@@ -185,6 +186,7 @@ impl RemoteStorage {
         &self,
         listed: &ListedSegment,
     ) -> Result<SegmentMetadata, RemoteError> {
+        // Save requests if ottla wrote the manifest, and the listed size matches it.
         if self.0.layout == Layout::Aiven {
             let manifest = self
                 .download_manifest(&metadata_from_listing(listed))
@@ -355,6 +357,7 @@ impl RemoteStorage {
                 continue;
             };
 
+            // The outcome is unknown if the manifest does not have the aborted transactions.
             let is_aborted = aborted.as_ref().map(|txns| {
                 txns.iter()
                     .rev()

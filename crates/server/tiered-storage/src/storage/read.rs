@@ -142,6 +142,7 @@ impl RemoteStorage {
         }
     }
 
+    /// Prefetches a segment's first blocks and one index, and removes it from `prefetching`.
     async fn prefetch_segment(self, segment: SegmentMetadata) {
         if let Ok(opened) = self.open(&segment).await {
             track_sequential_read(
@@ -248,18 +249,18 @@ impl RemoteStorage {
         segment: &SegmentMetadata,
     ) -> Result<Option<Arc<[AbortedTxn]>>, RemoteError> {
         let opened = self.open(segment).await?;
-        let Some(ours) = &opened.manifest.additions else {
+        let Some(extensions) = &opened.manifest.additions else {
             return Ok(None);
         };
-        let indexed = if ours.omits_txn_index {
+        let indexed = if extensions.omits_txn_index {
             self.txn_index(segment).await?
         } else {
             Arc::default()
         };
-        Ok(Some(if ours.aborted.is_empty() {
+        Ok(Some(if extensions.aborted.is_empty() {
             indexed
         } else {
-            indexed.iter().chain(&ours.aborted).copied().collect()
+            indexed.iter().chain(&extensions.aborted).copied().collect()
         }))
     }
 

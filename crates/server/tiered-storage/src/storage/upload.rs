@@ -109,6 +109,8 @@ impl RemoteStorage {
         ))
     }
 
+    /// Encodes and uploads the `.log` object block by block, checks its size, and returns the
+    /// encoder.
     async fn upload_log(
         &self,
         key: &str,
@@ -399,6 +401,7 @@ impl Encoder {
     }
 }
 
+/// Reads exactly `len` bytes at `position` of the local segment into `bytes`.
 fn read(
     data: &SegmentData,
     position: u64,
