@@ -22,6 +22,7 @@ use super::{Key, MAX_SEGMENTS_PER_BATCH, Tiering, TieringError};
 /// `__remote_log_owner`, which may be an Apache Kafka broker.
 const INTERVALS_FOR_LEADER: i64 = 10;
 
+/// Runs a cleanup round whenever one is due, or a topic is created or deleted.
 pub(super) async fn run(tiering: Arc<Tiering>) {
     let mut swept = BTreeSet::new();
     let mut failures = 0_u32;
@@ -126,22 +127,23 @@ async fn run_cleanup_round(
 }
 
 /// Records deleted topics in `__remote_log_owner`, removes restored ones, and returns the entries.
+/// `listed` has the topics that have a segment list but are not in the metadata.
 async fn sync_deletion_records(
     tiering: &Tiering,
     listed: &BTreeMap<Uuid, (String, Vec<Key>)>,
 ) -> Result<BTreeMap<Uuid, DeletedTopic>, TieringError> {
-    let mut noted = tiering.deleted_topics().await?;
+    let mut recorded = tiering.deleted_topics().await?;
 
     // A newly observed deletion overwrites any existing record, which may predate a topic restore.
     let mut unverified = tiering.tier.updates.deleted_topics.lock().clone();
     unverified.extend(
         listed
             .iter()
-            .filter(|(id, _)| !noted.contains_key(*id))
+            .filter(|(id, _)| !recorded.contains_key(*id))
             .map(|(id, (name, _))| (*id, name.clone())),
     );
     unverified.extend(
-        noted
+        recorded
             .iter()
             .filter(|(id, _)| exists(tiering, **id))
             .map(|(id, topic)| (*id, topic.name.clone())),
@@ -159,14 +161,14 @@ async fn sync_deletion_records(
                 deleted_ms: tiering.clock.now_ms(),
             };
             tiering.record_deleted_topic(topic_id, Some(&topic)).await?;
-            noted.insert(topic_id, topic);
-        } else if noted.remove(&topic_id).is_some() {
+            recorded.insert(topic_id, topic);
+        } else if recorded.remove(&topic_id).is_some() {
             tiering.record_deleted_topic(topic_id, None).await?;
         }
         tiering.tier.updates.deleted_topics.lock().remove(&topic_id);
     }
 
-    Ok(noted)
+    Ok(recorded)
 }
 
 fn exists(tiering: &Tiering, topic_id: Uuid) -> bool {

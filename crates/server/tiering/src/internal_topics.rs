@@ -251,6 +251,7 @@ impl InternalTopics {
             .filter(|partition| partition.topic_id() == topic.id)
     }
 
+    /// Sends a request to the leader of the topic's partition `index`.
     async fn call<R: Request>(
         &self,
         topic: &TopicImage,
@@ -408,7 +409,8 @@ impl InternalTopics {
         )
     }
 
-    /// Reads partitions that have the same leader, and returns a result for each.
+    /// Reads partitions that have the same leader, and returns a result for each. With `waits`,
+    /// waits for records if there are none.
     pub(super) async fn fetch(
         &self,
         topic: &TopicImage,
@@ -537,6 +539,8 @@ async fn append_local(partition: &Partition, batch: &[u8]) -> Result<i64, ErrorC
     Ok(next_offset)
 }
 
+/// Reads partitions that this broker leads. With `waits`, returns only once one of them has
+/// records, an error or a truncation.
 async fn fetch_local(
     partitions: &[Arc<Partition>],
     cursors: &[Cursor],
@@ -560,6 +564,8 @@ async fn fetch_local(
     }
 }
 
+/// Reads committed batches at `cursor`. Returns `Truncated` if the log has diverged from the
+/// cursor, or now starts after the cursor's start offset.
 fn read(partition: &Partition, cursor: &Cursor) -> Result<FetchResult, ErrorCode> {
     let params = FetchParams {
         fetch_offset: cursor.next_offset,
@@ -601,6 +607,8 @@ fn leader_epoch(topic: &TopicImage, index: i32) -> i32 {
         .map_or(-1, |partition| partition.leader_epoch)
 }
 
+/// Converts a partition's error code and result. `None`, a partition missing from the response, is
+/// an error.
 fn to_partition_result<T>(
     topic: &TopicImage,
     index: i32,

@@ -316,9 +316,9 @@ impl Tiering {
     /// Returns how many leading `spans` exist in the object store, and the error for the next one.
     async fn confirm(&self, spans: &[SegmentSpan]) -> (usize, Result<(), RemoteError>) {
         let mut found = 0;
-        for some in spans.chunks(MAX_SEGMENTS_PER_BATCH) {
-            for result in run_concurrently((0..some.len()).collect(), |at: usize| {
-                self.storage().confirm(&some[at].segment)
+        for batch in spans.chunks(MAX_SEGMENTS_PER_BATCH) {
+            for result in run_concurrently((0..batch.len()).collect(), |at: usize| {
+                self.storage().confirm(&batch[at].segment)
             })
             .await
             {
@@ -413,12 +413,12 @@ impl Tiering {
         segments: &[ListedSegment],
         may_go_on: &(dyn Fn() -> bool + Sync),
     ) -> Result<(), TieringError> {
-        for some in segments.chunks(MAX_SEGMENTS_PER_BATCH) {
+        for batch in segments.chunks(MAX_SEGMENTS_PER_BATCH) {
             if !self.may_delete(may_go_on).await? {
                 break;
             }
-            let results = run_concurrently((0..some.len()).collect(), |at: usize| {
-                self.storage().delete_listed(&some[at])
+            let results = run_concurrently((0..batch.len()).collect(), |at: usize| {
+                self.storage().delete_listed(&batch[at])
             })
             .await;
             results

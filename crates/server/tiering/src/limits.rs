@@ -34,6 +34,8 @@ impl Limits {
     ) -> Result<T, TieringError> {
         let permit = self.disk.permit(DISK_THREADS).await;
         let mut task = spawn_blocking(work);
+        // A slow call gives up its permit, so that a hung disk does not block the other disks'
+        // work.
         let in_time = tokio::time::timeout(SLOW_DISK_CALL, &mut task).await;
         drop(permit);
 
@@ -86,6 +88,8 @@ impl Default for ResizableSemaphore {
 }
 
 impl ResizableSemaphore {
+    /// Waits for a permit, and resizes the pool to `wanted_size`. It grows at once, and shrinks by
+    /// discarding permits as they become free.
     pub(super) async fn permit(&self, wanted_size: u64) -> SemaphorePermit<'_> {
         loop {
             {

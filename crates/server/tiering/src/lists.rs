@@ -138,18 +138,19 @@ impl SegmentLists {
         !shards.is_empty() && ready.len() == shards.len()
     }
 
-    /// Returns a sample of fully uploaded segments from existing topics.
+    /// Returns a sample of fully uploaded segments from existing topics. Fails if it found none
+    /// while some lists are still loading.
     pub(super) fn samples(
         &self,
         image: &MetadataImage,
     ) -> Result<Vec<SegmentMetadata>, TieringError> {
         let mut samples = Vec::new();
-        let is_whole = self.each(&mut |(topic_id, _), list| {
+        let are_all_loaded = self.each(&mut |(topic_id, _), list| {
             if samples.len() < 3 && image.topics.topic_by_id(topic_id).is_some() {
                 samples.extend(list.last_finished());
             }
         });
-        if is_whole || !samples.is_empty() || image.topics.topic(METADATA_TOPIC).is_none() {
+        if are_all_loaded || !samples.is_empty() || image.topics.topic(METADATA_TOPIC).is_none() {
             Ok(samples)
         } else {
             Err(not_ready_error())

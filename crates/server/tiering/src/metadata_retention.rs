@@ -17,6 +17,7 @@ use ottla_tiered_storage::records::{Event, METADATA_TOPIC};
 use super::internal_topics::Cursor;
 use super::{Key, Tiering, TieringError};
 
+/// Deletes the obsolete records of each partition once per sweep interval.
 pub(super) async fn run(tiering: Arc<Tiering>) {
     loop {
         tokio::time::sleep(

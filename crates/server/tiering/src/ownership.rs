@@ -90,6 +90,8 @@ impl Ownership {
             .map(|(problem, _)| problem)
     }
 
+    /// Applies the unread records of `__remote_log_owner` to `state`, which is reset first if the
+    /// topic was created, deleted or replaced.
     async fn read_owner_records(&self, state: &mut State) -> Result<(), TieringError> {
         let topic = self.topics.topic(OWNER_TOPIC).ok();
         if state.read.map(|(id, _)| id) != topic.as_ref().map(|topic| topic.id) {
@@ -133,14 +135,14 @@ impl Ownership {
 /// Renews the ownership token while idle. A block-level clone looks like a restart, and can detect
 /// the running original only by a token newer than its own.
 pub(super) async fn renew_while_idle(tiering: Arc<Tiering>) {
-    let mut has_failed = false;
+    let mut previous_failed = false;
     loop {
         let idle = Duration::from_millis(
             tiering
                 .setting("remote.log.sweep.interval.ms")
                 .min(IDLE_RENEWAL_MS),
         );
-        tokio::time::sleep(if has_failed {
+        tokio::time::sleep(if previous_failed {
             tiering.interval()
         } else {
             idle.max(tiering.interval())
@@ -157,12 +159,12 @@ pub(super) async fn renew_while_idle(tiering: Arc<Tiering>) {
             Ok(())
         };
 
-        if let (Err(cause), true) = (&renewed, has_failed) {
+        if let (Err(cause), true) = (&renewed, previous_failed) {
             tiering
                 .warnings
                 .warn_limited("this cluster cannot confirm that it owns the store", cause);
         }
-        has_failed = renewed.is_err();
+        previous_failed = renewed.is_err();
     }
 }
 
@@ -236,6 +238,7 @@ impl Tiering {
     }
 
     /// Checks store ownership. Concurrent callers share a check only if it starts after they call.
+    /// With `claims`, also writes or renews the marker.
     pub(super) async fn check_store(&self, claims: bool) -> Result<(), TieringError> {
         let ownership = &self.ownership;
         let begun_before = ownership.checks.load(Ordering::Acquire);
@@ -249,14 +252,15 @@ impl Tiering {
 
         let number = ownership.checks.fetch_add(1, Ordering::AcqRel);
         let result = Box::pin(self.check_marker(&mut state, claims)).await;
-        let has_failed = matches!(
+        let previous_failed = matches!(
             state.results[usize::from(claims)].replace((number, result.clone())),
             Some((_, Err(_)))
         );
+        // Report a problem only after two failures in a row.
         *ownership.problem.lock() = result
             .clone()
             .err()
-            .filter(|_| has_failed)
+            .filter(|_| previous_failed)
             .map(|problem| (problem.to_string(), Instant::now()));
         result
     }
@@ -402,6 +406,8 @@ impl Tiering {
         }
     }
 
+    /// Records a new token in `__remote_log_owner`, unless one still awaits its marker, and then
+    /// writes the marker with that token under `condition`.
     async fn claim(&self, state: &mut State, condition: Condition) -> Result<(), TieringError> {
         let store_id = state.notes.store_id;
         let token = state.unwritten.unwrap_or_else(new_id);
@@ -433,6 +439,8 @@ impl Tiering {
             .map_err(TieringError::from)
     }
 
+    /// Appends a record to `__remote_log_owner`, creating the topic if needed, and reads it back
+    /// into `state`.
     async fn note(&self, state: &mut State, note: OwnerRecord) -> Result<(), TieringError> {
         let topics = &self.ownership.topics;
         topics

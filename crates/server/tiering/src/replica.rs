@@ -217,6 +217,7 @@ pub(super) async fn run(tiering: Arc<Tiering>, replica: Arc<Replica>) {
     }
 }
 
+/// Waits until the last stable offset reaches `offset`, or forever if that is `None`.
 async fn wait_for_stable_offset(partition: &Partition, offset: Option<i64>) {
     let Some(offset) = offset else {
         return std::future::pending().await;

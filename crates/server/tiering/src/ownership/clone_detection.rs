@@ -87,6 +87,8 @@ fn broker_locations(image: &MetadataImage) -> Vec<String> {
 pub(crate) async fn track_broker_locations(tiering: Arc<Tiering>) {
     let mut failures = 0_u32;
     loop {
+        // The locations of all brokers, and that of this one, which is known once it has
+        // registered.
         let seen = (
             broker_locations(&tiering.replicas.host().image()),
             tiering.own_location(),

@@ -123,6 +123,7 @@ impl TieringRound<'_> {
         })
     }
 
+    /// Announces the segment at `base_offset` as started, uploads it, and announces it as finished.
     async fn upload(&mut self, base_offset: i64) -> Result<(), TieringError> {
         let tiering = self.tiering;
         let log = Arc::clone(&self.log);
@@ -135,6 +136,8 @@ impl TieringRound<'_> {
             upload.ok_or_else(|| format!("the segment at offset {base_offset} has changed"))?,
         );
         self.plan_sweep();
+        // The upload counts as abandoned until it succeeds, because any step below can return
+        // early.
         self.memory.abandoned.push(segment.id);
         tiering
             .announce(std::slice::from_ref(&segment), SegmentState::CopyStarted)

@@ -390,7 +390,7 @@ impl TieringRound<'_> {
         .proven_log_start_offset()
         .unwrap_or(first);
 
-        let lack = || {
+        let missing_offsets_error = || {
             format!(
                 "the store has offsets up to {}, but lacks some from {first} to {}",
                 last.end_offset,
@@ -398,7 +398,9 @@ impl TieringRound<'_> {
             )
         };
 
-        let spans = view.spans_covering(first..end).ok_or_else(lack)?;
+        let spans = view
+            .spans_covering(first..end)
+            .ok_or_else(missing_offsets_error)?;
         let (_, outcome) = self.tiering.confirm(&spans).await;
         outcome.map_err(TieringError::from).map(|()| true)
     }

@@ -18,6 +18,7 @@ use crate::{MAX_SEGMENTS_PER_BATCH, TieringError};
 const MAX_EXPIRY_DELAY_MS: i64 = 30_000;
 
 impl TieringRound<'_> {
+    /// Raises the log start offset past the records that retention no longer keeps.
     pub(super) async fn expire(&mut self) -> Result<(), TieringError> {
         if self.retention_start_offset().await? > self.history.log_start_offset {
             // Refresh the metadata first: retention may have been increased while this broker was
@@ -36,6 +37,8 @@ impl TieringRound<'_> {
         Ok(())
     }
 
+    /// Returns the log start offset that retention calls for, and schedules a round for the next
+    /// expiry.
     async fn retention_start_offset(&mut self) -> Result<i64, TieringError> {
         let config = self.log.config();
         if !config.cleanup_policy.delete {
@@ -81,6 +84,8 @@ impl TieringRound<'_> {
         Ok(expiry.log_start_offset.min(self.history.last_stable_offset))
     }
 
+    /// Raises the log start to `offset` if this replica leads and its log starts lower. `reason` is
+    /// for the log message.
     pub(super) async fn raise_log_start(
         &mut self,
         offset: i64,
@@ -194,6 +199,8 @@ impl TieringRound<'_> {
         Ok(())
     }
 
+    /// Returns the segments that this replica may delete, none unless it leads, and updates the
+    /// delete lag in its status.
     fn garbage(&self) -> Result<Vec<DeletableSegment>, TieringError> {
         // With an incomplete epoch history, the log's segments cannot be distinguished from
         // diverged ones.
@@ -214,14 +221,14 @@ impl TieringRound<'_> {
     /// Returns segments whose grace period has ended. It starts once the ISR's log start is past
     /// them.
     fn past_grace_time(&mut self, garbage: &[DeletableSegment]) -> Result<Vec<Uuid>, TieringError> {
-        let known_start = self.replica.partition.isr_log_start_offset()?;
+        let isr_log_start = self.replica.partition.isr_log_start_offset()?;
         let delay_ms = self.tiering.setting("remote.log.delete.delay.ms");
         let now_ms = self.now_ms();
         let mut since_ms = BTreeMap::new();
         let mut due = Vec::new();
 
         for segment in garbage {
-            if known_start < self.history.log_start_offset.min(segment.end_offset + 1) {
+            if isr_log_start < self.history.log_start_offset.min(segment.end_offset + 1) {
                 self.schedule_round_in(self.tiering.interval().as_millis() as u64);
                 continue;
             }
@@ -267,10 +274,10 @@ impl TieringRound<'_> {
         let spans = self
             .trusted(|view| view.replacements(unlisted))?
             .unwrap_or_default();
-        if let (found, Err(ottla_tiered_storage::RemoteError::Missing { .. })) =
+        if let (confirmed_count, Err(ottla_tiered_storage::RemoteError::Missing { .. })) =
             self.tiering.confirm(&spans).await
         {
-            self.memory.missing.push(spans[found].segment.id);
+            self.memory.missing.push(spans[confirmed_count].segment.id);
             self.schedule_round_in(0);
         }
         Ok(())

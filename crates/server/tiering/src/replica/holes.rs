@@ -100,16 +100,16 @@ impl TieringRound<'_> {
         let storage = self.tiering.storage();
         let mut stored = Vec::new();
         let mut unreadable = None;
-        for some in listed.chunks(MAX_SEGMENTS_PER_BATCH) {
+        for batch in listed.chunks(MAX_SEGMENTS_PER_BATCH) {
             let describe = |at: usize| async move {
                 if only_complete {
-                    storage.describe_complete(&some[at]).await
+                    storage.describe_complete(&batch[at]).await
                 } else {
-                    storage.describe(&some[at]).await
+                    storage.describe(&batch[at]).await
                 }
             };
 
-            for result in run_concurrently((0..some.len()).collect(), describe).await {
+            for result in run_concurrently((0..batch.len()).collect(), describe).await {
                 match result {
                     Ok(segment) => stored.push(segment),
                     Err(error) => unreadable = Some(error),

@@ -31,35 +31,35 @@ impl TieringRound<'_> {
         let permit = tiering.limits.searches.permit(MAX_SEARCHES).await;
         tiering.create_store_if_unused().await?;
 
-        let mut start = tiering
+        let mut stored_start = tiering
             .log_starts(&replica.partition)
             .await?
             .of(&self.history.epochs);
-        if start > self.history.log_start_offset {
+        if stored_start > self.history.log_start_offset {
             tiering.check_store(false).await?;
             // Re-read the start offset: it may have come from another cluster and been reverted by
             // a takeover.
-            start = tiering
+            stored_start = tiering
                 .log_starts(&replica.partition)
                 .await?
                 .of(&self.history.epochs);
         }
 
         drop(permit);
-        if start > self.history.log_start_offset {
+        if stored_start > self.history.log_start_offset {
             self.raise_log_start(
-                start.min(self.log.high_watermark()),
+                stored_start.min(self.log.high_watermark()),
                 "an earlier leader's deletion",
             )
             .await?;
         }
 
-        let has_all = start <= self.history.log_start_offset;
-        if !has_all {
+        let has_caught_up = stored_start <= self.history.log_start_offset;
+        if !has_caught_up {
             self.schedule_round_in(tiering.interval().as_millis() as u64);
         }
 
-        Ok(has_all)
+        Ok(has_caught_up)
     }
 
     pub(super) async fn store_log_start(&mut self, offset: i64) -> Result<(), TieringError> {
