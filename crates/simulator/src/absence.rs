@@ -115,7 +115,7 @@ pub(crate) fn make_leader(world: &mut World<'_>, broker: i32) -> Result<()> {
     let table = image.topics.topic(TABLE_TOPIC);
     if table
         .and_then(|table| table.partition(0))
-        .is_some_and(|table| table.leader == broker)
+        .is_some_and(|partition| partition.leader == broker)
     {
         world
             .checker

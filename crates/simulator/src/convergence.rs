@@ -122,11 +122,11 @@ fn start_with_readable_logs(world: &mut World<'_>, index: usize) -> Result<()> {
 
 /// Restores unrepairable segments. Returns the invariant that does not hold yet, and why.
 fn pending_violation(world: &mut World<'_>) -> Result<Option<(&'static str, String)>> {
-    let all_run = active_machines(world)
+    let are_all_running = active_machines(world)
         .iter()
         .all(|&index| world.machines[index].life.is_some());
     world.undo_damage(|world, index, damage| {
-        damage.part.is_segment() && all_run && !world.can_repair(index, damage, |_| true)
+        damage.part.is_segment() && are_all_running && !world.can_repair(index, damage, |_| true)
     })?;
 
     for index in active_machines(world) {
@@ -141,12 +141,12 @@ fn pending_violation(world: &mut World<'_>) -> Result<Option<(&'static str, Stri
     }
 
     let mut damage = world.machines.iter().flat_map(|machine| &machine.damage);
-    let left = damage
+    let remaining_damage = damage
         .find(|damage| damage.part.is_segment() && damage.is_still_on_disk())
         .map(|damage| format!("{} is still damaged", damage.path.display()));
     Ok(why_not_converged(world)
         .map(|detail| ("a_healed_cluster_serves", detail))
-        .or(left.map(|detail| ("damage_is_mended", detail))))
+        .or(remaining_damage.map(|detail| ("damage_is_mended", detail))))
 }
 
 pub(crate) fn check_invariants(world: &mut World<'_>) -> Result<()> {

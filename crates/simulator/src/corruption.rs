@@ -160,6 +160,8 @@ impl World<'_> {
         Ok(false)
     }
 
+    /// Picks a corruption of the file, without applying it. Misplaced bytes are taken from `log`.
+    /// Returns `None` if it would change nothing, or would affect uncommitted records.
     fn choose_damage(
         &mut self,
         part: FileKind,
@@ -195,6 +197,8 @@ impl World<'_> {
         }))
     }
 
+    /// Makes a random block of the file unreadable. Returns `None` if it would affect uncommitted
+    /// records, or no batch of a segment.
     fn add_bad_block(
         &mut self,
         part: FileKind,

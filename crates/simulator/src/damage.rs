@@ -56,7 +56,8 @@ impl Damage {
         }
     }
 
-    /// Returns whether this is a bad block that no intact batch follows, at which recovery fails.
+    /// Returns whether this is a bad block in the last segment that fewer than two intact batches
+    /// follow, at which recovery fails.
     pub(crate) fn is_unreadable_log_end(&self) -> bool {
         let Some((block, directory)) = self.bad_block.as_ref().zip(self.path.parent()) else {
             return false;
@@ -66,21 +67,21 @@ impl Damage {
             .flatten()
             .flatten()
             .map(|entry| entry.path());
-        let last = files
+        let last_segment = files
             .filter(|path| path.extension().is_some_and(|extension| extension == "log"))
             .max();
         let content = std::fs::read(&self.path).unwrap_or_default();
-        let intact = Batches::new(&content)
+        let intact_count = Batches::new(&content)
             .map_while(Result::ok)
             .take_while(|batch| batch.verify_crc().is_ok())
             .count();
-        let later = batches(&content)
+        let intact_after_block = batches(&content)
             .into_iter()
-            .take(intact)
+            .take(intact_count)
             .filter(|(bytes, _)| bytes.start >= block.position as usize + BLOCK_BYTES);
 
         // Recovery cannot always tell one batch from a record's value.
-        last.as_ref() == Some(&self.path) && later.count() < 2
+        last_segment.as_ref() == Some(&self.path) && intact_after_block.count() < 2
     }
 
     /// Returns whether any corrupt bytes remain. An interrupted repair may leave some.
@@ -111,6 +112,8 @@ pub(crate) fn corrupt(
     let at = random.below(sound.len() as u64) as usize;
     let size = pick(random, &[64, 128, 512]);
     let block = at / size * size..(at / size * size + size).min(sound.len());
+    // The cases are: a zeroed block, a misplaced block, a flipped bit, a misplaced batch. The last
+    // two need a checksum to be detected.
     match random.below(if has_checksums { 4 } else { 2 }) {
         0 => damaged[block].fill(0),
         1 => {

@@ -888,8 +888,9 @@ impl FaultRound {
     }
 
     /// Starts a second machine with a broker's ID. Skips voters: Raft cannot tolerate duplicates.
+    /// With `replaces`, the original is paused first.
     fn duplicate(&mut self, world: &mut World<'_>, index: usize, replaces: bool) -> Result<()> {
-        let is_free = |&other: &usize| {
+        let can_duplicate = |&other: &usize| {
             let id = world.machines[other].node_id;
             !world.plan.controllers.contains(&id)
                 && active_machines(world)
@@ -902,7 +903,7 @@ impl FaultRound {
         let Some(index) = [index]
             .into_iter()
             .chain(active_machines(world))
-            .find(is_free)
+            .find(can_duplicate)
         else {
             return Ok(());
         };
@@ -925,7 +926,7 @@ impl FaultRound {
     /// Picks a disk index, usually that of the disk with the round's partition.
     fn disk(&self, world: &mut World<'_>, index: usize) -> usize {
         let machine = &world.machines[index];
-        let has_it = |log_dir: std::path::PathBuf| {
+        let has_partition = |log_dir: std::path::PathBuf| {
             log_dir
                 .join(format!("{}-{}", self.topic, self.partition))
                 .exists()
@@ -933,7 +934,7 @@ impl FaultRound {
         let with_partition = machine
             .log_dirs()
             .into_iter()
-            .position(has_it)
+            .position(has_partition)
             .map(|at| machine.data_disks[at]);
         with_partition
             .filter(|_| !world.random.one_in(3))
@@ -1226,6 +1227,7 @@ impl FaultRound {
     }
 }
 
+/// Hangs all healthy disks of all machines for a random time, as when shared storage pauses.
 fn pause_storage(world: &mut World<'_>) -> Result<()> {
     let (least_ns, spread_ns) = pick(
         &mut world.random,
@@ -1237,27 +1239,29 @@ fn pause_storage(world: &mut World<'_>) -> Result<()> {
     );
 
     let duration_ns = least_ns + world.random.below(spread_ns);
-    let health = |world: &World<'_>, (index, place): (usize, usize)| {
-        world.kernel.disks[world.machines[index].disks[place]].health
+    let health = |world: &World<'_>, (index, disk_index): (usize, usize)| {
+        world.kernel.disks[world.machines[index].disks[disk_index]].health
     };
     let all = world
         .machines
         .iter()
         .enumerate()
-        .flat_map(|(index, machine)| (0..machine.disks.len()).map(move |place| (index, place)));
+        .flat_map(|(index, machine)| {
+            (0..machine.disks.len()).map(move |disk_index| (index, disk_index))
+        });
     let mut disks: Vec<_> = all
         .filter(|&disk| health(world, disk) == Health::Good)
         .collect();
     disks
         .iter()
-        .for_each(|&(index, place)| world.fail_disk(index, place, Health::Hung));
+        .for_each(|&(index, disk_index)| world.fail_disk(index, disk_index, Health::Hung));
 
     world.run_for(duration_ns)?;
 
     // A crash point may have failed a disk meanwhile.
     disks.retain(|&disk| health(world, disk) == Health::Hung);
-    for (index, place) in disks {
-        world.repair_disk(index, place);
+    for (index, disk_index) in disks {
+        world.repair_disk(index, disk_index);
     }
 
     world.log_event("cure", "the storage works again");

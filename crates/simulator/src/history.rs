@@ -266,6 +266,7 @@ fn verify_bucket(world: &mut World<'_>) -> Result<()> {
 
 /// Stops the writer, and waits until the copiers and the share group have processed all records.
 fn drain_input(world: &mut World<'_>) -> Result<()> {
+    // Client 0 is the writer.
     world.kill_client(0);
     world.run_for(SECOND)?;
 

@@ -122,19 +122,19 @@ impl Machine {
                 .display()
                 .to_string()
         };
-        let wanted = (0..self.disks.len())
+        let fstab_lines = (0..self.disks.len())
             .filter(|_| has_fstab)
             .map(|place| format!("/dev/disk{place} {} xfs nofail 0 0\n", point(place)));
         let mounted = (0..self.disks.len())
             .filter(|place| !self.missing_disks.contains(place))
             .map(point);
-        let present = (1..)
+        let mountinfo_lines = (1..)
             .zip(["/".to_owned()].into_iter().chain(mounted))
             .map(|(id, point)| format!("{id} 1 8:{id} / {point} rw - xfs disk rw\n"));
 
         for (name, table) in [
-            (FSTAB, wanted.collect::<String>()),
-            (MOUNTINFO, present.collect()),
+            (FSTAB, fstab_lines.collect::<String>()),
+            (MOUNTINFO, mountinfo_lines.collect()),
         ] {
             let path = self.directory.join(name.trim_start_matches('/'));
             path.parent()

@@ -43,11 +43,12 @@ impl World<'_> {
     /// Adds a machine with formatted disks, and returns its index.
     pub(crate) fn add_machine(&mut self, host: Host, node_id: Host) -> Result<usize> {
         let is_broker = self.plan.brokers.contains(&node_id);
-        let first = usize::from(is_broker && self.plan.has_metadata_disk);
-        let data_disks: Vec<usize> =
-            (first..first + if is_broker { self.plan.data_disks } else { 1 }).collect();
+        let first_data_disk = usize::from(is_broker && self.plan.has_metadata_disk);
+        let data_disks: Vec<usize> = (first_data_disk
+            ..first_data_disk + if is_broker { self.plan.data_disks } else { 1 })
+            .collect();
         let directory = self.root.join(format!("host{host}"));
-        let disks = (0..first + data_disks.len())
+        let disks = (0..first_data_disk + data_disks.len())
             .map(|place| self.kernel.add_disk(directory.join(format!("disk{place}"))));
         let disks = disks.collect::<Result<_>>()?;
 
@@ -137,6 +138,7 @@ impl World<'_> {
         Ok(name)
     }
 
+    /// Starts the tool that creates a topic, with tiering if the plan calls for it.
     pub(crate) fn create(&mut self, topic: &Topic) -> Result<ProcessId> {
         let Topic {
             name,
@@ -313,10 +315,11 @@ impl World<'_> {
         Ok(())
     }
 
-    /// Starts a reassignment of the partition, or cancels the ongoing one.
+    /// Starts a reassignment of the partition, or cancels the ongoing one. The new replicas are
+    /// random, with the broker `to` first.
     pub(crate) fn reassign(&mut self, topic: &str, partition: i32, to: Host) -> Result<()> {
         let image = self.checker.image();
-        let Some(now) = image
+        let Some(current) = image
             .topics
             .topic(topic)
             .and_then(|topic| topic.partition(partition))
@@ -326,7 +329,7 @@ impl World<'_> {
         let mut replicas = self.plan.brokers.clone();
         self.random.shuffle(&mut replicas);
         replicas.shared_sort_by_key(|&id| id != to);
-        replicas.truncate(if now.replicas.len() == 1 {
+        replicas.truncate(if current.replicas.len() == 1 {
             1
         } else {
             pick(&mut self.random, &[2, 3, 3])
@@ -337,7 +340,7 @@ impl World<'_> {
     /// Reassigns the partition to `replicas`, or cancels the ongoing reassignment.
     pub(crate) fn assign(&mut self, topic: &str, partition: i32, replicas: &[Host]) -> Result<()> {
         let image = self.checker.image();
-        let Some(now) = image
+        let Some(current) = image
             .topics
             .topic(topic)
             .and_then(|topic| topic.partition(partition))
@@ -347,7 +350,7 @@ impl World<'_> {
 
         let file =
             self.file(&[json!({ "topic": topic, "partition": partition, "replicas": replicas })])?;
-        let action = if now.is_reassigning() {
+        let action = if current.is_reassigning() {
             "--cancel"
         } else {
             "--execute --additional"
@@ -392,17 +395,17 @@ impl World<'_> {
         let image = self.checker.image();
         let machine = &self.machines[index];
         let plan = |&(topic, partition): &(&str, i32)| {
-            let now = image
+            let current = image
                 .topics
                 .topic(topic)?
                 .partition(partition)
-                .filter(|now| now.replicas.contains(&machine.id()))?;
+                .filter(|current| current.replicas.contains(&machine.id()))?;
             let other = machine
                 .log_dirs()
                 .into_iter()
                 .find(|log_dir| !log_dir.join(format!("{topic}-{partition}")).exists())?;
 
-            let log_dirs: Vec<_> = now
+            let log_dirs: Vec<_> = current
                 .replicas
                 .iter()
                 .map(|&id| {
@@ -416,7 +419,7 @@ impl World<'_> {
             Some(json!({
                 "topic": topic,
                 "partition": partition,
-                "replicas": now.replicas,
+                "replicas": current.replicas,
                 "log_dirs": log_dirs,
             }))
         };

@@ -205,6 +205,7 @@ pub(crate) fn run(options: &Options) -> Result<bool> {
     summarize(&outcomes.into_inner(), started.elapsed())
 }
 
+/// Prints the totals and the coverage counters. Returns whether all histories passed.
 fn summarize(outcomes: &BTreeMap<u64, Outcome>, elapsed: Duration) -> Result<bool> {
     let sum = |field: fn(&Outcome) -> u64| outcomes.values().map(field).sum::<u64>();
     let mut out = std::io::stdout();

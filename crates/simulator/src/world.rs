@@ -237,6 +237,7 @@ impl<'a> World<'a> {
             .collect()
     }
 
+    /// Sets the health of disk `place` of machine `index`, and notes it for the running nodes.
     pub(crate) fn fail_disk(&mut self, index: usize, place: usize, health: Health) {
         self.log_event(
             "fault",
@@ -501,15 +502,17 @@ impl<'a> World<'a> {
         Ok(true)
     }
 
+    /// Runs the simulation for `duration_ns`, handling kernel events and the actions that become
+    /// due.
     pub(crate) fn run_for(&mut self, duration_ns: u64) -> Result<()> {
         let deadline_ns = self.kernel.now_ns + duration_ns;
         loop {
-            let on_node_start = self
+            let start_times = self
                 .machines
                 .iter()
                 .map(|machine| machine.starts_at_ns)
                 .chain(self.clients.iter().map(|client| client.starts_at_ns));
-            let blows = self
+            let trigger_and_wake_times = self
                 .triggers
                 .iter()
                 .map(|trigger| trigger.strikes_at_ns)
@@ -518,8 +521,8 @@ impl<'a> World<'a> {
                         .iter()
                         .map(|machine| machine.life.as_ref()?.wakes_at_ns),
                 );
-            let due_ns = on_node_start
-                .chain(blows)
+            let due_ns = start_times
+                .chain(trigger_and_wake_times)
                 .chain([self.store.next_due_ns()])
                 .flatten()
                 .fold(deadline_ns, u64::min);
@@ -676,11 +679,12 @@ impl<'a> World<'a> {
             status,
         }: CompletedRequest,
     ) {
-        let ill = store_fault.map_or(String::new(), |store_fault| format!(", {store_fault:?}"));
+        let fault_suffix =
+            store_fault.map_or(String::new(), |store_fault| format!(", {store_fault:?}"));
         self.log_event(
             "store",
             &format!(
-                "{operation:?} {} from node {from}: {status:?}{ill}",
+                "{operation:?} {} from node {from}: {status:?}{fault_suffix}",
                 keys.join(" ")
             ),
         );

@@ -14,12 +14,12 @@ pub(super) fn starts_balancer_move(
     old: &PartitionRegistration,
     new: &PartitionRegistration,
 ) -> bool {
-    let list = before
+    let throttled_replicas = before
         .configs
         .value(&ConfigResource::topic(topic), FOLLOWER.replicas)
         .unwrap_or_default();
     let is_marked = |id: &i32| {
-        throttle_markers::entries(list).any(|entry| {
+        throttle_markers::entries(throttled_replicas).any(|entry| {
             throttle_markers::has_marker(CONTROLLER_MARK, entry)
                 && throttle_markers::parse_entry(entry) == Some((index, *id))
         })

@@ -31,6 +31,8 @@ impl ReferenceLog {
         start..end.max(start)
     }
 
+    /// Finds a transactional record whose next marker in `replica` is missing, or has another
+    /// outcome than in the reference log.
     fn find_missed_marker(&self, replica: &Records) -> Option<Finding> {
         let offsets = self.comparable_offsets(replica);
         replica
@@ -43,7 +45,7 @@ impl ReferenceLog {
                 let (marker_offset, commits) = first_marker(committed, producer_id)?;
 
                 let invariant = match first_marker(replica.range(offset..), producer_id) {
-                    Some((_, own)) if own == commits => return None,
+                    Some((_, replica_commits)) if replica_commits == commits => return None,
                     Some((_, true)) => "aborted_records_stay_hidden",
                     Some((_, false)) => "committed_records_survive",
                     None => "stable_offsets_advance",
@@ -55,6 +57,7 @@ impl ReferenceLog {
             })
     }
 
+    /// Finds a key that still has a value in `replica`, although a later tombstone has deleted it.
     fn find_missed_tombstone(&self, replica: &Records) -> Option<Finding> {
         let latest_by_key: BTreeMap<_, (i64, &Record)> = visible_records(replica)
             .into_iter()

@@ -47,6 +47,7 @@ pub(super) fn last_known_leader(partition: &PartitionRegistration) -> Option<i32
 }
 
 impl Elections {
+    /// Tracks since when each broker has been active, with the same broker epoch and controller.
     pub(super) fn track_brokers(&mut self, before: &MetadataImage, after: &MetadataImage) {
         // A new active controller has none of the reports that its predecessor got.
         if before.provenance.epoch != after.provenance.epoch {
@@ -65,6 +66,8 @@ impl Elections {
         }
     }
 
+    /// Queues an election for checking, with the brokers that were unfenced long enough to report
+    /// their logs.
     pub(super) fn add(
         &mut self,
         key: PartitionKey,
@@ -150,6 +153,7 @@ impl InvariantChecker {
         Ok(())
     }
 
+    /// Fails if a replica that should have been considered has a more complete log than the winner.
     fn check_election(
         &mut self,
         election: &Election,
@@ -177,11 +181,11 @@ impl InvariantChecker {
                 && candidates[id].reachable_since_ms + REPORTING_TIME_MS <= election.time_ms;
             let has_diverged = election.last_leader.is_some_and(|last_leader| {
                 logs.get(&last_leader)
-                    .is_none_or(|last_leaders| log.diverges_from(last_leaders))
+                    .is_none_or(|last_leader_log| log.diverges_from(last_leader_log))
             });
-            let counts = Some(*id) == election.last_leader || (has_reported && !has_diverged);
+            let is_contender = Some(*id) == election.last_leader || (has_reported && !has_diverged);
             require!(
-                !(counts && log.is_more_complete_than(elected)),
+                !(is_contender && log.is_more_complete_than(elected)),
                 "the_most_complete_log_leads",
                 "{topic}-{index}: node {leader} is elected and {}, but node {id} {}",
                 elected.describe(),

@@ -38,14 +38,14 @@ pub(crate) fn check_append(node: &Node, segment: &Path) -> Result<()> {
         return Ok(());
     }
 
-    if let Some(&point) =
+    if let Some(&recovery_point) =
         read_offsets_or_none(&log_dir.join(RECOVERY_POINT_CHECKPOINT))?.get(&partition)
         && let Some(last) = segments::last_offset(segment)
     {
         require!(
-            last >= point,
+            last >= recovery_point,
             "recovery_points_are_true",
-            "node {} writes {partition} at {last}, below {point}",
+            "node {} writes {partition} at {last}, below {recovery_point}",
             node.id
         );
     }
@@ -132,12 +132,12 @@ impl InvariantChecker {
             return Ok(());
         };
         let others = segments::directories(&node.log_dirs, &partition.topic, key.0, key.1);
-        let is_last = !others.is_empty()
+        let others_are_offline = !others.is_empty()
             && others
                 .iter()
                 .all(|other| failed.iter().any(|log_dir| other.starts_with(log_dir)));
         require!(
-            !is_last || !segments::matches_topic_id(directory, key.0),
+            !others_are_offline || !segments::matches_topic_id(directory, key.0),
             "a_copy_outlives_its_failed_disk",
             "node {} deletes its only readable copy of {partition}",
             node.id

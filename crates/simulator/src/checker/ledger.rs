@@ -74,6 +74,7 @@ impl ReferenceLog {
             || self.is_compactable(offset, replica)
     }
 
+    /// Returns whether compaction may have removed the reference record at `offset` from `replica`.
     fn is_compactable(&self, offset: i64, replica: &Records) -> bool {
         let record = &self.records[&offset];
         let is_replaced = || {
@@ -95,6 +96,7 @@ impl ReferenceLog {
     }
 
     /// Returns the first offset in a range where a replica differs from the reference log, and how.
+    /// The tuple has the offset, the violated invariant and a description.
     pub(super) fn find_mismatch(
         &self,
         replica: &Records,
@@ -152,9 +154,9 @@ impl ReferenceLog {
         let end = leader.last_key_value().map_or(0, |(last, _)| last + 1);
         self.exact_from = end;
         let mut served = leader.range(self.log_start_offset..);
-        let first_other = served
+        let first_differing = served
             .find(|&(offset, own)| self.records.get(offset).is_some_and(|record| record != own));
-        let from = first_other.map_or(end, |(&offset, _)| offset);
+        let from = first_differing.map_or(end, |(&offset, _)| offset);
         if from >= known_end {
             return;
         }

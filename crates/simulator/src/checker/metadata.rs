@@ -92,11 +92,11 @@ impl Metadata {
             &node.damage,
         );
         let node = node.id;
-        let mut steps = Vec::new();
+        let mut changes = Vec::new();
 
         for (&offset, batch) in stored.range(..high_watermark) {
             if offset == self.end_offset() {
-                steps.extend(self.replay(batch)?);
+                changes.extend(self.replay(batch)?);
                 self.batches.insert(offset, batch.clone());
             }
             require!(
@@ -115,9 +115,10 @@ impl Metadata {
         std::mem::take(&mut self.early_snapshots)
             .into_iter()
             .try_for_each(|(node, state)| self.compare(node, state))?;
-        Ok(steps)
+        Ok(changes)
     }
 
+    /// Applies a committed batch. Returns the images before and after it, if it produced a new one.
     fn replay(&mut self, bytes: &Bytes) -> Result<Option<ImageChange>> {
         let batch = read_batches(bytes).next().context("an empty batch")??;
         match batch.content {
@@ -159,13 +160,14 @@ impl Metadata {
     }
 
     fn change_voters(&mut self, voters: VoterSet) -> Result<()> {
-        let lacks = |set: &VoterSet, other: &VoterSet| {
+        let count_only_in_first = |set: &VoterSet, other: &VoterSet| {
             set.iter()
                 .filter(|voter| !other.contains(voter.key))
                 .count()
         };
         if let Some(before) = &self.voters {
-            let changed = lacks(before, &voters) + lacks(&voters, before);
+            let changed =
+                count_only_in_first(before, &voters) + count_only_in_first(&voters, before);
             require!(
                 changed <= 1,
                 "one_voter_changes_at_a_time",
@@ -217,6 +219,7 @@ impl Metadata {
         Ok(())
     }
 
+    /// Checks that each epoch has one leader, and that a node votes for one candidate in it.
     pub(super) fn check_quorum_state(&mut self, node: i32, state: QuorumState) -> Result<()> {
         let epoch = state.epoch;
         if let Some(leader) = state.leader_id {
@@ -261,6 +264,7 @@ pub(super) fn check_log_end(node: &Node, offset: i64, epoch: i32) -> Result<()> 
 
 fn check_epochs_monotonic(before: &MetadataImage, after: &MetadataImage) -> Result<()> {
     for (topic, index, old, new) in super::changed_partitions(before, after) {
+        // Each change raises the partition epoch, and a new leader also the leader epoch.
         let rises = new.partition_epoch > old.partition_epoch
             && new.leader_epoch >= old.leader_epoch + i32::from(new.leader != old.leader);
         require!(

@@ -121,6 +121,8 @@ pub(crate) struct InvariantChecker {
     pub(crate) reached: BTreeMap<&'static str, u64>,
 }
 
+/// Returns the topic, index, old and new registration of each partition that is in both images and
+/// differs.
 fn changed_partitions<'a>(
     before: &'a MetadataImage,
     after: &'a MetadataImage,
@@ -157,16 +159,16 @@ fn is_step_of_handover(before: &MetadataImage, after: &MetadataImage) -> bool {
     };
     let mut former_leaders = changed_partitions(before, after)
         .filter(|(_, _, old, new)| old.leader != new.leader)
-        .map(|change| change.2.leader);
-    let all = || {
+        .map(|(_, _, old, _)| old.leader);
+    let all_partitions = || {
         after
             .topics
             .iter()
             .flat_map(|topic| topic.partitions.values())
     };
-    former_leaders
-        .find(is_stopping)
-        .is_some_and(|id| all().any(|partition| partition.leader == id && partition.isr.len() > 1))
+    former_leaders.find(is_stopping).is_some_and(|id| {
+        all_partitions().any(|partition| partition.leader == id && partition.isr.len() > 1)
+    })
 }
 
 /// Returns whether a partition gets a leader that was neither in sync nor eligible.
@@ -796,11 +798,12 @@ impl InvariantChecker {
             records
         });
 
+        // Prefer the copy that agrees longest with the reference log, and then the longer one.
         let rank = |copy: &Records| {
             (
                 ledger
                     .find_mismatch(copy, from, i64::MAX)
-                    .map_or(i64::MAX, |mismatch| mismatch.0),
+                    .map_or(i64::MAX, |(offset, _, _)| offset),
                 copy.keys().next_back().copied(),
             )
         };
@@ -822,28 +825,30 @@ impl InvariantChecker {
             .is_some_and(|topic| topic.partition(key.1).is_some())
     }
 
+    /// Adds the records below a high watermark that a node has reported to the reference log.
     fn committed(&mut self, node: &Node, key: PartitionKey, high_watermark: i64) {
-        let known = self.claims.get(&(key, node.process)).copied().unwrap_or(0);
+        let earlier_claim = self.claims.get(&(key, node.process)).copied().unwrap_or(0);
         let Some(end) = self
             .ledgers
             .get(&key)
             .map(ReferenceLog::end)
-            .filter(|_| high_watermark > known)
+            .filter(|_| high_watermark > earlier_claim)
         else {
             return;
         };
 
-        let from = known.min(end);
+        let from = earlier_claim.min(end);
         let replica = self.replica(node, key, from);
         let Some(ledger) = self.ledgers.get_mut(&key) else {
             return;
         };
 
         if let Some((offset, record)) = ledger.adopt(node.id, &replica, from, high_watermark) {
+            // The processes that reported the lost record as committed are noted in `to_keep`.
             let is_removable = offset < ledger.deletable_below.max(ledger.compactable_below);
             let claims = self
                 .claims
-                .extract_if(.., |(of, _), _| *of == key)
+                .extract_if(.., |(claim_key, _), _| *claim_key == key)
                 .filter(|&(_, claimed)| claimed > offset && !is_removable);
             self.to_keep
                 .extend(claims.map(|((_, process), _)| (process, key, offset, record.clone())));
@@ -852,6 +857,8 @@ impl InvariantChecker {
             .insert((key, node.process), high_watermark.min(ledger.end()));
     }
 
+    /// Treats an acknowledged batch as committed, and checks that the reference log has its
+    /// records.
     fn acknowledged(
         &mut self,
         node: &Node,
@@ -912,6 +919,7 @@ impl InvariantChecker {
         }
     }
 
+    /// Checks that an in-sync replica has all committed records, and no outdated ones.
     fn check_replica(&mut self, node: &Node, key: PartitionKey) {
         let replica = self.replica(node, key, 0);
         let Some(ledger) = self.ledgers.get_mut(&key) else {

@@ -40,6 +40,7 @@ pub(super) struct CompleteSegment {
 }
 
 impl CompleteSegment {
+    /// Parses a segment's objects. Returns `None` if one is missing, damaged or has the wrong size.
     fn read(objects: &[Option<Bytes>; 3]) -> Option<CompleteSegment> {
         let [Some(log), Some(indexes), Some(manifest)] = objects else {
             return None;
@@ -97,12 +98,12 @@ impl RemoteObjects {
     pub(super) fn set(
         &mut self,
         id: Uuid,
-        place: usize,
+        suffix_index: usize,
         content: Option<Bytes>,
     ) -> Option<CompleteSegment> {
         let before = self.whole.remove(&id);
         let objects = self.all.entry(id).or_default();
-        objects[place] = content;
+        objects[suffix_index] = content;
         if let Some(whole) = CompleteSegment::read(objects) {
             self.uploaded_below = self.uploaded_below.max(whole.offsets.end);
             self.whole.insert(id, whole);

@@ -30,21 +30,21 @@ impl Retention {
     /// Returns the first offset at or after `from` that retention must keep.
     pub(super) fn first_retained(&self, from: i64, now_ms: i64) -> i64 {
         let written = self.written.range(from..);
-        let expired = self.limits.ms.and_then(|ms| {
+        let last_expired = self.limits.ms.and_then(|ms| {
             written
                 .clone()
                 .take_while(|(_, (timestamp_ms, _))| timestamp_ms + ms <= now_ms)
                 .last()
         });
-        let last_needed = self.limits.bytes.and_then(|mut left| {
+        let oldest_needed = self.limits.bytes.and_then(|mut bytes_left| {
             written.rev().find(|(_, (_, size))| {
-                left -= size;
-                left <= 0
+                bytes_left -= size;
+                bytes_left <= 0
             })
         });
-        expired
+        last_expired
             .map_or(from, |(offset, _)| offset + 1)
-            .max(last_needed.map_or(from, |(offset, _)| *offset))
+            .max(oldest_needed.map_or(from, |(offset, _)| *offset))
     }
 }
 

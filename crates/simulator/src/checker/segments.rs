@@ -126,6 +126,7 @@ pub(super) fn read_records(directory: &Path, from: i64, damage: &[Rc<Damage>]) -
         .collect()
 }
 
+/// Returns a batch's records with their offsets, up to the first that cannot be decoded.
 pub(super) fn decode_records(batch: &Bytes) -> Vec<(i64, Record)> {
     let Ok(view) = BatchView::parse(batch) else {
         return Vec::new();
@@ -138,6 +139,7 @@ pub(super) fn decode_records(batch: &Bytes) -> Vec<(i64, Record)> {
             let kind = match (header.is_control(), header.is_transactional()) {
                 (true, _) => RecordKind::Marker {
                     producer_id: header.producer_id,
+                    // A marker's key is version 0, and then type 1 for a commit.
                     commits: record.key.as_deref() == Some(&[0, 0, 0, 1]),
                 },
                 (false, true) => RecordKind::Transactional(header.producer_id),
@@ -157,7 +159,7 @@ pub(super) fn decode_records(batch: &Bytes) -> Vec<(i64, Record)> {
     records.collect()
 }
 
-/// Returns a partition's directories: the current log, a future replica, or both.
+/// Returns a partition's current log directories, or its future replicas if there are none.
 pub(super) fn directories(
     log_dirs: &[PathBuf],
     topic: &str,
@@ -175,7 +177,7 @@ pub(super) fn directories(
         return current;
     }
 
-    let is_copy = |path: &PathBuf| {
+    let is_future = |path: &PathBuf| {
         path.file_name()
             .and_then(|file_name| file_name.to_str())
             .is_some_and(|file_name| {
@@ -185,7 +187,7 @@ pub(super) fn directories(
     log_dirs
         .iter()
         .flat_map(|log_dir| list_dir(log_dir))
-        .filter(is_copy)
+        .filter(is_future)
         .filter(is_of_topic)
         .collect()
 }

@@ -119,6 +119,8 @@ impl Session {
         omissions
     }
 
+    /// Updates the session's partitions. A full request replaces them, but a partition keeps its
+    /// `passed_over` count while its fetch offset is unchanged.
     fn apply_request(&mut self, request: &FetchRequest, is_full: bool) {
         let before = if is_full {
             std::mem::take(&mut self.wanted)

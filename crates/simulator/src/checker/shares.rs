@@ -33,16 +33,17 @@ impl ShareGroupTracker {
             .entry(partition)
             .and_modify(|offset| *offset = first.min(*offset))
             .or_insert(first);
+        // The broker gives a record up after its last attempt, so that counts as a delivery.
         if delivery_count >= DELIVERY_COUNT_LIMIT {
             self.delivered
                 .extend(offsets.map(|offset| (partition, offset)));
         }
-        let again = self
+        let already_accepted = self
             .accepted
             .range((partition, first)..=(partition, last))
             .next()
             .filter(|_| is_leader);
-        self.acquired_again = self.acquired_again.or(again.copied());
+        self.acquired_again = self.acquired_again.or(already_accepted.copied());
     }
 
     /// Returns a record that has not been delivered to the share group yet.

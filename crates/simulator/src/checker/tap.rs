@@ -262,6 +262,7 @@ fn observe_fetch_response(request: &FetchRequest, response: FetchResponse) -> Ve
                 .records
                 .as_ref()
                 .and_then(|records| records.as_bytes().cloned());
+            // Only a consumer has a negative replica id. Isolation level 1 is `read_committed`.
             if let Some(batches) = batches.filter(|_| request.replica_state.replica_id < 0) {
                 let aborted = data
                     .aborted_transactions
@@ -282,6 +283,8 @@ fn observe_fetch_response(request: &FetchRequest, response: FetchResponse) -> Ve
     claims
 }
 
+/// Reports each `acks=all` batch that was acknowledged, or, without a base offset, rejected as out
+/// of order.
 fn observe_produce(request: ProduceRequest, response: ProduceResponse) -> Result<Vec<Observation>> {
     let mut claims = Vec::new();
     for topic in response

@@ -102,11 +102,12 @@ impl ReferenceLog {
     fn object_changed(
         &mut self,
         id: Uuid,
-        place: usize,
+        suffix_index: usize,
         content: Option<Bytes>,
     ) -> Option<&'static str> {
+        // The segment if it was complete before the change, and whether it is complete now.
         match (
-            self.objects.set(id, place, content),
+            self.objects.set(id, suffix_index, content),
             self.objects.whole.contains_key(&id),
         ) {
             (None, true) => Some("uploads"),
@@ -201,15 +202,15 @@ impl ReferenceLog {
                 producer_id,
                 commits: false,
             };
-            let lasts = |first: i64| {
+            let reaches_offset = |first: i64| {
                 first <= offset
                     && read
                         .range(first..offset)
                         .all(|(_, between)| between.kind != abort)
             };
-            let is_dropped = aborted
-                .iter()
-                .any(|&(of, first)| of == producer_id && lasts(first));
+            let is_dropped = aborted.iter().any(|&(aborted_producer, first)| {
+                aborted_producer == producer_id && reaches_offset(first)
+            });
             let marker = first_marker(self.records.range(offset..), producer_id);
 
             if marker.is_some_and(|(_, commits)| commits == is_dropped) {
@@ -295,11 +296,11 @@ impl InvariantChecker {
 
     /// Checks an object after a request that may have changed it.
     pub(crate) fn object_changed(&mut self, name: &str, content: Option<Bytes>) {
-        if let Some((key, id, place)) = objects::parse_object_key(name)
+        if let Some((key, id, suffix_index)) = objects::parse_object_key(name)
             && let Some(ledger) = self.ledgers.get_mut(&key)
         {
             ledger
-                .object_changed(id, place, content)
+                .object_changed(id, suffix_index, content)
                 .into_iter()
                 .for_each(|event| self.record_coverage(event));
         } else if content.is_none() {
@@ -399,7 +400,8 @@ impl InvariantChecker {
                 .is_some_and(|&local_start| offset < local_start)
     }
 
-    /// Checks batches that a node has returned to a consumer.
+    /// Checks batches that a node has returned to a consumer. A remote read increments the coverage
+    /// counter `counts_as`.
     pub(super) fn served(
         &mut self,
         node: &Node,
@@ -408,6 +410,7 @@ impl InvariantChecker {
         aborted: Option<&AbortedTransactions>,
         counts_as: &'static str,
     ) {
+        // The first eight bytes of a batch are its base offset.
         if batches
             .first_chunk()
             .is_some_and(|first| self.is_remote(node, key, i64::from_be_bytes(*first)))
@@ -480,6 +483,7 @@ impl InvariantChecker {
 
     /// Returns the most advanced lifecycle state published for each remote segment.
     fn remote_segment_states(&self) -> BTreeMap<Uuid, i8> {
+        // The frame version, record type and record version of a segment update.
         const UPDATE: [u8; 3] = [1, 1, 0];
         let records = self
             .ledgers

@@ -147,6 +147,8 @@ impl Disk {
         self.root.with_extension("inodes")
     }
 
+    /// Begins to track an existing file or directory, and returns its simulated inode. A file gets
+    /// a hard link, which keeps its content reachable after a rename or removal.
     fn adopt(&mut self, path: &Path, modified_ns: u64) -> io::Result<Inode> {
         let metadata = fs::metadata(path)?;
         let content = match metadata.is_dir() {
@@ -201,6 +203,8 @@ impl Disk {
         Ok(())
     }
 
+    /// Records that a file is about to be written: saves its synced content if this is the first
+    /// write since, and its current size.
     pub(super) fn before_write(&mut self, inode: Inode, now_ns: u64) -> io::Result<()> {
         let at = self.tick();
         let node = &mut self.nodes[inode];
@@ -328,6 +332,7 @@ impl Disk {
         })
     }
 
+    /// Makes durable what `sync` captured when it began. Later writes remain unsynced.
     pub(super) fn end_sync(&mut self, sync: PendingSync) {
         let mut directories = BTreeSet::new();
         for (inode, content) in sync.nodes {
@@ -336,13 +341,14 @@ impl Disk {
                 Content::Directory(_) => directories.extend([inode]),
                 Content::File { unsynced, .. } if node.synced_at < sync.at => {
                     node.synced_at = sync.at;
-                    let outdated = content.filter(|_| node.written_at > sync.at);
-                    *unsynced = outdated.map(|synced| Unsynced {
+                    let content_if_written_since = content.filter(|_| node.written_at > sync.at);
+                    *unsynced = content_if_written_since.map(|synced| Unsynced {
                         sizes: vec![synced.len()],
                         synced,
                         written_back: 0,
                     });
                 }
+                // A sync that began later has already ended.
                 Content::File { .. } => {}
             }
         }
@@ -435,8 +441,8 @@ impl Disk {
     /// Takes a snapshot of the disk, including unsynced data.
     pub(crate) fn image(&self) -> io::Result<DiskImage> {
         let mut image = DiskImage::default();
-        let mut open = vec![PathBuf::new()];
-        while let Some(directory) = open.pop() {
+        let mut unvisited = vec![PathBuf::new()];
+        while let Some(directory) = unvisited.pop() {
             for entry in fs::read_dir(self.root.join(&directory))? {
                 let entry = entry?;
                 let path = directory.join(entry.file_name());
@@ -445,7 +451,7 @@ impl Disk {
                 } else {
                     Some(fs::read(entry.path())?)
                 };
-                open.extend(content.is_none().then(|| path.clone()));
+                unvisited.extend(content.is_none().then(|| path.clone()));
 
                 image.0.insert(
                     path,

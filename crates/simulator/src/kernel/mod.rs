@@ -272,6 +272,7 @@ impl Kernel {
             match self.choose() {
                 Some((process, thread)) => self.step_thread(process, thread)?,
                 None => {
+                    // No thread can run, so skip to the next timeout or network arrival.
                     let waits = self
                         .processes
                         .values()
@@ -307,11 +308,11 @@ impl Kernel {
             .processes
             .get(&self.current.0)
             .filter(|process| !process.is_paused);
-        let goes_on = awake
+        let is_current_runnable = awake
             .and_then(|process| process.threads.get(self.current.1))
             .is_some_and(|thread| thread.wait.is_none());
 
-        if (std::mem::take(&mut self.has_acted) && self.random.one_in(8)) || !goes_on {
+        if (std::mem::take(&mut self.has_acted) && self.random.one_in(8)) || !is_current_runnable {
             let mut ready = Vec::new();
             for (&id, process) in self
                 .processes

@@ -122,6 +122,7 @@ impl Network {
         }
     }
 
+    /// Creates an unconnected socket with an ephemeral port.
     pub(super) fn open(&mut self, host: Host) -> SocketId {
         let local = SocketAddrV4::new(
             address_of(host),
@@ -408,6 +409,7 @@ impl Network {
             .min()
     }
 
+    /// Delivers the TCP segments that have arrived by `now_ns`.
     pub(super) fn deliver(&mut self, now_ns: u64) {
         for id in self.sending.clone() {
             while self
@@ -443,8 +445,11 @@ impl Network {
         self.changed.push(to);
     }
 
+    /// Handles an arriving connection request: queues a new server socket at the listener, or
+    /// refuses.
     fn accept(&mut self, client: SocketId, address: SocketAddrV4, now_ns: u64) {
         let from = self.sockets[client].host;
+        // The last byte of an address is its host.
         let to = address.ip().octets()[3];
         let Some(&listener) = self
             .listeners

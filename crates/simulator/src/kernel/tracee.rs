@@ -95,12 +95,12 @@ pub(crate) fn exec_traced(arguments: &[OsString]) -> Result<()> {
     personality::set(Persona::ADDR_NO_RANDOMIZE)?;
     ptrace::traceme()?;
     signal::raise(Signal::SIGSTOP)?;
-    let unseen: BTreeMap<_, _> = UNTRACED_CALLS
+    let untraced: BTreeMap<_, _> = UNTRACED_CALLS
         .iter()
         .map(|&call| (call, Vec::new()))
         .collect_map();
     let filter: BpfProgram = SeccompFilter::new(
-        unseen,
+        untraced,
         SeccompAction::Trace(0),
         SeccompAction::Allow,
         TargetArch::x86_64,

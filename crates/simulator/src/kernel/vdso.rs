@@ -48,6 +48,8 @@ impl Clock {
         let before = tracee.read_memory_ranges(&[(start, (end - start) as usize)])?;
         let mut image = before.clone();
         let code = hide_non_clock_symbols(&mut image).context("the vDSO has no clock_gettime")?;
+        // 48 bytes of code are followed by two words: the simulated time, and the wall clock's
+        // lead.
         image[code..code + 48].copy_from_slice(&CLOCK_GETTIME);
 
         image[code + 48..code + 56].fill(0);
@@ -83,12 +85,15 @@ impl Clock {
 fn hide_non_clock_symbols(image: &mut [u8]) -> Option<usize> {
     const DYNAMIC_SYMBOLS: usize = 11;
 
+    // The offsets are those of ELF64, whose fields are little-endian here.
     let field = |image: &[u8], at: usize, len: usize| {
         image[at..at + len]
             .iter()
             .rev()
             .fold(0, |sum, &byte| sum << 8 | byte as usize)
     };
+    // The file header has `e_shnum` at 0x3c and `e_shoff` at 0x28. A section header has 64 bytes:
+    // `sh_type` at 4, `sh_offset` at 0x18, `sh_size` at 0x20 and `sh_link` at 0x28.
     let sections: Vec<usize> = (0..field(image, 0x3c, 2))
         .map(|index| field(image, 0x28, 8) + 64 * index)
         .collect();
@@ -100,6 +105,7 @@ fn hide_non_clock_symbols(image: &mut [u8]) -> Option<usize> {
     let size = field(image, symbols + 0x20, 8);
 
     let mut clock = None;
+    // A symbol has 24 bytes: `st_name` at 0 and `st_value` at 8.
     for symbol in (first..first + size).step_by(24) {
         let name = names + field(image, symbol, 4);
         if image[name..].starts_with(b"__vdso_clock_gettime\0") {

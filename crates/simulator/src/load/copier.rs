@@ -68,7 +68,8 @@ pub(super) async fn copy(task: &ClientTask, number: u8) -> Result<()> {
     Ok(())
 }
 
-/// Produces the records and adds the consumed offsets to the open transaction.
+/// Produces the records and adds the consumed offsets to the open transaction. The inner error is
+/// the producer's, and the outer one the consumer's.
 async fn write(
     producer: &Producer,
     consumer: &Consumer,

@@ -62,6 +62,7 @@ pub(super) async fn send_malformed_batches(task: &ClientTask) -> Result<()> {
     Ok(())
 }
 
+/// Builds a batch of three records, whose offsets may have gaps and whose last offset may be wrong.
 fn batch(random: &mut Random, name: &str) -> Result<bytes::Bytes> {
     let now_ms = std::time::UNIX_EPOCH.elapsed()?.as_millis() as i64;
     let mut batch = BatchBuilder::new(pick(random, &Compression::ALL));

@@ -48,6 +48,7 @@ pub(super) async fn read(task: &ClientTask) -> Result<()> {
     }
 }
 
+/// Polls `polls` times and sometimes commits. Reports a commit only if the assignment is unchanged.
 async fn read_and_commit(consumer: &Consumer, polls: u64, random: &mut Random) -> Result<()> {
     for _ in 0..polls {
         let records = poll(consumer).await?;

@@ -102,6 +102,7 @@ impl Updater<'_> {
         if deletes {
             self.keys.pop_front();
         } else if key == value {
+            // A new key equals its first value.
             self.keys.push_back(key);
         }
         Ok(())

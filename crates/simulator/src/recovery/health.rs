@@ -52,7 +52,7 @@ impl Report {
     /// Returns what the report should not say of a cluster in which everything works.
     fn find_false_alarm(&self, past: PastEvents) -> Option<String> {
         self.checks.iter().find_map(|check| {
-            let is_true = |finding: &&Finding| match &*finding.severity {
+            let is_justified = |finding: &&Finding| match &*finding.severity {
                 "problem" => false,
                 "warning" => match &*check.name {
                     name if LAYOUT_CHECKS.contains(&name) => true,
@@ -64,7 +64,7 @@ impl Report {
                 _ => true,
             };
 
-            let finding = check.findings.iter().find(|finding| !is_true(finding));
+            let finding = check.findings.iter().find(|finding| !is_justified(finding));
             let alarm = finding
                 .map(|finding| {
                     format!("{} {}: {}", finding.severity, finding.kind, finding.message)

@@ -66,7 +66,7 @@ pub(super) fn find_unread_record(
     is_shared: bool,
 ) -> Option<Violation> {
     let violation = |invariant, detail| Some(Violation { invariant, detail });
-    let recovers = if is_shared {
+    let recovery_invariant = if is_shared {
         "share_groups_recover"
     } else {
         "groups_recover"
@@ -87,15 +87,18 @@ pub(super) fn find_unread_record(
     }
 
     if let Some(error) = &output.last_problem {
-        return violation(recovers, format!("fails: {error}"));
+        return violation(recovery_invariant, format!("fails: {error}"));
     }
     for (place, value) in acknowledged {
         if !output.read.contains_key(value) {
-            return violation(recovers, format!("does not get {value} at {place:?}"));
+            return violation(
+                recovery_invariant,
+                format!("does not get {value} at {place:?}"),
+            );
         }
         if !output.has_accepted_in(place) {
             let detail = format!("stores no progress in {}-{}", place.topic, place.partition);
-            return violation(recovers, detail);
+            return violation(recovery_invariant, detail);
         }
     }
     None

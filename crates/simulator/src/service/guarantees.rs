@@ -42,8 +42,10 @@ impl Guarantee {
         }
     }
 
+    /// Describes the violation of this guarantee, or returns an empty text if its partition is
+    /// gone.
     pub(super) fn describe(&self, image: &MetadataImage) -> String {
-        let (key, lack) = match self {
+        let (key, failure) = match self {
             Guarantee::Answer(host, port) => {
                 return format!("node {host} is silent on port {port}");
             }
@@ -58,7 +60,7 @@ impl Guarantee {
             .and_then(|topic| Some((&topic.name, topic.partition(key.1)?)));
         found.map_or(String::new(), |(name, partition)| {
             format!(
-                "{name}-{} with the leader {} and the ISR {:?} {lack}",
+                "{name}-{} with the leader {} and the ISR {:?} {failure}",
                 key.1, partition.leader, partition.isr
             )
         })
@@ -83,6 +85,8 @@ pub(super) struct ClusterHealth<'a> {
 
 impl<'a> ClusterHealth<'a> {
     pub(super) fn new(world: &'a World<'a>, suspects: &'a [Host]) -> ClusterHealth<'a> {
+        // For each machine with a bad disk, the disks that hold each partition or its future
+        // replica.
         let mut disks: BTreeMap<_, Vec<usize>> = BTreeMap::new();
         for machine in world.machines.iter().filter(|machine| {
             machine

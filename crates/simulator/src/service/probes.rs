@@ -167,7 +167,11 @@ impl Probes {
             vec![duty.clone()],
             move |response| {
                 let mut error = 0;
-                response.each_error_code(&mut |code| error = if code == 0 { error } else { code });
+                response.each_error_code(&mut |code| {
+                    if code != 0 {
+                        error = code;
+                    }
+                });
                 vec![(duty, ProbeResult::from_error_code(error))]
             },
         )
@@ -317,6 +321,8 @@ impl Probes {
         )
     }
 
+    /// Sends a probe on a new connection. `judge` later turns its response into results for
+    /// `duties`.
     fn call<R: Request>(
         &mut self,
         world: &mut World<'_>,

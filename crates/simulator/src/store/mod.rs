@@ -235,6 +235,7 @@ impl Store {
         Ok(Some(exchange))
     }
 
+    /// Answers a request as the bucket would under `store_fault`.
     fn answer(
         &mut self,
         request: &Request,
@@ -249,6 +250,7 @@ impl Store {
                 .bucket
                 .answer(request, now_ns)
                 .map(|_| error(500, "InternalError")),
+            // The write goes to a copy, so it is acknowledged but has no effect.
             Some(StoreFault::LostWrites) => self.bucket.clone().answer(request, now_ns),
             Some(StoreFault::FalseNotFound)
                 if Operation::from_request(request)? == Operation::List =>

@@ -45,6 +45,7 @@ pub(super) fn error(status: u16, code: &str) -> Response {
 
 /// Returns the keys that a request names, or the prefix of a listing.
 pub(super) fn keys(request: &Request) -> Vec<String> {
+    // A POST is a batch deletion.
     if request.method == "POST" {
         let body = String::from_utf8_lossy(&request.body);
         return body
@@ -53,6 +54,7 @@ pub(super) fn keys(request: &Request) -> Vec<String> {
             .filter_map(|rest| Some(rest.split_once("</Key>")?.0.to_owned()))
             .collect();
     }
+    // The path is `/BUCKET/KEY`.
     let in_path = || {
         request
             .path
@@ -177,7 +179,7 @@ impl Bucket {
         let names: BTreeSet<&str> = names.filter(|name| *name > after).collect_set();
         let mut objects = String::new();
         let mut folders = String::new();
-        let mut next = String::new();
+        let mut next_page_token = String::new();
 
         for name in names.iter().take(KEYS_PER_PAGE) {
             if let Some(Object {
@@ -194,13 +196,13 @@ impl Bucket {
             }
 
             if names.len() > KEYS_PER_PAGE {
-                next = format!("<NextContinuationToken>{name}</NextContinuationToken>");
+                next_page_token = format!("<NextContinuationToken>{name}</NextContinuationToken>");
             }
         }
 
         Response::new(
             200,
-            format!("<ListBucketResult>{objects}{folders}{next}</ListBucketResult>"),
+            format!("<ListBucketResult>{objects}{folders}{next_page_token}</ListBucketResult>"),
         )
     }
 }

@@ -61,6 +61,8 @@ impl Syscall<'_> {
         });
     }
 
+    /// Opens a file if its disk allows, and records a creation or truncation and the new
+    /// descriptor.
     pub(super) fn open(&mut self, path: PathBuf, flags: i32) -> Result<Outcome> {
         if HOST_FILES.iter().any(|file| path == Path::new(file)) {
             return self.open_in_directory(flags);
@@ -86,8 +88,8 @@ impl Syscall<'_> {
             self.disks[disk].before_truncation(inode, 0, self.now_ns)?;
         }
 
-        let number = self.tracee.run_syscall()? as i32;
-        if number >= 0 {
+        let descriptor = self.tracee.run_syscall()? as i32;
+        if descriptor >= 0 {
             if creates {
                 self.disks[disk].created(&path, self.now_ns)?;
                 self.report(FileOperation::Create, path.clone());
@@ -97,7 +99,7 @@ impl Syscall<'_> {
                 .context("an opened file is on its disk")?;
             self.process
                 .descriptors
-                .insert(number, Descriptor::Stored(disk, inode, path));
+                .insert(descriptor, Descriptor::Stored(disk, inode, path));
         }
 
         PASS_THROUGH
@@ -193,7 +195,7 @@ impl Syscall<'_> {
 
         let pieces = self.tracee.read_iovecs(address, count)?;
         let bytes =
-            position..position.saturating_add(pieces.iter().map(|piece| piece.1 as u64).sum());
+            position..position.saturating_add(pieces.iter().map(|&(_, len)| len as u64).sum());
         if flags & libc::RWF_NOWAIT == 0 {
             return self.read_file(bytes);
         }
@@ -241,6 +243,8 @@ impl Syscall<'_> {
         }
     }
 
+    /// Writes `pieces` (address, length) at `position`, or at the end of the file. On a full disk,
+    /// writes what fits and fails with `ENOSPC`.
     pub(super) fn write_file(
         &mut self,
         disk: DiskId,
@@ -257,7 +261,7 @@ impl Syscall<'_> {
         if let Health::Full(free) = self.disks[disk].health {
             let file = self.disks[disk].real_file(inode)?;
             let size = file.metadata()?.len();
-            let len = pieces.iter().map(|piece| piece.1 as u64).sum::<u64>();
+            let len = pieces.iter().map(|&(_, len)| len as u64).sum::<u64>();
             let position = position.unwrap_or(size);
             let growth = (position + len).saturating_sub(size);
 
@@ -316,9 +320,9 @@ impl Syscall<'_> {
         }
         self.disks[disk].end_sync(sync);
         if let Descriptor::Stored(_, _, path) = self.descriptor(self.arguments[0]) {
-            let is_of_all = self.registers.orig_rax as i64 == libc::SYS_syncfs;
+            let is_syncfs = self.registers.orig_rax as i64 == libc::SYS_syncfs;
             self.report(
-                if is_of_all {
+                if is_syncfs {
                     FileOperation::SyncAll
                 } else {
                     FileOperation::Sync
@@ -386,6 +390,8 @@ impl Syscall<'_> {
         } else {
             BLOCKS
         };
+        // `struct statfs`: type, block size, total, free and available blocks, total and free
+        // inodes, id, maximum name length, fragment size, flags and padding.
         let fields: [u64; 15] = [
             0, BLOCK, BLOCKS, free, free, 0, 0, 0, 255, BLOCK, 0, 0, 0, 0, 0,
         ];

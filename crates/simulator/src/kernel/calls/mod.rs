@@ -256,6 +256,8 @@ impl Syscall<'_> {
         PASS_THROUGH
     }
 
+    /// Writes `pieces` (address, length) to the descriptor in the first argument. Standard output
+    /// and error become an event for each line.
     fn write(&mut self, pieces: &[(u64, usize)], position: Option<u64>) -> Result<Outcome> {
         let number = self.arguments[0];
         match self.descriptor(number) {

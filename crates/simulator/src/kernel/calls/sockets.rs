@@ -102,14 +102,17 @@ impl Syscall<'_> {
             return return_errno(libc::EAGAIN);
         };
 
-        let unused = [
+        // Create an unused real socket, to occupy the new descriptor.
+        let socket_arguments = [
             libc::AF_INET as u64,
             libc::SOCK_STREAM as u64 | self.arguments[3],
             0,
         ];
-        let number =
-            self.tracee
-                .run_substitute_syscall(&self.registers, libc::SYS_socket, unused)?;
+        let number = self.tracee.run_substitute_syscall(
+            &self.registers,
+            libc::SYS_socket,
+            socket_arguments,
+        )?;
 
         if number >= 0 {
             self.network.sockets[listener].backlog.pop_front();
@@ -157,6 +160,7 @@ impl Syscall<'_> {
         return_value(0)
     }
 
+    /// Handles a read from a socket. With `only_peeks`, the bytes stay in its buffer.
     pub(super) fn receive(&mut self, only_peeks: bool) -> Result<Outcome> {
         let id = self.socket_id()?;
         let socket = &mut self.network.sockets[id];
@@ -182,6 +186,7 @@ impl Syscall<'_> {
             return return_errno(libc::EPIPE);
         };
         if socket.remote.is_some() {
+            // A connection is identified by its client's socket.
             let connection = if socket.is_server { peer } else { id };
             let is_server = socket.is_server;
             self.events.push_back(Event::Sent {

@@ -29,14 +29,16 @@ impl Syscall<'_> {
                     return return_errno(libc::EAGAIN);
                 }
 
-                let lead_ns = if operation as i32 & libc::FUTEX_CLOCK_REALTIME == 0 {
+                // A wall-clock deadline is converted to simulated time. Only `FUTEX_WAIT_BITSET`
+                // has an absolute timeout.
+                let wall_offset_ns = if operation as i32 & libc::FUTEX_CLOCK_REALTIME == 0 {
                     0
                 } else {
                     WALL_OFFSET_NS
                 };
                 let until_ns = self
                     .deadline_ns(timeout, command == libc::FUTEX_WAIT_BITSET)?
-                    .saturating_sub(lead_ns);
+                    .saturating_sub(wall_offset_ns);
                 Ok(Outcome::After(
                     WaitCondition::Futex { address, value },
                     until_ns,
@@ -89,6 +91,7 @@ impl Syscall<'_> {
         }
     }
 
+    /// Handles `epoll_ctl`: adds, changes or removes the registration of a descriptor.
     pub(super) fn watch(&mut self) -> Result<Outcome> {
         let [_, operation, number, event, ..] = self.arguments;
         let index = self.poller()?;
@@ -97,6 +100,7 @@ impl Syscall<'_> {
         poller.tokens.retain(|(watched, _)| *watched != source);
         poller.edges.retain(|edge| *edge != source);
         if operation as i32 != libc::EPOLL_CTL_DEL {
+            // In `struct epoll_event`, the token follows four bytes of flags.
             poller.tokens.push((
                 source.clone(),
                 u64::from_le_bytes(self.tracee.read(event + 4)?),
@@ -127,6 +131,7 @@ impl Syscall<'_> {
         ))
     }
 
+    /// Writes the pending events to the buffer of `epoll_wait`, and returns their count.
     pub(super) fn take_events(&mut self) -> Result<Outcome> {
         const EVENT_BYTES: usize = 12;
 
