@@ -24,6 +24,7 @@ pub(crate) struct Checks {
     pub(crate) zero_timestamps: bool,
 }
 
+/// Returns the name of the first part in which the records differ, such as `key`.
 pub(crate) fn first_mismatch(
     expected: &Record,
     actual: &DecodedRecord,
@@ -60,7 +61,7 @@ pub(crate) fn check_topic(
     checks: Checks,
 ) -> Result<(), String> {
     let mut pairs = expected.iter().zip(actual).enumerate();
-    let wrong = pairs.find_map(|(index, (expected, actual))| {
+    let mismatch = pairs.find_map(|(index, (expected, actual))| {
         let part = first_mismatch(expected, actual, checks)?;
         Some(format!(
             "message {index}: Expected {} but was {}; look at the {part}",
@@ -69,10 +70,12 @@ pub(crate) fn check_topic(
         ))
     });
     if expected.len() == actual.len() {
-        return wrong.map_or(Ok(()), |wrong| Err(format!("Topic '{topic}', {wrong}")));
+        return mismatch.map_or(Ok(()), |mismatch| {
+            Err(format!("Topic '{topic}', {mismatch}"))
+        });
     }
 
-    let first = wrong.unwrap_or_else(|| match actual.get(expected.len()) {
+    let first = mismatch.unwrap_or_else(|| match actual.get(expected.len()) {
         Some(extra) => format!("the first extra one is {}", show_actual(extra)),
         None => format!(
             "the first missing one is {}",

@@ -73,6 +73,7 @@ impl Driver {
             raw.timestamp,
         );
         record.headers = raw.headers.clone();
+        // Count the input as seen, so that it is not returned as output.
         *self.seen.entry(topic.to_owned()).or_default() += 1;
         self.driver
             .pipe(topic, record)

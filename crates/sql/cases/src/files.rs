@@ -80,7 +80,7 @@ pub fn run_files(
     inputs: Option<&Path>,
     outputs: &Path,
 ) -> Result<Outcome, String> {
-    let about = |file: &Path, reason| format!("cannot read {}: {reason}", file.display());
+    let read_error = |file: &Path, reason| format!("cannot read {}: {reason}", file.display());
     let read = |file: &Path, field: &str| {
         let json = read_text(file).and_then(|text| crate::json::parse_with_comments(&text));
         let found = json.and_then(|json| {
@@ -89,10 +89,10 @@ pub fn run_files(
                     parse_records(&json, field)
                 })
         });
-        found.map_err(|reason| about(file, reason))
+        found.map_err(|reason| read_error(file, reason))
     };
 
-    let script = read_text(statements).map_err(|reason| about(statements, reason))?;
+    let script = read_text(statements).map_err(|reason| read_error(statements, reason))?;
     let case = Case {
         statements: split(&script)
             .iter()
@@ -137,6 +137,7 @@ fn has_extension(file: &Path, extension: &str) -> bool {
         .is_some_and(|own| own.eq_ignore_ascii_case(extension))
 }
 
+/// Appends the test files below `folder` in name order, each with false for "named by the user".
 /// `seen` holds the canonical paths of visited directories, to detect symlink cycles.
 fn collect_files(
     folder: &Path,

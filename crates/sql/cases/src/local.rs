@@ -33,6 +33,7 @@ impl From<String> for CaseError {
     }
 }
 
+/// Runs a case, and checks its outputs or its expected error. Any wording of the error may match.
 pub(crate) fn run(case: &Case) -> Result<(), String> {
     let expected = case.json.object("expectedException")?;
     let mut run = LocalCaseRun {
@@ -45,14 +46,18 @@ pub(crate) fn run(case: &Case) -> Result<(), String> {
 
     match (run.statements().and_then(|()| run.queries()), expected) {
         (Err(CaseError::Failure(reason)), _) => Err(reason),
-        (Err(CaseError::Error(forms)), None) => Err(forms.into_iter().next().unwrap_or_default()),
-        (Err(CaseError::Error(forms)), Some(expected))
-            if forms.iter().any(|form| check_error(expected, form).is_ok()) =>
+        (Err(CaseError::Error(wordings)), None) => {
+            Err(wordings.into_iter().next().unwrap_or_default())
+        }
+        (Err(CaseError::Error(wordings)), Some(expected))
+            if wordings
+                .iter()
+                .any(|wording| check_error(expected, wording).is_ok()) =>
         {
             Ok(())
         }
-        (Err(CaseError::Error(forms)), Some(expected)) => {
-            check_error(expected, forms.first().map_or("", String::as_str))
+        (Err(CaseError::Error(wordings)), Some(expected)) => {
+            check_error(expected, wordings.first().map_or("", String::as_str))
         }
         (Ok(()), Some(expected)) => Err(format!("Expected test to throw {expected}")),
         (Ok(()), None) => run.check().map_err(|reason| match run.incidents.first() {
@@ -87,6 +92,8 @@ struct LocalCaseRun<'a> {
 }
 
 impl LocalCaseRun<'_> {
+    /// Runs the case's statements. Only a syntax error, or an error of the last one, can be
+    /// expected.
     fn statements(&mut self) -> Result<(), CaseError> {
         let script = self.case.statements.join("\n");
         let mut pieces = split(&script);

@@ -74,7 +74,7 @@ pub(crate) fn split_window<'a>(
     layout: &QueryTopic,
     key: &'a [u8],
 ) -> Result<(&'a [u8], Option<Window>), String> {
-    let last = |bytes: &'a [u8]| {
+    let split_last_time = |bytes: &'a [u8]| {
         bytes
             .split_last_chunk()
             .map(|(rest, time)| (rest, i64::from_be_bytes(*time)))
@@ -84,10 +84,11 @@ pub(crate) fn split_window<'a>(
         return Ok((key, None));
     };
 
-    let (rest, start) = last(key)?;
+    // The suffix is the window's start, preceded by its end for a session.
+    let (rest, start) = split_last_time(key)?;
     let is_session = window.kind == WindowType::Session;
     let (rest, end) = if is_session {
-        last(rest)?
+        split_last_time(rest)?
     } else {
         (rest, start.saturating_add(window.size_ms.unwrap_or(0)))
     };

@@ -151,6 +151,7 @@ impl TestEnv {
         Ok((world, presets))
     }
 
+    /// Creates the statement's topic if it does not exist.
     pub(crate) fn ensure_topic(&self, create: &CreateSource, default_partitions: i32) {
         let number = |name: &str| {
             let value = &create.properties.get(name)?.value;

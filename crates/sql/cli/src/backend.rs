@@ -216,6 +216,7 @@ impl Backend {
                 .map_err(anyhow::Error::downcast)
             {
                 Ok(()) => Ok(true),
+                // The inner result is that of the downcast: `Ok` is a `SqlError`.
                 Err(Ok(refusal)) => Err(with_direct_hint(refusal, statement).into()),
                 Err(Err(failure)) => Err(failure),
             },
@@ -227,7 +228,7 @@ impl Backend {
 /// Suggests a direct query: a server knows only declared sources and ksqlDB's dialect.
 fn with_direct_hint(mut error: SqlError, statement: &str) -> SqlError {
     let first_line = error.message.lines().next().unwrap_or_default();
-    let is_limit = [
+    let is_dialect_error = [
         "Syntax Error",
         "Pull queries don't support",
         "Can't find any functions",
@@ -241,7 +242,10 @@ fn with_direct_hint(mut error: SqlError, statement: &str) -> SqlError {
         let advice = "does not exist. Declare it with CREATE STREAM, or query the topic without \
                       the server: ottla sql -b HOST:PORT";
         error.message = error.message.replacen("does not exist.", advice, 1);
-    } else if is_limit && is_standard(statement) && parse_standard(statement, &AnyType).is_ok() {
+    } else if is_dialect_error
+        && is_standard(statement)
+        && parse_standard(statement, &AnyType).is_ok()
+    {
         diagnostic::add_line(&mut error, DIRECT_HINT);
     }
     error

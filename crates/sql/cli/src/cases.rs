@@ -70,6 +70,8 @@ pub(crate) fn run(
     }
 }
 
+/// Prints a case's outcome. `is_ksql` selects the wording of ksqlDB's test runner. `is_alone` means
+/// that it is the only case of the run.
 fn print(
     session: &mut Session,
     outcome: &Outcome,

@@ -75,23 +75,24 @@ fn split_around_statement(message: &str) -> (&str, &str, &str) {
     (before, &rest[..end], &rest[end..])
 }
 
+/// Returns the line of `statement` where `place` begins, shortened, with carets under `place`.
 fn excerpt(statement: &str, place: Span) -> Option<String> {
     let (before, rest) = statement.split_at_checked(place.start as usize)?;
     let before = before.rsplit('\n').next()?;
     let rest = rest.lines().next().unwrap_or_default();
     let (blamed, after) =
         rest.split_at_checked((place.end.saturating_sub(place.start) as usize).min(rest.len()))?;
-    let head = |text: &str| {
+    let cut_end = |text: &str| {
         text.char_indices()
             .nth(CONTEXT_CHARS)
             .map_or_else(|| text.to_owned(), |(end, _)| format!("{}…", &text[..end]))
     };
-    let tail = before.char_indices().nth_back(CONTEXT_CHARS).map_or_else(
+    let cut_before = before.char_indices().nth_back(CONTEXT_CHARS).map_or_else(
         || before.to_owned(),
         |(start, _)| format!("…{}", &before[start..]),
     );
-    let [before, blamed, after] =
-        [tail, head(blamed), head(after)].map(|text| printable(&text.replace('\t', " ")));
+    let [before, blamed, after] = [cut_before, cut_end(blamed), cut_end(after)]
+        .map(|text| printable(&text.replace('\t', " ")));
     Some(format!(
         "  {before}{blamed}{after}\n  {}{}",
         " ".repeat(before.width()),

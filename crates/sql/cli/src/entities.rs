@@ -238,8 +238,10 @@ fn print_one(screen: &mut Screen, entity: &Value) -> io::Result<()> {
     }
 }
 
+/// Prints a table of topics, with only the first `columns` of its five columns.
 fn print_topics(screen: &mut Screen, entity: &Value, columns: usize) -> io::Result<()> {
     let row = |topic: &Value| {
+        // One replica count for each partition. If all are equal, only one is shown.
         let replicas = items(&topic["replicaInfo"]);
         let shown = if replicas.iter().all(|count| *count == replicas[0]) {
             &replicas[..replicas.len().min(1)]

@@ -17,6 +17,7 @@ pub(crate) struct Grid {
 }
 
 impl Grid {
+    /// `columns` has each column's heading, and whether it is numeric.
     pub(crate) fn new(columns: impl IntoIterator<Item = (String, bool)>) -> Grid {
         let (headings, is_numeric): (Vec<String>, Vec<bool>) = columns
             .into_iter()
@@ -35,6 +36,7 @@ impl Grid {
 
     /// Computes column widths that fit within `limit`, or `None` if impossible.
     fn fit(&self, limit: usize) -> Option<Vec<usize>> {
+        // Text columns share one maximum width. Numeric ones are never narrowed.
         let capped = |cap: usize| {
             self.wanted
                 .iter()
@@ -68,6 +70,8 @@ impl Grid {
             .map(|cap| capped(cap).collect())
     }
 
+    /// Draws rows within `limit` terminal columns, with a heading whenever the widths change. If no
+    /// table fits, each row is drawn as a record.
     pub(crate) fn draw(
         &mut self,
         rows: &[Vec<String>],
@@ -81,10 +85,10 @@ impl Grid {
 
         // Widen a growing column by a margin, so that the heading is repeated less often.
         let spare = if self.drawn.is_empty() { 0 } else { 4 };
-        for (wanted, cell) in rows.iter().flat_map(|row| row.iter().enumerate()) {
+        for (column, cell) in rows.iter().flat_map(|row| row.iter().enumerate()) {
             if let Some(wanted) = self
                 .wanted
-                .get_mut(wanted)
+                .get_mut(column)
                 .filter(|wanted| **wanted < cell.width())
             {
                 *wanted = cell.width() + spare;
@@ -112,6 +116,7 @@ impl Grid {
             .collect::<String>()
     }
 
+    /// Draws one row. A cell that is wider than its column continues on further lines.
     fn line(&self, cells: &[String], tone: Tone, color: bool) -> String {
         let parts: Vec<Vec<String>> = cells
             .iter()

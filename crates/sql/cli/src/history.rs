@@ -63,8 +63,10 @@ impl History {
     }
 }
 
+/// Removes the `user:password@` of each URL in `text`.
 pub(crate) fn strip_url_credentials(text: &str) -> String {
-    let without = |(index, part): (usize, &str)| {
+    // Each part but the first follows a `://`, and so begins with an authority.
+    let without_credentials = |(index, part): (usize, &str)| {
         let authority = part
             .split(['/', ' ', '\'', '\n'])
             .next()
@@ -77,7 +79,7 @@ pub(crate) fn strip_url_credentials(text: &str) -> String {
     };
     text.split("://")
         .enumerate()
-        .map(without)
+        .map(without_credentials)
         .collect::<Vec<_>>()
         .join("://")
 }

@@ -93,6 +93,8 @@ fn run(session: &mut Session, words: Vec<OsString>) -> anyhow::Result<Exit> {
     }
 }
 
+/// Runs the given statements, a file or piped input, or else the interactive prompt.
+/// `names_brokers` says whether the user has configured brokers.
 fn run_shell(
     session: &mut Session,
     options: &Options,

@@ -191,19 +191,21 @@ impl RemoteBackend {
             .is_ok_and(|response| is_ours(response.body()))
     }
 
+    /// Sends a POST with `body`, or else a GET, and returns the JSON response. `statement` is used
+    /// only to locate an error.
     async fn send_request(
         &self,
         path: &str,
         body: Option<Value>,
         statement: &str,
     ) -> anyhow::Result<Value> {
-        let changes = body.is_some();
+        let may_have_effect = body.is_some();
         let response = self
             .servers
             .send(self.request(path, body)?)
             .await
             .map_err(|error| match error.kind {
-                HttpErrorKind::TimedOut | HttpErrorKind::Lost if changes => {
+                HttpErrorKind::TimedOut | HttpErrorKind::Lost if may_have_effect => {
                     Self::unreachable(&error).advise("the statement may still take effect")
                 }
                 _ => Self::unreachable(&error),
@@ -308,6 +310,7 @@ impl RemoteBackend {
             .map(drop)
     }
 
+    /// Returns the name and the column names of each stream and table.
     pub(crate) async fn sources(&self) -> anyhow::Result<Vec<(String, Vec<String>)>> {
         let columns = |source: &Value| {
             items(&source["fields"])
@@ -493,13 +496,15 @@ impl RemoteBackend {
         }
     }
 
-    /// Prints a response line; returns false to stop. `printed` counts `PRINT` records.
+    /// Prints a response line, and returns false to stop. `printed` counts the records of a
+    /// `PRINT`, and is `None` for a query.
     fn handle_line(
         &self,
         screen: &mut Screen,
         line: &[u8],
         printed: Option<&mut u64>,
     ) -> anyhow::Result<bool> {
+        // Skip blank lines, and the punctuation of the JSON array around the rows.
         if line.iter().all(|byte| b"[], \r\n".contains(byte)) {
             return Ok(true);
         }
@@ -545,7 +550,8 @@ fn parse_entry(line: &[u8]) -> Option<Cell> {
     )
 }
 
-/// Returns false if the caller should stop reading rows.
+/// Prints one entry of a query response: a header, a row or a final message. Returns false if the
+/// caller should stop reading rows.
 fn print_entry(screen: &mut Screen, entry: &Cell) -> anyhow::Result<bool> {
     if let Some(error) = member(entry, "errorMessage") {
         return Err(SqlError::new(cell::text(member(error, "message").unwrap_or(error))).into());

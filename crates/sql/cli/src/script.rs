@@ -78,6 +78,8 @@ pub(crate) fn split_steps(script: &str) -> Vec<(usize, Step<'_>)> {
     steps
 }
 
+/// Parses a shell command at the start of `text`. Returns its length, which ends at a semicolon or
+/// at the end of the line, and the step.
 fn parse_command(text: &str) -> Option<(usize, Step<'_>)> {
     let name = COMMANDS
         .iter()
@@ -89,6 +91,7 @@ fn parse_command(text: &str) -> Option<(usize, Step<'_>)> {
                 .all(|word| words.next().is_some_and(|token| token.is(word)))
         })?;
 
+    // The operand begins after the last word of the name.
     let start = tokens(text)
         .filter(|token| !token.is_trivia())
         .nth(name.matches(' ').count())?

@@ -117,6 +117,8 @@ impl<'a> Shell<'a> {
         Ok(worst)
     }
 
+    /// Prints the error of the statement that begins on `line`, and returns the exit code. A broken
+    /// pipe is returned as an error instead.
     fn fail(
         &mut self,
         error: &anyhow::Error,
@@ -160,18 +162,18 @@ impl<'a> Shell<'a> {
             .properties
             .get(SUBSTITUTION_KEY)
             .is_none_or(|value| !value.eq_ignore_ascii_case("false"));
-        let filled = if substitutes {
+        let substituted = if substitutes {
             substitute(typed, &self.variables)?
         } else {
             typed.to_owned()
         };
         let mut interrupt = signal(SignalKind::interrupt()).context("cannot listen for Ctrl-C")?;
-        let mut topics = tokio::select! {
-            topics = backend.route(&mut self.screen, &filled, &self.properties) => topics?,
+        let mut other_backend = tokio::select! {
+            routed = backend.route(&mut self.screen, &substituted, &self.properties) => routed?,
             _ = interrupt.recv() => return Ok(StepOutcome::Stopped(Exit::INTERRUPTED)),
         };
-        let backend = topics.as_mut().unwrap_or(backend);
-        *shown = backend.text_to_send(&filled);
+        let backend = other_backend.as_mut().unwrap_or(backend);
+        *shown = backend.text_to_send(&substituted);
 
         let begins = |words: &[&str]| begins_with(shown, words);
         if ["SET", "UNSET", "DEFINE", "UNDEFINE"]

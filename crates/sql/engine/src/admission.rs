@@ -101,6 +101,7 @@ fn format_and_columns(source: &Source, part: Part) -> (&FormatSpec, Vec<Column>)
     }
 }
 
+/// Fetches the key and value schemas that a CREATE statement takes from the registry, if any.
 fn fetch_schemas(statement: &Statement, situation: StatementEnv<'_>) -> SqlResult<Schemas> {
     let mut schemas = Schemas::default();
     match statement {
@@ -246,27 +247,28 @@ fn to_inferred_schemas(statement: &Statement, schemas: &Schemas) -> SqlResult<In
         _ => return Ok(InferredSchemas::default()),
     };
 
-    let of = |part: Part, schema: &Option<InferredColumns>| -> SqlResult<Option<InferredSchema>> {
-        let Some(schema) = schema else {
-            return Ok(None);
+    let convert =
+        |part: Part, schema: &Option<InferredColumns>| -> SqlResult<Option<InferredSchema>> {
+            let Some(schema) = schema else {
+                return Ok(None);
+            };
+
+            let takes_name = with.has(&prefixed_property(part, "SCHEMA_ID"))
+                && with.schema_name(part)?.is_none();
+            let columns = schema
+                .columns
+                .iter()
+                .map(|column| (column.name.to_string(), column.sql_type.to_string()))
+                .collect();
+            Ok(Some(InferredSchema {
+                columns,
+                full_name: schema.name.clone().filter(|_| takes_name),
+            }))
         };
 
-        let takes_name =
-            with.has(&prefixed_property(part, "SCHEMA_ID")) && with.schema_name(part)?.is_none();
-        let columns = schema
-            .columns
-            .iter()
-            .map(|column| (column.name.to_string(), column.sql_type.to_string()))
-            .collect();
-        Ok(Some(InferredSchema {
-            columns,
-            full_name: schema.name.clone().filter(|_| takes_name),
-        }))
-    };
-
     Ok(InferredSchemas {
-        key: of(Part::Key, &schemas[0])?,
-        value: of(Part::Value, &schemas[1])?,
+        key: convert(Part::Key, &schemas[0])?,
+        value: convert(Part::Value, &schemas[1])?,
     })
 }
 
@@ -432,6 +434,7 @@ fn plan_registrations(
     Ok(registrations)
 }
 
+/// Writes the resolved columns, formats and cleanup policy of `source` into the statement.
 fn fill_in_defaults(create: &mut CreateSource, source: &Source) {
     let element = |column: &Column| {
         let constraint = match &column.namespace {

@@ -236,13 +236,13 @@ impl Engine {
             }
         }
 
-        let around = PlanContext {
+        let plan_context = PlanContext {
             catalog: &self.catalog,
             settings: &settings,
             registry: &self.registry,
             topics,
         };
-        TransientQuery::new(query, &analysis, purpose, around).map(Select::Transient)
+        TransientQuery::new(query, &analysis, purpose, plan_context).map(Select::Transient)
     }
 
     /// Plans a SELECT, without its EMIT, that the shell runs on live topics without a server. Any

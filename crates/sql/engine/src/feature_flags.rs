@@ -98,6 +98,7 @@ pub(crate) fn check_statement(
     check_query(query, settings)
 }
 
+/// Rejects a query with a lambda if lambdas are disabled.
 pub(crate) fn check_query(query: &Query, settings: &Settings) -> SqlResult<()> {
     if settings.is_on(LAMBDAS) {
         return Ok(());
@@ -136,14 +137,14 @@ pub(crate) fn check_writable(topic: &str, attempt: &str, settings: &Settings) ->
         .filter(|pattern| !pattern.is_empty())
     {
         // Avoid a regex for plain names and prefixes: this runs for every INSERT … VALUES.
-        let (stem, is_open) = pattern
+        let (stem, is_prefix) = pattern
             .strip_suffix(".*")
             .map_or((pattern, false), |stem| (stem, true));
         let matches = if stem
             .chars()
             .all(|letter| letter.is_alphanumeric() || "_-".contains(letter))
         {
-            topic == stem || (is_open && topic.starts_with(stem))
+            topic == stem || (is_prefix && topic.starts_with(stem))
         } else {
             let invalid = |why: String| {
                 SqlError::new(format!(

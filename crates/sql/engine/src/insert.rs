@@ -135,6 +135,7 @@ impl Inserter {
         settings: &Settings,
         now: i64,
     ) -> SqlResult<NewRecord> {
+        // Without a column list, the statement names all columns.
         let is_named = |name: &str| {
             insert.columns.is_empty() || insert.columns.iter().any(|column| &*column.name == name)
         };

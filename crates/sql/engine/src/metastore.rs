@@ -75,6 +75,7 @@ impl Metastore {
 
                 format!(
                     "\nDid you mean {}? {QUOTE_HINT}",
+                    // A list of three or more has a comma before the "or".
                     if alike.len() > 2 {
                         names.replace(") or \"", "), or \"")
                     } else {

@@ -167,6 +167,7 @@ impl Plan {
         }))
     }
 
+    /// Registers a schema, and fails if it gets another id than the statement gave.
     fn register(&self, registration: &SchemaRegistration) -> SqlResult<()> {
         let SchemaRegistration {
             topic,

@@ -237,14 +237,14 @@ impl Settings {
     /// Returns the settings to store in a command. Defaults are included, so that it means the same
     /// on any server and release.
     pub(crate) fn kept(&self) -> Properties {
-        let shaping = ALL
+        let plan_properties = ALL
             .iter()
             .filter(|property| property.reach == PropertyScope::Plan)
             .chain([&SERVICE_ID, &PERSISTENT_PREFIX]);
-        let shaping = shaping.filter_map(|property| {
+        let plan_properties = plan_properties.filter_map(|property| {
             Some((property.name.to_owned(), self.text(*property)?.to_owned()))
         });
-        shaping
+        plan_properties
             .chain(
                 self.own
                     .iter()
@@ -254,16 +254,18 @@ impl Settings {
             .collect()
     }
 
+    /// Returns these settings overridden by `properties`. Names that are not recognized are
+    /// ignored.
     fn with<'a>(
         mut self,
         properties: impl Iterator<Item = (&'a String, &'a String)>,
     ) -> SqlResult<Settings> {
         for (name, value) in properties {
             if let Some(name) = streams_name(name) {
-                let is_word = crate::streams_properties::is_known(name);
+                let is_case_insensitive = crate::streams_properties::is_known(name);
                 self.streams.insert(
                     name.to_owned(),
-                    if is_word {
+                    if is_case_insensitive {
                         value.trim().to_ascii_lowercase()
                     } else {
                         value.clone()

@@ -52,6 +52,7 @@ const ALLOWED: [(&str, ValueRule); 19] = [
     ("windowstore.changelog.additional.retention.ms", ANY_COUNT),
 ];
 
+/// Removes a `consumer.` or `producer.` prefix from a property that only that client has.
 pub(crate) fn strip_client_prefix(name: &str) -> &str {
     let is_for_consumers = name.contains("fetch.") || name.ends_with("isolation.level");
     let is_for_producers = [

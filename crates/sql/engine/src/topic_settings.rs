@@ -91,6 +91,8 @@ impl<'a> RequestedTopic<'a> {
         })
     }
 
+    /// Checks that an existing topic has the requested partitions and retention, and at least the
+    /// requested replicas.
     fn check_against(&self, actual: TopicInfo) -> SqlResult<()> {
         let partitions = self.partitions.unwrap_or(actual.partitions);
         let replicas = self.replicas.unwrap_or(actual.replicas);

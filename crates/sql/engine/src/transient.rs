@@ -203,6 +203,7 @@ impl TransientQuery {
     }
 }
 
+/// Returns whether a query qualifies as a scalable push query.
 fn is_scalable(query: &Query, analysis: &Analysis, around: PlanContext<'_>) -> bool {
     let mut columns = analysis
         .selected_exprs()
@@ -212,9 +213,9 @@ fn is_scalable(query: &Query, analysis: &Analysis, around: PlanContext<'_>) -> b
         .filter_map(column_name);
     around.settings.is_on(SCALABLE_PUSH)
         && query.emit == Some(Emit::Changes)
-        && !(analysis.scope.is_join()
-            || analysis.is_aggregation
-            || !analysis.partition_by.is_empty())
+        && !analysis.scope.is_join()
+        && !analysis.is_aggregation
+        && analysis.partition_by.is_empty()
         && around.settings.starts_at_beginning() != Some(true)
         && around.catalog.writers(&query.from.source.name).count() == 1
         && !columns.any(|name| matches!(&**name, ROWPARTITION | ROWOFFSET))
@@ -228,6 +229,7 @@ pub struct FinalRows {
 }
 
 impl FinalRows {
+    /// Keeps `row` as the latest of its key, and updates the memory estimate.
     pub fn add(&mut self, row: OutputRow) {
         let key_bytes = size_of::<OutputRow>() + bytes_of_row(&row.key);
         let columns = (!row.tombstone).then_some(row.columns);

@@ -5,10 +5,10 @@ use ottla_java::decimal::{self, BigDecimal};
 
 /// Rescales a decimal to the column's scale. Fails on rounding or overflow.
 pub fn rescale_exact(number: BigDecimal, precision: u32, scale: u32) -> Result<BigDecimal, String> {
-    let own = number.fractional_digit_count();
+    let own_scale = number.fractional_digit_count();
     let whole = precision.saturating_sub(scale);
     let shown = || {
-        if own.unsigned_abs() <= 100 {
+        if own_scale.unsigned_abs() <= 100 {
             decimal::to_plain_string(&number)
         } else {
             to_java_string(&number)
@@ -23,7 +23,7 @@ pub fn rescale_exact(number: BigDecimal, precision: u32, scale: u32) -> Result<B
         ));
     }
 
-    if own == i64::from(scale) {
+    if own_scale == i64::from(scale) {
         return Ok(number);
     }
 
@@ -31,7 +31,7 @@ pub fn rescale_exact(number: BigDecimal, precision: u32, scale: u32) -> Result<B
         let digits = number.digits();
         format!(
             "Cannot fit decimal '{}' into DECIMAL({precision}, {scale}) without rounding. \
-             (Requires {digits},{own})",
+             (Requires {digits},{own_scale})",
             shown()
         )
     })

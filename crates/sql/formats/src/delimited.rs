@@ -85,6 +85,8 @@ impl Delimited {
         }
     }
 
+    /// Parses a field. Without `is_used`, a string becomes NULL, while other types are still
+    /// checked.
     fn value(&self, text: &str, sql_type: &SqlType, is_used: bool) -> Result<Value, String> {
         if let Some(time) = iso_time(text, sql_type, self.keeps_microseconds) {
             return Ok(time);
@@ -137,10 +139,10 @@ impl RowCodec for Delimited {
         let mut row = Vec::with_capacity(self.columns.len());
         let mut count = 0;
         loop {
-            let is_text = self.is_internal && rest.starts_with('"');
+            let keeps_empty_string = self.is_internal && rest.starts_with('"');
             let field = self.field(&mut rest).map_err(RecordError::bad_record)?;
             if let Some(column) = self.columns.get(count) {
-                let value = if field.is_empty() && !is_text {
+                let value = if field.is_empty() && !keeps_empty_string {
                     Ok(Value::Null)
                 } else {
                     self.value(&field, &column.sql_type, input.uses(count))

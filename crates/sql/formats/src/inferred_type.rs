@@ -215,6 +215,7 @@ fn number_digits(kind: &InferredType) -> Option<(u32, u32)> {
 /// Matches fields by spelling, or else ignoring case: ksqlDB writes a topic's fields in upper case.
 fn merge_members(mut members: Vec<Member>, others: Vec<Member>) -> Vec<Member> {
     let spelled: HashSet<String> = others.iter().map(|other| other.spelling.clone()).collect();
+    // The flag says whether the member is matched by its exact spelling.
     let key = |own: &Member| {
         if spelled.contains(&own.spelling) {
             (true, own.spelling.clone())

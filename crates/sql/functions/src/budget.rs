@@ -132,6 +132,7 @@ pub(crate) fn size_of(value: &Value, sql_type: Option<&SqlType>) -> usize {
 
 fn nested_size(value: &Value, sql_type: Option<&SqlType>) -> usize {
     match (value, sql_type) {
+        // A decimal digit takes a little over three bits.
         (Value::Decimal(number), _) => number.as_bigint_and_scale().0.bits() as usize / 3,
         (Value::Struct(values), Some(SqlType::Struct(fields))) => values
             .iter()

@@ -126,7 +126,7 @@ fn to_text(value: &Value, from: &SqlType) -> Outcome<String> {
 }
 
 fn from_text(text: &str, to: &SqlType, mode: Mode) -> Outcome {
-    let begins = |words: [&str; 2]| {
+    let is_prefix_of = |words: [&str; 2]| {
         !text.is_empty()
             && words.iter().any(|word| {
                 word.get(..text.len())
@@ -135,9 +135,9 @@ fn from_text(text: &str, to: &SqlType, mode: Mode) -> Outcome {
     };
 
     let value = match to {
-        SqlType::Boolean if begins(["true", "yes"]) => Some(true.into()),
+        SqlType::Boolean if is_prefix_of(["true", "yes"]) => Some(true.into()),
         SqlType::Boolean => {
-            (mode != Mode::Exact || begins(["false", "no"])).then_some(false.into())
+            (mode != Mode::Exact || is_prefix_of(["false", "no"])).then_some(false.into())
         }
         SqlType::Integer => text.parse().ok().map(Value::Integer),
         SqlType::BigInt => text.parse().ok().map(Value::BigInt),

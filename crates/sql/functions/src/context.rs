@@ -128,6 +128,7 @@ impl<'a> Context<'a> {
         Ok(value)
     }
 
+    /// Runs a lambda's body with `arguments` as its variables. Only its result stays charged.
     pub(crate) fn call(&mut self, body: &Code, arguments: &[&Value]) -> Outcome {
         self.charge_work(LAMBDA_CALL_COST_BYTES)?;
         let outer = self.variables.len();

@@ -96,6 +96,7 @@ pub(crate) fn replace_state(
     Ok(())
 }
 
+/// Rejects a type with more than `MAX_TYPE_PARTS` parts.
 pub(crate) fn check_type(sql_type: &SqlType) -> SqlResult<()> {
     let mut pending = vec![sql_type];
     let mut parts = 0;

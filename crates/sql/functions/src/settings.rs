@@ -52,6 +52,7 @@ impl Settings {
                     .map_err(|_| invalid("Expected value to be either true or false"))
             };
 
+            // A negative limit means unlimited.
             let limit = || match value.trim().parse::<i32>() {
                 Ok(limit) => Ok(usize::try_from(limit).unwrap_or(usize::MAX)),
                 Err(_) => Err(invalid("Not a number of type INT")),

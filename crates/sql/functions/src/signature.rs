@@ -286,15 +286,15 @@ pub(crate) fn resolve_overload<'a>(
     actuals: &[ArgType],
     may_cast: bool,
 ) -> SqlResult<&'a Signature> {
-    let taking = |may_cast| {
+    let accepting = |may_cast| {
         signatures
             .iter()
             .filter(|signature| signature.accepts_args(actuals, may_cast))
             .collect::<Vec<_>>()
     };
-    let mut candidates = Some(taking(false))
+    let mut candidates = Some(accepting(false))
         .filter(|exact| !exact.is_empty())
-        .unwrap_or_else(|| taking(may_cast));
+        .unwrap_or_else(|| accepting(may_cast));
     candidates.shared_sort_by_key(|signature| std::cmp::Reverse(signature.rank()));
 
     let given = || join_commas(actuals);

@@ -82,6 +82,7 @@ fn parse_fixed_width<const N: usize>(
     parts.next().is_none().then_some(numbers)
 }
 
+/// Parses a possibly partial date to days since the epoch.
 pub(crate) fn parse_date(text: &str) -> Outcome<i32> {
     let whole = complete_date(text);
     let read = || {
@@ -107,6 +108,7 @@ pub(crate) fn parse_date(text: &str) -> Outcome<i32> {
     })
 }
 
+/// Parses a time of day to milliseconds since midnight.
 pub(crate) fn parse_time(text: &str) -> Outcome<i32> {
     let (clock, fraction) = text.split_once('.').unwrap_or((text, ""));
     let read = || {

@@ -48,6 +48,8 @@ pub fn mask_secrets(text: &str) -> String {
     masked
 }
 
+/// Returns for each token of a statement whether to mask it: all values of a connector's config
+/// except its class, and a value that SET, ALTER or DEFINE assigns to a secret name.
 pub(crate) fn mark_secret_tokens(words: &[&Token<'_>]) -> Vec<bool> {
     let is_connector = words
         .iter()
@@ -56,7 +58,7 @@ pub(crate) fn mark_secret_tokens(words: &[&Token<'_>]) -> Vec<bool> {
         .iter()
         .position(|word| word.is("(") || word.is("WITH"))
         .filter(|_| is_connector);
-    let sets = words
+    let is_assignment = words
         .first()
         .is_some_and(|first| ["SET", "ALTER", "DEFINE"].iter().any(|word| first.is(word)));
 
@@ -76,7 +78,7 @@ pub(crate) fn mark_secret_tokens(words: &[&Token<'_>]) -> Vec<bool> {
                     && !(word.kind != TokenKind::Unterminated
                         && key.is_some_and(|key| key.eq_ignore_ascii_case(CONNECTOR_CLASS)))
             }
-            None => sets && key.is_some_and(|key| is_secret_name(&key)),
+            None => is_assignment && key.is_some_and(|key| is_secret_name(&key)),
         }
     };
 

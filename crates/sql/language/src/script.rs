@@ -182,6 +182,7 @@ pub fn substitute(text: &str, variables: &Variables) -> SqlResult<String> {
     Ok(result)
 }
 
+/// Returns a variable's value as a single literal or name, or fails if it is anything else.
 fn as_one_token(value: &str, variable: Token<'_>) -> SqlResult<String> {
     if let Some(inner) = value
         .strip_prefix('\'')

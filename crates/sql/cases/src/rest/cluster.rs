@@ -51,7 +51,7 @@ impl Cluster {
         })
     }
 
-    /// There is one broker, so each topic has one replica.
+    /// Creates the topics. There is one broker, so each topic has one replica.
     pub(super) fn create(&self, topics: &[(String, TopicInfo)]) -> Result<(), String> {
         // Disable retention, because test records have timestamps in 1970.
         let configs = BTreeMap::from([("retention.ms".to_owned(), "-1".to_owned())]);
@@ -125,6 +125,7 @@ impl Cluster {
         )
     }
 
+    /// Reads each partition of a topic up to its end, with `isolation` as `isolation.level`.
     async fn records(&self, topic: &str, isolation: &str) -> Result<Partitions, Failure> {
         let config =
             ClientConfig::builder(ClientKind::Consumer).property("bootstrap.servers", &self.broker);
@@ -165,7 +166,7 @@ impl Cluster {
 
     /// Returns a source partition that its query's group has not fully committed. Offsets are read
     /// before records, so the output of a committed record is already visible and in-flight work is
-    /// never missed.
+    /// never missed. `readers` has each query's group and source topics.
     pub(super) fn first_lagging(
         &self,
         readers: &[(String, Vec<String>)],
@@ -182,21 +183,21 @@ impl Cluster {
 
                 let all = self.admin.list_topics().await?;
                 for ((group, sources), committed) in readers.iter().zip(committed) {
-                    let is_internal = |name: &&String| {
+                    let is_internal_input = |name: &&String| {
                         name.starts_with(&format!("{group}-")) && !name.ends_with("-changelog")
                     };
-                    for topic in sources
-                        .iter()
-                        .chain(all.iter().map(|topic| &topic.name).filter(is_internal))
-                    {
+                    for topic in sources.iter().chain(
+                        all.iter()
+                            .map(|topic| &topic.name)
+                            .filter(is_internal_input),
+                    ) {
                         for (index, records) in self.records(topic, "read_uncommitted").await? {
-                            let next = committed
+                            let committed_offset = committed
                                 .get(&TopicPartition::new(topic, index))
                                 .and_then(|result| Some(result.as_ref().ok()?.as_ref()?.offset));
-                            if records
-                                .last()
-                                .is_some_and(|(last, _)| next.is_none_or(|next| next <= *last))
-                            {
+                            if records.last().is_some_and(|(last, _)| {
+                                committed_offset.is_none_or(|next| next <= *last)
+                            }) {
                                 return Ok(Some(format!(
                                     "{group} has not processed partition {index} of {topic}"
                                 )));

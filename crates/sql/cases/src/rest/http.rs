@@ -97,6 +97,7 @@ impl Response {
         let mut buffer = [0; 8192];
         let left = Some(self.deadline.saturating_duration_since(Instant::now()))
             .filter(|left| !left.is_zero());
+        // An oversized response is reported like a timeout, as one that has not ended.
         let left = left
             .filter(|_| self.received.len() < MAX_RESPONSE_BYTES)
             .ok_or(ErrorKind::TimedOut.into());

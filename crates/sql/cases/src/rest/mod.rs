@@ -138,8 +138,12 @@ fn register_schemas(presets: &[PresetSchema], http: Http<'_>) -> Result<(), Stri
             "id": id,
             "version": 1,
         });
-        let segment: String = subject.bytes().map(|byte| format!("%{byte:02X}")).collect();
-        change("POST", &format!("/subjects/{segment}/versions"), entity)?;
+        let encoded_subject: String = subject.bytes().map(|byte| format!("%{byte:02X}")).collect();
+        change(
+            "POST",
+            &format!("/subjects/{encoded_subject}/versions"),
+            entity,
+        )?;
     }
 
     change("PUT", "/mode", json!({"mode": "READWRITE"}))

@@ -9,6 +9,7 @@ use crate::compare::is_same_decimal;
 use crate::json::{Getters, Json};
 use crate::messages::contains_message;
 
+/// Checks an error response against the expected message, status and type.
 pub(super) fn check_error(
     expected: &Json,
     status: u16,
@@ -35,12 +36,14 @@ pub(super) fn check_error(
     }
 
     let last = statements.last().map_or("", String::as_str);
-    let names_last = entity["@type"].as_str() == Some("statement_error")
+    let names_last_statement = entity["@type"].as_str() == Some("statement_error")
         && entity["statementText"].plain().contains(last);
     match expected.text("type")? {
-        Some(class) if class.ends_with("KsqlStatementErrorMessage") && !names_last => Err(format!(
-            "Expected a statement_error with the last statement but got {entity}"
-        )),
+        Some(class) if class.ends_with("KsqlStatementErrorMessage") && !names_last_statement => {
+            Err(format!(
+                "Expected a statement_error with the last statement but got {entity}"
+            ))
+        }
         _ => Ok(()),
     }
 }
@@ -142,7 +145,8 @@ fn with_rows_as_text(entries: &[Json]) -> Result<Vec<Json>, String> {
     entries.iter().map(convert).collect()
 }
 
-/// Compares JSON values, allowing extra object fields in `actual`.
+/// Compares JSON values, allowing extra object fields in `actual`. An expected field
+/// `NAME|starts_with` matches a prefix, and `{STATEMENT}` in a string stands for `statement`.
 fn matches_subset(expected: &Json, actual: &Json, statement: &str) -> bool {
     match (expected, actual) {
         (Json::Object(fields), Json::Object(_)) => fields.iter().all(|(name, expected)| match name

@@ -75,6 +75,8 @@ pub(crate) fn parse_tests(stem: &str, text: &str, file: &Path) -> Result<Vec<Job
     Ok(tests.into_iter().map(job).collect())
 }
 
+/// Runs a test's steps. After an `Expect` step, it passes only if a statement fails with that
+/// message.
 fn run(steps: &[Step], file: &Path) -> Result<(), String> {
     let folder = file.parent().unwrap_or(Path::new("")).to_owned();
     let mut test = Test {
@@ -88,6 +90,7 @@ fn run(steps: &[Step], file: &Path) -> Result<(), String> {
     let mut expected: Option<&str> = None;
     for step in steps {
         match step {
+            // Without a message, keep an earlier one, or else accept any error.
             Step::Expect(message) => expected = message.as_deref().or(expected).or(Some("")),
             Step::Statement(text, line) => {
                 match (test.statement(text, Grammar::Script), expected) {

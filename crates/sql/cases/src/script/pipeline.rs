@@ -116,6 +116,8 @@ impl Pipeline {
         Ok(())
     }
 
+    /// Passes a record to the query at `index`, and writes its sink records on. A paused query
+    /// holds the record until it resumes.
     fn feed(
         &mut self,
         index: usize,

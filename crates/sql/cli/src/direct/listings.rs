@@ -71,7 +71,7 @@ pub(super) fn description(source: &Source) -> Value {
 
 pub(super) fn function_names() -> Value {
     // The parser turns some operators into function calls.
-    let is_further = |name: &String| {
+    let is_ad_hoc_only = |name: &String| {
         function(name).is_none()
             && !matches!(
                 name.as_str(),
@@ -79,17 +79,17 @@ pub(super) fn function_names() -> Value {
             )
     };
 
-    let further = BTreeSet::from_iter(
+    let ad_hoc_only = BTreeSet::from_iter(
         ottla_sql_standard::function_names()
             .into_iter()
-            .filter(is_further),
+            .filter(is_ad_hoc_only),
     );
-    let of_streams = functions()
+    let streaming = functions()
         .iter()
         .map(|function| json!({"name": function.name, "category": function.category}));
-    let names: Value = of_streams
+    let names: Value = streaming
         .chain(
-            further
+            ad_hoc_only
                 .into_iter()
                 .map(|name| json!({"name": name, "category": "AD HOC"})),
         )

@@ -54,7 +54,7 @@ impl DirectBackend {
         };
         let registry = registry
             .map(|registry| Arc::new(HttpRegistry::from(registry)) as Arc<dyn SchemaRegistry>);
-        let reader = consumer_config(client_builder(
+        let reader_config = consumer_config(client_builder(
             session,
             options,
             ClientKind::Consumer,
@@ -62,7 +62,7 @@ impl DirectBackend {
         )?)?;
 
         let admin: ottla_client::Admin = connect_with_retry(session, &config).await?;
-        let consumer = connect_with_retry(session, &reader).await?;
+        let consumer = connect_with_retry(session, &reader_config).await?;
         let _notices = session.report_lost_brokers(admin.cluster());
         let topics = Topics::new(
             admin,

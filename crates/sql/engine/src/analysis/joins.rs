@@ -136,6 +136,7 @@ pub(crate) fn analyze(join: &Join, added: usize, scope: &Scope) -> SqlResult<Joi
     })
 }
 
+/// Returns the position of the one source whose columns `side` of the condition `on` refers to.
 fn require_single_source(side: &Expr, on: &Expr, scope: &Scope) -> SqlResult<usize> {
     let mut sources = side.walk().filter_map(|node| match &node.kind {
         ExprKind::Column {

@@ -156,6 +156,7 @@ impl Analysis {
         })
     }
 
+    /// Rejects misplaced table functions. `outer` is the table function that encloses `expression`.
     fn check_table_functions(&self, expression: &Expr, mut outer: Option<Name>) -> SqlResult<()> {
         let place = expression.place;
         match &expression.kind {
@@ -275,6 +276,7 @@ fn resolve_select_items(query: &Query, scope: &Scope) -> SqlResult<Vec<SelectEnt
     query.select.iter().map(&mut item).collect()
 }
 
+/// Rejects a system column's name as an alias, unless a non-persistent query selects that column.
 fn check_alias(expression: &Expr, alias: &str, is_persistent: bool) -> SqlResult<()> {
     let reserved = alias.to_ascii_uppercase();
     if !is_system_column(&reserved) {

@@ -193,6 +193,8 @@ impl Scope {
         })
     }
 
+    /// Rejects a lambda parameter that is named like a column, or like one in `outer`, the
+    /// parameters of the enclosing lambdas.
     fn check_lambdas<'a>(&self, expression: &'a Expr, outer: &mut Vec<&'a Name>) -> SqlResult<()> {
         let depth = outer.len();
         if let ExprKind::Lambda { parameters, .. } = &expression.kind {

@@ -348,6 +348,7 @@ fn output_key(
     Ok(key)
 }
 
+/// Checks that a query that writes to `sink` has a GROUP BY, and selects all its expressions.
 fn check_groups_are_selected(
     groups: &[Expr],
     selects: &[Select],

@@ -182,6 +182,7 @@ impl<'a> Context<'a> {
         })
     }
 
+    /// Prepares the serdes and the timestamp column with which a source is read.
     pub(crate) fn reading(
         &self,
         source: &Arc<Source>,
@@ -298,6 +299,7 @@ impl<'a> Context<'a> {
         Ok(step.then(name, Op::Filter(term), schema))
     }
 
+    /// Plans a projection whose columns are `key`, followed by `selects` as value columns.
     pub(crate) fn project(
         &self,
         step: Step,
@@ -337,6 +339,7 @@ impl<'a> Context<'a> {
 
         for (expression, column) in by.iter().zip(&key) {
             let term = compile_term(&compiler, expression, "SelectKey")?;
+            // `None` unless every column that the expression reads is also in the old key.
             let from_key = term
                 .code
                 .columns()

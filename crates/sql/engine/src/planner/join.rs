@@ -25,6 +25,7 @@ pub(crate) struct CopartitionedSources {
 }
 
 impl CopartitionedSources {
+    /// Checks that both topics have the same number of partitions.
     pub(crate) fn check(&self, topics: &dyn Topics) -> SqlResult<()> {
         let [(left, left_topic), (right, right_topic)] = &self.sides;
         let left = quoted(left);
@@ -439,6 +440,8 @@ impl JoinPlanner<'_> {
         }
     }
 
+    /// Rejects a WITHIN clause or a RIGHT join that does not suit the kinds of the sides.
+    /// `is_foreign` means a foreign-key join.
     fn check_clauses(
         &self,
         left: SourceKind,

@@ -363,8 +363,11 @@ impl KeyPlanner<'_> {
         })
     }
 
+    /// Chooses the key format of the join at index `join`: its preferred one, or else the first
+    /// among its sources that is not NONE, or else the default.
     fn resolve_formats(&mut self, join: usize) {
         let format = self.preferred_format(join).unwrap_or_else(|| {
+            // Join number `join` combines the first `join + 2` sources.
             let mut formats = self.analysis.scope.sources[..join + 2]
                 .iter()
                 .map(|aliased| aliased.source.key());
@@ -379,18 +382,21 @@ impl KeyPlanner<'_> {
         self.set_format(join, &format);
     }
 
+    /// Gives both sides of a join the key `format`. An upstream join must use it too, unless its
+    /// output is rewritten anyway.
     fn set_format(&mut self, join: usize, format: &KeyFormat) {
         for side in 0..2 {
             let upstream = Self::upstream(join, side);
-            let own = upstream.map_or_else(
+            let current_format = upstream.map_or_else(
                 || Some(self.source_format(join, side)),
                 |upstream| self.preferred_format(upstream),
             );
             let mut is_rewritten = false;
             if let Some(keying) = &mut self.joins[join].sides[side] {
                 keying.is_forced = format.spec.format.uses_registry();
-                is_rewritten =
-                    keying.changes_key || keying.is_forced || own.is_some_and(|own| own != *format);
+                is_rewritten = keying.changes_key
+                    || keying.is_forced
+                    || current_format.is_some_and(|current| current != *format);
                 keying.format = is_rewritten.then(|| format.clone());
             }
             match upstream {

@@ -240,6 +240,7 @@ fn check_synthetic_keys(
         })
 }
 
+/// Re-keys a stream, unless `by` is its key already. `PARTITION BY NULL` removes the key.
 fn plan_partition_by(step: Step, by: &[Expr], context: &Context<'_>) -> SqlResult<Step> {
     let place = by[0].place;
     let has_null = by
@@ -427,6 +428,7 @@ fn missing_key_error(
         Some(JoinKey::Foreign) => {
             let table = &analysis.scope.first().alias;
             let ending = plural(missing.len());
+            // Strip the `ALIAS_` prefix that columns have in a join.
             let names = join_commas(
                 missing
                     .iter()

@@ -136,7 +136,8 @@ pub(crate) fn take_key(
             .collect();
         uses.shared_sort_by(|a, b| a.0.cmp(&b.0));
 
-        if let Some((_, last)) = uses.last().filter(|(last, _)| *last != uses[0].0) {
+        // The uses are sorted by alias, so the first and last differ if any two do.
+        if let Some((_, last)) = uses.last().filter(|(alias, _)| *alias != uses[0].0) {
             let name = quoted(&column.name);
             let aliases = join_with_conjunction(uses.iter().map(|(alias, _)| alias), "and");
             return reject_at(
@@ -172,11 +173,11 @@ pub(crate) fn coerce_decimal_literals(
     compiler: &Compiler<'_>,
 ) -> SqlResult<()> {
     for ((_, expression), column) in selects.iter_mut().zip(target.value()) {
-        let digits =
+        let integer_type =
             |text: String| SqlType::decimal(text.trim_start_matches('-').len() as i64, 0).ok();
-        let own = match &expression.kind {
-            ExprKind::Literal(Value::Integer(number)) => digits(number.to_string()),
-            ExprKind::Literal(Value::BigInt(number)) => digits(number.to_string()),
+        let literal_type = match &expression.kind {
+            ExprKind::Literal(Value::Integer(number)) => integer_type(number.to_string()),
+            ExprKind::Literal(Value::BigInt(number)) => integer_type(number.to_string()),
             ExprKind::Literal(Value::Decimal(_)) => compiler.type_of(expression)?,
             ExprKind::Literal(Value::Double(number)) => {
                 let text = format!("{:?}", number.abs());
@@ -189,7 +190,7 @@ pub(crate) fn coerce_decimal_literals(
             _ => None,
         };
 
-        if own.is_some_and(|own| is_assignable(&own, &column.sql_type)) {
+        if literal_type.is_some_and(|own| is_assignable(&own, &column.sql_type)) {
             *expression = Expr::new(
                 ExprKind::Cast {
                     value: Box::new(expression.clone()),

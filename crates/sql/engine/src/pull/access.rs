@@ -110,6 +110,7 @@ impl AccessPlanner<'_> {
         }
     }
 
+    /// Falls back to a table scan, or reports `problem` if scans are disabled.
     fn scan_or_reject(&self, place: Span, problem: &str) -> SqlResult<Access> {
         if self.context.settings.is_on(TABLE_SCANS) {
             return Ok(Access::Scan);
@@ -207,6 +208,7 @@ impl AccessPlanner<'_> {
         })
     }
 
+    /// Derives a whole key from equalities, or else a range of a single STRING or BYTES key column.
     fn constraint(&self, conjunction: &Conjunction) -> SqlResult<KeyConstraint> {
         let schema = &self.source.schema;
         let mut key = vec![None; schema.key().count()];
@@ -238,6 +240,8 @@ impl AccessPlanner<'_> {
             .unwrap_or(KeyConstraint::Nothing))
     }
 
+    /// Evaluates a constant as a value of the key `column`. `term` is used only in the error
+    /// message.
     fn key_value(&self, expression: &Expr, column: &Column, term: &Expr) -> SqlResult<Value> {
         let value = match (
             &expression.kind,
@@ -274,6 +278,8 @@ impl AccessPlanner<'_> {
         }
     }
 
+    /// Narrows the range of window starts by `name operator bound`, where `name` is WINDOWSTART or
+    /// WINDOWEND. A comparison that cannot be used leaves it unchanged.
     fn narrow(
         &self,
         (first, last): WindowStartRange,
@@ -292,12 +298,15 @@ impl AccessPlanner<'_> {
         .ok()
         .and_then(|time| time.as_i64());
 
-        let size = if name == WINDOWSTART {
+        let ms_after_start = if name == WINDOWSTART {
             Some(0)
         } else {
             self.source.window.and_then(|window| window.size_ms)
         };
-        let Some(start) = time.zip(size).map(|(time, size)| time.saturating_sub(size)) else {
+        let Some(start) = time
+            .zip(ms_after_start)
+            .map(|(time, ms)| time.saturating_sub(ms))
+        else {
             return (first, last);
         };
 
@@ -340,14 +349,14 @@ fn as_column_comparison(term: &Expr) -> Option<(&str, ComparisonOperator, &Expr)
     match (column_name(left), column_name(right)) {
         (Some(name), _) if is_constant(right) => Some((name, *operator, right)),
         (_, Some(name)) if is_constant(left) => {
-            let turned = match operator {
+            let mirrored = match operator {
                 LessThan => GreaterThan,
                 LessThanOrEqual => GreaterThanOrEqual,
                 GreaterThan => LessThan,
                 GreaterThanOrEqual => LessThanOrEqual,
                 other => *other,
             };
-            Some((name, turned, left))
+            Some((name, mirrored, left))
         }
         _ => None,
     }

@@ -333,6 +333,8 @@ impl PullQuery {
     }
 }
 
+/// Returns whether the terms only pick and compare values, in at most `MAX_SIMPLE_EXPR_NODES`
+/// nodes.
 fn are_simple_exprs<'a>(terms: impl Iterator<Item = &'a CompiledTerm>) -> bool {
     use ExprKind::{
         Between, Column, Comparison, Dereference, In, IsNotNull, IsNull, Literal, Logical, Not,
@@ -465,6 +467,7 @@ impl Lookup {
         entries.unwrap_or_else(|error| Box::new(std::iter::once(Err(error))))
     }
 
+    /// Turns a store entry into a result row, or `None` if it is filtered out.
     fn row(
         &self,
         (key, stored, timestamp): (Key, Row, i64),
@@ -476,6 +479,7 @@ impl Lookup {
         else {
             return Ok(None);
         };
+        // The pseudo-columns: ROWTIME, and no partition or offset.
         row.extend([Value::BigInt(timestamp), Value::Null, Value::Null]);
         key.append_to(&mut row);
         let meter = &mut Meter::with_deadline(deadline);

@@ -41,6 +41,7 @@ pub(crate) struct Builder<'a> {
 }
 
 impl Builder<'_> {
+    /// Adds the operators of a persistent query, and writes its rows to `sink` if it has one.
     pub(crate) fn persistent(&self, step: &Step, sink: Option<&Sink>) {
         let mut stream = self
             .flow(step, vec![true; step.width()], false)
@@ -51,6 +52,7 @@ impl Builder<'_> {
         if let Some(time) = sink.time.clone() {
             let log = log.clone();
             stream = stream.transform(move |cx, key, row| {
+                // A tombstone has no timestamp column, so it gets the stream time.
                 let timestamp = row.as_ref().map_or(Ok(cx.stream_time().max(0)), |row| {
                     time.read(key.as_ref(), &row.0)
                 });

@@ -28,6 +28,8 @@ fn convert_serde_error(error: RecordError, report: impl FnOnce(&RecordError)) ->
     Box::new(error)
 }
 
+/// Adapts a serde to a Streams format that reports failures to `log`. `wrap` and `row_of` convert
+/// between a row and `T`.
 fn format<T: 'static>(
     serde: Serde,
     is_key: bool,
@@ -112,7 +114,7 @@ fn nullify_unrepresentable<'a, T: Clone + 'static>(
     }
 
     let log = log.clone();
-    let held = move |whole: &T| {
+    let nullify = move |whole: &T| {
         let mut whole = whole.clone();
         let row = row_of(&mut whole);
         for (index, Column { name, sql_type, .. }) in &limited {
@@ -131,7 +133,7 @@ fn nullify_unrepresentable<'a, T: Clone + 'static>(
         whole
     };
 
-    plain.map(|read| read, held)
+    plain.map(|read| read, nullify)
 }
 
 pub(crate) fn internal_key_format(channel: &Channel, log: &Logger) -> Format<Key> {

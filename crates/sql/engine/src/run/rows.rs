@@ -44,6 +44,7 @@ impl ColumnAppender {
         }
     }
 
+    /// Appends the header columns, the pseudo-columns and the key to a row of value columns.
     pub(crate) fn apply(&self, key: Option<&Key>, row: &mut Row, record: &RecordContext) {
         row.reserve_exact(self.width.saturating_sub(row.len()));
         let header = |(is_used, key): &(bool, Option<Name>)| {
@@ -196,6 +197,7 @@ pub(crate) fn explode(
     let lists: Vec<_> = functions.iter().map(apply).collect::<Result<_, _>>()?;
     let longest = lists.iter().map(Vec::len).max().unwrap_or(0);
     Ok((0..longest).map(move |index| {
+        // Move the meter into the iterator, so that the lists stay charged while they exist.
         let _counts_the_lists = &meter;
         row.iter()
             .cloned()
@@ -257,11 +259,13 @@ impl Aggregation {
                 );
             }
 
-            if capacity::check_representable(layout.key_format.format, &value, &column.sql_type)
-                .map_err(|cause| report(&cause))
-                .is_err()
-                || value.is_null()
+            if let Err(cause) =
+                capacity::check_representable(layout.key_format.format, &value, &column.sql_type)
             {
+                report(&cause);
+                return Ok(None);
+            }
+            if value.is_null() {
                 return Ok(None);
             }
             columns.push(value);
@@ -333,6 +337,8 @@ impl Aggregation {
         }
     }
 
+    /// Merges the state `other` into `state`. A state has the kept columns, then one value for each
+    /// call. A kept column is taken from `other` only if it is NULL.
     pub(crate) fn merge(
         &self,
         state: &mut [Value],
@@ -355,6 +361,8 @@ impl Aggregation {
         outcome
     }
 
+    /// Turns a state into a row: the kept columns, each call's result, the columns taken from the
+    /// key, and the window bounds.
     pub(crate) fn result(
         &self,
         key: Option<&Key>,
@@ -386,17 +394,17 @@ pub(crate) fn apply_after_store(
     deadline: Option<Instant>,
     log: &Logger,
 ) -> Result<Option<Row>, OverBudget> {
-    let before = |stored| apply_after_store(&step.inputs[0], key, stored, deadline, log);
+    let apply_input = |stored| apply_after_store(&step.inputs[0], key, stored, deadline, log);
     let meter = &mut Meter::with_deadline(deadline);
     match &step.op {
         Op::Aggregate(aggregation) => Ok(Some(aggregation.result(Some(key), stored, key.window))),
-        Op::Filter(condition) => before(stored)?.map_or(Ok(None), |row| {
+        Op::Filter(condition) => apply_input(stored)?.map_or(Ok(None), |row| {
             Ok(eval_predicate(condition, &row, meter, log)?.then_some(row))
         }),
-        Op::Project(selects) => before(stored)?
+        Op::Project(selects) => apply_input(stored)?
             .map(|row| project(selects, &row, meter, log))
             .transpose(),
-        Op::Rename => before(stored),
+        Op::Rename => apply_input(stored),
         _ => Ok(Some(stored)),
     }
 }

@@ -74,6 +74,8 @@ impl CachingFormat {
         Ok(Some(state))
     }
 
+    /// Appends the encoded state, and caches it if it is large. Returns false if it encodes to
+    /// null.
     fn write(&self, topic: &str, state: &Values, out: &mut Vec<u8>) -> Result<bool, BoxError> {
         let last_read = self.memory.lock().last_read.take();
         if let Some(unchanged) = last_read.filter(|entry| entry.state == *state) {

@@ -217,6 +217,7 @@ pub(crate) fn with_registered_name(spec: FormatSpec, facts: Option<&InferredSche
     }
 }
 
+/// Returns the source's columns: the declared ones, and those inferred from the registry.
 fn columns(create: &CreateSource, facts: &InferredSchemas) -> SqlResult<LogicalSchema> {
     let stated = declared_columns(create);
     if facts.key.is_none() && facts.value.is_none() {

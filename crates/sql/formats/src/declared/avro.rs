@@ -82,6 +82,8 @@ impl Mapper<'_> {
         }
     }
 
+    /// Describes a union without its null branch. Several branches become a record with a field for
+    /// each.
     fn union(&self, branches: &[Id], expansion: &mut Expansion) -> Node {
         let branches: Vec<Id> = branches
             .iter()
@@ -101,6 +103,7 @@ impl Mapper<'_> {
             .collect();
         let branch = |id: Id| {
             let full = self.types[id].full_name();
+            // A branch has its simple name if that is free, and otherwise its full name.
             let name = Some(strip_namespace(full))
                 .filter(|simple| taken.insert(*simple))
                 .unwrap_or(full);

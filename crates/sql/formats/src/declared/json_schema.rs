@@ -43,6 +43,7 @@ impl<'a> Mapper<'a> {
             || self.document["$id"].as_str() == Some(name))
         .then_some(self.document))?;
         let mut steps = pointer.split('/');
+        // A JSON pointer is empty or begins with a slash. Named anchors are not supported.
         steps.next().filter(|anchor| anchor.is_empty())?;
         let step = |json: &'a Json<'a>, step: &str| {
             json.get(&step.replace("~1", "/").replace("~0", "~"))
@@ -82,6 +83,7 @@ impl<'a> Mapper<'a> {
         })
     }
 
+    /// Describes the values of `schema` that have the JSON type `name`.
     fn typed(self, name: &str, schema: &'a Json<'a>, expansion: &mut Expansion) -> Node {
         let or_connect = |plain| {
             connect_type(schema["title"].as_str(), schema.get("connect.parameters"))
@@ -115,6 +117,7 @@ impl<'a> Mapper<'a> {
         )
     }
 
+    /// Describes an object as a record of its `properties`, or without any as a map.
     fn object(self, schema: &'a Json<'a>, expansion: &mut Expansion) -> Node {
         let mut properties: Vec<_> = (0..)
             .zip(schema["properties"].members().into_iter().flatten())

@@ -187,6 +187,8 @@ impl Record {
             .map(|field| field.oneof.as_ref().unwrap_or(&field.name).to_uppercase())
     }
 
+    /// Adds an alias for each name of a field, or of a field of a union's branch, that is in
+    /// `wanted` (uppercase) and not shown already.
     fn add_aliases(&mut self, wanted: &BTreeSet<String>) {
         let taken = BTreeSet::from_iter(self.shown_names());
         let is_union = self.is_union();
@@ -218,6 +220,7 @@ impl Record {
 
     fn to_type(&self) -> InferredType {
         let mut members = IndexMap::<&str, Member>::new();
+        // Both iterators yield a name, its type, and whether it is an alias.
         let own = self.fields.values().map(|field| match &field.oneof {
             Some(oneof) => (
                 oneof,

@@ -90,6 +90,7 @@ fn item(types: &Types, kind: Kind, params: &[(String, String)], expansion: &mut 
 fn field(types: &Types, member: &Member, expansion: &mut Expansion) -> Field {
     expansion.spend(&[&*member.name, &member.json_name].concat());
     let node = item(types, member.kind, &member.params, expansion);
+    // For a list of key-value entries: the value, and whether it is a real Protobuf map.
     let entry = match member.kind {
         Kind::Message(index)
             if member.is_list && types.messages[index].full_name.ends_with("Entry") =>

@@ -97,6 +97,7 @@ fn value_of<'a>(record: &'a Record, index: usize, object: &'a Json<'a>) -> Optio
     object.get(written).or(field.default.as_ref())
 }
 
+/// Writes a record's fields and aliases as JSON members. `value_at` looks a field up by its index.
 fn fields<'a>(
     record: &'a Record,
     value_at: &dyn Fn(usize) -> Option<&'a Json<'a>>,
@@ -161,6 +162,7 @@ fn best_branch<'a>(branches: impl Iterator<Item = &'a Node>, value: &Json<'_>) -
         .map_or(0, |(index, _)| index)
 }
 
+/// Scores how well `value` fits `node`. Zero means not at all, and each known member adds to it.
 fn coverage(node: &Node, value: &Json<'_>) -> usize {
     match (node, value) {
         (Node::Record(record), Json::Object(members)) => {

@@ -148,6 +148,7 @@ pub(super) fn guess(
     ))
 }
 
+/// Replaces the time types in `merged` by those of `declared`, with epoch times as plain counts.
 fn restore_times(merged: &mut InferredType, declared: &InferredType) {
     match (merged, declared) {
         (merged, InferredType::EpochTimes { digits, .. }) => {

@@ -130,11 +130,13 @@ impl Sample {
         }
     }
 
+    /// Counts a text record that has as many delimited fields as the first one, which also decides
+    /// the delimiter.
     fn add_line(&mut self, bytes: &[u8]) {
         let Some(line) = text(bytes).filter(|line| !line.starts_with(['{', '['])) else {
             return;
         };
-        let fields = |delimiter: char| {
+        let field_count = |delimiter: char| {
             1 + line
                 .split('"')
                 .step_by(2)
@@ -145,13 +147,13 @@ impl Sample {
         let likeliest = || {
             ['|', '\t', ';', ',']
                 .into_iter()
-                .map(|delimiter| (delimiter, fields(delimiter)))
+                .map(|delimiter| (delimiter, field_count(delimiter)))
                 .max_by_key(|found| found.1)
         };
         self.first_line = self.first_line.or_else(likeliest);
         self.counts.like_first_line += u64::from(
             self.first_line
-                .is_some_and(|(delimiter, count)| fields(delimiter) == count),
+                .is_some_and(|(delimiter, count)| field_count(delimiter) == count),
         );
     }
 

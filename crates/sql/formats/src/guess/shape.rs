@@ -99,6 +99,8 @@ impl Shape {
         }
     }
 
+    /// Returns the shape of the member `name`. A new member uses up one of `room`. With too many
+    /// members, the object becomes a map, whose values share one shape.
     fn member(&mut self, name: &str, room: &mut usize) -> &mut Shape {
         let is_full = |known: &IndexMap<String, Shape>| {
             (known.len() >= MAX_FIELDS || *room == 0) && !known.contains_key(name)

@@ -103,6 +103,7 @@ impl<'a> Cursor<'a> {
         {
             return None;
         }
+        // Leading zeros and `-0` are not canonical.
         if digits[0] == b'0' && (count > 1 || is_negative) {
             return None;
         }

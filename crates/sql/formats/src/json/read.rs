@@ -74,7 +74,8 @@ fn lossy_value_error(text: &str, sql_type: &SqlType) -> TypeMismatch {
     format!("{text} does not fit the guessed type {sql_type}").into()
 }
 
-/// Converts a number to a double. `None` on overflow, or if an integer would lose precision.
+/// Converts a number to a double. `None` on overflow, on underflow to zero, or if an integer would
+/// lose precision.
 pub(crate) fn exact_double(node: &Json<'_>) -> Option<f64> {
     let Json::Number(text) = node else {
         return None;

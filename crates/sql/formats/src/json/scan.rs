@@ -41,6 +41,7 @@ struct Slot {
 impl Slot {
     fn new(field: &Field) -> Slot {
         let ignores_case = !field.name.bytes().any(|byte| byte.is_ascii_lowercase());
+        // Bit 0x20 is the only difference between the two cases of an ASCII letter.
         let mask = |byte: &u8| {
             if ignores_case && byte.is_ascii_uppercase() {
                 !0x20
@@ -169,6 +170,7 @@ impl Scanner {
         Some(place)
     }
 
+    /// Reads a member name and returns its slot. If it has none, its value is skipped too.
     #[inline(never)]
     fn search<'a>(&self, mut cursor: Cursor<'a>) -> Option<(Cursor<'a>, Option<usize>)> {
         let name = cursor.name()?;

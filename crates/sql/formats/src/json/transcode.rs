@@ -67,7 +67,9 @@ impl RowBuffer {
 }
 
 impl Transcoder {
-    /// Returns `None` if a pass-through column's input and output types differ.
+    /// Returns `None` if a pass-through column's input and output types differ. `copies` has the
+    /// input column that each output column passes through, if any. `looked_at` marks the inputs to
+    /// decode.
     pub(super) fn new(
         scanner: Scanner,
         (from, to): (&[Field], &[Field]),

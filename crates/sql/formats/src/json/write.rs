@@ -41,9 +41,7 @@ pub(super) fn write_value(
 ) -> Result<(), RecordError> {
     match (own, sql_type) {
         (Value::Null, _) => out.extend_from_slice(b"null"),
-        (Value::Boolean(write_value), _) => {
-            out.extend_from_slice(if *write_value { b"true" } else { b"false" })
-        }
+        (Value::Boolean(flag), _) => out.extend_from_slice(if *flag { b"true" } else { b"false" }),
         (Value::Integer(number) | Value::Date(number) | Value::Time(number), _) => {
             integer(out, (*number).into())
         }

@@ -151,6 +151,7 @@ impl RegistryCodec {
         self.registry.as_deref().ok_or_else(unset)
     }
 
+    /// Returns the schema with which a record was written, from the cache or the registry.
     fn written(&self, topic: &str, id: SchemaId) -> Result<Arc<WriterSchema>, RecordError> {
         let known = self
             .written
@@ -189,6 +190,7 @@ impl RegistryCodec {
         })
     }
 
+    /// Returns the cached reader for a writer schema. `path` has the Protobuf message indexes.
     fn source(&self, written: &WriterSchema, path: &[i32]) -> Result<Arc<RowReader>, RecordError> {
         if let Some(source) = written.sources.read().get(path) {
             return source.clone();
@@ -208,6 +210,8 @@ impl RegistryCodec {
         source
     }
 
+    /// Returns the cached writer for a topic. Without a schema id, the first call registers the
+    /// schema that was generated from the columns.
     fn target(&self, topic: &str) -> Result<Arc<RowWriter>, RecordError> {
         if let Some(target) = self.targets.read().get(topic) {
             return Ok(target.clone());

@@ -81,6 +81,7 @@ impl HttpRegistry {
             .transpose()
     }
 
+    /// Runs a request on the client's own thread, and blocks until it ends.
     fn call<T: Send + 'static>(
         &self,
         request: BoxedFuture<'static, Result<T, SerdesError>>,
@@ -108,6 +109,7 @@ impl HttpRegistry {
     }
 }
 
+/// Starts a runtime on a new thread. It stops when the returned sender is dropped.
 fn start_runtime() -> Result<(Handle, oneshot::Sender<()>), String> {
     let failed =
         |error: std::io::Error| format!("cannot start the client of the schema registry: {error}");

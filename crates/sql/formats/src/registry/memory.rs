@@ -117,6 +117,8 @@ impl State {
         Ok(id)
     }
 
+    /// Returns the schemas that `schema` references, also indirectly, each after its own
+    /// dependencies.
     fn dependencies(&self, schema: &SchemaText) -> Result<Vec<Dependency>, RegistryError> {
         let mut all: Vec<Dependency> = Vec::new();
         for reference in &schema.references {

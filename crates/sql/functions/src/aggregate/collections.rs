@@ -91,7 +91,8 @@ pub(super) fn histogram(_: &AggregateSetup) -> SqlResult<AggregateImpl> {
 struct Histogram;
 
 impl Histogram {
-    /// NULL is not counted, because few formats can write it as a key.
+    /// Adds `by` to the count of `key`, and removes the key at zero. NULL is not counted, because
+    /// few formats can write it as a key.
     fn adjust_count(state: &mut Value, key: &Value, by: i64) -> Outcome<()> {
         let Value::Map(counts) = state else {
             return Err(Failure::wrong_type());

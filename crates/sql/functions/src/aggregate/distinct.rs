@@ -70,6 +70,8 @@ fn raise_register(words: &mut Arc<[Value]>, index: usize, rank: i32) {
     }
 }
 
+/// Adds a hash to the state: to its registers, or to its sorted hashes, which become registers when
+/// they reach `FULL_LENGTH`.
 fn offer(words: &mut Arc<[Value]>, hash: i32) {
     if words.len() >= FULL_LENGTH {
         let rank = (hash << INDEX_BITS).leading_zeros().min(32 - INDEX_BITS) + 1;

@@ -21,6 +21,7 @@ pub(super) fn build_dispersion(
     build_moments(setup, Some(finish))
 }
 
+/// `of_variance` maps the variance to the result, and is `None` for `AVG`.
 fn build_moments(
     setup: &AggregateSetup,
     of_variance: Option<fn(f64) -> f64>,
@@ -134,6 +135,7 @@ impl Moments {
         )
     }
 
+    /// Adds `value` to the state if `sign` is 1, or subtracts it if -1. NULL is ignored.
     fn change(&self, state: &mut Value, value: &Value, sign: i64) -> Outcome<()> {
         if !value.is_null() {
             let old = State::from_value(state)?;

@@ -359,6 +359,7 @@ impl Builder<'_> {
             ));
         }
 
+        // `entries` alternates keys and values. The constructor gets all keys, then all values.
         let mut is_key = false;
         let (mut parts, values): (Vec<_>, Vec<_>) = entries.into_iter().partition(|_| {
             is_key = !is_key;
@@ -376,6 +377,8 @@ impl Builder<'_> {
         })
     }
 
+    /// Converts `parts` to their common type. `all_null` and `one` name the collection and an
+    /// element in the error for all NULLs, and `what` an element that fails at run time.
     fn elements(
         &self,
         parts: &[Node],

@@ -237,6 +237,7 @@ impl Builder<'_> {
 }
 
 impl ResolvedCall {
+    /// Builds the implementation of an aggregate call for its argument types.
     pub(super) fn folding(&self, builder: &Builder) -> SqlResult<AggregateImpl> {
         let types = self.types.iter().map(|sql_type| {
             sql_type

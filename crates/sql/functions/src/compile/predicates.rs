@@ -30,6 +30,7 @@ struct Comparand {
     has_other_fields: bool,
 }
 
+/// Compiles a condition that holds if `left` passes all `tests`.
 pub(super) fn comparison<'e>(
     expr: &'e Expr,
     left: Node,
@@ -155,9 +156,9 @@ impl Comparand {
 
     fn holds(&self, left: &Value, right: &Value, context: &mut Context) -> Outcome<bool> {
         if matches!((left, right), (Value::Null, _) | (_, Value::Null)) {
-            let are_both = left.is_null() && right.is_null();
+            let are_both_null = left.is_null() && right.is_null();
             return Ok(self.operator
-                == if are_both {
+                == if are_both_null {
                     ComparisonOperator::IsNotDistinctFrom
                 } else {
                     ComparisonOperator::IsDistinctFrom
@@ -193,6 +194,7 @@ impl Comparand {
             }
             (Value::Integer(_) | Value::BigInt(_), ..) => left.as_i64().cmp(&right.as_i64()),
             (Value::Array(_) | Value::Map(_) | Value::Struct(_), ..) => {
+                // These have no order, so unequal values compare as greater.
                 (self.has_other_fields || left != right).cmp(&false)
             }
             _ => java::compare(left, right)?,
@@ -227,7 +229,8 @@ fn milliseconds(value: &Value, time: &SqlType) -> Outcome<i64> {
     }
 }
 
-/// Compiles `IN`. The first item is the left operand.
+/// Compiles `IN`. The first item is the left operand. `guard` wraps each item that was cast to the
+/// common type.
 pub(super) fn compile_in_list<'e>(
     expr: &'e Expr,
     items: &[Node<'e>],

@@ -107,6 +107,7 @@ fn sort(arguments: Arguments) -> Outcome {
         "DESC" | "DESCENDING" => true,
         _ => return Ok(Value::Null),
     };
+    // NULLs go last. The others are first checked to be comparable, because sorting cannot fail.
     let (nulls, mut items): (Vec<&Value>, Vec<&Value>) =
         arguments.items(0).iter().partition(|item| item.is_null());
     items

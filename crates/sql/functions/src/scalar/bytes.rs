@@ -147,6 +147,7 @@ fn encode(arguments: Arguments) -> Outcome {
                 .replace('_', "/");
             digits
                 .retain(|character| character.is_ascii_alphanumeric() || "+/".contains(character));
+            // A single leftover Base64 digit encodes no byte.
             digits.truncate(digits.len() - usize::from(digits.len() % 4 == 1));
             digits
         }
@@ -173,6 +174,7 @@ fn uuid(arguments: Arguments) -> Outcome {
         .into())
 }
 
+/// Returns the first argument in big-endian order. The second names its byte order.
 fn big_endian<const N: usize>(arguments: Arguments) -> Outcome<[u8; N]> {
     let given = arguments.bytes(0)?;
     let Ok(mut bytes) = <[u8; N]>::try_from(&given[..]) else {

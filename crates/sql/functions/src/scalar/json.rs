@@ -81,6 +81,7 @@ pub fn parse_json_path(path: &str) -> Option<Vec<String>> {
             }
         }
 
+        // A segment begins with a dot, or is enclosed in brackets.
         if opening != '.' && (opening, characters.next()) != ('[', Some(']')) {
             return None;
         }

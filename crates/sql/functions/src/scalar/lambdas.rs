@@ -65,10 +65,10 @@ fn reduce(arguments: Arguments, lambdas: &[Code], context: &mut Context) -> Outc
     let start = arguments.get(1).clone();
     let before = context.held();
     let mut next = |inputs: &[&Value]| {
-        let of_state = context.held() - before;
+        let old_state_bytes = context.held() - before;
         context
             .call(&lambdas[0], inputs)
-            .inspect(|_| context.release(of_state))
+            .inspect(|_| context.release(old_state_bytes))
     };
     match arguments.get(0) {
         _ if start.is_null() => Ok(start),

@@ -96,6 +96,8 @@ fn round_half_up(number: f64) -> f64 {
     number.floor() + f64::from(number - number.floor() >= 0.5)
 }
 
+/// Rounds to the decimal places in the second argument, if any. `of_double` rounds a DOUBLE to a
+/// whole number, and `mode` chooses the rounding of everything else.
 fn round(
     arguments: Arguments,
     of_double: fn(f64) -> f64,
@@ -164,7 +166,7 @@ fn geo_distance(arguments: Arguments) -> Outcome {
         other => fail!("The unit must be 'km' or 'miles', not '{other}'"),
     };
     let haversine = |degrees: f64| (degrees.to_radians() / 2.0).sin().powi(2);
-    let share = haversine(lat2 - lat1)
+    let angle_haversine = haversine(lat2 - lat1)
         + haversine(lon2 - lon1) * lat1.to_radians().cos() * lat2.to_radians().cos();
-    Ok(Value::Double(2.0 * share.sqrt().asin() * radius))
+    Ok(Value::Double(2.0 * angle_haversine.sqrt().asin() * radius))
 }

@@ -83,6 +83,7 @@ fn raw_bytes(value: &Value) -> &[u8] {
     }
 }
 
+/// Converts a code point, or a text that begins with a `\uXXXX` escape, to a string.
 fn character(arguments: Arguments) -> Outcome {
     let Some(mut rest) = arguments.get(0).as_str() else {
         let code = u32::try_from(arguments.integer(0)?)
@@ -167,6 +168,8 @@ fn initial_capitals(arguments: Arguments) -> Outcome {
     Ok(out.into())
 }
 
+/// `INSTR(text, part, from, occurrence)`: a 1-based position, or 0. A negative `from` searches
+/// backwards from the end.
 fn position(arguments: Arguments) -> Outcome {
     let (Some(text), Some(part)) = (arguments.get(0).as_str(), arguments.get(1).as_str()) else {
         return Ok(0.into());
@@ -174,8 +177,8 @@ fn position(arguments: Arguments) -> Outcome {
 
     let from = arguments.integer_or(2, 1);
     let occurrence = arguments.integer_or(3, 1);
-    let all = utf16_len(text) as i64;
-    if from.abs() > all || occurrence < 1 {
+    let text_len = utf16_len(text) as i64;
+    if from.abs() > text_len || occurrence < 1 {
         return Ok(0.into());
     }
 
@@ -190,7 +193,7 @@ fn position(arguments: Arguments) -> Outcome {
 
     // As in ksqlDB, position 0 searches only the last character.
     let skipped = if from == 0 {
-        (all - 1).max(0)
+        (text_len - 1).max(0)
     } else {
         from.abs() - 1
     };
@@ -201,7 +204,7 @@ fn position(arguments: Arguments) -> Outcome {
 
     let index = utf16_len(&rest[..index]) as i64 + from.abs();
     Ok(Value::Integer(if from < 0 {
-        all - index - utf16_len(part) as i64 + 2
+        text_len - index - utf16_len(part) as i64 + 2
     } else {
         index
     } as i32))
@@ -387,17 +390,17 @@ fn split_to_map(arguments: Arguments) -> Outcome {
 }
 
 fn substring(arguments: Arguments) -> Outcome {
-    let all = length_of(arguments.get(0)) as i64;
+    let input_len = length_of(arguments.get(0)) as i64;
     let position = arguments.integer(1)?;
     let start = if position < 0 {
-        all + position
+        input_len + position
     } else {
         position - 1
     }
-    .clamp(0, all);
+    .clamp(0, input_len);
     let (start, end) = (
         start as usize,
-        (start + arguments.integer_or(2, all)).clamp(start, all) as usize,
+        (start + arguments.integer_or(2, input_len)).clamp(start, input_len) as usize,
     );
     Ok(match arguments.get(0) {
         Value::Bytes(bytes) => bytes.slice(start..end).into(),

@@ -50,6 +50,7 @@ impl<'a> Uri<'a> {
                     .bytes()
                     .all(|byte| byte.is_ascii_alphanumeric() || b"+-.".contains(&byte));
             (rest, uri.scheme) = (after, Some(is_valid.then_some(scheme)?));
+            // An opaque URI, such as `mailto:x`, has no path, query or authority.
             if !rest.starts_with('/') {
                 return validate_component(rest, RESERVED)
                     .filter(|rest| !rest.is_empty())

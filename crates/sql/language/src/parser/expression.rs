@@ -66,6 +66,7 @@ fn parse_logical(parser: &mut Parser<'_>) -> ExprResult {
     }
 }
 
+/// Parses the ANDs and ORs after `first`, with AND binding more tightly.
 fn parse_and_or_chains(parser: &mut Parser<'_>, first: Box<Expr>) -> ExprResult {
     let operand = |parser: &mut Parser<'_>, expr, operator| Operand {
         expr,
@@ -105,6 +106,7 @@ fn build_logical_chain(
     combine_operands(parser, operator, operands, is_balanced)
 }
 
+/// Joins the operands with `operator` into a balanced tree, or else a left-associative one.
 fn combine_operands(
     parser: &mut Parser<'_>,
     operator: LogicalOperator,
@@ -289,18 +291,19 @@ fn precedence(token: &Token<'_>) -> u8 {
     }
 }
 
+/// Parses arithmetic and `||` by operator precedence.
 fn value(parser: &mut Parser<'_>) -> ExprResult {
     // A stack of left operands and their operators, in increasing precedence.
     let mut waiting: Vec<(Box<Expr>, Token<'_>)> = Vec::new();
     loop {
         let mut operand = parse_signed(parser)?;
-        let next = precedence(parser.peek());
+        let next_precedence = precedence(parser.peek());
         while let Some((left, operator)) =
-            waiting.pop_if(|(_, operator)| precedence(operator) >= next)
+            waiting.pop_if(|(_, operator)| precedence(operator) >= next_precedence)
         {
             operand = binary(parser, &operator, left, operand)?;
         }
-        if next == 0 {
+        if next_precedence == 0 {
             return Ok(operand);
         }
         waiting.push((operand, parser.advance()));
@@ -319,6 +322,7 @@ fn binary(
         "*" => ArithmeticOperator::Multiply,
         "/" => ArithmeticOperator::Divide,
         "%" => ArithmeticOperator::Modulus,
+        // The only other binary operator is `||`.
         _ => {
             return node(
                 parser,
@@ -344,6 +348,7 @@ fn binary(
 
 fn parse_signed(parser: &mut Parser<'_>) -> ExprResult {
     let mut signs = Vec::new();
+    // Precedence 2 is `+` or `-`.
     while precedence(parser.peek()) == 2 && !is_at_number(parser) {
         signs.push(parser.advance());
     }
@@ -561,6 +566,7 @@ pub(super) fn time_unit(token: &Token<'_>) -> Option<TimeUnit> {
 
 fn parse_call(parser: &mut Parser<'_>, start: Span) -> ExprResult {
     let name = parser.identifier()?.name;
+    // Skip the opening parenthesis.
     parser.advance();
 
     let mut is_first = true;

@@ -100,6 +100,7 @@ pub(super) fn query(parser: &mut Parser<'_>, is_persistent: bool) -> SqlResult<B
     }))
 }
 
+/// Parses an optional LIMIT. `statements` names the kind of statement, in the plural, for an error.
 pub(super) fn parse_limit(parser: &mut Parser<'_>, statements: &str) -> SqlResult<Option<u32>> {
     if !parser.eat("LIMIT") {
         return Ok(None);

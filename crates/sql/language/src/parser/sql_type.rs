@@ -54,6 +54,7 @@ fn nested_type(parser: &mut Parser<'_>) -> SqlResult<TypeWithDepth> {
     }
 }
 
+/// Adds the parts of `named` to the statement's total, and fails above `MAX_TYPE_PARTS`.
 fn count_type_nodes(parser: &mut Parser<'_>, named: &SqlType, start: Span) -> SqlResult<()> {
     let mut pending = vec![named];
     while let Some(part) = pending.pop() {

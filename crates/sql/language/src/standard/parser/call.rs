@@ -42,6 +42,7 @@ pub(super) fn call(parser: &mut Parser<'_>, start: Span) -> ExprResult {
             "Write (SELECT ARRAY_AGG(value) FROM ...).",
         ));
     }
+    // Skip the opening parenthesis.
     parser.advance();
     let with_keywords = match name.as_str() {
         "EXTRACT" if parser.ahead(1).is("FROM") => parse_extract,
@@ -98,6 +99,7 @@ fn parse_substring(parser: &mut Parser<'_>) -> DesugaredCall {
     let place = parser.peek().place;
     let mut first = after(parser, "FROM")?;
     let length = after(parser, "FOR")?;
+    // FROM and FOR may come in either order.
     if first.is_none() {
         first = after(parser, "FROM")?;
     }
