@@ -143,6 +143,7 @@ impl Reader<'_> {
         Some(micros)
     }
 
+    /// Consumes a UTC offset and returns it in microseconds: 0 if absent, `None` if malformed.
     fn offset(&mut self) -> Option<i64> {
         if !self.is_strict {
             self.one_of(b" ");
@@ -177,6 +178,7 @@ impl Reader<'_> {
         self.digits(if self.is_strict { 2 } else { 1 }, 2)
     }
 
+    /// Consumes up to `most` digits and returns their value, or `None` if fewer than `least`.
     fn digits(&mut self, least: usize, most: usize) -> Option<i64> {
         let count = self
             .rest

@@ -130,11 +130,10 @@ pub(crate) async fn assert_schema(
                 Some(id) => registry.schema(SchemaId::Id(id), subject.as_deref()),
                 None => registry.latest(&subject.unwrap_or_default()),
             };
-            Ok((found
+            let is_registered = found
                 .map_err(|error| ApiError::new(SERVER_ERROR, error))?
-                .is_some()
-                != exists)
-                .then_some(objection))
+                .is_some();
+            Ok((is_registered != exists).then_some(objection))
         })
     };
     poll_until_ok(node, wait, objection).await?;

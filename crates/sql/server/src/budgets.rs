@@ -59,7 +59,11 @@ impl FileDemand {
 
 /// A query's reservation of open files, released on drop.
 #[derive(Default)]
-pub(crate) struct FilePermits(Vec<OwnedSemaphorePermit>, Option<Share>);
+pub(crate) struct FilePermits {
+    permits: Vec<OwnedSemaphorePermit>,
+    /// A transient query's part of its client's quota.
+    client_share: Option<Share>,
+}
 
 impl Budgets {
     pub(crate) fn read(keys: &mut Keys) -> anyhow::Result<Budgets> {
@@ -99,9 +103,13 @@ impl Budgets {
         files: &mut FilePermits,
         demand: &FileDemand,
     ) -> Result<(), ApiError> {
-        let more = demand
-            .files()
-            .saturating_sub(files.0.iter().map(OwnedSemaphorePermit::num_permits).sum());
+        let more = demand.files().saturating_sub(
+            files
+                .permits
+                .iter()
+                .map(OwnedSemaphorePermit::num_permits)
+                .sum(),
+        );
         if more == 0 {
             return Ok(());
         }
@@ -112,7 +120,7 @@ impl Budgets {
                 .ok()
         });
 
-        files.0.push(taken.ok_or_else(|| {
+        files.permits.push(taken.ok_or_else(|| {
             let needed = demand.files();
             let free = self.free_files.available_permits();
             let all = self.open_files;
@@ -140,23 +148,21 @@ impl Budgets {
         let mut files = FilePermits::default();
         self.reserve_files(&mut files, demand)?;
 
-        files.1 = Some(
-            self.client_files
-                .take(client, demand.files())
-                .ok_or_else(|| {
-                    let cause = format!(
-                        "Your queries would exceed the per-client limit of {} open files",
-                        self.client_files.per_client_limit()
-                    );
-                    ApiError::new(
-                        TOO_MANY_REQUESTS,
-                        format!(
-                            "{cause}. Terminate a query, or raise the open file limit, from which \
+        files.client_share = Some(self.client_files.take(client, demand.files()).ok_or_else(
+            || {
+                let cause = format!(
+                    "Your queries would exceed the per-client limit of {} open files",
+                    self.client_files.per_client_limit()
+                );
+                ApiError::new(
+                    TOO_MANY_REQUESTS,
+                    format!(
+                        "{cause}. Terminate a query, or raise the open file limit, from which \
                              {OPEN_FILES} is derived."
-                        ),
-                    )
-                })?,
-        );
+                    ),
+                )
+            },
+        )?);
 
         Ok(files)
     }
@@ -187,6 +193,7 @@ impl Budgets {
         Ok((charge, share))
     }
 
+    /// Converts an exceeded budget into the error for the client.
     pub(crate) fn refusal(&self, over: &OverBudget) -> ApiError {
         match over {
             OverBudget::LargeRows(_) => ApiError::new(TOO_MANY_REQUESTS, over),

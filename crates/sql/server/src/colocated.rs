@@ -99,19 +99,20 @@ fn properties(
 }
 
 async fn start(context: ServiceContext) -> Result<RunningService, String> {
-    let read = || {
+    let read_properties = || {
         let mut given = context.variables(NAME, ENV_PREFIX)?;
         overlay(&mut given, java_properties()?)?;
         overlay(&mut given, context.properties.clone())?;
         properties(&context, given)
     };
-    let (all, lent) = read().map_err(|error| one_line(&error))?;
-    let server = Server::start_with(all, lent)
-        .await
-        .map_err(|error| match error.port_in_use {
-            Some(_) => format!("{error}; choose another with --with sql=PORT"),
-            None => error.message,
-        })?;
+    let (all, inherited) = read_properties().map_err(|error| one_line(&error))?;
+    let server =
+        Server::start_with(all, inherited)
+            .await
+            .map_err(|error| match error.port_in_use {
+                Some(_) => format!("{error}; choose another with --with sql=PORT"),
+                None => error.message,
+            })?;
     let ready = ReadyInfo {
         line: server.ready_line(),
         url: server.url().to_owned(),

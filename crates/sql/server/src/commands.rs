@@ -158,13 +158,15 @@ impl CommandTopic {
         self.ledger.lock()
     }
 
+    /// Reads the next records of the topic into the ledger, and warns of any that are not
+    /// statements.
     async fn read(
         &self,
         position: &mut ReadPosition,
         wait: Duration,
     ) -> std::result::Result<(), ReadError> {
         let mut taken = Ok(());
-        let strays = self.ledger().strays;
+        let strays_before = self.ledger().strays;
 
         let mut take = |_: &BatchHeader, records: &[Record]| {
             if taken.is_ok() {
@@ -177,7 +179,7 @@ impl CommandTopic {
         };
         self.topic.read(position, wait, &mut take).await?;
 
-        if let count @ 1.. = self.ledger().strays - strays {
+        if let count @ 1.. = self.ledger().strays - strays_before {
             warn!(
                 "Skipped {count} records of the command topic {} that are not statements; only \
                  servers should write to it",
@@ -427,6 +429,7 @@ async fn find_orphaned_resource(kafka: &Kafka, config: &Config) -> anyhow::Resul
         .map(|(kind, name)| format!("the {kind} {name}")))
 }
 
+/// Creates the command topic with unlimited retention, unless it exists.
 async fn create(kafka: &Kafka, config: &Config) -> anyhow::Result<()> {
     let name = config.command_topic();
     let replicas = service_replicas(&kafka.admin, &name, config.command_replicas).await?;

@@ -455,14 +455,14 @@ fn read_connect_config(
 
 fn processing_log(keys: &mut Keys, service_id: &str) -> anyhow::Result<ProcessingLogConfig> {
     let key = |name: &str| format!("ksql.logging.processing.{name}");
-    let size = (
+    let partitions_and_replicas = (
         keys.number(&key("topic.partitions"))?.unwrap_or(1),
         keys.number(&key("topic.replication.factor"))?.unwrap_or(3),
     );
     let creation = keys
         .boolean(&key("topic.auto.create"))?
         .unwrap_or(false)
-        .then_some(size);
+        .then_some(partitions_and_replicas);
     let stream = keys
         .text(&key("stream.name"))
         .unwrap_or_else(|| "KSQL_PROCESSING_LOG".to_owned());
@@ -470,9 +470,9 @@ fn processing_log(keys: &mut Keys, service_id: &str) -> anyhow::Result<Processin
         .boolean(&key("stream.auto.create"))?
         .unwrap_or(false)
         .then_some(stream);
-    let usual = (creation.is_some() || stream.is_some())
+    let default_topic = (creation.is_some() || stream.is_some())
         .then(|| format!("{service_id}ksql_processing_log"));
-    let topic = keys.text(&key("topic.name")).or(usual);
+    let topic = keys.text(&key("topic.name")).or(default_topic);
     Ok(ProcessingLogConfig {
         topic,
         creation,

@@ -333,15 +333,15 @@ impl ConnectClient<'_> {
 
     /// Builds the DESCRIBE CONNECTOR entity, except for its `sources` field.
     pub(crate) async fn describe(&self, name: &str) -> Result<Value> {
-        let doing = format!("Failed to query the connector {name}");
-        let status = self.get(&path(name, "/status"), &doing).await?;
-        let info = match self.get(&path(name, ""), &doing).await {
+        let error_prefix = format!("Failed to query the connector {name}");
+        let status = self.get(&path(name, "/status"), &error_prefix).await?;
+        let info = match self.get(&path(name, ""), &error_prefix).await {
             Err(error) if error.code == FORBIDDEN => Value::Null,
             info => info?,
         };
         // Topic tracking may be disabled on the Connect worker.
         let topics = self
-            .get(&path(name, "/topics"), &doing)
+            .get(&path(name, "/topics"), &error_prefix)
             .await
             .unwrap_or_default()[name]["topics"]
             .as_array()

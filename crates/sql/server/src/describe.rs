@@ -399,6 +399,7 @@ pub(crate) async fn all_sources(
     json!({ "@type": "source_descriptions", "sourceDescriptions": all, "warnings": warnings })
 }
 
+/// Answers DESCRIBE CONNECTOR, with the visible streams and tables on the topics that it uses.
 pub(crate) async fn connector(node: &Node, caller: &Caller, name: &str) -> Result<Value> {
     let mut entity = node.connectors.of(caller).describe(name).await?;
     let engine = &node.view().engine;
@@ -574,6 +575,7 @@ fn format_dropped_records(seen: &QueryStatus) -> String {
             .unwrap_or_default()
 }
 
+/// Lists the start, end and committed offset of each partition that the query's group reads.
 async fn offset_summary(node: &Node, query: &PersistentQuery) -> Value {
     let kafka = &node.kafka;
     let mut summaries = Vec::new();
@@ -742,6 +744,7 @@ fn persistent_query(node: &Node, query: &PersistentQuery) -> Value {
     description
 }
 
+/// Answers EXPLAIN for the id of a persistent query, or of a push query that the caller may manage.
 pub(crate) fn query(node: &Node, caller: &Caller, id: &Identifier) -> Result<Value> {
     let persistent = node
         .view()

@@ -57,6 +57,7 @@ fn isolation(query: &PersistentQuery, is_exactly_once: bool) -> IsolationLevel {
     }
 }
 
+/// Returns the end offsets of each topic in partition order, keyed by topic id.
 async fn fetch_end_offsets(
     kafka: &Kafka,
     topics: &[String],

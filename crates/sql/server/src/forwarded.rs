@@ -131,9 +131,9 @@ impl PeerResponse {
                 .iter()
                 .map(|column| &*column.name)
                 .collect::<serde_json::Value>();
-            if !serde_json::from_slice(head)
-                .is_ok_and(|head: serde_json::Value| head["columnNames"] == names)
-            {
+            let has_expected_columns = serde_json::from_slice(head)
+                .is_ok_and(|head: serde_json::Value| head["columnNames"] == names);
+            if !has_expected_columns {
                 return Err(self.failure(error_message(head)));
             }
             self.has_columns = true;

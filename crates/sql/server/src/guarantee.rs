@@ -30,7 +30,8 @@ pub(crate) struct GuaranteeChoice {
 }
 
 impl GuaranteeSelector {
-    /// A replacement query keeps the guarantee of the one that it replaces.
+    /// Decides whether `query` runs exactly-once. A replacement keeps the guarantee of the query
+    /// that it replaces, unless its properties set another or rule out exactly-once.
     pub(crate) async fn decide(
         &self,
         kafka: &Kafka,
@@ -152,6 +153,7 @@ async fn shortage_of_replicas(kafka: &Kafka) -> Option<String> {
         ConfigResourceType::Broker,
         broker.to_string(),
     )];
+    // The replication factor only matters until the log has been created.
     if kafka.describe(TRANSACTION_LOG).await.ok()?.is_some() {
         return None;
     }

@@ -118,7 +118,7 @@ fn run(
 ) -> Result<(), (u32, ApiError)> {
     let mut session = Session::default();
     pieces.iter().try_for_each(|piece| {
-        let mut one = || {
+        let mut run_statement = || {
             let (text, statement) = session.prepare(piece.text, engine, config)?;
             match statement {
                 _ if session.apply_local(&statement, config)? => Ok(()),
@@ -138,6 +138,6 @@ fn run(
             }
         };
 
-        one().map_err(|refusal| (piece.place.line, refusal))
+        run_statement().map_err(|refusal| (piece.place.line, refusal))
     })
 }

@@ -51,7 +51,8 @@ pub(crate) async fn insert_values(
     }
 
     let record = blocking(move || Ok(engine.insert_values(&insert, &properties, now)?)).await?;
-    write(node, &[record]).await.1.map_err(failed)?;
+    let (_, outcome) = write(node, &[record]).await;
+    outcome.map_err(failed)?;
     session
         .caller
         .changed(&format!("INSERT INTO {target} VALUES"));
@@ -262,6 +263,7 @@ impl Acks {
         Some(())
     }
 
+    /// Sends the remaining acknowledgements, any error and the end of the response.
     async fn finish(mut self, outcome: Result<()>) -> Option<()> {
         while self.sent < self.written {
             self.send().await?;

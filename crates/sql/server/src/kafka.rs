@@ -167,6 +167,7 @@ impl Kafka {
         Ok(subtopologies
             .into_iter()
             .flat_map(|part| part.source_topics)
+            // Internal topics are prefixed with the group id.
             .filter(|topic| !topic.starts_with(group))
             .collect())
     }
@@ -242,6 +243,8 @@ impl Kafka {
         }
     }
 
+    /// Returns a topic's partition count, replication factor and retention, or `None` if it is
+    /// missing.
     async fn info(&self, topic: &str) -> Result<Option<TopicInfo>, ClientError> {
         let Some(described) = self.describe(topic).await? else {
             return Ok(None);

@@ -30,6 +30,7 @@ pub(crate) async fn lag(kafka: &Kafka, query: &PersistentQuery, seen: &QueryStat
     }
 }
 
+/// Sums the lag over all input partitions. Returns `None` if any offset cannot be determined.
 async fn group_lag(kafka: &Kafka, query: &PersistentQuery) -> Option<i64> {
     let committed = kafka
         .admin

@@ -47,12 +47,12 @@ pub fn java_properties() -> anyhow::Result<Properties> {
     };
 
     let mut all = securing::java_option_properties(is_own)?;
-    let idle: Vec<String> = all
+    let ignored: Vec<String> = all
         .extract_if(.., |name, _| !securing::is_security_key(name))
         .map(|(name, _)| name)
         .collect();
 
-    for name in idle
+    for name in ignored
         .iter()
         .filter(|name| !SCRIPT_KEYS.contains(&name.as_str()))
     {

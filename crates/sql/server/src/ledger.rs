@@ -189,6 +189,8 @@ impl Ledger {
     }
 }
 
+/// Parses a record of the command topic. Returns `None` for one that is not a statement. An error
+/// is a phrase that follows the name of the topic.
 fn read(offset: i64, value: &[u8]) -> Result<Option<Entry>, String> {
     let fields: serde_json::Value = serde_json::from_slice(value).unwrap_or_default();
     match fields["ottla"].as_u64() {

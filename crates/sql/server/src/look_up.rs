@@ -55,6 +55,7 @@ enum Step {
 }
 
 impl LookUp {
+    /// Returns the next row, taking those of other servers before this server's own.
     fn step(&mut self, now: Instant) -> Result<Step> {
         if let Some(row) = self.deferred_row.take() {
             return Ok(Step::Row(row));
@@ -63,6 +64,7 @@ impl LookUp {
             return Ok(Step::End);
         }
 
+        // Time spent waiting for other servers does not count towards the timeout.
         let may_wait = !self.remote_rows.is_complete();
         let forwarded = self.remote_rows.next_row()?;
         if may_wait {

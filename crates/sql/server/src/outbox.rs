@@ -65,6 +65,7 @@ impl Outbox {
         self.send_sized(self.bytes_of(&event), event).await
     }
 
+    /// Queues an event of size `bytes`, waiting for room. A closed receiver is not an error.
     async fn send_sized(&self, bytes: usize, mut event: Event) -> Result<()> {
         if bytes > LARGE_ROW_MIN_BYTES {
             let _charge = self

@@ -129,6 +129,7 @@ impl QueryEnv {
         )
     }
 
+    /// Applies the shared pool, `properties` and the offset reset policy of each source topic.
     pub(crate) fn configure_app(
         &self,
         streams: Streams,
@@ -550,6 +551,7 @@ async fn supervise(
     }
 }
 
+/// Logs and publishes that the query is not started because of `reason`, and how to resume it.
 fn quarantine(
     query_env: &QueryEnv,
     query: &Arc<PersistentQuery>,

@@ -58,13 +58,13 @@ impl Plans {
         properties: &Properties,
     ) -> Option<Arc<PullPlan>> {
         let (beginning, literal) = split_literal(text)?;
-        let like = self
+        let similar = self
             .by_prefix
             .get(beginning.as_bytes())
-            .filter(|like| like.properties == *properties)?;
-        let query = like
+            .filter(|similar| similar.properties == *properties)?;
+        let query = similar
             .query
-            .with_key(read_key(literal, like.query.only_key.as_ref()?)?)
+            .with_key(read_key(literal, similar.query.only_key.as_ref()?)?)
             .ok()?;
         Some(Arc::new(PullPlan {
             query,
@@ -75,6 +75,7 @@ impl Plans {
 
     /// Caches a plan. `body` is `None` if the request affects more than the plan.
     pub(crate) fn keep(&self, body: Option<&[u8]>, statement: &Query, pull: &Arc<PullPlan>) {
+        // Cache by prefix only if the split-off literal is part of the filter and is the key.
         let filter = statement.filter.as_ref();
         if let Some(((beginning, literal), key)) =
             split_literal(&pull.text).zip(pull.query.only_key.as_ref())
@@ -89,14 +90,16 @@ impl Plans {
         }
 
         // Plans hold evaluated keys and bounds, which go stale with calls like UNIX_TIMESTAMP.
-        let calls = filter.is_some_and(|filter| {
+        let has_calls = filter.is_some_and(|filter| {
             filter
                 .walk()
                 .any(|part| matches!(part.kind, ExprKind::Call { .. }))
         });
-        body.filter(|_| !calls)
-            .into_iter()
-            .for_each(|body| self.by_request.put(body, pull));
+        if let Some(body) = body
+            && !has_calls
+        {
+            self.by_request.put(body, pull);
+        }
     }
 }
 

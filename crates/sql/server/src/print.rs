@@ -298,6 +298,7 @@ struct PartFormatter {
 }
 
 impl PartFormatter {
+    /// Formats a key or value of `record`, and remembers the detected format in `self.format`.
     async fn text(&mut self, record: &ConsumerRecord, bytes: Option<&[u8]>) -> String {
         let Some(bytes) = bytes else {
             return "<null>".to_owned();

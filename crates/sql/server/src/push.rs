@@ -41,6 +41,8 @@ struct RowSink {
 }
 
 impl RowSink {
+    /// Sends a row to the client unless the limit is reached. Closes after the last row or an
+    /// error.
     fn take(&self, row: OutputRow) {
         let Ok(left) = self
             .left
@@ -68,6 +70,7 @@ impl RowSink {
     }
 }
 
+/// Fails with `BAD_STATEMENT` if a source topic is gone, or `NOT_READY` if that is unknown.
 async fn check_topics(kafka: &Kafka, sources: &[Arc<Source>]) -> Result<()> {
     for source in sources {
         if kafka

@@ -428,14 +428,13 @@ pub(crate) async fn close_with_error(socket: &mpsc::Sender<Message>, refusal: Ap
             json!({ "error": refusal.message }).to_string().into(),
         ))
         .await;
+    // The WebSocket close codes for unacceptable data and for an internal error.
+    let close_code = if refusal.code < SERVER_ERROR {
+        1003
+    } else {
+        1011
+    };
     let _ = socket
-        .send(Message::Close(
-            if refusal.code < SERVER_ERROR {
-                1003
-            } else {
-                1011
-            },
-            refusal.message,
-        ))
+        .send(Message::Close(close_code, refusal.message))
         .await;
 }

@@ -41,6 +41,8 @@ impl Registries {
         })
     }
 
+    /// Returns a cached client with the caller's login if callers need their own, else the
+    /// server's.
     pub(crate) fn of(&self, caller: &Caller) -> Result<Option<Arc<HttpRegistry>>> {
         let Some(properties) = self
             .for_callers

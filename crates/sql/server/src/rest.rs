@@ -245,7 +245,7 @@ impl MonitoredServer for Rest {
     }
 
     fn unready(&self) -> Option<String> {
-        let is_at_work = |id: &str| {
+        let is_running = |id: &str| {
             self.node
                 .persistent
                 .seen(id)
@@ -257,7 +257,7 @@ impl MonitoredServer for Rest {
                 .view()
                 .engine
                 .queries()
-                .find(|query| !is_at_work(&query.id))
+                .find(|query| !is_running(&query.id))
                 .map(|query| format!("the query {} is not running", query.id))
         };
         let problem = self.node.commands.progress.borrow().problem.clone();

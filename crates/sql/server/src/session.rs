@@ -97,6 +97,7 @@ pub(crate) fn check_name(name: &str, config: &Config) -> Result<()> {
     }
 }
 
+/// Returns the error message if a session may not override the property `name`.
 fn denial_reason(name: &str, config: &Config) -> Option<String> {
     let short = short_name(name);
     let is_listed = config
@@ -245,6 +246,7 @@ pub(crate) fn split_statements(script: &str) -> Result<Vec<StatementText<'_>>> {
     Ok(pieces)
 }
 
+/// Converts a span within a script to one within `statement`.
 fn relative_span(
     statement: Span,
     Span {

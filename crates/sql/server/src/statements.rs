@@ -124,6 +124,7 @@ pub(crate) fn is_command(statement: &Statement) -> bool {
     )
 }
 
+/// Rejects the statements that this route does not run.
 fn check_kind(statement: &Statement) -> Result<()> {
     match statement {
         Statement::Query(_) | Statement::Print(_) => Err(ApiError::new(

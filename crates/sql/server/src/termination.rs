@@ -27,7 +27,7 @@ struct Arguments {
 
 /// Returns the matching sink topics, and which of their key and value have subjects.
 fn topics_to_delete(engine: &Engine, patterns: &[Pattern]) -> Vec<(String, Vec<Part>)> {
-    let of_users: BTreeSet<_> = engine
+    let user_topics: BTreeSet<_> = engine
         .sources()
         .filter(|source| !source.is_derived)
         .map(|source| &source.topic)
@@ -39,7 +39,7 @@ fn topics_to_delete(engine: &Engine, patterns: &[Pattern]) -> Vec<(String, Vec<P
     };
     let sources = engine
         .sources()
-        .filter(|source| !of_users.contains(&source.topic) && is_named(&source.topic));
+        .filter(|source| !user_topics.contains(&source.topic) && is_named(&source.topic));
 
     let with_parts = sources.map(|source| {
         let parts = [

@@ -185,6 +185,7 @@ fn append_decimal(number: &BigDecimal, key: &mut Vec<u8>) {
 struct KeyReader<'a>(&'a [u8]);
 
 impl<'a> KeyReader<'a> {
+    /// Decodes the next value, as written by `append_key`. Returns `None` if the key is malformed.
     fn value(&mut self, ty: &Type) -> Option<Value> {
         if self.take()? == [NULL] {
             return Some(Value::Null);
@@ -235,6 +236,7 @@ impl<'a> KeyReader<'a> {
         }
     }
 
+    /// Decodes what `append_decimal` wrote.
     fn decimal(&mut self) -> Option<BigDecimal> {
         let (sign, mask) = match self.take::<1>()? {
             [NEGATIVE] => (Sign::Minus, u8::MAX),

@@ -134,6 +134,7 @@ impl Frame {
         Ok(result)
     }
 
+    /// Evaluates TRANSFORM, FILTER or REDUCE over `array`. `start` is REDUCE's initial state.
     fn iterate(
         &mut self,
         iteration: Iteration,
@@ -175,6 +176,7 @@ impl Frame {
     }
 }
 
+/// Returns `None` if a NULL operand makes the result unknown.
 pub(crate) fn apply_comparison(
     operator: ComparisonOperator,
     left: &Value,

@@ -7,8 +7,8 @@ use crate::run::Pipeline;
 use crate::tables::Table;
 
 pub(crate) fn explain(program: &QueryPlan, tables: &[Table]) -> Vec<String> {
-    let is_sorted = !program.order.is_empty() && Pipeline::new(program).is_none();
-    let mut lines = Vec::from_iter(is_sorted.then(|| "Sort".to_owned()));
+    let needs_sort = !program.order.is_empty() && Pipeline::new(program).is_none();
+    let mut lines = Vec::from_iter(needs_sort.then(|| "Sort".to_owned()));
     describe(&program.root, lines.len(), tables, &mut lines);
 
     let ctes = program

@@ -181,6 +181,7 @@ pub(crate) fn columns_of_order(order: &[SortKey]) -> impl Iterator<Item = Column
 }
 
 impl Read {
+    /// Returns every column that the scan or its steps set.
     pub(crate) fn produced(&self) -> Vec<ColumnId> {
         let computed = self.steps.iter().filter_map(|step| {
             if let Step::Compute(id, _) = step {

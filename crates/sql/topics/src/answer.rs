@@ -145,8 +145,8 @@ fn plan_with_resampling(
     'guess: loop {
         for table in &mut *tables {
             while table
-                .offer()
-                .is_some_and(|offer| offer.uses_unseen_field(interest))
+                .inferred_topic()
+                .is_some_and(|inferred| inferred.uses_unseen_field(interest))
                 && table.search(interest, run)?
             {}
         }
@@ -169,9 +169,9 @@ fn plan_with_resampling(
             }
         }
 
-        for offer in tables.iter().filter_map(Table::offer) {
-            error.message += &offer.explanation();
-            offer
+        for inferred in tables.iter().filter_map(Table::inferred_topic) {
+            error.message += &inferred.explanation();
+            inferred
                 .mixed_column_warnings(mentions)
                 .iter()
                 .for_each(|warning| error.message += &format!("\nHint: {warning}"));
@@ -196,7 +196,7 @@ fn mixed_type_warnings(attempt: &Attempt<'_, '_>, mentions: &ColumnUsage) -> Vec
     attempt
         .tables()
         .iter()
-        .filter_map(Table::offer)
-        .flat_map(|offer| offer.mixed_column_warnings(mentions))
+        .filter_map(Table::inferred_topic)
+        .flat_map(|inferred| inferred.mixed_column_warnings(mentions))
         .collect()
 }

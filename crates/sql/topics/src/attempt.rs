@@ -131,6 +131,7 @@ impl<'a, 't> Attempt<'a, 't> {
         Ok(attempt)
     }
 
+    /// Returns the index of the scan's task, creating it and fetching its offsets on first use.
     fn task_of(&mut self, scan: &Scan) -> anyhow::Result<usize> {
         if let Some(known) = self.tasks.iter().position(|task| task.is_for(scan)) {
             return Ok(known);
@@ -162,7 +163,7 @@ impl<'a, 't> Attempt<'a, 't> {
 
     /// Emits the buffered rows, unless the unread records may require wider columns.
     fn release(&mut self) -> anyhow::Result<()> {
-        let is_open = |scan: &&mut ActiveScan<'a>| {
+        let may_widen_columns = |scan: &&mut ActiveScan<'a>| {
             let task = &self.tasks[scan.task];
             *self.checks_ahead
                 && !task.is_done
@@ -170,7 +171,7 @@ impl<'a, 't> Attempt<'a, 't> {
                 && task.size <= MAX_CHECKED_RECORDS
         };
 
-        if let Some(scan) = self.scanning.as_mut().filter(is_open) {
+        if let Some(scan) = self.scanning.as_mut().filter(may_widen_columns) {
             // Holding rows is cheapest. Records take less memory, but are then decoded twice.
             if self.output.buffered_bytes() < self.run.max_bytes() / 16 {
                 return Ok(());

@@ -117,6 +117,7 @@ impl Cluster {
             )
             .await?;
         for (partition, span) in spans {
+            // A negative offset means that no record is that recent.
             span.start = firsts.get(partition).map_or(span.start, |first| {
                 if *first < 0 {
                     span.end

@@ -367,6 +367,8 @@ fn record_column(column: RecordColumn, record: &Record<'_>, time: i64) -> Value 
     }
 }
 
+/// Maps each column index to its part of the record. Indexes count the key, value, header and
+/// record columns, in that order.
 fn column_origins(layout: &Layout, key_count: usize, columns: &[usize]) -> Vec<ColumnOrigin> {
     let source = &layout.source;
     let of_record = Vec::from_iter(layout.record_columns());

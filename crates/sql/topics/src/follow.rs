@@ -79,8 +79,8 @@ pub(crate) fn follow(run: &QueryContext<'_>, text: &str, explains: bool) -> anyh
     };
 
     for table in &mut tables {
-        if let Columns::Guessed(offer) = &mut table.columns {
-            offer.truncate_times(run)?;
+        if let Columns::Guessed(inferred) = &mut table.columns {
+            inferred.truncate_times(run)?;
         }
     }
 
@@ -101,8 +101,8 @@ pub(crate) fn follow(run: &QueryContext<'_>, text: &str, explains: bool) -> anyh
         {}
         let table = &mut tables[index];
         while table
-            .offer()
-            .is_some_and(|offer| offer.uses_unseen_field(&interest))
+            .inferred_topic()
+            .is_some_and(|inferred| inferred.uses_unseen_field(&interest))
             && table.search(&interest, run)?
         {}
     }
@@ -155,8 +155,8 @@ fn plan(
 ) -> Result<TransientQuery, SqlError> {
     let mut engine = run.engine.clone();
     let topics = MemoryTopics::default();
-    let offers = || tables.iter().filter_map(Table::offer);
-    offers().for_each(|offer| engine.declare(StreamInput::source(&offer.source)));
+    let inferred_topics = || tables.iter().filter_map(Table::inferred_topic);
+    inferred_topics().for_each(|inferred| engine.declare(StreamInput::source(&inferred.source)));
     // Declare every topic with one partition, because a single task reads them all.
     tables
         .iter()
@@ -166,7 +166,7 @@ fn plan(
         .map_err(|mut error| {
             error
                 .message
-                .extend(offers().map(|offer| offer.explanation()));
+                .extend(inferred_topics().map(|inferred| inferred.explanation()));
             error
         })
 }
@@ -322,6 +322,7 @@ impl<'a> LiveQuery<'a> {
         self.output.flush()
     }
 
+    /// Runs one record through the task, and handles its errors and results.
     fn take(&mut self, record: &ConsumerRecord) -> anyhow::Result<()> {
         let readers = || {
             self.watches
@@ -355,10 +356,9 @@ impl<'a> LiveQuery<'a> {
     fn check(&mut self, record: &Record<'_>) -> anyhow::Result<()> {
         let run = self.run;
         let output = &mut self.output;
-        let guessed = self
-            .tables
-            .iter()
-            .position(|table| table.offer().is_some() && table.source().topic == **record.topic);
+        let guessed = self.tables.iter().position(|table| {
+            table.inferred_topic().is_some() && table.source().topic == **record.topic
+        });
 
         while let Ok(incident) = self.incidents.try_recv() {
             if !matches!(incident.kind, IncidentKind::Deserialization { .. }) {
@@ -431,6 +431,7 @@ impl<'a> LiveQuery<'a> {
         }
     }
 
+    /// Checks the memory limit, and moves the rows that the task has produced to the output.
     fn collect(&mut self) -> anyhow::Result<()> {
         let kept = self.task.state_bytes() + self.finals.as_ref().map_or(0, FinalRows::bytes);
         if kept + self.waiting_bytes.swap(0, Ordering::Relaxed) > self.run.max_bytes() {

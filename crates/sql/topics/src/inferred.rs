@@ -28,6 +28,10 @@ const MAX_ADVISED_COLUMNS: usize = 100;
 
 const PARTS: [Part; 2] = [Part::Key, Part::Value];
 
+// Indexes into a (key, value) pair.
+const KEY: usize = 0;
+const VALUE: usize = 1;
+
 /// A topic with its inferred schema. Each pair is (key, value).
 pub(crate) struct InferredTopic {
     pub(crate) source: Arc<Source>,
@@ -79,7 +83,7 @@ impl InferredTopic {
         // The head and tail may hold only aborted records or tombstones.
         let is_small = count_offsets(spans) <= SMALL_TOPIC_RECORDS;
         let read_whole_middle = match () {
-            () if samples[1].is_empty() || is_small => {
+            () if samples[VALUE].is_empty() || is_small => {
                 sample_records(run, &middle, SMALL_TOPIC_BYTES, &mut samples)?
             }
             () => count_offsets(&middle) == 0,
@@ -87,10 +91,10 @@ impl InferredTopic {
         let registry = run.shared.registry.as_ref();
 
         // A topic with plain values and no keys must stay readable while the registry is down.
-        let is_plain = samples[0].is_empty() && samples[1].is_without_schemas();
+        let is_plain = samples[KEY].is_empty() && samples[VALUE].is_without_schemas();
         let [key, value] = [
-            guess(topic, &mut samples[0], registry.filter(|_| !is_plain))?,
-            guess(topic, &mut samples[1], registry)?,
+            guess(topic, &mut samples[KEY], registry.filter(|_| !is_plain))?,
+            guess(topic, &mut samples[VALUE], registry)?,
         ];
         let (source, guesses) = source_of(name, topic, key.clone(), value);
 
@@ -156,12 +160,12 @@ impl InferredTopic {
             return Ok(false);
         }
         if key_has_grown {
-            self.own_key = guess(topic, &mut self.samples[0], registry)?;
+            self.own_key = guess(topic, &mut self.samples[KEY], registry)?;
         }
         let value = if value_has_grown {
-            guess(topic, &mut self.samples[1], registry)?
+            guess(topic, &mut self.samples[VALUE], registry)?
         } else {
-            self.guesses[1].clone()
+            self.guesses[VALUE].clone()
         };
         let (source, guesses) =
             source_of(self.source.name.clone(), topic, self.own_key.clone(), value);
@@ -175,19 +179,19 @@ impl InferredTopic {
             .guesses
             .iter()
             .flat_map(|guess| guess.columns.iter().zip(&guess.members));
-        let mut open: Vec<_> = columns
+        let mut pending: Vec<_> = columns
             .map(|(column, member)| (&column.name, &member.kind))
             .collect();
         let mut named = Vec::new();
 
-        while let Some((name, mut kind)) = open.pop() {
+        while let Some((name, mut kind)) = pending.pop() {
             while let InferredType::Array(inner) | InferredType::Map(inner) = kind {
                 kind = inner;
             }
             if interest.names(name) {
                 named.push((name, kind));
                 if let InferredType::Struct(members) = kind {
-                    open.extend(members.iter().map(|member| (&member.name, &member.kind)));
+                    pending.extend(members.iter().map(|member| (&member.name, &member.kind)));
                 }
             }
         }
@@ -228,7 +232,7 @@ impl InferredTopic {
     /// Warns about fields that cannot be columns because their names are reserved.
     pub(crate) fn hidden_fields(&self) -> Vec<String> {
         let topic = &self.source.topic;
-        let mut names = self.guesses[1].reserved.clone();
+        let mut names = self.guesses[VALUE].reserved.clone();
         names.shared_sort();
         names
             .iter()
@@ -242,7 +246,7 @@ impl InferredTopic {
 
     /// Suggests a CREATE STREAM statement if the values look like CSV.
     pub(crate) fn hint(&self) -> Option<String> {
-        let (delimiter, count) = self.samples[1]
+        let (delimiter, count) = self.samples[VALUE]
             .delimiter()
             .filter(|(_, count)| *count <= MAX_ADVISED_COLUMNS)?;
         let columns: Vec<String> = (1..=count)
@@ -323,7 +327,7 @@ fn sample_records(
     let mut reading = run.read(spans, false)?;
     let mut bytes = 0;
     while let Some(record) = reading.next()? {
-        if bytes >= max_bytes && !samples[1].is_empty() {
+        if bytes >= max_bytes && !samples[VALUE].is_empty() {
             return Ok(false);
         }
         for (sample, part) in samples.iter_mut().zip(PARTS) {
@@ -337,6 +341,8 @@ fn sample_records(
     Ok(true)
 }
 
+/// Builds the stream from the key and value guesses, and returns it with them. A key column named
+/// like a value column gets `_` appended.
 fn source_of(
     name: Name,
     topic: &str,

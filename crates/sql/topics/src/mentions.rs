@@ -133,5 +133,6 @@ fn takes_unnamed_columns(words: &[Token<'_>]) -> bool {
     let is_alias = third.is("(")
         && is_name(second)
         && (first.is("AS") || first.kind != TokenKind::Symbol && !is_keyword(first));
-    is_star && !first.is("(") || is_alias && (first.is("AS") || !is_keyword(second))
+    let is_projection = is_star && !first.is("(");
+    is_projection || is_alias && (first.is("AS") || !is_keyword(second))
 }

@@ -44,6 +44,7 @@ pub(crate) fn resolve_tables(
     Ok(tables)
 }
 
+/// Finds the topic for `name`: the one spelled as in the query `text`, or else the only match.
 fn resolve_topic<'a>(name: &Identifier, text: &str, topics: &'a [String]) -> SqlResult<&'a String> {
     let typed = text
         .get(name.place.start as usize..name.place.end as usize)

@@ -164,11 +164,11 @@ impl<'a> Output<'a> {
             return Ok(());
         };
         let worker = self.run.worker;
-        let offers = || tables.iter().filter_map(Table::offer);
-        offers()
-            .filter_map(|offer| offer.hint())
+        let inferred_topics = || tables.iter().filter_map(Table::inferred_topic);
+        inferred_topics()
+            .filter_map(|inferred| inferred.hint())
             .try_for_each(|hint| worker.send(Event::Notice(hint)))?;
-        let hidden = offers().flat_map(|offer| offer.hidden_fields());
+        let hidden = inferred_topics().flat_map(|inferred| inferred.hidden_fields());
         hidden
             .chain(held.warnings)
             .try_for_each(|warning| worker.send(Event::Warning(warning)))?;
@@ -177,6 +177,7 @@ impl<'a> Output<'a> {
         worker.send(Event::Rows(std::mem::take(&mut self.rows)))
     }
 
+    /// Sends the result's schema, with the records' letter case if the request asks for that.
     fn begin(&self, tables: &[Table]) -> anyhow::Result<()> {
         let worker = self.run.worker;
         let Request {
@@ -260,14 +261,14 @@ impl<'a> Output<'a> {
             return Ok(());
         }
         // A declared stream maps schemas to other types.
-        let plain = wider.and_then(Table::offer).filter(|offer| {
-            offer
+        let plain = wider.and_then(Table::inferred_topic).filter(|inferred| {
+            inferred
                 .guesses
                 .iter()
                 .all(|guess| !guess.spec.format.uses_registry())
         });
         let advice = plain
-            .map(|offer| format!("; it fits after: {}", offer.declaration()))
+            .map(|inferred| format!("; it fits after: {}", inferred.declaration()))
             .unwrap_or_default();
         self.warn(format!("skipped {}: {message}{advice}", record.place()))
     }

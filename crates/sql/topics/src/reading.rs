@@ -163,6 +163,7 @@ impl PartitionBuffer {
         let record = &lent.record;
         let key = record.key;
         let value = record.value;
+        // Reclaim the bytes of consumed records once they exceed a quarter of the buffer.
         if self.front > self.bytes.len() / 4 {
             self.bytes.drain(..std::mem::take(&mut self.front));
         }
@@ -266,7 +267,7 @@ impl<'a> MergeReader<'a> {
         let Some(mut head) = self.heads.peek_mut() else {
             return false;
         };
-        let index = head.0.1;
+        let Reverse((_, index)) = *head;
         let lane = &mut self.lanes[index];
         let slot = lane.waiting.pop_front().unwrap_or_default();
         lane.header_bytes -= header_bytes(&slot.headers);
@@ -276,6 +277,7 @@ impl<'a> MergeReader<'a> {
 
         match lane.waiting.front() {
             Some(next) => {
+                // Dropping `head` re-sorts the heap by the partition's next timestamp.
                 head.0.0 = next.timestamp;
                 drop(head);
             }
@@ -471,9 +473,14 @@ impl<'a> MergeReader<'a> {
         let mut has_moved = false;
         for lane in self.lanes.iter_mut().filter(|lane| !lane.is_fetched()) {
             let position = consumer.position(&lane.partition).await?;
-            has_moved |= std::mem::replace(&mut lane.position, position) != position;
-            let pauses = lane.is_fetched() || lane.size() >= MAX_WAITING_BYTES && !is_reading_ahead;
-            match (std::mem::replace(&mut lane.is_paused, pauses), pauses) {
+            has_moved |= lane.position != position;
+            lane.position = position;
+            let should_pause =
+                lane.is_fetched() || lane.size() >= MAX_WAITING_BYTES && !is_reading_ahead;
+            match (
+                std::mem::replace(&mut lane.is_paused, should_pause),
+                should_pause,
+            ) {
                 (false, true) => consumer.pause(std::slice::from_ref(&lane.partition))?,
                 (true, false) => consumer.resume(std::slice::from_ref(&lane.partition))?,
                 _ => {}

@@ -109,7 +109,8 @@ struct Spellings<'a> {
 }
 
 impl Spellings<'_> {
-    /// `own` are the members of the struct that the fields come from, if that is known.
+    /// Returns `fields` with their original letter case. `own` are the members of the struct that
+    /// the fields come from, if that is known.
     fn fields(&self, fields: &[Field], own: &[Member], are_columns: bool) -> Vec<Field> {
         let mut taken: HashSet<Name> = fields.iter().map(|field| field.name.clone()).collect();
         let rename = |field: &Field| {

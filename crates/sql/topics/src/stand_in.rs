@@ -42,6 +42,7 @@ pub(crate) async fn declare(
             continue;
         }
 
+        // A name that matches only in another letter case is not certain.
         let Some(statement) =
             declaration(description).filter(|_| names.iter().any(|named| **named == name))
         else {
@@ -213,6 +214,7 @@ pub(crate) fn declaration(description: &Json<'_>) -> Option<String> {
     }
 }
 
+/// Formats a described source's columns as SQL: keys, then values, then headers.
 fn columns(description: &Json<'_>) -> Vec<String> {
     let column = |field: &Json<'_>| {
         let role = match field["type"].as_str() {

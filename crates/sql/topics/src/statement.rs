@@ -114,6 +114,7 @@ pub fn source_words(statement: &str) -> Vec<std::ops::Range<usize>> {
     let words: Vec<_> = tokens(statement)
         .filter(|token| !token.is_trivia())
         .collect();
+    // The FROM of `IS DISTINCT FROM` is not followed by a source.
     let names_source = |index: &usize| {
         ["FROM", "JOIN", "DESCRIBE"]
             .iter()
@@ -129,6 +130,7 @@ pub fn source_words(statement: &str) -> Vec<std::ops::Range<usize>> {
             .bytes()
             .take_while(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(byte))
             .count();
+        // `--` starts a comment.
         let length = statement[start..start + length]
             .find("--")
             .unwrap_or(length);

@@ -15,8 +15,8 @@ use crate::run::QueryContext;
 pub(crate) struct StreamInput {
     pub(crate) decoder: Decoder,
     columns: Vec<usize>,
-    /// The number of key columns, and of all columns.
-    counts: (usize, usize),
+    key_count: usize,
+    column_count: usize,
     /// The JSON writers of the key and the value, if they have schemas.
     writers: [Option<Serde>; 2],
 }
@@ -61,7 +61,8 @@ impl StreamInput {
         Ok(Some(StreamInput {
             decoder: Decoder::new(layout, &columns, interest, run)?,
             columns,
-            counts: (key_count, all.len()),
+            key_count,
+            column_count: all.len(),
             writers: [key?, value?],
         }))
     }
@@ -72,7 +73,7 @@ impl StreamInput {
         record: &mut ConsumerRecord,
     ) -> anyhow::Result<Option<String>> {
         let mut used = Row::new();
-        let mut row = vec![Value::Null; self.counts.1];
+        let mut row = vec![Value::Null; self.column_count];
         match self
             .decoder
             .read(&Record::from_consumer_record(record), &mut used)?
@@ -89,7 +90,7 @@ impl StreamInput {
                 .for_each(|(place, value)| row[*place] = value),
         }
 
-        let (keys, values) = row.split_at(self.counts.0);
+        let (keys, values) = row.split_at(self.key_count);
         for (writer, (bytes, values)) in self
             .writers
             .iter()

@@ -44,7 +44,7 @@ pub(crate) enum SamplingStop {
 impl Table {
     pub(crate) fn new(columns: Columns, snapshot: Snapshot) -> Table {
         let is_searched = match &columns {
-            Columns::Guessed(offer) => offer.is_whole,
+            Columns::Guessed(inferred) => inferred.is_whole,
             Columns::Declared(_) => true,
         };
         Table {
@@ -60,13 +60,14 @@ impl Table {
     pub(crate) fn source(&self) -> &Arc<Source> {
         match &self.columns {
             Columns::Declared(source) => source,
-            Columns::Guessed(offer) => &offer.source,
+            Columns::Guessed(inferred) => &inferred.source,
         }
     }
 
-    pub(crate) fn offer(&self) -> Option<&InferredTopic> {
-        if let Columns::Guessed(offer) = &self.columns {
-            Some(offer)
+    /// Returns `None` for a declared source.
+    pub(crate) fn inferred_topic(&self) -> Option<&InferredTopic> {
+        if let Columns::Guessed(inferred) = &self.columns {
+            Some(inferred)
         } else {
             None
         }
@@ -75,13 +76,16 @@ impl Table {
     pub(crate) fn layout(&self) -> Layout {
         Layout {
             source: Arc::clone(self.source()),
-            guesses: self.offer().map(|offer| offer.guesses.clone()),
+            guesses: self
+                .inferred_topic()
+                .map(|inferred| inferred.guesses.clone()),
         }
     }
 
     /// Returns whether a record outside the sample could change the columns.
     pub(crate) fn may_change(&self) -> bool {
-        self.offer().is_some_and(|offer| !offer.is_whole)
+        self.inferred_topic()
+            .is_some_and(|inferred| !inferred.is_whole)
     }
 
     /// Returns the offsets to scan. Timestamps may be out of order, so their upper bound is unused.
@@ -103,9 +107,9 @@ impl Table {
         }
 
         let is_bounded_by_time = self.layout().is_bounded_by_time();
-        let is_timeless = is_bounded_by_time && scan.times.is_empty();
+        let has_empty_time_range = is_bounded_by_time && scan.times.is_empty();
         spans.retain(|partition, span| {
-            !is_timeless
+            !has_empty_time_range
                 && span.start < span.end
                 && scan
                     .partitions
@@ -128,37 +132,38 @@ impl Table {
         record: &Record<'_>,
         run: &QueryContext<'_>,
     ) -> bool {
-        let Columns::Guessed(offer) = &mut self.columns else {
+        let Columns::Guessed(inferred) = &mut self.columns else {
             return false;
         };
         if self.guesses >= MAX_SCHEMA_REVISIONS
             || self.futile_guesses >= MAX_FUTILE_GUESSES
-            || !add_to_sample(offer, parts, record)
+            || !add_to_sample(inferred, parts, record)
         {
             return false;
         }
-        let has_changed = offer.reinfer_schema(run).unwrap_or(false);
+        let has_changed = inferred.reinfer_schema(run).unwrap_or(false);
         self.guesses += usize::from(has_changed);
         self.futile_guesses += usize::from(!has_changed);
         has_changed
     }
 
-    /// Widens the columns for the records that `decoder` cannot read whole.
+    /// Widens the columns for the records that `decoder` cannot read whole. Returns whether they
+    /// changed.
     pub(crate) fn widen_for_all<'r>(
         &mut self,
         records: impl Iterator<Item = Record<'r>>,
         decoder: &mut Decoder,
         run: &QueryContext<'_>,
     ) -> anyhow::Result<bool> {
-        let Columns::Guessed(offer) = &mut self.columns else {
+        let Columns::Guessed(inferred) = &mut self.columns else {
             return Ok(false);
         };
         let mut row = Vec::new();
         for record in records {
             decoder.read(&record, &mut row)?;
-            add_to_sample(offer, decoder.take_unknown_data().parts, &record);
+            add_to_sample(inferred, decoder.take_unknown_data().parts, &record);
         }
-        Ok(offer.reinfer_schema(run)?)
+        Ok(inferred.reinfer_schema(run)?)
     }
 
     /// Reads the topic until a referenced column changes. Returns whether one did.
@@ -221,25 +226,25 @@ impl Table {
                 }
             };
 
-            let Columns::Guessed(offer) = &mut self.columns else {
+            let Columns::Guessed(inferred) = &mut self.columns else {
                 return Ok(false);
             };
 
             // If values look unwrapped, sample every record: the majority may still be objects.
-            let takes_all = !offer.guesses[1].is_json_object()
-                && !offer.source.value_format.format.uses_registry();
+            let takes_all = !inferred.guesses[1].is_json_object()
+                && !inferred.source.value_format.format.uses_registry();
             while reading.advance() {
                 let record = reading.current();
                 current.read(&record, &mut row)?;
                 let [key_is_unknown, value_is_unknown] = current.take_unknown_data().parts;
                 add_to_sample(
-                    offer,
+                    inferred,
                     [key_is_unknown, value_is_unknown || takes_all],
                     &record,
                 );
             }
 
-            match offer.reinfer_schema(run)? {
+            match inferred.reinfer_schema(run)? {
                 true => has_changed = true,
                 false => decoder = Some(current),
             }
@@ -264,8 +269,8 @@ pub(crate) fn add_aliases(
 ) -> anyhow::Result<bool> {
     let mut has_any = false;
     for table in tables {
-        if let Columns::Guessed(offer) = &mut table.columns
-            && offer.add_aliases(interest, run)?
+        if let Columns::Guessed(inferred) = &mut table.columns
+            && inferred.add_aliases(interest, run)?
         {
             has_any = true;
             table.is_searched = false;
@@ -274,6 +279,7 @@ pub(crate) fn add_aliases(
     Ok(has_any)
 }
 
-fn add_to_sample(offer: &mut InferredTopic, parts: [bool; 2], record: &Record<'_>) -> bool {
-    (parts[0] && offer.learn(Part::Key, record)) | (parts[1] && offer.learn(Part::Value, record))
+fn add_to_sample(inferred: &mut InferredTopic, parts: [bool; 2], record: &Record<'_>) -> bool {
+    (parts[0] && inferred.learn(Part::Key, record))
+        | (parts[1] && inferred.learn(Part::Value, record))
 }

@@ -55,17 +55,17 @@ impl<'a> Tail<'a> {
         reading: &mut MergeReader<'_>,
         table: &Table,
     ) -> anyhow::Result<()> {
-        let known = self.partitions.as_ref().map(OffsetRanges::len);
+        let known_count = self.partitions.as_ref().map(OffsetRanges::len);
         let partitions = self
             .partitions
             .get_or_insert_with(|| table.snapshot.spans.clone());
-        if known.is_some() && self.checked.elapsed() > PARTITION_CHECK_INTERVAL {
+        if known_count.is_some() && self.checked.elapsed() > PARTITION_CHECK_INTERVAL {
             self.run
                 .worker
                 .wait(self.run.cluster().assign_new_partitions(partitions))?;
             self.checked = Instant::now();
         }
-        if known != Some(partitions.len()) {
+        if known_count != Some(partitions.len()) {
             reading.seek_to_ends(partitions)?;
         }
         reading.poll_new_records()

@@ -193,7 +193,7 @@ impl Topics {
             let table = resolve_tables(run, &[name], &text)?.remove(0);
             Ok(Description {
                 source: Arc::clone(table.source()),
-                hint: table.offer().and_then(InferredTopic::hint),
+                hint: table.inferred_topic().and_then(InferredTopic::hint),
             })
         };
         self.run(Request::default(), describe, &mut NullSink).await
@@ -216,6 +216,7 @@ impl Topics {
         self.run(request, query, sink).await
     }
 
+    /// Runs `work` on a worker, one query at a time, and passes its events to `sink`.
     async fn run<T: Send + 'static>(
         &self,
         request: Request,

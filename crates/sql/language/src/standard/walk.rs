@@ -108,6 +108,7 @@ impl NameCollector {
 
     fn relation(&mut self, relation: &Relation) {
         match relation {
+            // The name of a CTE in scope is not a table.
             Relation::Named { name, .. }
                 if self.defined.get(&name.name).is_some_and(|count| *count > 0) => {}
             Relation::Named { name, .. } => self.tables.push(name.clone()),

@@ -48,6 +48,7 @@ pub(super) struct SelectedRow {
 impl Fold for RowSelector {
     type State = SelectedRow;
 
+    /// Returns the state for one row, or `None` if the row is skipped for a NULL.
     fn single(self, arguments: &[Value]) -> Option<SelectedRow> {
         let keeps_null = matches!(
             self,

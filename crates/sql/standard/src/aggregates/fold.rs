@@ -104,6 +104,7 @@ impl<F: Fold> Accumulator for SlidingAccumulator<F> {
     }
 
     fn remove_oldest(&mut self) -> Outcome<()> {
+        // Refill `older` with the oldest row on top. Each state also covers those below it.
         if self.older.is_empty() {
             self.of_newer = None;
             self.stack_bytes = 0;

@@ -72,6 +72,7 @@ pub(super) fn by_offset(call: &mut Call, is_latest: bool) -> SqlResult<Aggregate
 
 pub(super) fn string_agg(call: &mut Call) -> SqlResult<Aggregate> {
     let separator = call.capture(|value| value.as_str().map(Arc::<str>::from));
+    // A separator that is not constant stays a per-row argument.
     let ty = if separator.is_some() || call.arguments.len() < 2 {
         call.types().map(|[ty]| ty)?
     } else {

@@ -129,6 +129,7 @@ enum Fractions {
 }
 
 impl Fractions {
+    /// Reads one fraction or an array of them. Returns `None` if any is neither valid nor NULL.
     fn from_value(value: &Value) -> Option<Fractions> {
         let fraction = |value: &Value| {
             if value.is_null() {
@@ -220,7 +221,8 @@ impl<T: Sample> Samples<T> {
             .into()
     }
 
-    /// Requires at least one sample.
+    /// Returns the quantile at `fraction` out of `FRACTION_DENOMINATOR`. Requires at least one
+    /// sample.
     fn quantile(&mut self, fraction: Option<i64>) -> Outcome {
         let Some(fraction) = fraction else {
             return Ok(Value::Null);

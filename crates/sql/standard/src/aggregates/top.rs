@@ -71,6 +71,7 @@ impl Accumulator for Top {
             return Ok(());
         }
 
+        // With a fixed row number, equal values share one entry.
         let row = Reverse(if self.skips_repeats { 0 } else { self.rows });
         self.items
             .entry((self.key.clone(), row))

@@ -150,12 +150,12 @@ impl Binder<'_> {
         let ("ROUND" | "TRUNC" | "TRUNCATE", [number, places]) = (name, arguments) else {
             return None;
         };
-        let is_padded =
+        let keeps_type =
             !matches!(number.ty, Type::Decimal { .. }) || self.has_streaming_semantics(number);
         let places = places
             .as_constant()
             .and_then(Value::as_i64)
-            .filter(|_| !is_padded)?;
+            .filter(|_| !keeps_type)?;
         Some(decimals::decimal_type(
             decimals::digit_counts(&number.ty).0,
             places.min(MAX_PRINTED_PLACES),

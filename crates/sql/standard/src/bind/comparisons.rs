@@ -160,8 +160,9 @@ impl Binder<'_> {
             Type::BigInt,
             vec![time],
             move |values| {
-                let is_finer = matches!(values[0], Value::BigInt(_));
-                Ok((milliseconds(&values[0]) + i64::from(rounds_up && is_finer)).into())
+                // Only a timestamp with a fraction of a millisecond is held as a `BigInt`.
+                let has_microseconds = matches!(values[0], Value::BigInt(_));
+                Ok((milliseconds(&values[0]) + i64::from(rounds_up && has_microseconds)).into())
             },
         ))
     }

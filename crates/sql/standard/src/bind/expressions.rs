@@ -76,6 +76,7 @@ impl Binder<'_> {
         self.level.expands_series = expands_series && takes_only_scalars(expression);
         let value = with_span(expression.place, self.bind_by_kind(expression))?;
         self.level.expands_series = expands_series;
+        // These kinds can copy a bound expression, such as an alias, so count their whole tree.
         let may_repeat = matches!(
             expression.kind,
             ExprKind::Path(_) | ExprKind::Call(_) | ExprKind::Quantified { .. }
@@ -286,6 +287,7 @@ impl Binder<'_> {
             |default| self.expression(default),
         )?);
         let (ty, results) = unify(results)?;
+        // The arguments alternate between conditions and results, and end with the default.
         let mut conditions = conditions.into_iter();
         let mut arguments = Vec::new();
         for result in results {

@@ -94,6 +94,7 @@ impl Binder<'_> {
         }
     }
 
+    /// Names the first inferred value for a warning: its column, or else "a field".
     fn inferred_name(&self, values: &[Expr]) -> String {
         let id = values
             .iter()

@@ -262,6 +262,7 @@ impl Binder<'_> {
     }
 }
 
+/// Returns the name of the column, field or function inside one or more casts.
 fn cast_operand_name(expression: &syntax::Expr) -> Option<Name> {
     match &expression.kind {
         ExprKind::Cast { value, .. } => match &value.kind {

@@ -163,6 +163,7 @@ impl Binder<'_> {
             .collect()
     }
 
+    /// Joins two sides. The time of a joined row is the later of their times.
     fn joined(
         &mut self,
         kind: JoinKind,
@@ -195,6 +196,7 @@ impl Binder<'_> {
         })
     }
 
+    /// Binds a join whose right side is a table function, such as UNNEST.
     fn join_function(&mut self, left: Source, join: &Join) -> SqlResult<Source> {
         let condition = match &join.condition {
             JoinCondition::None
@@ -288,10 +290,12 @@ impl Binder<'_> {
 
 /// Returns whether ksqlDB supports the join: a single equality with a different source.
 fn is_ksql_join(join: &Join) -> bool {
-    fn names(relation: &syntax::Relation, wanted: &Identifier) -> bool {
+    fn mentions(relation: &syntax::Relation, wanted: &Identifier) -> bool {
         match relation {
             syntax::Relation::Named { name, .. } => name == wanted,
-            syntax::Relation::Join(join) => names(&join.left, wanted) || names(&join.right, wanted),
+            syntax::Relation::Join(join) => {
+                mentions(&join.left, wanted) || mentions(&join.right, wanted)
+            }
             _ => false,
         }
     }
@@ -306,7 +310,7 @@ fn is_ksql_join(join: &Join) -> bool {
     };
     match (&join.condition, &join.right) {
         (JoinCondition::On(on), syntax::Relation::Named { name, .. }) => {
-            is_equality(on) && !names(&join.left, name)
+            is_equality(on) && !mentions(&join.left, name)
         }
         _ => false,
     }
@@ -324,6 +328,7 @@ fn coalesce_pair(left: Expr, right: Expr) -> SqlResult<Expr> {
     Ok(Expr::new(Kind::Coalesce, ty, sides))
 }
 
+/// Returns the columns that USING or NATURAL joins on.
 fn shared_names(
     condition: &JoinCondition,
     left: &Source,

@@ -124,10 +124,11 @@ impl Binder<'_> {
         }
     }
 
+    /// Binds a lambda's body, with its parameters standing for `values`.
     fn lambda(&mut self, lambda: &syntax::Expr, values: &[Expr]) -> SqlResult<Expr> {
         match &lambda.kind {
             ExprKind::Lambda { parameters, body } if parameters.len() == values.len() => {
-                let known = self.level.parameters.len();
+                let outer_count = self.level.parameters.len();
                 self.level.parameters.extend(
                     parameters
                         .iter()
@@ -135,7 +136,7 @@ impl Binder<'_> {
                         .zip(values.iter().cloned()),
                 );
                 let body = self.expression(body);
-                self.level.parameters.truncate(known);
+                self.level.parameters.truncate(outer_count);
                 body
             }
             _ => {

@@ -221,13 +221,13 @@ impl Binder<'_> {
     }
 
     fn query(&mut self, query: &Query) -> SqlResult<Relation> {
-        let known = self.common.len();
+        let outer_cte_count = self.common.len();
         query
             .with
             .iter()
             .try_for_each(|table| self.define(table, query.is_recursive))?;
         let mut relation = self.body(&query.body, &query.order_by)?;
-        self.common.truncate(known);
+        self.common.truncate(outer_cte_count);
         if query.limit.is_some() || query.offset > 0 {
             let Rows { plan, order, .. } = &mut relation.rows;
             plan.push(Op::Limit {

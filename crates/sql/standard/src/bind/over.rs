@@ -252,8 +252,8 @@ fn break_ties(call: &mut WindowCall, arrival: &[SortKey]) {
         WindowFunction::Positional(name) => name.ends_with("_value"),
         WindowFunction::Aggregate(aggregate) => aggregate.follows_order,
     };
-    let sees_all = follows_order && call.order.is_empty() && call.frame.is_none();
-    if sees_all {
+    let sees_whole_partition = follows_order && call.order.is_empty() && call.frame.is_none();
+    if sees_whole_partition {
         call.frame = Some(WindowFrame {
             unit: FrameUnit::Rows,
             start: FrameBound::UnboundedPreceding,
@@ -261,19 +261,19 @@ fn break_ties(call: &mut WindowCall, arrival: &[SortKey]) {
         });
     }
 
-    let ranks = matches!(
+    let is_rank = matches!(
         call.function,
         WindowFunction::Positional("rank" | "dense_rank" | "percent_rank" | "cume_dist")
     );
-    let steps = matches!(
+    let is_by_position = matches!(
         call.function,
         WindowFunction::Positional("row_number" | "ntile" | "lag" | "lead")
     );
-    if steps || !ranks && (counts_rows || sees_all) {
+    if is_by_position || !is_rank && (counts_rows || sees_whole_partition) {
         call.order = append_tiebreakers(std::mem::take(&mut call.order), arrival);
     }
 
-    if ranks || steps {
+    if is_rank || is_by_position {
         call.frame = None;
     }
 }
@@ -284,6 +284,7 @@ fn range_offset_sql(key: &mut Expr, offset: Expr) -> SqlResult<Option<String>> {
         return Ok(None);
     };
     Ok(match (&key.ty, constant) {
+        // An interval is months and microseconds. Months have no fixed length.
         (Type::Date | Type::TimeText(_) | Type::Timestamp, Value::Struct(parts))
             if parts[0].as_i64() == Some(0) =>
         {

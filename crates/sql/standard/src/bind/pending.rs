@@ -161,6 +161,7 @@ impl PendingCalls {
         self.reject_from_stage(Stage::Aggregate, value, clause, place)
     }
 
+    /// Rejects table functions in `clause`, and in HAVING also window functions.
     pub(super) fn reject_later_stages(
         &self,
         value: &Expr,

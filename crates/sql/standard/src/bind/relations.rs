@@ -271,6 +271,7 @@ impl Binder<'_> {
     }
 }
 
+/// Exposes a query's outputs as the columns of a FROM item.
 pub(super) fn to_derived_table(Relation { rows, outputs }: Relation) -> Source {
     let names: Vec<Name> = outputs.iter().map(|output| output.name.clone()).collect();
     let mut columns: Vec<ScopeColumn> = outputs

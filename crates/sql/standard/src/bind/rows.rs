@@ -85,6 +85,7 @@ impl Binder<'_> {
         Ok(aggregates::resolve(name, vec![self.column(column)], None, self.context.settings)?.0)
     }
 
+    /// Returns a call of the aggregate `name` on `column`, and a new column for its result.
     pub(super) fn simple_call(
         &mut self,
         name: &str,
@@ -134,6 +135,7 @@ impl Binder<'_> {
             order.push(SortKey { column, ..*first });
         }
 
+        // The first sort column alone may not decide the order, so break ties by the keys.
         if rows.order.len() != 1 {
             order.extend(keys.iter().copied().map(SortKey::ascending));
         }

@@ -92,6 +92,7 @@ pub(super) fn find_by_name<'a, T>(
     alike
 }
 
+/// Finds the column for a bare name. Implicit names count only if nothing else matches.
 pub(super) fn resolve_unqualified<'a>(
     columns: &'a [ScopeColumn],
     name: &Identifier,
@@ -152,6 +153,7 @@ pub(super) fn source_columns<'a>(columns: &'a [ScopeColumn], source: &str) -> Ve
     )
 }
 
+/// Returns the column that all of `found` refer to, if any, and fails if they differ.
 fn require_unambiguous<'a>(
     found: Vec<&'a ScopeColumn>,
     name: &Identifier,
@@ -281,15 +283,16 @@ impl Binder<'_> {
             .map(|base| (base, rest)))
     }
 
+    /// Builds the error for an unknown column, with a suggestion if there is one.
     fn unresolved(&self, path: &[Identifier]) -> SqlError {
-        let of_first: Vec<&ScopeColumn> = self
+        let qualifier_columns: Vec<&ScopeColumn> = self
             .levels()
             .flat_map(|level| source_columns(&level.columns, &path[0].name))
             .collect();
         let (name, known) = match path {
-            [_, name, ..] if !of_first.is_empty() => (
+            [_, name, ..] if !qualifier_columns.is_empty() => (
                 name,
-                of_first
+                qualifier_columns
                     .iter()
                     .map(|column| &*column.name)
                     .collect::<Vec<_>>(),

@@ -171,6 +171,7 @@ impl Binder<'_> {
                 return binder.expression(key);
             }
 
+            // An input column takes precedence over an alias of the same name.
             let is_column = match &key.kind {
                 ExprKind::Path(path) => resolve_unqualified(&binder.level.columns, &path[0])
                     .is_ok_and(|column| column.is_some()),
@@ -222,6 +223,7 @@ impl Binder<'_> {
         })
     }
 
+    /// Returns whether `key` is a computed expression that uses a column named like an alias.
     fn is_shadowed(&self, key: &Expr) -> bool {
         let SelectScope {
             columns, aliases, ..

@@ -121,6 +121,7 @@ impl Binder<'_> {
             sides,
         );
 
+        // A group has a left row if MIN(is_right) is false, and a right row if MAX is true.
         let calls = vec![
             self.simple_call("MIN", is_right)?,
             self.simple_call("MAX", is_right)?,

@@ -37,6 +37,7 @@ impl Binder<'_> {
         })
     }
 
+    /// Binds a subquery, which must select `width` columns if that is given.
     fn inner(&mut self, query: &Query, width: Option<usize>) -> SqlResult<Relation> {
         if !self.level.parameters.is_empty() {
             return Err(SqlError::new(
@@ -56,6 +57,8 @@ impl Binder<'_> {
         }
     }
 
+    /// Stores a subquery and returns the expression that refers to it. The outer columns that it
+    /// uses are appended to `arguments`.
     pub(super) fn register(
         &mut self,
         usage: SubqueryKind,
@@ -81,7 +84,8 @@ impl Binder<'_> {
         }
     }
 
-    /// `ALL` is the negation of `ANY` with the opposite operator.
+    /// Binds `value operator ANY|ALL (query)`. `ALL` is the negation of `ANY` with the opposite
+    /// operator.
     pub(super) fn quantified(
         &mut self,
         operator: ComparisonOperator,
@@ -89,14 +93,14 @@ impl Binder<'_> {
         value: &syntax::Expr,
         query: &Query,
     ) -> SqlResult<Expr> {
-        let texts = if let ExprKind::Row(values) = &value.kind {
+        let operands = if let ExprKind::Row(values) = &value.kind {
             &values[..]
         } else {
             std::slice::from_ref(value)
         };
-        let values = texts
+        let values = operands
             .iter()
-            .map(|text| self.expression(text))
+            .map(|operand| self.expression(operand))
             .collect::<SqlResult<Vec<_>>>()?;
         let mut relation = self.inner(query, Some(values.len()))?;
         let pairs = values

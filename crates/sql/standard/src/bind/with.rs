@@ -21,6 +21,7 @@ pub(super) struct CommonTable {
 }
 
 impl Binder<'_> {
+    /// Binds a CTE and brings its name into scope. `is_recursive` means `WITH RECURSIVE`.
     pub(super) fn define(
         &mut self,
         table: &syntax::CommonTable,
@@ -156,7 +157,8 @@ impl Binder<'_> {
             .collect()
     }
 
-    /// Casts in the existing projection, since SQLite needs a recursive step to be one SELECT.
+    /// Coerces the outputs to `types` and returns their columns. Reuses the existing projection,
+    /// since SQLite needs a recursive step to be one SELECT.
     fn converted(&mut self, relation: &mut Relation, types: &[Type]) -> SqlResult<Vec<ColumnId>> {
         let mut computed = Vec::new();
         if let Op::Compute(columns) = &mut relation.rows.plan.op {
@@ -262,6 +264,7 @@ impl Binder<'_> {
     }
 }
 
+/// Applies a CTE's column aliases to its first outputs.
 fn rename(outputs: &mut [Output], table: &syntax::CommonTable) -> SqlResult<()> {
     if let Some(extra) = table.columns.get(outputs.len()) {
         return reject_at(

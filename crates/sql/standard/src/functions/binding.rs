@@ -85,6 +85,7 @@ impl<'a> Call<'a> {
         }
     }
 
+    /// Converts the argument at the 0-based `position` to what the parameter `takes`.
     fn converted(&self, position: usize, argument: Expr, takes: Param) -> SqlResult<Expr> {
         let argument = if matches!(takes, Param::Integer | Param::Number) {
             parse_if_numeric(argument)
@@ -221,6 +222,7 @@ impl<T> CompiledArg<T> {
         }
     }
 
+    /// Runs `action` on the compiled form of `argument`, compiling and caching it if needed.
     pub(super) fn with(&self, argument: &Value, action: impl FnOnce(&T) -> Outcome) -> Outcome {
         let (compile, recent) = match self {
             CompiledArg::Constant(compiled) => return action(compiled),

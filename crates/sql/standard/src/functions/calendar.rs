@@ -310,7 +310,8 @@ fn age(mut call: Call) -> SqlResult<Expr> {
             let later = start.max(end);
             let micros = (later - start_of_month(months(later))?)
                 - (earlier - start_of_month(months(earlier))?);
-            let (borrowed, (year, month, _)) = (i64::from(micros < 0), civil(days(earlier)));
+            let borrowed = i64::from(micros < 0);
+            let (year, month, _) = civil(days(earlier));
             let micros = micros + borrowed * month_length(year, month) * DAY_US;
             let span = Interval::try_from_parts(
                 Some(months(later) - months(earlier) - borrowed),

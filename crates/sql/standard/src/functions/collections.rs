@@ -222,7 +222,8 @@ pub(super) fn concatenation(mut call: Call) -> SqlResult<Expr> {
     // As in PostgreSQL, an array that is NULL counts as empty.
     let body = |arrays: &[Value]| {
         if arrays.iter().any(Value::is_null) {
-            Ok(arrays[usize::from(arrays[0].is_null())].clone())
+            let other_side = usize::from(arrays[0].is_null());
+            Ok(arrays[other_side].clone())
         } else {
             concat_arrays(arrays)
         }

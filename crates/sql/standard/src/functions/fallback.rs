@@ -93,7 +93,7 @@ pub(super) fn call(call: Call) -> SqlResult<Expr> {
     ))
 }
 
-/// Truncates a TIME or a TIMESTAMP.
+/// Truncates a TIME or a TIMESTAMP to whole milliseconds.
 fn in_milliseconds(time: Expr) -> Expr {
     let is_of_day = time.ty == Type::Time;
     Expr::strict_call(
@@ -161,7 +161,7 @@ fn narrow_arguments(arguments: Vec<Expr>, variants: &[Variant]) -> SqlResult<Vec
     arguments.into_iter().enumerate().map(narrow).collect()
 }
 
-/// Yields the argument types with one NULL replaced by each candidate type.
+/// Yields the argument types with one of the first two NULLs replaced by each candidate type.
 fn with_typed_null(types: &[Type]) -> impl Iterator<Item = Vec<Type>> {
     let nulls = (0..types.len())
         .filter(|position| types[*position] == Type::Null)

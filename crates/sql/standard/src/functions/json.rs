@@ -141,6 +141,7 @@ fn element<'a, T>(items: &'a [T], position: &str) -> Option<&'a T> {
     items.get(if position < 0 { items.len() } else { 0 }.checked_add_signed(position)?)
 }
 
+/// Returns the part of the JSON text `document` that `keys` lead to, or NULL if there is none.
 fn extract(document: &Value, keys: &[Value], output: Output) -> Outcome {
     let document = String::from_utf8_lossy(raw_bytes(document));
     let Ok(root) = read(&document, Dialect::STANDARD) else {

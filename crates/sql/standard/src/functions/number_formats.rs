@@ -63,6 +63,7 @@ impl Template {
             Regex::new(r#"^(FM|)([^A-Z0-9.,"]*)(S?)([09,]{0,99})(\.[09]{1,99}|)(S|MI|PR|)([^A-Z0-9.,"]*)$"#).expect("the pattern is valid")
         });
 
+        // In the C locale, G is a comma, D a point, and the currency symbol L a space.
         let plain = template
             .to_ascii_uppercase()
             .replace('G', ",")
@@ -117,10 +118,12 @@ impl Template {
         )
     }
 
-    /// Lays out the digits before and after the point of a rounded number without a sign.
+    /// Lays out the digits before and after the point of a rounded number without a sign. A number
+    /// that does not fit the template becomes `#`s.
     fn digits(&self, number: &str) -> (String, String) {
         let (whole, mut fraction) = number.split_once('.').unwrap_or((number, ""));
         if self.is_unpadded {
+            // Drop trailing zeros, except in places that the template fills with `0`.
             fraction = &fraction[..fraction
                 .trim_end_matches('0')
                 .len()

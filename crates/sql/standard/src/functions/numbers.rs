@@ -128,11 +128,13 @@ fn round_to_places(number: &BigDecimal, places: i64, mode: RoundingMode) -> BigD
     }
 }
 
+/// Binds a rounding function. `of_double` is a fast path for doubles that rounds like `mode`.
 fn round(call: Call, of_double: fn(f64) -> f64, mode: RoundingMode) -> SqlResult<Expr> {
     let call = call.takes_at_least(1, &[Number, Integer])?;
     let ty = rounded_type(&call.arguments[0], call.arguments.get(1));
     call.build(ty, move |values| {
         match (&values[0], values.get(1).map(integer)) {
+            // Below this bound, a double represents every integer.
             (Value::Double(number), None) if number.abs() < 9e15 => {
                 Ok(BigDecimal::from(of_double(*number) as i64).into())
             }

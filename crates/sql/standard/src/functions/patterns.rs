@@ -101,6 +101,7 @@ impl Like {
                         })
                         .is_some()
                 }
+                // Without a `%` there is one part, which must be the whole text.
                 only => only.iter().all(|part| part == text),
             },
         }

@@ -94,6 +94,7 @@ fn has_time_arguments(call: &Call) -> bool {
         || matches!(call.ty(0), Type::Date | Type::Timestamp | Type::TimeText(_))
 }
 
+/// Binds a series of `(end)`, `(start, end)` or `(start, end, step)`.
 fn series(call: Call, includes_end: bool) -> SqlResult<Expr> {
     if has_time_arguments(&call) {
         return time_series(call, includes_end);

@@ -340,6 +340,7 @@ fn replace(values: &[Value]) -> Outcome {
     if old.is_empty() {
         return Ok(values[0].clone());
     }
+    // Check the size of the result before building it.
     if new.len() > old.len() {
         check_bytes(
             whole

@@ -262,6 +262,7 @@ fn compile_format_arg(
             ));
         }
         let pieces = translate(format)?;
+        // Validate the format by formatting an arbitrary time.
         format_time(0, &pieces).map_err(|error| {
             format!(
                 "Cannot use {} as the format of a time: {error}",
@@ -303,6 +304,7 @@ fn to_char(mut call: Call) -> SqlResult<Expr> {
 
     print(call, |template| {
         let pieces = from_template(template)?;
+        // These two times differ only in their dates.
         let has_date = format_time(0, &pieces).ok() != format_time(500 * DAY_US, &pieces).ok();
         if has_date {
             Err("A TIME or an INTERVAL has no date to format. Use EXTRACT".to_owned())
@@ -344,6 +346,7 @@ pub(super) fn read_by_template(call: Call) -> SqlResult<Expr> {
     })
 }
 
+/// Binds a function that parses its first argument by the format in its second.
 fn read(call: Call, translate: FormatTranslator) -> SqlResult<Expr> {
     let call = call.takes(&[Text, Text])?;
     let formats = compile_format_arg(&call, translate)?;
@@ -386,13 +389,12 @@ fn parse_time(text: &str, format: &str) -> Result<i64, jiff::Error> {
                 time.set_year(time.year().or(Some(1900)))?;
             }
 
-            if [
+            let weeks = [
                 time.iso_week(),
                 time.sunday_based_week(),
                 time.monday_based_week(),
-            ] == [None; 3]
-                && time.day_of_year().is_none()
-            {
+            ];
+            if weeks == [None; 3] && time.day_of_year().is_none() {
                 time.set_month(time.month().or(Some(1)))?;
                 time.set_day(time.day().or(Some(1)))?;
             }

@@ -165,6 +165,7 @@ fn shift_date(call: Call, operator: ArithmeticOperator) -> SqlResult<Expr> {
         };
     };
 
+    // Decide per row: a date string gives a date string, and any other a timestamp string.
     let forms = vec![
         spelled,
         cast_to(to_date(shifted.clone(), name)?, &Type::String)?,
@@ -203,6 +204,7 @@ fn make_time(values: &[Value]) -> Outcome<i64> {
     Ok(hour * HOUR_US + minute * MINUTE_US + ((seconds * 1e6).round() as i64).min(MINUTE_US - 1))
 }
 
+/// Converts seconds since 1970 or a time to a timestamp, or parses text by a template.
 fn from_seconds(mut call: Call) -> SqlResult<Expr> {
     if call.arguments.len() == 2 {
         return time_formats::read_by_template(call);

@@ -59,7 +59,8 @@ pub(crate) fn arithmetic(operator: ArithmeticOperator, left: Expr, right: Expr) 
     Ok(numeric_operation(operator, left, right))
 }
 
-/// Binds an operator that the query itself writes.
+/// Binds an operator that the query itself writes. A time inferred from a count since 1970 acts as
+/// that count next to a number, or to another count in the same unit.
 pub(crate) fn written_arithmetic(
     operator: ArithmeticOperator,
     left: Expr,
@@ -79,7 +80,8 @@ pub(crate) fn written_arithmetic(
     })
 }
 
-/// The function name includes the numeric type, because a coercion may change the call's type.
+/// Binds an operator on two numbers. The function name includes the numeric type, because a
+/// coercion may change the call's type.
 fn numeric_operation(operator: ArithmeticOperator, left: Expr, right: Expr) -> Expr {
     let name = |kind: &str| format!("{kind} {}", operator.symbol());
     if left.ty == Type::Double || right.ty == Type::Double {

@@ -114,9 +114,9 @@ fn unsupported(from: &Type, to: &Type) -> SqlError {
     SqlError::new(format!("Cast of {from} to {to} is not supported. {advice}"))
 }
 
-/// Coerces an operand to TIMESTAMP. `user` names the function or operator in errors.
-pub(crate) fn to_timestamp(value: Expr, user: &str) -> SqlResult<Expr> {
-    to_date_or_timestamp(value, &Type::Timestamp, user)
+/// Coerces an operand to TIMESTAMP. `operation` names the function or operator in errors.
+pub(crate) fn to_timestamp(value: Expr, operation: &str) -> SqlResult<Expr> {
+    to_date_or_timestamp(value, &Type::Timestamp, operation)
 }
 
 /// Converts a time of day that is held as text to a TIME. Other values are unchanged.
@@ -127,11 +127,11 @@ pub(crate) fn typed_time_of_day(value: Expr) -> SqlResult<Expr> {
     }
 }
 
-pub(crate) fn to_date(value: Expr, user: &str) -> SqlResult<Expr> {
-    to_date_or_timestamp(value, &Type::Date, user)
+pub(crate) fn to_date(value: Expr, operation: &str) -> SqlResult<Expr> {
+    to_date_or_timestamp(value, &Type::Date, operation)
 }
 
-fn to_date_or_timestamp(value: Expr, to: &Type, user: &str) -> SqlResult<Expr> {
+fn to_date_or_timestamp(value: Expr, to: &Type, operation: &str) -> SqlResult<Expr> {
     let advice = match value.ty {
         Type::Null | Type::String | Type::TimeText(_) | Type::Date | Type::Timestamp => {
             return cast_to(value, to);
@@ -142,7 +142,7 @@ fn to_date_or_timestamp(value: Expr, to: &Type, user: &str) -> SqlResult<Expr> {
         _ => "Pass a DATE, a TIMESTAMP or a string that contains one.",
     };
     Err(SqlError::new(format!(
-        "{user} needs a time, not {}. {advice}",
+        "{operation} needs a time, not {}. {advice}",
         value.ty
     )))
 }
@@ -173,6 +173,7 @@ pub(crate) fn to_integer(value: Expr, to: &Type) -> SqlResult<Expr> {
     }
 }
 
+/// Returns whether the cast leaves every value unchanged, so that only the type needs replacing.
 pub(super) fn is_identity_cast(from: &Type, to: &Type, digits: DecimalRounding) -> bool {
     match (from, to) {
         (Type::Null, _) | (Type::TimeText(_), Type::String | Type::TimeText(_)) => true,
@@ -283,6 +284,7 @@ fn struct_conversion(
 ) -> Option<Conversion> {
     let mut sources = Vec::new();
     for (name, field) in to {
+        // A source field that another target field names exactly is not available.
         let is_free = |position: &usize| {
             from[*position].0 == *name || !to.iter().any(|(other, _)| *other == from[*position].0)
         };

@@ -46,6 +46,7 @@ pub(crate) fn coerce(value: Expr, to: &Type) -> SqlResult<Expr> {
     Ok(converted)
 }
 
+/// Returns whether `from` converts to `to` without a cast.
 fn is_implicit(from: &Type, to: &Type, is_constant: bool) -> bool {
     match (from, to) {
         (Type::Null, _)

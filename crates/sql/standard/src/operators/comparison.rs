@@ -254,6 +254,7 @@ fn normalize_number(value: &Value) -> Value {
     )
 }
 
+/// Binds `wanted IN (members)` for constant members of type `ty`, as a binary search.
 fn in_set(wanted: Expr, ty: Type, mut members: Vec<Value>) -> Expr {
     members.shared_sort_by(ordering::compare);
     Expr::strict_call(

@@ -135,12 +135,15 @@ fn quotient(left: &BigDecimal, right: &BigDecimal, places: u32) -> BigDecimal {
     let (dividend, left_scale) = left.as_bigint_and_scale();
     let (divisor, right_scale) = right.as_bigint_and_scale();
     // A terminating quotient gains at most one place per factor 2 or 5 of the divisor.
-    let more = divisor.bits() as i64;
-    let shifted = unscaled(left, left_scale + more);
+    let extra_places = divisor.bits() as i64;
+    let shifted = unscaled(left, left_scale + extra_places);
     if (&shifted % &*divisor).is_zero() {
-        return BigDecimal::new(shifted / &*divisor, left_scale + more - right_scale).normalized();
+        return BigDecimal::new(shifted / &*divisor, left_scale + extra_places - right_scale)
+            .normalized();
     }
     let magnitude = integer_digit_count(left) - integer_digit_count(right);
+    // If the dividend's leading digits are not below the divisor's, the quotient has one more
+    // digit.
     let begins_higher = BigDecimal::new(dividend.abs(), left_scale)
         >= BigDecimal::new(divisor.abs(), right_scale - magnitude);
     let mut scale = (QUOTIENT_DIGITS - magnitude - i64::from(begins_higher)).max(places.into());

@@ -185,6 +185,7 @@ impl Interval {
         }
     }
 
+    /// Sums terms such as `1 day 04:05`. A final number without a unit is seconds.
     fn parse_terms(text: &str) -> Option<Interval> {
         let mut rest = text.trim_start();
         let mut sum = Interval::default();

@@ -28,7 +28,7 @@ pub(crate) fn array(elements: Vec<Expr>) -> SqlResult<Expr> {
     })
 }
 
-/// For duplicate keys, the last entry wins.
+/// Binds a MAP constructor. For duplicate keys, the last entry wins.
 pub(crate) fn map(entries: Vec<(Expr, Expr)>) -> SqlResult<Expr> {
     let (keys, values) = entries.into_iter().unzip();
     let (key, mut parts) = unify_elements(keys)?;
@@ -120,6 +120,7 @@ fn constructor_call(
     ))
 }
 
+/// Checks the depth and size of `ty`. `parts` is the running count of the types visited.
 fn is_within_type_limits(ty: &Type, depth: usize, parts: &mut usize) -> bool {
     *parts += 1;
     *parts <= MAX_TYPE_PARTS

@@ -153,10 +153,12 @@ pub(crate) fn check_value_size(value: Value) -> Outcome {
     add_size(&value, &mut 0).map(|()| value)
 }
 
+/// Adds the approximate bytes of the value's contents to `total`, and fails above the size limit.
 fn add_size(value: &Value, total: &mut usize) -> Outcome<()> {
     match value {
         Value::String(text) => *total += text.len(),
         Value::Bytes(bytes) => *total += bytes.len(),
+        // A decimal digit holds a little over three bits.
         Value::Decimal(number) => *total += number.as_bigint_and_scale().0.bits() as usize / 3,
         Value::Array(items) | Value::Struct(items) => items
             .iter()

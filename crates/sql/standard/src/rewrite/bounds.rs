@@ -52,6 +52,7 @@ fn intersect_partitions(
     }
 }
 
+/// Returns a range that contains the column `id` in every row that satisfies `condition`.
 fn implied_range(condition: &Expr, id: ColumnId) -> RangeInclusive<i64> {
     let parts = condition
         .arguments
@@ -63,13 +64,13 @@ fn implied_range(condition: &Expr, id: ColumnId) -> RangeInclusive<i64> {
             .reduce(|one, other| *one.start().min(other.start())..=*one.end().max(other.end()))
             .unwrap_or(FULL_RANGE),
         (Kind::Compare(operator), [left, right]) => {
-            let (is_left, number) = match (number_of(left), number_of(right)) {
+            let (column_is_left, number) = match (number_of(left), number_of(right)) {
                 (_, Some(number)) if refers_to_column(left, id) => (true, number),
                 (Some(number), _) if refers_to_column(right, id) => (false, number),
                 _ => return FULL_RANGE,
             };
 
-            match (operator, is_left) {
+            match (operator, column_is_left) {
                 (ComparisonOperator::Equal, _) => number..=number,
                 (ComparisonOperator::LessThan, true) | (ComparisonOperator::GreaterThan, false) => {
                     i64::MIN..=number.saturating_sub(1)
@@ -105,6 +106,7 @@ fn refers_to_column(side: &Expr, id: ColumnId) -> bool {
     }
 }
 
+/// Returns the partitions that `condition` allows for the column `id`, or `None` for any.
 fn partitions(condition: &Expr, id: ColumnId) -> Option<BTreeSet<i32>> {
     let parts = condition.arguments.iter().map(|part| partitions(part, id));
     match condition.kind {

@@ -76,7 +76,7 @@ pub(super) fn compute_keys(plan: &mut Plan, types: &mut Vec<Type>) {
 
 /// Pushes a computed column down to its table, but not into an outer join's nullable side.
 fn push_down_column(plan: &mut Plan, id: ColumnId, value: Expr) {
-    let whole_sides = match plan.op {
+    let non_nullable_sides = match plan.op {
         Op::Join {
             kind: JoinKind::Inner,
             ..
@@ -92,7 +92,7 @@ fn push_down_column(plan: &mut Plan, id: ColumnId, value: Expr) {
     match plan
         .inputs
         .iter_mut()
-        .take(whole_sides)
+        .take(non_nullable_sides)
         .find(|input| columns.is_subset(&input.output_columns()))
     {
         Some(input) => push_down_column(input, id, value),

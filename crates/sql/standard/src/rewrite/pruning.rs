@@ -29,6 +29,7 @@ pub(super) fn prune(program: &mut QueryPlan) -> Vec<Scan> {
     };
     pruning.plan(&mut program.root);
 
+    // Go backwards, because a CTE is used only by later ones.
     for (index, plan) in program.shared.iter_mut().enumerate().rev() {
         if pruning.used_shared[index] {
             pruning.plan(plan);
@@ -102,6 +103,7 @@ impl Pruning<'_> {
         }
     }
 
+    /// Drops the unneeded outputs, computed columns and scanned columns of `read`.
     fn read(&mut self, read: &mut Read) {
         read.outputs = read
             .produced()
@@ -109,6 +111,7 @@ impl Pruning<'_> {
             .filter(|id| self.needed.contains(id))
             .collect();
 
+        // Visit the steps backwards, since each adds to what the earlier ones must produce.
         let mut needed: Columns = read.outputs.iter().copied().collect();
         read.steps.reverse();
 

@@ -56,6 +56,7 @@ impl Callbacks {
         self.0.lock()
     }
 
+    /// Runs the body of a SQLite callback unless cancelled, and keeps the first fatal error.
     fn compute(
         &self,
         compute: impl FnOnce(&mut Frame) -> Result<Stored, String>,
@@ -129,6 +130,7 @@ impl Database {
         Ok(database)
     }
 
+    /// Converts a SQLite error to one for the user, preferring a callback's fatal error.
     fn checked<T>(&self, result: rusqlite::Result<T>) -> anyhow::Result<T> {
         result.map_err(|error| {
             match (self.calling.lock().fatal.take(), error.sqlite_error_code()) {
@@ -197,6 +199,7 @@ impl Database {
         Ok((filled, count))
     }
 
+    /// Runs `statement` and emits its rows, until the host wants no more.
     pub(super) fn each_row(
         &self,
         statement: &str,
@@ -222,6 +225,7 @@ impl Database {
         Ok(())
     }
 
+    /// Reports the buffered failures, repeating the last for each one that did not fit the buffer.
     pub(super) fn report_failures(&self, host: &mut dyn Host) {
         let shared = &mut *self.calling.lock();
         let further = std::mem::take(&mut shared.further_failures) as usize;

@@ -85,7 +85,7 @@ impl<'a> HashJoin<'a> {
             return Ok(None);
         };
 
-        let memory_budget = reader.share();
+        let memory_budget = reader.memory_budget();
         let min_row_bytes = ENTRY_BYTES + build.outputs.len() * size_of::<Value>();
         if probe_keys.is_empty()
             || reader.host.max_records(&build.scan) > (memory_budget / min_row_bytes) as u64
@@ -141,7 +141,8 @@ impl<'a> HashJoin<'a> {
         }))
     }
 
-    /// Calls `take` for each row that the frame's record joins, until it returns false.
+    /// Calls `take` for each row that the frame's record joins, and returns false as soon as it
+    /// does. `key` is a scratch buffer.
     pub(super) fn each_match(
         &self,
         frame: &mut Frame,

@@ -29,6 +29,7 @@ impl SqliteGenerator<'_> {
             .map(|()| table)
     }
 
+    /// Creates a temporary table, and lets `fill` store its rows.
     pub(super) fn table<T>(
         &mut self,
         columns: Vec<ColumnId>,
@@ -151,6 +152,7 @@ impl SqliteGenerator<'_> {
         }))
     }
 
+    /// Materializes `block` as a table, unless it already is one.
     fn stored(&mut self, block: &SelectBlock) -> anyhow::Result<TempTable> {
         if block.is_table() {
             return Ok(block.tables[0].clone());
@@ -248,6 +250,7 @@ impl SqliteGenerator<'_> {
                 }
             }
 
+            // An index can serve only one range, after the equalities.
             keys.extend(ranges.first());
             if !keys.is_empty()
                 && (is_looked_up || !ranges.is_empty() || table.rows <= MAX_INDEXED_ROWS)
@@ -268,6 +271,7 @@ impl SqliteGenerator<'_> {
         Ok(())
     }
 
+    /// Runs the recursive `compound`, which reads itself as `working`, and stores its rows.
     pub(super) fn recursion(
         &mut self,
         compound: &str,

@@ -37,7 +37,7 @@ impl<'a> Reader<'a> {
     }
 
     /// The memory that a fast path may use.
-    pub(super) fn share(&self) -> usize {
+    pub(super) fn memory_budget(&self) -> usize {
         self.limits.max_bytes / 4
     }
 
@@ -46,6 +46,7 @@ impl<'a> Reader<'a> {
         let mut frame = Frame::default();
         let mut row = Row::new();
         let mut counts = vec![0_u64; read.steps.len()];
+        // When a scan is repeated, the failures of its first records have already been reported.
         let reported = std::mem::take(&mut self.reported);
         let mut sequence = 0;
         let mut wants_more = !read
@@ -98,6 +99,8 @@ pub(super) fn emit(shown: &[Expr], frame: &mut Frame, host: &mut dyn Host) -> an
     )
 }
 
+/// Returns whether the record passes all steps. `counts` holds the rows that each LIMIT has seen,
+/// and `wants_more` is cleared once one is reached.
 fn apply_steps(
     steps: &[Step],
     counts: &mut [u64],

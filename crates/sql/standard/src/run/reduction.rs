@@ -42,7 +42,7 @@ impl Reader<'_> {
         let by_keys = |left: &Row, right: &Row| compare_rows(&keys, |index, _| &left[index], right);
         let mut kept = Vec::<Row>::new();
         let mut bytes = 0;
-        let memory_budget = self.share();
+        let memory_budget = self.memory_budget();
         let size = |row: &Row| row.iter().map(bytes_of).sum::<usize>();
 
         // The callback returns whether to keep reading, which it always does.
@@ -94,7 +94,7 @@ impl Reader<'_> {
     ) -> anyhow::Result<bool> {
         let keys = positions_of(&window.order, input);
         let width = input.outputs.len();
-        let memory_budget = self.share();
+        let memory_budget = self.memory_budget();
         let mut starts = HashMap::<Key, usize>::new();
         let mut values = Vec::<Value>::new();
         let mut key = Vec::new();
@@ -158,7 +158,7 @@ impl Reader<'_> {
         store: Store<'_>,
     ) -> anyhow::Result<bool> {
         let mut groups = Groups::new(grouping);
-        let memory_budget = self.share();
+        let memory_budget = self.memory_budget();
         let count = input.each(self, &mut |frame, _| {
             groups.add(frame).map(|()| groups.bytes <= memory_budget)
         })?;
@@ -254,6 +254,7 @@ impl<'a> Groups<'a> {
         groups
     }
 
+    /// Adds a group under the encoded key in `self.key`, and returns its index.
     fn start(&mut self, keys: Row) -> usize {
         let start = |(_, call): &(_, AggregateCall)| State {
             accumulator: call.aggregate.start(),

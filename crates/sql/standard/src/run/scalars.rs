@@ -21,6 +21,7 @@ impl SqliteGenerator<'_> {
         values.iter().map(|value| self.scalar(value)).collect()
     }
 
+    /// Returns the SQLite expression for `value`.
     pub(super) fn scalar(&mut self, value: &Expr) -> anyhow::Result<String> {
         match &value.kind {
             Kind::Column(id) => return Ok(name(*id)),
@@ -67,7 +68,8 @@ impl SqliteGenerator<'_> {
     fn callback(&mut self, value: &Expr, encode: fn(Value) -> Stored) -> anyhow::Result<String> {
         let mut value = value.clone();
         let mut inputs = Vec::<(ColumnId, Type)>::new();
-        let mut texts = Vec::new();
+        let mut argument_sql = Vec::new();
+        // SQLite evaluates subqueries and passes them in, as columns with ids beyond the plan's.
         if matches!(value.kind, Kind::Call(_) | Kind::Lambda(_)) {
             for argument in value
                 .arguments
@@ -75,12 +77,12 @@ impl SqliteGenerator<'_> {
                 .filter(|argument| argument.has_subquery())
             {
                 let id = ColumnId(self.program.types.len() + inputs.len());
-                texts.push(self.scalar(argument)?);
+                argument_sql.push(self.scalar(argument)?);
                 inputs.push((id, argument.ty.clone()));
                 *argument = Expr::column(id, argument.ty.clone());
             }
         } else if value.has_subquery() {
-            texts.push(self.scalar(&value)?);
+            argument_sql.push(self.scalar(&value)?);
             value = Expr::column(ColumnId(self.program.types.len()), value.ty);
             inputs.extend(value.as_column().map(|id| (id, value.ty.clone())));
         }
@@ -90,7 +92,7 @@ impl SqliteGenerator<'_> {
             .into_iter()
             .filter_map(|id| Some((id, self.program.types.get(id.0)?)))
         {
-            texts.push(name(id));
+            argument_sql.push(name(id));
             inputs.push((id, ty.clone()));
         }
 
@@ -103,7 +105,7 @@ impl SqliteGenerator<'_> {
                 frame.evaluate(&value).map(encode)
             })?;
 
-        Ok(format!("{function}({})", texts.join(", ")))
+        Ok(format!("{function}({})", argument_sql.join(", ")))
     }
 
     fn subquery(&mut self, index: usize, arguments: &[Expr]) -> anyhow::Result<String> {
@@ -180,6 +182,7 @@ impl SqliteGenerator<'_> {
                 let ValueRef::Text(digits) = context.get_raw(0) else {
                     return Ok(Stored::Null);
                 };
+                // Undo `as_json_string`: the low four bits of each character are half a byte.
                 let bytes: Vec<u8> = digits
                     .chunks_exact(2)
                     .map(|pair| (pair[0] & 15) << 4 | pair[1] & 15)

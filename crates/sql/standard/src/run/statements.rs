@@ -37,6 +37,7 @@ impl SqliteGenerator<'_> {
         format!("n{}", self.names)
     }
 
+    /// Fills the temporary tables, and returns the SELECT for the query's result.
     pub(super) fn result(&mut self) -> anyhow::Result<String> {
         let QueryPlan {
             root,
@@ -67,6 +68,7 @@ impl SqliteGenerator<'_> {
         Ok(block.select(outputs) + &order_by(order))
     }
 
+    /// Returns the SELECT for `plan`, after filling the tables that it reads.
     pub(super) fn block(&mut self, plan: &Plan) -> anyhow::Result<SelectBlock> {
         match (&plan.op, &plan.inputs[..]) {
             (Op::Read(read), _) => self
@@ -282,6 +284,7 @@ impl SqliteGenerator<'_> {
         ))
     }
 
+    /// Returns the aggregate's name in SQLite, registering it unless it is built in.
     fn aggregate_name(
         &mut self,
         aggregate: &Aggregate,

@@ -43,6 +43,7 @@ impl<'a> Pipeline<'a> {
             }
         });
 
+        // Rows come out in this order, so the query must not ask for another.
         let order = Vec::from_iter(
             std::iter::once(read.sequence)
                 .chain(ordinals)

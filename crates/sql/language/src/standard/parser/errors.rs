@@ -185,14 +185,14 @@ pub(super) fn unexpected_because(parser: &Parser<'_>, what: &str, cause: &str) -
         _ if parser.is_at_end() => "the end of the query".to_owned(),
         TokenKind::Unterminated => "an unterminated token".to_owned(),
         TokenKind::Unknown
-            if !token
-                .text
-                .starts_with(|only: char| only.is_ascii_graphic() || only.is_alphanumeric()) =>
+            if !token.text.starts_with(|character: char| {
+                character.is_ascii_graphic() || character.is_alphanumeric()
+            }) =>
         {
             token
                 .text
                 .chars()
-                .map(|only| format!("U+{:04X}", u32::from(only)))
+                .map(|character| format!("U+{:04X}", u32::from(character)))
                 .collect()
         }
         TokenKind::String => format!("the text {}", parser.shown_token().replace("''", "'")),
@@ -263,6 +263,8 @@ fn unclosed_quote(parser: &Parser<'_>) -> Option<String> {
     })
 }
 
+/// Returns the error for a phrase of `UNSUPPORTED` that starts at, spans or ends just before the
+/// current token.
 fn other_dialect_error(parser: &Parser<'_>) -> Option<SqlError> {
     UNSUPPORTED.iter().find_map(|(texts, name, suggested_fix)| {
         // The first words may already have been consumed as identifiers.
@@ -284,6 +286,7 @@ fn other_dialect_error(parser: &Parser<'_>) -> Option<SqlError> {
     })
 }
 
+/// Suggests the keyword that was meant by the alias just parsed, or else by the current token.
 fn misspelling(parser: &Parser<'_>) -> Option<String> {
     let alias = parser
         .standard
@@ -334,6 +337,7 @@ fn similar_keyword(token: &Token<'_>) -> Option<&'static str> {
     })
 }
 
+/// Returns a hint about an unclosed bracket before the current token, or a stray closing one at it.
 fn unpaired_bracket(parser: &Parser<'_>) -> Option<String> {
     let is_unpaired = |position: usize| parser.standard.partners[position].is_none();
     let opening = (0..parser.position).rev().find(|position| {

@@ -146,6 +146,7 @@ fn parse_prefix_expr(parser: &mut Parser<'_>, start: Span) -> ExprResult {
     node(parser, kind, start)
 }
 
+/// Returns the precedence and parser of the infix or suffix operator that comes next, if any.
 fn next_operator(parser: &Parser<'_>) -> Option<(Precedence, OperatorParser)> {
     let token = parser.peek();
     let after_not = usize::from(token.is("NOT"));
@@ -376,6 +377,7 @@ fn parse_is_test(parser: &mut Parser<'_>, left: Box<Expr>, start: Span) -> ExprR
         return negated_if(parser, is_negated, test, start);
     }
 
+    // `x IS TRUE` becomes `x IS NOT DISTINCT FROM TRUE`.
     let (right, is_distinct) = if parser.is_any(0, &["TRUE", "FALSE"]) {
         let truth = parser.advance();
         (
@@ -456,6 +458,7 @@ fn parse_like(parser: &mut Parser<'_>, value: Box<Expr>, start: Span) -> ExprRes
     )
 }
 
+/// Rejects a double-quoted pattern, or `ANY` or `ALL`, after `LIKE`.
 fn check_pattern(parser: &Parser<'_>) -> SqlResult<()> {
     let token = parser.peek();
     if token.kind == TokenKind::QuotedName

@@ -22,7 +22,8 @@ pub(super) fn group_by(parser: &mut Parser<'_>) -> SqlResult<GroupBy> {
     let first = parser.position;
     let mut keys = Vec::new();
     let elements = parser.list(|parser| element(parser, &mut keys))?;
-    if starts_with_all && parser.position == first + 1 {
+    let is_only_all = starts_with_all && parser.position == first + 1;
+    if is_only_all {
         return Ok(GroupBy::All);
     }
 
@@ -96,6 +97,7 @@ fn cube(parser: &Parser<'_>, parts: Vec<Set>) -> SqlResult<Vec<Set>> {
     )
 }
 
+/// Returns every combination of one set from each element, each concatenated into one set.
 fn cross_product(parser: &Parser<'_>, elements: Vec<Vec<Set>>) -> SqlResult<Vec<Set>> {
     let mut sets = vec![Set::new()];
     for choices in elements {

@@ -36,6 +36,7 @@ pub(super) fn find_windows(parser: &mut Parser<'_>) {
     let own = parser
         .outside_brackets(0)
         .take_while(|distance| !is_next_select(*distance));
+    // A definition is `WINDOW name AS (` or `, name AS (`. Record the position of its `(`.
     let definitions = own.filter(|distance| {
         parser.is_any(*distance, &["WINDOW", ","]) && parser.is_at(distance + 2, &["AS", "("])
     });
@@ -59,12 +60,12 @@ pub(super) fn window_clause(parser: &mut Parser<'_>) -> SqlResult<bool> {
         let name = parser.identifier()?;
         parser.expect("AS")?;
 
-        if parser
+        let is_redefined_later = parser
             .standard
             .windows
             .get(&name.name)
-            .is_some_and(|last| *last > parser.position)
-        {
+            .is_some_and(|last| *last > parser.position);
+        if is_redefined_later {
             return Err(invalid(
                 name.place,
                 &format!(
@@ -88,6 +89,7 @@ pub(super) fn parse_over(parser: &mut Parser<'_>) -> SqlResult<Box<Over>> {
     }
 }
 
+/// Consumes a window's name, and returns a copy of that window by parsing its definition again.
 fn named_window(parser: &mut Parser<'_>) -> SqlResult<Box<Over>> {
     let Some(&opening) = parser.standard.windows.get(&name_of(parser.peek())) else {
         return Err(unexpected_because(

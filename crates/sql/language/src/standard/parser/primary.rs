@@ -25,7 +25,7 @@ pub(super) fn primary(parser: &mut Parser<'_>, start: Span) -> ExprResult {
 /// Chooses the next grammar rule, and consumes the leading tokens that it does not need.
 fn choose_rule(parser: &mut Parser<'_>) -> Rule {
     let has_parentheses = parser.ahead(1).is("(");
-    let has_prefix = parser.ahead(1).kind == TokenKind::String
+    let has_adjacent_string = parser.ahead(1).kind == TokenKind::String
         && parser.ahead(1).place.start == parser.peek().place.end;
     match () {
         () if parser.is_at_subquery() => scalar_subquery,
@@ -39,7 +39,7 @@ fn choose_rule(parser: &mut Parser<'_>) -> Rule {
         () if parser.eat_all(&["STRUCT", "("]) => parse_structure,
         () if is_at_interval(parser) => interval,
         () if has_parentheses => call,
-        () if has_prefix && parser.is_any(0, &["X", "E"]) => parse_prefixed_string,
+        () if has_adjacent_string && parser.is_any(0, &["X", "E"]) => parse_prefixed_string,
         () if is_at_typed_literal(parser) => parse_typed_literal,
         () if parser.is_any(0, &["CURRENT_DATE", "CURRENT_TIMESTAMP"])
             && !parser.is_any(1, &[".", "->"]) =>

@@ -50,6 +50,7 @@ pub(super) fn subquery(parser: &mut Parser<'_>) -> SqlResult<Box<Query>> {
     Ok(query)
 }
 
+/// Returns the tables of an optional `WITH` clause, and whether it is `RECURSIVE`.
 fn parse_with_clause(parser: &mut Parser<'_>) -> SqlResult<(Vec<CommonTable>, bool)> {
     if !parser.eat("WITH") {
         return Ok((Vec::new(), false));
@@ -103,6 +104,7 @@ fn parse_intersections(parser: &mut Parser<'_>) -> SqlResult<Body> {
     set_operations(parser, &[("INTERSECT", SetOperator::Intersect)], parse_term)
 }
 
+/// Parses a left-associative chain of `operand`s joined by any of `operators`.
 fn set_operations(
     parser: &mut Parser<'_>,
     operators: &[(&str, SetOperator)],
@@ -179,6 +181,7 @@ fn parse_trailing_clauses(
         });
     }
 
+    // OFFSET may come before or after the limit.
     let offset_before = offset(parser)?;
     query.limit = limit(parser)?;
     query.offset = match offset_before {

@@ -93,6 +93,8 @@ fn is_at_join(parser: &Parser<'_>) -> bool {
         || parser.is_any(0, &DUCKDB_JOIN_WORDS)
 }
 
+/// Parses one join onto `left`. `awaits_condition` says that an enclosing join still needs its
+/// `ON`.
 fn join(parser: &mut Parser<'_>, left: Relation, awaits_condition: bool) -> SqlResult<Relation> {
     let start = parser.peek().place;
     let is_natural = parser.peek().is("NATURAL");

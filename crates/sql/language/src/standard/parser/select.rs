@@ -126,6 +126,7 @@ fn parse_excluded(parser: &mut Parser<'_>) -> SqlResult<Vec<Identifier>> {
 }
 
 fn parse_clauses(parser: &mut Parser<'_>, select: &mut Select) -> SqlResult<()> {
+    // This is ksqlDB's time window. `WINDOW name AS` defines a named window instead.
     if select.from.is_some() && !parser.ahead(2).is("AS") && parser.eat("WINDOW") {
         select.window = Some(parse_window(parser)?);
     }

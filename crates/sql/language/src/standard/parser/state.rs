@@ -112,6 +112,7 @@ impl<'a> Parser<'a> {
     }
 }
 
+/// Replaces each run of adjacent tokens that spells one of `OPERATORS` with a single token.
 fn merge_operator_tokens<'a>(text: &'a str, tokens: &[Token<'a>]) -> Vec<Token<'a>> {
     let mut joined = Vec::with_capacity(tokens.len());
     let mut index = 0;
@@ -144,6 +145,7 @@ fn merge_operator_tokens<'a>(text: &'a str, tokens: &[Token<'a>]) -> Vec<Token<'
     joined
 }
 
+/// Returns, for each token, the position of its partner if it is a paired bracket.
 fn match_brackets(tokens: &[Token<'_>]) -> Vec<Option<usize>> {
     let mut partners = vec![None; tokens.len()];
     let mut open = Vec::new();

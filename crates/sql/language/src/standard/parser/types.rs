@@ -137,10 +137,10 @@ pub(super) fn cast_type(parser: &mut Parser<'_>) -> SqlResult<CastType> {
             Ok(to)
         }
         None => {
-            let has_zone = parser.peek().is("TIMESTAMPTZ")
-                || parser
-                    .ahead(if parser.ahead(1).is("(") { 4 } else { 1 })
-                    .is("WITH");
+            // Skip the name and any precision, as in `TIMESTAMP(3) WITH TIME ZONE`.
+            let suffix_distance = if parser.ahead(1).is("(") { 4 } else { 1 };
+            let has_zone =
+                parser.peek().is("TIMESTAMPTZ") || parser.ahead(suffix_distance).is("WITH");
             sql_type(parser).map(|to| {
                 if has_zone && to == SqlType::Timestamp {
                     CastType::Instant

@@ -150,11 +150,11 @@ impl Parser<'_> {
         let is_literal =
             is_at_number(self) && !self.peek().is("-") || self.peek().kind == TokenKind::String;
         let is_star = self.peek().is("*") && self.is_end_of_item(1);
-        if !(self.is_name(0)
+        let is_quantifier = self.is_name(0)
             || is_literal
             || is_star
-            || self.is_any(0, &["(", "CASE", "NULL", "TRUE", "FALSE"]))
-        {
+            || self.is_any(0, &["(", "CASE", "NULL", "TRUE", "FALSE"]);
+        if !is_quantifier {
             self.position -= 1;
         }
     }
