@@ -134,6 +134,7 @@ impl Batch {
                 .sum::<usize>()
     }
 
+    /// Pushes a record to the task that reads `topic`, and runs that task.
     fn deliver(&mut self, topic: &str, partition: i32, record: Record) -> Result<(), StreamsError> {
         let mut subtopologies = self.plan.description.subtopologies.iter().enumerate();
         let reader = subtopologies.find_map(|(id, part)| {
@@ -163,6 +164,7 @@ impl Batch {
         Ok(())
     }
 
+    /// Runs a task until it is idle and flushed, and queues its sink records in `pending`.
     fn run(&mut self, subtopology: usize) -> Result<(), StreamsError> {
         let (task, store) = &mut self.tasks[subtopology];
         loop {

@@ -66,14 +66,15 @@ impl Buffer {
         }
     }
 
+    /// Sets the value of the slot `at`, keeps the ordered index in step, and returns the old value.
     fn replace(&mut self, at: usize, value: Option<Blob>) -> Option<Blob> {
         let slot = &mut self.slots[at];
-        let mattered = slot.needs_write();
+        let needed_write = slot.needs_write();
         let previous = std::mem::replace(&mut slot.value, value);
         if let Some(ordered) = &mut self.ordered
-            && mattered != slot.needs_write()
+            && needed_write != slot.needs_write()
         {
-            if mattered {
+            if needed_write {
                 ordered.remove(&slot.key)
             } else {
                 ordered.insert(slot.key.clone(), at)
@@ -351,6 +352,7 @@ impl State {
         self.journal.len()
     }
 
+    /// Rolls back every change made since `mark`.
     pub(crate) fn undo(&mut self, mark: usize) {
         for undo in self.journal.drain(mark..).rev() {
             match undo {
@@ -378,6 +380,7 @@ impl State {
         changed
     }
 
+    /// Empties the buffers and the undo log, and returns each store's writes sorted by key.
     pub(crate) fn take_writes(&mut self) -> Vec<StoreWrites> {
         self.journal.clear();
         self.written_bytes = 0;

@@ -229,16 +229,16 @@ impl Cx {
     ) -> Result<bool, StreamsError> {
         let description = &self.description.stores[store];
         // Like Java, write a suppression buffer's changelog only on commit, even with no cache.
-        let held = description.cached && self.settings.cache_bytes > 0
+        let is_cached = description.cached && self.settings.cache_bytes > 0
             || description.kind == StoreKind::Suppression;
-        if !held {
+        if !is_cached {
             self.log(store, key, new.as_deref())?;
         }
         let slot = self.state.put(store, key, new, old.is_some());
-        if held {
+        if is_cached {
             self.state.hold(store, slot, old, self.record.clone());
         }
-        self.check_memory().map(|()| !held)
+        self.check_memory().map(|()| !is_cached)
     }
 
     /// Appends a row to the store's changelog. `key` and `stored` use the store's encoding.
@@ -254,8 +254,9 @@ impl Cx {
         }
 
         let row = stored.map(split_timestamp).transpose()?;
-        let mut timestamp = row.map_or(self.record.timestamp, |row| row.0);
+        let mut timestamp = row.map_or(self.record.timestamp, |(timestamp, _)| timestamp);
         let mut version = None;
+        // As in Java, a suppression buffer's rows have wall-clock time and a format version header.
         if description.kind == StoreKind::Suppression {
             timestamp = self.now_ms;
             version = row.and_then(|_| {
@@ -273,7 +274,7 @@ impl Cx {
         self.outputs.push(
             to,
             Some(&changelog_key(description.kind, key)?),
-            row.map(|row| row.1),
+            row.map(|(_, value)| value),
             timestamp,
             version,
             self.record.origin(),
@@ -303,6 +304,7 @@ impl Cx {
         }
     }
 
+    /// Counts a record that is dropped for a null key or value, and warns the first time.
     pub(crate) fn drop_null(&mut self) -> Flow {
         self.counters.nulls += 1;
         self.warn_once("null key or value", |cx| {
@@ -339,6 +341,7 @@ impl Cx {
         Ok(())
     }
 
+    /// Counts a record that is too late for `store`, and warns once per store.
     pub(crate) fn drop_late(&mut self, store: usize) {
         self.counters.late += 1;
         let description = self.description.clone();

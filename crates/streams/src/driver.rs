@@ -242,13 +242,16 @@ impl TestDriver {
     pub fn pipe(&mut self, topic: &str, mut record: RawRecord) -> Result<(), StreamsError> {
         self.run_recording_error(|driver| driver.subscribe(topic))?;
         let partitions = self.partitions_in(topic);
-        let Some(ignored) = self.input(topic).map(|input| input.shape.size_bytes()) else {
+        let Some(key_suffix_bytes) = self.input(topic).map(|input| input.shape.size_bytes()) else {
             return Err(StreamsError::Topology(format!(
                 "the topology does not read the topic {topic}"
             )));
         };
         let by_key = record.key.as_ref().map_or(0, |key| {
-            partition_for_key(&key[..key.len().saturating_sub(ignored)], partitions)
+            partition_for_key(
+                &key[..key.len().saturating_sub(key_suffix_bytes)],
+                partitions,
+            )
         });
         let partition = *record.partition.get_or_insert(by_key);
         if !(0..partitions as i32).contains(&partition) {
@@ -453,6 +456,7 @@ impl TestDriver {
         ));
     }
 
+    /// Decodes the topic's records from index `from` on, as key, value and timestamp.
     #[track_caller]
     fn decode<K: Data, V: Data>(
         &self,
@@ -646,6 +650,7 @@ impl TestDriver {
         self.work()
     }
 
+    /// Adds a record to the topic's log, and queues it for the task that reads it, if any.
     fn append(&mut self, topic: &str, mut record: RawRecord) {
         let log = self.topics.entry(topic.to_owned()).or_default();
         let partition = record.partition.unwrap_or(0);
@@ -795,6 +800,8 @@ impl TestDriver {
         task.outputs().clear();
     }
 
+    /// Flushes and commits the tasks that have changes, and publishes their output. Repeats while
+    /// resumed work produces more.
     fn commit_once(&mut self) -> Result<(), StreamsError> {
         let changed: Vec<_> = (0..self.slots.len())
             .filter(|at| self.slots[*at].task.needs_commit())

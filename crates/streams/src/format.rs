@@ -136,6 +136,8 @@ impl<T: 'static> Format<T> {
         self.shaped(KeyWindowing::Session)
     }
 
+    /// Appends a window to the key, as Java does: a session's end and start, or else only the
+    /// start.
     pub(crate) fn shaped(self, shape: KeyWindowing) -> Format<Windowed<T>> {
         let Format { write, read, .. } = self;
         let write = move |topic: &str, key: &Windowed<T>, out: &mut Vec<u8>| {

@@ -36,6 +36,7 @@ impl Order {
             .collect()
     }
 
+    /// Splits a numeric range into its negative and non-negative parts, as `(from, to, reverse)`.
     fn split_at_zero(self, from: KeyBound, to: KeyBound) -> Vec<(KeyBound, KeyBound, bool)> {
         let (Order::Signed(width) | Order::Float(width)) = self else {
             return vec![(from, to, false)];
@@ -51,7 +52,8 @@ impl Order {
 
         let is_negative =
             |bound: &KeyBound| matches!(bound, Included(key) | Excluded(key) if key[0] >= SIGN);
-        let or = |bound: KeyBound, limit: KeyBound| if bound == Unbounded { limit } else { bound };
+        let bound_or =
+            |bound: KeyBound, limit: KeyBound| if bound == Unbounded { limit } else { bound };
         let starts_negative = from == Unbounded || is_negative(&from);
         let ends_negative = is_negative(&to);
         let mut parts = Vec::new();
@@ -65,13 +67,13 @@ impl Order {
             } else {
                 (smallest, largest)
             };
-            parts.push((or(first, Included(vec![SIGN])), last, reverse));
+            parts.push((bound_or(first, Included(vec![SIGN])), last, reverse));
         }
 
         if !ends_negative {
             parts.push((
                 if starts_negative { Unbounded } else { from },
-                or(to, Excluded(vec![SIGN])),
+                bound_or(to, Excluded(vec![SIGN])),
                 false,
             ));
         }

@@ -51,11 +51,9 @@ impl Description {
             let is_match = pattern.is_match(topic).map_err(|error| {
                 StreamsError::Topology(format!("the pattern {name} fails: {error}"))
             })?;
-            if is_match
-                && topic_name::validate(topic).is_ok()
-                && !self.is_internal(topic)
-                && let Some(other) = found.replace(input)
-            {
+            let is_read =
+                is_match && topic_name::validate(topic).is_ok() && !self.is_internal(topic);
+            if is_read && let Some(other) = found.replace(input) {
                 let other = self.pattern_name(other);
                 return Err(StreamsError::Topology(format!(
                     "the patterns {other} and {name} both match {topic}; narrow one of them"

@@ -61,6 +61,7 @@ pub(crate) fn decode(metadata: &str) -> Option<(i64, Vec<(String, i64)>)> {
     parse(metadata).filter(|(time, _)| *time != NO_TIMES)
 }
 
+/// Returns the partition time and the named entries, or `None` for another format.
 fn parse(metadata: &str) -> Option<(i64, Vec<(String, i64)>)> {
     let bytes = STANDARD.decode(metadata).ok()?;
     let mut fields = FieldReader(&bytes);

@@ -327,6 +327,7 @@ pub(crate) fn inclusive_bounds(range: &impl RangeBounds<i64>) -> (i64, i64) {
     )
 }
 
+/// Iterates over `span` a page at a time. An error is the last item.
 fn scan(
     part: Arc<dyn ByteStore>,
     store: usize,

@@ -291,11 +291,11 @@ impl Outputs {
         headers: &Headers,
         origin: Origin<'_>,
     ) {
-        if !self
+        let shares_last_envelope = self
             .envelopes
             .last()
-            .is_some_and(|last| last.fits(to, headers, origin.topic))
-        {
+            .is_some_and(|last| last.fits(to, headers, origin.topic));
+        if !shares_last_envelope {
             let OutputAddress {
                 destination,
                 chosen,

@@ -38,6 +38,7 @@ impl Cursor {
         }
     }
 
+    /// Returns the next key and value, reading pages of growing size.
     pub(crate) fn next(&mut self, cx: &mut Cx) -> Result<Option<(Blob, Blob)>> {
         if self.page.is_empty()
             && let Some(mut span) = self.rest.take()
@@ -164,6 +165,7 @@ pub(crate) fn expire(cx: &mut Cx, store: usize) -> Result<()> {
     expire_span(cx, store, time_range(&[INDEX], first, last))
 }
 
+/// Deletes one batch of the index entries in `span` with their rows, and defers the rest.
 fn expire_span(cx: &mut Cx, store: usize, span: KeyRange) -> Result<()> {
     // Postpone expiry while pending final results still need their rows.
     let (page, rest) = if cx.deferred.iter().any(|work| work.blocks_commit) {
@@ -302,6 +304,8 @@ impl<'a> BufferedChange<'a> {
         })
     }
 
+    /// Serializes the row. The timestamp appears twice: as the stored value's prefix, and in the
+    /// record's context.
     pub(crate) fn stored(&self) -> Blob {
         let RecordContext {
             topic,
@@ -375,12 +379,12 @@ pub(crate) fn update_buffer_totals(
     new: Option<&BufferedChange<'_>>,
 ) -> Result<()> {
     let (mut rows, mut bytes) = buffered_totals(cx, store)?;
-    let moves = old.map(|row| row.time) != new.map(|row| row.time);
+    let moves_in_index = old.map(|row| row.time) != new.map(|row| row.time);
     for (row, sign) in [(old, -1), (new, 1)] {
         let Some(row) = row else { continue };
         rows += sign;
         bytes += sign * row.size_bytes(key);
-        if moves {
+        if moves_in_index {
             cx.state.put(
                 store,
                 &[&[INDEX], &sortable_time(row.time)[..], key].concat(),

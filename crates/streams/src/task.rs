@@ -191,6 +191,7 @@ impl Task {
     /// Sets an input's partition count, which enables the warning about misplaced keys.
     pub(crate) fn set_partitions(&mut self, input: usize, partitions: usize) {
         let subtopology = &self.plan.description.subtopologies[self.subtopology];
+        // Whether the input is co-partitioned with a repartition topic.
         let meets_murmur2 = |group: &Vec<usize>| {
             group.contains(&input)
                 && group
@@ -890,6 +891,7 @@ impl Task {
         Ok(false)
     }
 
+    /// Fires the due wall-clock timers if `by_clock`, and otherwise the due stream-time timers.
     fn fire_timers(&mut self, plan: &Plan, by_clock: bool) -> Result<(), StreamsError> {
         let now = if by_clock {
             self.cx.now_ms
@@ -908,6 +910,7 @@ impl Task {
 
         for (next, timer) in due {
             if next < 0 {
+                // The timer is not scheduled yet.
                 self.cx
                     .state
                     .set(timer.next, now.saturating_add(timer.interval_ms));
@@ -925,6 +928,8 @@ impl Task {
         Ok(())
     }
 
+    /// Passes the time without input to the buffering operators whose idle timeout has elapsed.
+    /// `idle_given` is how much of it each has already received.
     fn advance_idle_time(&mut self, plan: &Plan, worked: bool) -> Result<(), StreamsError> {
         let has_input = |input: &Input| !input.queue.is_empty() || input.lag != Some(0);
         if worked || self.is_unfinished() || self.inputs.iter().any(has_input) {
@@ -986,6 +991,7 @@ impl Task {
     }
 }
 
+/// Counts a key that murmur2 would not put into the task's partition, and warns once per topic.
 fn check_key_partition(cx: &mut Cx, key: &[u8], partitions: usize) {
     // Windowed keys are partitioned without their 8- or 16-byte window suffix.
     let fits = |ignored: usize| {

@@ -176,10 +176,10 @@ impl Builder {
     /// The operator and all upstream ones, across repartitions if `across`.
     pub(crate) fn ancestors(&self, node: usize, across: bool) -> HashSet<usize> {
         let mut found = HashSet::new();
-        let mut open = vec![node];
-        while let Some(node) = open.pop() {
+        let mut pending = vec![node];
+        while let Some(node) = pending.pop() {
             if found.insert(node) {
-                open.extend(
+                pending.extend(
                     self.nodes[node]
                         .parents
                         .iter()
@@ -234,6 +234,7 @@ impl Builder {
         )
     }
 
+    /// Adds a store with its own changelog to the operator `node`, and returns its index.
     pub(crate) fn store(
         &mut self,
         node: usize,

@@ -208,8 +208,8 @@ impl<K: Data, V: Data> GroupedStream<K, V> {
             let Some(bytes) = this.rows.key_bytes(&key)?.filter(|_| !value.is_null()) else {
                 return cx.drop_null();
             };
-            let was = cx.get(this.rows.store, &bytes)?;
-            let (sum, timestamp) = this.rows.read(was.as_deref())?.unzip();
+            let stored = cx.get(this.rows.store, &bytes)?;
+            let (sum, timestamp) = this.rows.read(stored.as_deref())?.unzip();
             let old = if this.sends_old.is_set() {
                 aggregator.old(sum.as_ref(), cx.settings.compat)
             } else {
@@ -221,7 +221,7 @@ impl<K: Data, V: Data> GroupedStream<K, V> {
                 latest: true,
             };
             cx.at(cx.record.timestamp.max(timestamp.unwrap_or(0)), |cx| {
-                this.update(cx, key, &bytes, was, change)
+                this.update(cx, key, &bytes, stored, change)
             })
         });
 
@@ -348,8 +348,8 @@ impl<K: Data, V: Data> GroupedTable<K, V> {
             let Some(bytes) = this.rows.key_bytes(&key)? else {
                 return cx.drop_null();
             };
-            let was = cx.get(this.rows.store, &bytes)?;
-            let (mut sum, timestamp) = this.rows.read(was.as_deref())?.unzip();
+            let stored = cx.get(this.rows.store, &bytes)?;
+            let (mut sum, timestamp) = this.rows.read(stored.as_deref())?.unzip();
             let old = sum.as_ref().filter(|_| this.sends_old.is_set()).cloned();
             if let (Some(sum), Some(value)) = (&mut sum, &change.old) {
                 subtract(&key, sum, value)?;
@@ -366,7 +366,7 @@ impl<K: Data, V: Data> GroupedTable<K, V> {
                 latest: true,
             };
             cx.at(cx.record.timestamp.max(timestamp.unwrap_or(0)), |cx| {
-                this.update(cx, key, &bytes, was, change)
+                this.update(cx, key, &bytes, stored, change)
             })
         });
 
@@ -452,6 +452,8 @@ impl<K: Data, V: Data> GroupedTable<K, V> {
     }
 }
 
+/// Writes the values and a final flag: 0 for only `old`, 1 for only `new`, 2 for both. With both,
+/// the length of `new` comes first, as a zigzag varint.
 fn encode_change(new: Option<Vec<u8>>, old: Option<Vec<u8>>, out: &mut Vec<u8>) -> Flow<bool> {
     let flag = match (&new, &old) {
         (None, None) => return Err("a table row was unexpectedly serialized as null".into()),

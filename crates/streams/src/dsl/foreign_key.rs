@@ -59,6 +59,7 @@ impl<'a> Subscription<'a> {
         if version & !NO_HASH > 1 || instruction > PROPAGATE_IF_FOUND {
             return Err(malformed().into());
         }
+        // The version byte also flags a missing hash. Only version 1 ends with a partition.
         let hash = (version & NO_HASH == 0)
             .then(|| fields.array())
             .transpose()?;
@@ -124,6 +125,8 @@ impl<K: Data, V: Data, F: Data, W: Data, R: Data> Join<K, V, F, W, R> {
             })
     }
 
+    /// Sends a subscription for the left row `key` to the right row with the serialized key
+    /// `target`.
     fn subscribe(
         &self,
         cx: &mut Cx,
@@ -184,6 +187,7 @@ impl<K: Data, V: Data, F: Data, W: Data, R: Data> Join<K, V, F, W, R> {
         )
     }
 
+    /// Handles a subscription on the right side: stores or deletes it, and answers as it instructs.
     fn subscribed(&self, cx: &mut Cx, target: Option<&[u8]>, bytes: Option<&[u8]>) -> Flow {
         let bytes = bytes.unwrap_or_default();
         let subscription = Subscription::parse(bytes).map_err(deserialize_error)?;
@@ -197,6 +201,7 @@ impl<K: Data, V: Data, F: Data, W: Data, R: Data> Join<K, V, F, W, R> {
                 self.store,
                 &key,
                 was,
+                // The lower instructions delete the subscription.
                 (subscription.instruction >= PROPAGATE_ALWAYS)
                     .then(|| prepend_timestamp(cx.record.timestamp, bytes)),
             )?;
@@ -229,6 +234,7 @@ impl<K: Data, V: Data, F: Data, W: Data, R: Data> Join<K, V, F, W, R> {
         })
     }
 
+    /// Sends a changed right row to all left rows that subscribe to it.
     fn right_changed(&self, cx: &mut Cx, key: &F, change: &Change<W>) -> Flow {
         let Some(key) = self
             .right_key
@@ -303,6 +309,7 @@ fn subscription_prefix(key: &[u8]) -> Vec<u8> {
     prefix
 }
 
+/// Answers one batch of the subscriptions in `span` with `row`, and defers the rest.
 fn notify_subscribers(
     cx: &mut Cx,
     store: usize,

@@ -76,7 +76,7 @@ impl<K: Data, V: Data> Stream<K, V> {
         &self,
         name: &str,
         table: &Table<K, W>,
-        left: bool,
+        is_left_join: bool,
         join: impl Fn(&V, Option<&W>) -> Option<R> + Send + Sync + 'static,
     ) -> Stream<K, R> {
         let input = Stream {
@@ -88,7 +88,7 @@ impl<K: Data, V: Data> Stream<K, V> {
         self.app
             .builder()
             .copartition(input.node, table.changes.node);
-        if left {
+        if is_left_join {
             self.app.builder().keep_null_keys(input.node);
         }
 
@@ -96,11 +96,11 @@ impl<K: Data, V: Data> Stream<K, V> {
             let row = match &key {
                 _ if value.is_null() => return cx.drop_null(),
                 Some(key) if !key.is_null() => lookup(cx, key, cx.record.timestamp)?,
-                _ if left => None,
+                _ if is_left_join => None,
                 Some(_) => return cx.drop_null(),
                 None => return cx.drop_keyless(),
             };
-            join(&value, row.as_ref().map(|row| &row.0))
+            join(&value, row.as_ref().map(|(right, _)| right))
                 .map_or(Ok(()), |result| out.pass(cx, key, result))
         })
     }

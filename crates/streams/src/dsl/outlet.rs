@@ -123,9 +123,9 @@ impl Sink {
         route: Route<'_>,
         (keys, key): (&Format<K>, Option<&K>),
         (values, value): (&Format<V>, &V),
-        null_keys: bool,
+        allows_null_keys: bool,
     ) -> Flow {
-        if key.is_none() && !null_keys {
+        if key.is_none() && !allows_null_keys {
             return cx.drop_keyless();
         }
         let key = |topic: &str, out: &mut Vec<u8>| {
@@ -136,17 +136,18 @@ impl Sink {
             route,
             &key,
             &|topic, out| values.append(topic, value, out),
-            null_keys,
+            allows_null_keys,
         )
     }
 
+    /// Serializes a record into the outputs. `key` and `value` return false for null.
     fn send_routed(
         &self,
         cx: &mut Cx,
         route: Route<'_>,
         key: Append<'_>,
         value: Append<'_>,
-        null_keys: bool,
+        allows_null_keys: bool,
     ) -> Flow {
         let topic = route.topic.map_or(&*self.topic, |(topic, _)| topic);
         let (mut key_bytes, mut value_bytes) = std::mem::take(&mut cx.scratch);
@@ -156,7 +157,7 @@ impl Sink {
         match key(topic, &mut key_bytes)
             .and_then(|has_key| Ok((has_key, value(topic, &mut value_bytes)?)))
         {
-            Ok((false, _)) if !null_keys => cx.drop_null()?,
+            Ok((false, _)) if !allows_null_keys => cx.drop_null()?,
             Ok((has_key, has_value)) => {
                 let pair = (
                     has_key.then_some(&key_bytes[..]),

@@ -33,6 +33,8 @@ pub struct ProcessorContext<'a, K, V> {
 }
 
 impl<K: Clone, V: Clone> ProcessorContext<'_, K, V> {
+    /// Runs user code with a context, and restores the record's headers afterwards. An error kept
+    /// in the context takes precedence over the code's result.
     fn run(
         cx: &mut Cx,
         out: Forward<'_, K, V>,
@@ -452,6 +454,7 @@ impl<S: Stores, K: Clone + 'static, V: Clone + 'static> Processed<S, K, V> {
         self.timer(true, interval, Arc::new(work))
     }
 
+    /// Adds a timer that follows the wall clock if `by_clock`, and otherwise stream time.
     fn timer(self, by_clock: bool, interval: Duration, work: TimerWork<S, K, V>) -> Self {
         let mut builder = self.stream.app.builder();
         let interval_ms = millis(interval);

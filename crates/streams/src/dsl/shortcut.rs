@@ -55,7 +55,7 @@ where
         return;
     };
 
-    let Some(stream) = input.source.readers.pop() else {
+    let Some(slow_path) = input.source.readers.pop() else {
         return;
     };
     input.source.readers.push(Box::new(move |cx, key, value| {
@@ -63,7 +63,7 @@ where
         let written = cx.outputs.len();
         if !take(&mut FastPathContext { cx, sink: &sink }, key, value)? {
             cx.record.timestamp = timestamp;
-            return stream(cx, key, value);
+            return slow_path(cx, key, value);
         }
         if cx.outputs.len() > written {
             cx.check_memory()?;

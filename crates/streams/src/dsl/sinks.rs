@@ -52,6 +52,7 @@ impl<K: Data, V: Data> Stream<K, V> {
         });
     }
 
+    /// Adds a sink to `topic`. `number` may give a record a number that decides its partition.
     fn write(
         &self,
         topic: Topic<K, V>,

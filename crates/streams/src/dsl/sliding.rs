@@ -126,6 +126,8 @@ impl<K: Data, V: Data, A: Data> WindowScan<'_, K, V, A> {
         self.create_right_window(cx)
     }
 
+    /// Handles a record earlier than the window size, whose left window is the one that starts at
+    /// 0.
     fn process_early_record(mut self, cx: &mut Cx, mut cursor: Cursor) -> Flow {
         let time = self.record.timestamp;
         let mut first = None;
@@ -161,6 +163,8 @@ impl<K: Data, V: Data, A: Data> WindowScan<'_, K, V, A> {
             .add(cx, self.record, start, was, self.windows.rows.read(base)?)
     }
 
+    /// Creates the window that starts just after the record, if it is missing and has later
+    /// records.
     fn create_right_window(&self, cx: &mut Cx) -> Flow {
         let start = self.record.timestamp.saturating_add(1);
         match self.windows.rows.read(self.right.as_deref())? {

@@ -85,6 +85,8 @@ struct Suppression<K, V> {
 }
 
 impl<K: Data, V: Data> Suppression<K, V> {
+    /// Buffers a change, and emits what is due. A key that is already buffered keeps its time and
+    /// prior value; otherwise its time is `since`.
     fn hold(self: &Arc<Self>, cx: &mut Cx, key: &K, change: &Change<V>, since: i64) -> Flow {
         let store = self.rows.store;
         let Some(key) = self.rows.key_bytes(key)? else {
@@ -186,6 +188,7 @@ impl<K: Data, V: Data> Suppression<K, V> {
         Ok(())
     }
 
+    /// Advances time while idle, at most until the newest buffered row is due.
     fn advance(self: &Arc<Self>, cx: &mut Cx, by_ms: i64) -> Flow {
         if stores::buffered_totals(cx, self.rows.store)?.0 == 0 {
             return Ok(());
@@ -380,6 +383,7 @@ impl<K: Data, V: Data> Sorter<K, V> {
         self.release(cx)
     }
 
+    /// Emits the records that are at least `grace_ms` behind stream time.
     fn release(self: &Arc<Self>, cx: &mut Cx) -> Flow {
         let oldest = cx.description.stores[self.rows.store].oldest;
         let first = cx.state.register(oldest).max(0);
@@ -398,10 +402,12 @@ impl<K: Data, V: Data> Sorter<K, V> {
         )
     }
 
+    /// Emits and deletes one batch of the buffered records in `span`, and defers the rest.
     fn emit_range(self: &Arc<Self>, cx: &mut Cx, span: KeyRange) -> Flow {
         let (page, rest) = stores::read_batch(cx, self.rows.store, span)?;
         for (row, stored) in page {
             let held = BufferedChange::parse(&stored)?;
+            // The row key is `0:1 timestamp:8 key sequence:4`.
             let key = row
                 .get(9..row.len().saturating_sub(4))
                 .ok_or_else(malformed)?;

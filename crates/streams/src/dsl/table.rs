@@ -178,7 +178,8 @@ impl<K: Data, V: Data> TableStore<K, V> {
         )
     }
 
-    /// Writes the row that an aggregation has computed, and forwards it.
+    /// Writes the row that an aggregation has computed, and forwards it unless it is cached.
+    /// `bytes` is the serialized key, and `was` the previously stored row.
     pub(super) fn update(
         &self,
         cx: &mut Cx,

@@ -162,6 +162,8 @@ impl<K: Data, V: Data> Table<K, V> {
     }
 }
 
+/// Returns the operator that joins one side's changes with the `others` table. `alone` means that
+/// this side's rows give results even without a match.
 fn join_side_operator<K: Data, V: Data, W: Data, R: Data>(
     others: Lookup<K, W>,
     alone: bool,

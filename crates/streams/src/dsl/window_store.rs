@@ -133,7 +133,7 @@ impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
         )
     }
 
-    /// Returns false if all the record's windows are closed.
+    /// Adds the record to each of its open windows. Returns false if they are all closed.
     pub(super) fn add_to_hopping(
         &self,
         cx: &mut Cx,
@@ -148,7 +148,7 @@ impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
             .saturating_add(advance)
             .max(0);
         let first = earliest - earliest % advance;
-        let mut taken = false;
+        let mut was_added = false;
 
         for start in std::iter::successors(Some(first), |start| start.checked_add(advance))
             .take_while(|start| *start <= record.timestamp)
@@ -164,10 +164,10 @@ impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
             )?;
             let base = self.rows.read(was.as_deref())?;
             self.add(cx, record, start, was, base)?;
-            taken = true;
+            was_added = true;
         }
 
-        Ok(taken)
+        Ok(was_added)
     }
 
     /// Returns false if the session that the record would be part of is closed.
@@ -326,6 +326,7 @@ impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
         Ok(stores::expire(cx, self.rows.store)?)
     }
 
+    /// Emits one batch of the windows whose index entries are in `span`, and defers the rest.
     fn emit_finals(self: &Arc<Self>, cx: &mut Cx, span: KeyRange) -> Flow {
         let (page, rest) = stores::read_batch(cx, self.rows.store, span)?;
         for (index, _) in page {

@@ -234,6 +234,8 @@ impl<K: Data, V: Data, W: Data, R: Clone + 'static> Join<K, V, W, R> {
         Ok(())
     }
 
+    /// Emits and deletes the unmatched records in `list`. `key` is `is_left:1 timestamp:8 key`, and
+    /// each value also starts with its side.
     fn emit_unmatched(&self, cx: &mut Cx, key: &[u8], list: &[u8]) -> Flow {
         for value in read_list(list)? {
             let is_left = key[0] == 1;
@@ -270,6 +272,7 @@ impl<K: Data, V: Data, W: Data, R: Clone + 'static> Join<K, V, W, R> {
             return Ok(());
         };
 
+        // Sides are indexed by a key's first byte: 0 is right, and 1 is left.
         let (due, oldest) = (self.due(cx), [self.right.oldest, self.left.oldest]);
         if (0..2).all(|side| cx.state.register(oldest[side]) > due[side]) {
             return Ok(());
@@ -309,24 +312,22 @@ impl<K: Data, V: Data, W: Data, R: Clone + 'static> Join<K, V, W, R> {
         }
 
         cx.state.set(self.java_oldest, i64::MAX);
-        let (due, mut open, mut records) = (
-            self.due(cx),
-            [false; 2],
-            Unmatched::new(cx, store, [(0, i64::MAX); 2])?,
-        );
+        let due = self.due(cx);
+        let mut has_unexpired = [false; 2];
+        let mut records = Unmatched::new(cx, store, [(0, i64::MAX); 2])?;
 
         while let Some((key, list)) = records.next(cx)? {
             let side = usize::from(key[0]);
             let timestamp = leading_time(&key)?;
             cx.state.set(self.java_oldest, timestamp);
-            if open == [true; 2] {
+            if has_unexpired == [true; 2] {
                 break;
             } else if timestamp <= due[side] {
                 self.emit_unmatched(cx, &key, &list)?;
                 continue;
             }
-            open[side] = true;
-            if open == [true; 2] && read_list(&list)?.len() > 1 {
+            has_unexpired[side] = true;
+            if has_unexpired == [true; 2] && read_list(&list)?.len() > 1 {
                 break;
             }
         }
@@ -334,6 +335,7 @@ impl<K: Data, V: Data, W: Data, R: Clone + 'static> Join<K, V, W, R> {
         Ok(())
     }
 
+    /// Advances time while idle, at most until the last join window closes.
     fn advance(self: &Arc<Self>, cx: &mut Cx, by_ms: i64) -> Flow {
         let newest = [self.left.rows.store, self.right.rows.store]
             .map(|store| cx.state.register(cx.description.stores[store].time));

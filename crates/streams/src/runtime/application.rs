@@ -245,8 +245,10 @@ impl Application {
             .fold(Ok(()), Result::and)
     }
 
+    /// Stores a member's status, and derives the application's state from all members.
     pub(super) fn publish(&self, member: usize, mut published: MemberStatus, counters: Counters) {
         let mut status = self.status();
+        // Remember the last tasks of a member that has none for now.
         if published.tasks.is_empty() && (published.assigned.is_none() || !published.is_running) {
             let before = std::mem::take(&mut status.members[member]);
             published.dropped = if before.tasks.is_empty() {
@@ -279,6 +281,7 @@ impl Application {
         }
     }
 
+    /// Stores the active and standby tasks of each endpoint in the group.
     pub(super) fn learn_endpoints(&self, endpoints: &[EndpointToPartitions]) {
         let tasks = |topics: &[TopicPartition]| {
             let mut tasks = BTreeSet::new();
@@ -343,7 +346,7 @@ impl Application {
         });
     }
 
-    /// Waits until the members must abort.
+    /// Waits until the members must abort: on an error, or `STOP_TIMEOUT` after a request to stop.
     pub(super) async fn aborted(&self) {
         let mut ending = self.ending.subscribe();
         drop(

@@ -124,6 +124,7 @@ impl Directory {
                 path.extension()
                     .is_some_and(|extension| extension == EXTENSION)
             });
+            // A task not seen since the directory was opened counts as released then.
             let since =
                 name.and_then(|name| released.get(name).copied().unwrap_or(Some(self.opened)));
 
@@ -170,7 +171,8 @@ impl Directory {
     }
 }
 
-/// Reads the process id from the locked file, or writes a new one.
+/// Reads the process id from the locked file, or writes a new one. The id is tied to the host and
+/// inode, so a copied directory gets its own.
 fn process_id(file: &File) -> io::Result<Uuid> {
     let place = format!(
         "{} {}",

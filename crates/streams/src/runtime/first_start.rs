@@ -43,15 +43,15 @@ impl InitialPartitionCounts {
             let own =
                 offsets.range(TopicPartition::new(topic, 0)..=TopicPartition::new(topic, i32::MAX));
             let name = metadata_key(*id);
-            let carried = own
+            let recorded_count = own
                 .clone()
                 .filter_map(|(_, offset)| offset_metadata::get_entry(&offset.metadata, &name))
                 .min();
-            let covered = own
+            let committed_count = own
                 .map(|(partition, _)| i64::from(partition.partition) + 1)
                 .next_back();
-            *known = carried
-                .or(covered)
+            *known = recorded_count
+                .or(committed_count)
                 .and_then(|count| usize::try_from(count).ok())
                 .map_or(*known, |count| count.min(*known));
         }

@@ -193,6 +193,7 @@ fn reader(
 }
 
 impl Member {
+    /// Runs the thread's loop until it must stop or fails.
     async fn work(&mut self) -> Result<(), StreamsError> {
         loop {
             // Create these futures before polling, so that no wake-up is missed.
@@ -335,6 +336,7 @@ impl Member {
         Ok(self.handle_reached_ends(is_busy)? || is_busy)
     }
 
+    /// Returns when an idle thread must next wake up: for a task, a commit or maintenance.
     fn next_deadline(&self) -> Instant {
         let now = Instant::now();
         let now_ms = self.app.clock.now_ms();
@@ -377,6 +379,7 @@ impl Member {
         }
     }
 
+    /// Commits if the interval has passed or memory or the writer is full. Returns whether it did.
     async fn commit_if_due(&mut self) -> Result<bool, StreamsError> {
         let config = &self.app.config;
         let held_bytes: usize = self.works.all.values().map(OpenTask::held_bytes).sum();
@@ -539,6 +542,7 @@ impl Member {
         self.has_updates = true;
     }
 
+    /// Takes over an opened task, and starts reading its changelogs, or a global task's inputs.
     fn add(&mut self, mut work: OpenTask) -> Result<(), StreamsError> {
         work.task.set_async(
             Some(self.app.pool.io().clone()),
@@ -571,7 +575,8 @@ impl Member {
         Ok(())
     }
 
-    /// Restores from changelogs, and activates the tasks that have caught up.
+    /// Restores from changelogs, and activates the tasks that have caught up. Returns whether it
+    /// made progress.
     fn restore(&mut self) -> Result<bool, StreamsError> {
         let mut is_busy = false;
         for work in self
@@ -607,9 +612,9 @@ impl Member {
     }
 
     /// Drops the matching tasks and their uncommitted work.
-    fn close(&mut self, leaves: impl Fn(&OpenTask) -> bool) {
+    fn close(&mut self, should_close: impl Fn(&OpenTask) -> bool) {
         self.check_retentions();
-        for (id, mut work) in self.works.all.extract_if(.., |_, work| leaves(work)) {
+        for (id, mut work) in self.works.all.extract_if(.., |_, work| should_close(work)) {
             work.back_up_offsets(&self.app.offset_file);
             work.inputs
                 .iter()
@@ -671,13 +676,11 @@ impl Member {
 
     /// Handles inputs that reached their initial end offsets. Returns whether that made more work.
     fn handle_reached_ends(&mut self, is_busy: bool) -> Result<bool, StreamsError> {
-        let has_all = self.target.is_some() && self.opening.is_none();
-        if !has_all
-            || !self.works.all.values().all(|work| {
-                work.role == TaskRole::Standby
-                    || work.is_running() && work.has_reached_initial_ends()
-            })
-        {
+        let has_all_tasks = self.target.is_some() && self.opening.is_none();
+        let is_caught_up = |work: &OpenTask| {
+            work.role == TaskRole::Standby || work.is_running() && work.has_reached_initial_ends()
+        };
+        if !has_all_tasks || !self.works.all.values().all(is_caught_up) {
             return Ok(false);
         }
 

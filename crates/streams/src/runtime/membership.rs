@@ -448,6 +448,7 @@ impl HeartbeatProtocol for Membership {
         ));
     }
 
+    /// Fails the application, unless a join was rejected for its topology, which `run` handles.
     fn on_fatal(&mut self, error: ClientError) {
         let is_topology = error.is(ErrorCode::StreamsInvalidTopologyEpoch)
             || (error.is(ErrorCode::InvalidRequest)

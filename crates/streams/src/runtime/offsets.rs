@@ -152,6 +152,7 @@ pub(super) async fn refresh_leaders(
         .map_err(|error| client_error("failed to find the partition leaders for the tasks", &error))
 }
 
+/// Updates the cached leaders of `partitions` from the group coordinator's metadata.
 async fn request_leaders(
     app: &Application,
     partitions: &[TopicPartition],

@@ -625,6 +625,7 @@ impl TaskOpener {
         }
     }
 
+    /// Returns the offset reset policy of a task's input.
     fn policy(&self, id: TaskId, input: usize, partition: &TopicPartition) -> OffsetReset {
         let subtopology = &self.app.description().subtopologies[id.subtopology];
         match self.app.offset_resets.get(&partition.topic) {

@@ -141,6 +141,7 @@ async fn list_matches(app: &Application) -> Result<MatchSnapshot, StreamsError> 
         found.partitions.insert(name, topic.partitions.len());
     }
 
+    // Under each pattern's name, store the largest partition count among its topics.
     for (topic, input) in &found.matched {
         let count = found.partitions[topic];
         let widest = found

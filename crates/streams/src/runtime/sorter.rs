@@ -80,11 +80,15 @@ impl Sorter {
         let key = |at: usize| entry(&entries[at..]).0;
         // Sort on the integer prefix alone, which allows a branchless sort.
         index.sort_unstable_by_key(|([high, low], _)| u128::from(*high) << 64 | u128::from(*low));
-        for alike in index.chunk_by_mut(|a, b| a.0 == b.0) {
-            if alike[1..].iter().any(|(_, at)| key(*at) != key(alike[0].1)) {
-                alike.sort_unstable_by_key(|(_, at)| key(*at));
+        for same_prefix in index.chunk_by_mut(|a, b| a.0 == b.0) {
+            if same_prefix[1..]
+                .iter()
+                .any(|(_, at)| key(*at) != key(same_prefix[0].1))
+            {
+                same_prefix.sort_unstable_by_key(|(_, at)| key(*at));
             }
-            for writes in alike.chunk_by(|a, b| key(a.1) == key(b.1)) {
+            // Of several writes to a key, the one at the highest position is the latest.
+            for writes in same_prefix.chunk_by(|a, b| key(a.1) == key(b.1)) {
                 let (key, value) =
                     entry(&entries[writes.iter().fold(0, |last, (_, at)| last.max(*at))..]);
                 visit(key, value)?;

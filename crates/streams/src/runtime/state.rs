@@ -132,6 +132,7 @@ impl TaskState {
         })
     }
 
+    /// Discards all rows and checkpoints, and deletes the file.
     pub(super) fn clear(&self) -> Result<(), StreamsError> {
         let mut disk = self.disk();
         self.rows.write().fill_with(Rows::default);
@@ -190,6 +191,7 @@ impl TaskState {
                 let size = |value: &Option<Blob>| {
                     key_bytes + value.as_ref().map_or(0, |value| value.len())
                 };
+                // Without a table on disk, a deletion needs no tombstone.
                 let replaced = if value.is_none() && rows.table.is_none() {
                     rows.recent.remove(&key)
                 } else {

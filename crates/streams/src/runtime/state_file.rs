@@ -147,6 +147,7 @@ fn table_name(store: &str) -> String {
     format!("rows of {store}")
 }
 
+/// Parses a checkpoint: `topic_id:16 offset:8 at_ms:8`, then an optional `leader_epoch:4`.
 fn decode(bytes: &[u8]) -> Option<Checkpoint> {
     let (topic_id, rest) = bytes.split_first_chunk()?;
     let (offset, rest) = rest.split_first_chunk()?;

@@ -20,15 +20,16 @@ pub(super) async fn supervise(app: Arc<Application>, workers: usize, mut beside:
         run_workers(&app, workers),
         run_members(&app, workers..app.wakes.len(), true)
     );
-    let mut global = app.global.as_ref().map_or(Ok(()), |global| global.close());
+    let mut global_outcome = app.global.as_ref().map_or(Ok(()), |global| global.close());
 
     // Discard truncated global state now: the next start could not detect it once the log regrows.
     if app.status().is_global_truncated {
-        global = global.and(app.global.as_ref().map_or(Ok(()), |global| global.clear()));
+        global_outcome =
+            global_outcome.and(app.global.as_ref().map_or(Ok(()), |global| global.clear()));
     }
 
     app.close_parked(Duration::ZERO)
-        .and(global)
+        .and(global_outcome)
         .unwrap_or_else(|error| app.fail(error));
     app.offset_file.save();
     app.directory.unlock();

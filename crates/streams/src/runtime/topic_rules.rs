@@ -37,14 +37,14 @@ pub(super) struct TopicRules {
 impl TopicRules {
     /// Builds the rules from topic configs. Missing configs impose no restriction.
     pub(super) fn from_configs(configs: &Properties) -> TopicRules {
-        let has_own_clock = configs
+        let uses_log_append_time = configs
             .get(TIMESTAMP_TYPE)
             .is_some_and(|kind| kind == "LogAppendTime");
         let time_limit = |key: &str| {
             configs
                 .get(key)
                 .and_then(|ms| ms.parse().ok())
-                .filter(|_| !has_own_clock)
+                .filter(|_| !uses_log_append_time)
                 .unwrap_or(i64::MAX)
         };
 

@@ -206,12 +206,12 @@ pub(super) async fn backup_offsets(app: &Application) -> Result<Offsets, ClientE
 /// Deletes the backup group if it is no longer needed, and returns whether it is gone. The caller
 /// must be a member, which prevents the main group from being deleted concurrently.
 pub(super) async fn delete_backup_group(app: &Application) -> Result<bool, ClientError> {
-    let spare = backup_offsets(app).await?;
-    if spare.is_empty() {
+    let backed_up = backup_offsets(app).await?;
+    if backed_up.is_empty() {
         return Ok(true);
     }
     let own = offsets_of(&app.admin, &app.id).await?;
-    if spare
+    if backed_up
         .keys()
         .any(|partition| !own.contains_key(partition) && is_input_topic(app, &partition.topic))
     {

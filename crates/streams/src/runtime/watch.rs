@@ -253,9 +253,11 @@ fn should_advance(app: &Application, task: &TaskStatus) -> bool {
     }
 }
 
+/// Fetches the end offsets of the tasks' inputs. After an error, earlier offsets are kept too.
 async fn refresh_end_offsets(app: &Application) -> Result<(), StreamsError> {
     let admin = Admin::new(app.cluster.until(Instant::now() + END_OFFSETS_TIMEOUT));
-    let (tasks, mut ends) = (app.status().tasks(true), BTreeMap::new());
+    let tasks = app.status().tasks(true);
+    let mut ends = BTreeMap::new();
     let mut outcome = Ok(());
     for (role, config) in [
         (TaskRole::Active, &app.config.input),
@@ -318,12 +320,12 @@ impl StallTracker {
     ) -> Option<&'a TaskStatus> {
         let before = std::mem::take(&mut self.0);
         for task in tasks.iter().filter(|task| task.lag() > 0) {
-            let place = task.inputs.iter().map(|input| input.offset).sum();
+            let offset_sum = task.inputs.iter().map(|input| input.offset).sum();
             let since = before
                 .get(&task.id)
-                .filter(|(known, _)| *known == place)
+                .filter(|(known, _)| *known == offset_sum)
                 .map_or(now, |(_, since)| *since);
-            self.0.insert(task.id, (place, since));
+            self.0.insert(task.id, (offset_sum, since));
         }
         let (id, _) = self
             .0

@@ -204,7 +204,7 @@ impl Writer {
         is_local: &(dyn Fn(Destination) -> bool + Sync),
     ) -> Result<(), StreamsError> {
         let has_transactions = self.transactional_id.is_some();
-        let waits =
+        let is_deferred =
             |destination| !has_transactions && matches!(destination, Destination::Changelog(_));
 
         // Loop, because a rejected record may add a dead-letter record.
@@ -225,7 +225,7 @@ impl Writer {
             }
 
             self.write(tasks, id, outputs, &|destination| {
-                !is_local(destination) && !waits(destination)
+                !is_local(destination) && !is_deferred(destination)
             })
             .await?;
         }
@@ -265,19 +265,21 @@ impl Writer {
         Ok(())
     }
 
+    /// Journals and sends the outputs whose destination passes `should_send`, and recovers from
+    /// errors.
     async fn write(
         &mut self,
         tasks: &mut Tasks,
         id: TaskId,
         outputs: Outputs,
-        goes: &(dyn Fn(Destination) -> bool + Sync),
+        should_send: &(dyn Fn(Destination) -> bool + Sync),
     ) -> Result<(), StreamsError> {
         let Some(work) = tasks.get_mut(&id) else {
             return Ok(());
         };
 
         let first = self.journal.entries.len();
-        let entries = self.admit(work, &outputs, goes).await?;
+        let entries = self.admit(work, &outputs, should_send).await?;
         if !entries.is_empty() {
             self.journal.size_bytes += outputs.size_bytes() + size_of_val(&entries[..]);
             self.journal.parts.push((id, outputs));
@@ -390,6 +392,7 @@ impl Writer {
         }
     }
 
+    /// Passes the journal's unsent entries in `range` to the producer, without awaiting delivery.
     async fn send_unsent(&mut self, tasks: &mut Tasks, range: Range<usize>) -> ProducerResult {
         for at in range {
             let entry = self.journal.entries[at];
