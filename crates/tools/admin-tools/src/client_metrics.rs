@@ -177,10 +177,11 @@ fn parse_changes(
             _ if is_number => interval.to_owned(),
             Ok(ms) if !session.compat() => ms.to_string(),
             _ => {
-                let kafkas = "Invalid interval value. Enter an integer, or leave empty to reset.";
+                let kafka_message =
+                    "Invalid interval value. Enter an integer, or leave empty to reset.";
                 return Err(arg_error(
                     session,
-                    kafkas,
+                    kafka_message,
                     &format!(
                         "--interval takes milliseconds or a duration such as 30s, not '{interval}'"
                     ),
@@ -397,6 +398,8 @@ async fn show(session: &mut Session, names: &[String], admin: &Admin) -> anyhow:
     Ok(Exit::SUCCESS)
 }
 
+/// Alters the subscription and prints the result: `document` as JSON, or else the first of `texts`,
+/// or the second in a dry run.
 async fn apply_changes(
     session: &mut Session,
     admin: &Admin,

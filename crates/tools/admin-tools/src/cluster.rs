@@ -551,11 +551,11 @@ async fn unregister(
 fn preview_unregister(
     session: &mut Session,
     id: i32,
-    is_known: bool,
+    are_registrations_known: bool,
     broker: Option<&DescribedBroker>,
     state: &str,
 ) -> anyhow::Result<Exit> {
-    if broker.is_none() && is_known {
+    if broker.is_none() && are_registrations_known {
         return Err(Failure::new(format!("broker {id} is not registered")).into());
     }
     match session.format() {

@@ -17,6 +17,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 /// Returns whether a config change may delete currently retained records. `old` is `None` if
 /// unknown; `new` is `None` if the config is being removed.
 fn may_delete_records(name: &str, old: Option<&str>, new: Option<&str>) -> bool {
+    // A negative limit means unlimited.
     let limit = |value: Option<&str>| {
         value?
             .trim()

@@ -236,6 +236,7 @@ impl Request {
         })
     }
 
+    /// Returns the line with which Kafka's tool announces the request.
     fn opening_line(&self, shows_secret: bool) -> String {
         let shown = |hmac| if shows_secret { hmac } else { HIDDEN };
         let list = |principals: &[KafkaPrincipal]| {

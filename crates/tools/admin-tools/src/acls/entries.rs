@@ -247,7 +247,7 @@ fn validate(options: &Options, entries: &AclsByResource) -> Result<(), Usage> {
             .map(|operation| operation.name())
             .collect::<Vec<_>>()
             .join(", ");
-        let kafkas = format!(
+        let kafka_message = format!(
             "ResourceType {} only supports operations [{names}]",
             resource.resource_type
         );
@@ -262,14 +262,14 @@ fn validate(options: &Options, entries: &AclsByResource) -> Result<(), Usage> {
             .chain([&AclOperation::All])
             .map(|operation| to_pascal_case(operation.name()))
             .collect();
-        let ours = match unknown {
+        let own_message = match unknown {
             Some(name) => match suggest::closest(name, valid.iter().map(String::as_str)) {
                 Some(near) => format!("unknown operation '{name}'; did you mean {near}?"),
-                None => format!("unknown operation '{name}'; {kafkas}"),
+                None => format!("unknown operation '{name}'; {kafka_message}"),
             },
-            None => kafkas.clone(),
+            None => kafka_message.clone(),
         };
-        return Err(options.mistake(kafkas, ours));
+        return Err(options.mistake(kafka_message, own_message));
     }
 
     Ok(())

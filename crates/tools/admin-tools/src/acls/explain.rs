@@ -113,6 +113,7 @@ impl AccessQuery {
 
     /// Returns why an ACL that nearly matches this query does not apply.
     fn near_miss_reason(&self, authorizer: &Authorizer, acl: &Acl) -> Option<String> {
+        // The fields are the resource, principal, host and operation. Exactly one must differ.
         match self.match_fields(authorizer, acl) {
             [false, true, true, true] if acl.resource_type == self.pattern.resource_type => {
                 name_mismatch(acl, &self.pattern.name)
@@ -140,6 +141,7 @@ impl AccessQuery {
     }
 }
 
+/// Explains why the ACL's resource name misses `name`, if it looks meant to match.
 fn name_mismatch(acl: &Acl, name: &str) -> Option<String> {
     let written = acl.resource_name.as_str();
     let stem = written.strip_suffix('*').map(|stem| {
@@ -161,6 +163,7 @@ fn name_mismatch(acl: &Acl, name: &str) -> Option<String> {
     }
 }
 
+/// Explains why the principal `written` in an ACL misses `principal`, if it looks meant to match.
 fn principal_mismatch(written: &str, principal: &str) -> Option<String> {
     if written
         .strip_suffix('*')

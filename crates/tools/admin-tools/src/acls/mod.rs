@@ -488,18 +488,19 @@ async fn add(
 
 /// Returns the filters for the entries to remove. A resource without entries matches all its ACLs.
 fn removal_filters(entries: &AclsByResource) -> BTreeMap<&ResourcePattern, Vec<AclBindingFilter>> {
-    let of = |resource: &ResourcePattern, entries: &BTreeSet<AccessControlEntry>| match entries
-        .is_empty()
-    {
-        true => vec![entries::binding_filter(resource, None)],
-        false => entries
-            .iter()
-            .map(|entry| entries::binding_filter(resource, Some(entry)))
-            .collect(),
+    let filters_of = |resource: &ResourcePattern, entries: &BTreeSet<AccessControlEntry>| {
+        if entries.is_empty() {
+            vec![entries::binding_filter(resource, None)]
+        } else {
+            entries
+                .iter()
+                .map(|entry| entries::binding_filter(resource, Some(entry)))
+                .collect()
+        }
     };
     entries
         .iter()
-        .map(|(resource, entries)| (resource, of(resource, entries)))
+        .map(|(resource, entries)| (resource, filters_of(resource, entries)))
         .collect_map()
 }
 

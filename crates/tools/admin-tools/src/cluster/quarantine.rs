@@ -157,6 +157,7 @@ async fn list(
     })
 }
 
+/// Deletes the entries, each given with its broker id, and fails if any could not be deleted.
 async fn purge(admin: &Admin, entries: &[(i32, ReportedEntry)]) -> anyhow::Result<()> {
     let mut errors = Vec::new();
     for chunk in entries

@@ -135,7 +135,7 @@ pub(super) async fn run(
         );
     }
 
-    let survey = StateCollector::new(request, session.wait_limit());
+    let collector = StateCollector::new(request, session.wait_limit());
     for (text, _) in request.excluded.iter().filter(|(_, pattern)| {
         !topics
             .iter()
@@ -149,8 +149,10 @@ pub(super) async fn run(
 
     drop(topics);
     match request.timers {
-        None => run_once(session, admin, request, survey, throttles).await,
-        Some(timers) => run_continuously(session, admin, request, timers, survey, throttles).await,
+        None => run_once(session, admin, request, collector, throttles).await,
+        Some(timers) => {
+            run_continuously(session, admin, request, timers, collector, throttles).await
+        }
     }
 }
 
@@ -259,10 +261,10 @@ async fn run_continuously(
     admin: &Admin,
     request: &Request,
     timers: ActionDelays,
-    mut survey: StateCollector,
+    mut collector: StateCollector,
     throttles: Throttles,
 ) -> anyhow::Result<Exit> {
-    survey.look(admin, &throttles).await?;
+    collector.look(admin, &throttles).await?;
     let what = if request.is_leaders_only {
         "leaders"
     } else {
@@ -286,7 +288,7 @@ async fn run_continuously(
     }
 
     let mut rounds = BalancerLoop::new(
-        survey,
+        collector,
         Balancer::continuous(timers, request.is_leaders_only),
         throttles,
         0,

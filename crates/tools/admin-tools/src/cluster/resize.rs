@@ -77,7 +77,7 @@ pub(super) async fn run(
     }
 
     if session.format() == Format::Json {
-        print_plan(session, request, &plan, &steps)?;
+        print_plan_json(session, request, &plan, &steps)?;
         return Ok(Exit::SUCCESS);
     }
 
@@ -129,7 +129,7 @@ fn describe_steps(request: &ResizeRequest, plan: &Plan) -> Vec<String> {
     steps
 }
 
-fn print_plan(
+fn print_plan_json(
     session: &mut Session,
     request: &ResizeRequest,
     plan: &Plan,
@@ -153,7 +153,7 @@ fn preview(
     steps: &[String],
 ) -> anyhow::Result<()> {
     if session.format() == Format::Json {
-        return print_plan(session, request, plan, steps);
+        return print_plan_json(session, request, plan, steps);
     }
     if !plan.summary.moves.is_empty() {
         for table in [plan.summary.moves_table(), plan.summary.brokers_table()] {
@@ -241,6 +241,7 @@ async fn execute(
     Ok(())
 }
 
+/// Cordons the brokers, or uncordons them if `goal` is `Add`.
 async fn cordon(
     session: &mut Session,
     admin: &Admin,

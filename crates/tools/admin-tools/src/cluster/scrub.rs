@@ -131,24 +131,27 @@ async fn wait_for_scrub(
 ) -> anyhow::Result<DamageReport> {
     let mut pauses_left = POLLS_AFTER_FAILED_REPAIR;
     loop {
-        let now = fetch_report(admin, id)
+        let report = fetch_report(admin, id)
             .await?
-            .filter(|now| now.scrubs_requested > before.scrubs_requested);
-        let now = now.ok_or_else(|| {
+            .filter(|report| report.scrubs_requested > before.scrubs_requested);
+        let report = report.ok_or_else(|| {
             Failure::new(format!("broker {id} restarted during its scrub")).advise("run this again")
         })?;
 
-        if now.scrubs_answered > before.scrubs_requested
-            && now.damaged.iter().all(|damaged| damaged.advice.is_some())
+        if report.scrubs_answered > before.scrubs_requested
+            && report
+                .damaged
+                .iter()
+                .all(|damaged| damaged.advice.is_some())
         {
-            if now.damaged.is_empty() || pauses_left == 0 {
-                let found = now.found.saturating_sub(before.found);
-                let repaired = now.repaired.saturating_sub(before.repaired);
+            if report.damaged.is_empty() || pauses_left == 0 {
+                let found = report.found.saturating_sub(before.found);
+                let repaired = report.repaired.saturating_sub(before.repaired);
                 return Ok(DamageReport {
                     found,
                     repaired,
-                    scrubbed_bytes: now.scrubbed_bytes.saturating_sub(before.scrubbed_bytes),
-                    ..now
+                    scrubbed_bytes: report.scrubbed_bytes.saturating_sub(before.scrubbed_bytes),
+                    ..report
                 });
             }
             pauses_left -= 1;

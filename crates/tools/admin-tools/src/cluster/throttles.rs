@@ -459,13 +459,13 @@ impl Throttles {
         let mut kept = self.own.clone();
         let mut rates = BTreeSet::new();
         for ((topic, list), entries) in &mut kept {
-            let moves = |entry: &str| {
+            let is_moving = |entry: &str| {
                 parse_entry(entry).is_some_and(|(number, _)| {
                     moving.contains(&TopicPartition::new(topic.as_str(), number))
                 })
             };
             entries.retain(|entry| {
-                moves(entry)
+                is_moving(entry)
                     || (keeps_rates
                         && parse_rate_marker(list, entry).is_some_and(|rate| rates.insert(rate)))
             });
@@ -604,7 +604,8 @@ impl Throttles {
     }
 }
 
-/// Returns the source and destination replicas of the moves.
+/// Returns the source and destination replicas of the moves, and the replicas in `shifts`, which
+/// move between log directories.
 fn replicas_to_throttle<'a>(
     moves: &'a [Move],
     shifts: &'a [TopicPartitionReplica],
@@ -613,11 +614,11 @@ fn replicas_to_throttle<'a>(
         .iter()
         .map(|shift| (&shift.topic_partition, shift.broker_id, DIRECTORY))
         .collect();
-    for one in moves {
+    for planned in moves {
         all.extend(
-            throttle_markers::senders_and_receivers(&one.from, &one.to)
+            throttle_markers::senders_and_receivers(&planned.from, &planned.to)
                 .into_iter()
-                .map(|(id, side)| (&one.partition, id, side)),
+                .map(|(id, side)| (&planned.partition, id, side)),
         );
     }
     all

@@ -357,18 +357,18 @@ fn default_value(type_: EntityType, entry: &ConfigEntry) -> Option<String> {
         return entry.value.clone();
     }
 
-    let of_cluster = entry
+    let default_synonym = entry
         .synonyms
         .iter()
         .find(|synonym| synonym.source == ConfigSource::DefaultConfig);
 
-    match of_cluster {
+    match default_synonym {
         // For example, `log.retention.hours` is the default of `retention.ms` in another unit.
         Some(synonym) if type_ == EntityType::Topics => {
             let unit = synonyms::of_topic_config(&entry.name)
                 .into_iter()
                 .find(|(name, _)| *name == synonym.name)
-                .map_or(1, |entry| entry.1);
+                .map_or(1, |(_, unit)| unit);
             let value = synonym.value.as_deref()?;
             Some(if unit == 1 {
                 value.to_owned()

@@ -67,16 +67,16 @@ fn definitions(type_: EntityType) -> Option<&'static ConfigDef> {
 
 /// Returns the names of all configs that can be set on an entity, sorted.
 pub(super) fn names(type_: EntityType) -> Vec<&'static str> {
-    let of = |def: &'static ConfigDef| {
+    let public_names = |def: &'static ConfigDef| {
         def.iter()
             .filter(|definition| !definition.internal)
             .map(|definition| definition.name)
             .collect()
     };
     let mut names: Vec<&str> = match type_ {
-        EntityType::Brokers => of(config::dynamic_broker()),
+        EntityType::Brokers => public_names(config::dynamic_broker()),
         EntityType::Users | EntityType::Clients | EntityType::Ips => quota_names(type_),
-        _ => definitions(type_).map(of).unwrap_or_default(),
+        _ => definitions(type_).map(public_names).unwrap_or_default(),
     };
     names.sort_unstable();
     names

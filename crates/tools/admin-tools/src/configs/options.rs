@@ -295,6 +295,7 @@ fn parse_entity_types(session: &Session, options: &Options) -> anyhow::Result<Ve
         .map(str::to_owned)
         .chain(specific)
         .collect();
+    // Only compatibility mode rejects a single type that is given several times.
     if !session.compat() && types.iter().all(|type_| *type_ == types[0]) {
         types.truncate(1);
     }

@@ -81,6 +81,7 @@ pub(super) fn parse(text: &str) -> Result<Vec<(String, String)>, Failure> {
     Ok(pairs)
 }
 
+/// Splits the text at the commas outside brackets, which may nest.
 fn split_at_depth_zero(text: &str) -> Vec<&str> {
     let mut parts = Vec::new();
     let mut start = 0;

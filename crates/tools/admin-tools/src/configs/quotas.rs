@@ -280,6 +280,7 @@ fn scala_set<'a>(names: impl Iterator<Item = &'a str>) -> String {
         .collect();
     // Kafka's tool adds the SCRAM mechanisms after the other names.
     order.shared_sort_by_key(|name| is_scram(name));
+    // Scala uses a `HashSet` for more than four elements.
     format!(
         "{}({})",
         if names.len() > 4 { "HashSet" } else { "Set" },

@@ -108,6 +108,7 @@ impl LagLimits {
         Some(Violation { exit, reason })
     }
 
+    /// Describes a lag above `--max`, if there is one.
     fn excess_records(&self, group: &GroupStatus) -> Option<String> {
         // Count removed records as lag, so that neither retention nor compaction can make a failing
         // check pass.

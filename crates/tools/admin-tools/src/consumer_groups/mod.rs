@@ -89,6 +89,7 @@ fn execute(
         Action::ResetOffsets => {
             reset::run(session, behavior, options, admin, target.as_ref()).await
         }
+        // `run` handles this action without connecting.
         Action::ValidateRegex => Ok(Exit::SUCCESS),
     };
     connection::with_admin(session, behavior, options, Kind::Consumer, run_action)

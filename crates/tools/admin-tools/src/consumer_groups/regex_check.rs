@@ -127,10 +127,10 @@ impl Scanner<'_> {
         let end = inner.find('}')?;
 
         let number = |text: &str| {
-            let digits = !text.is_empty()
+            let is_number = !text.is_empty()
                 && text.bytes().all(|byte| byte.is_ascii_digit())
                 && (text == "0" || !text.starts_with('0'));
-            digits.then(|| text.parse().unwrap_or(u32::MAX))
+            is_number.then(|| text.parse().unwrap_or(u32::MAX))
         };
 
         let counts = match inner[..end].split_once(',') {

@@ -99,7 +99,7 @@ fn command() -> Command {
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     connect::require_servers(session, options)?;
     if session.compat() {
-        if let Some(ours) = [
+        if let Some(ottla_only_flag) = [
             "topic",
             "partitions",
             "before-offset",
@@ -110,7 +110,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         .iter()
         .find(|flag| options.has(flag))
         {
-            return Err(Usage(format!("{ours} is not a recognized option")).into());
+            return Err(Usage(format!("{ottla_only_flag} is not a recognized option")).into());
         }
         options.require("offset-json-file")?;
     }

@@ -105,7 +105,8 @@ pub(super) async fn read_commit_times(
 }
 
 /// Adds an offsets-topic record to the histories. Keys start with the record type and group id;
-/// commit values start with the version and offset.
+/// commit values start with the version and offset. Returns `None` for a malformed record, or one
+/// of a group that is not in `histories`.
 fn replay(record: &ConsumerRecord, histories: &mut Histories) -> Option<()> {
     let mut key = record.key.as_deref()?;
     let record_type = key.try_get_i16().ok()?;

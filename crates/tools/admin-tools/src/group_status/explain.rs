@@ -223,6 +223,7 @@ impl GroupStatus {
         notes
     }
 
+    /// Notes a stalled partition, or else one in which the members have never committed.
     fn no_progress_note(&self, status: Status) -> Option<Note> {
         let message = if status == Status::Stalled {
             let (ms, partition) = self.stalled_partition()?;

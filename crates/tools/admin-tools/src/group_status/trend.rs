@@ -85,6 +85,7 @@ impl Trend {
         }
     }
 
+    /// Returns 0 if the group is keeping up, and `None` if its lag is not clearly shrinking.
     fn seconds_to_catch_up(&self, now: &Sample, commit_interval_ms: i64) -> Option<f64> {
         let lag = now.lag?;
         if lag == 0 {

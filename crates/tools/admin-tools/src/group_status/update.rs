@@ -91,7 +91,8 @@ pub async fn update(
 
 impl LookupLimits {
     /// Adds the topics that the user may describe but not read to `denied`. Brokers log a denied
-    /// fetch, but not this question.
+    /// fetch, but not this question. Returns `None` if there is nothing to ask or the request
+    /// fails.
     async fn check_read_access(&mut self, admin: &Admin, mut topics: BTreeSet<&str>) -> Option<()> {
         topics.retain(|topic| !self.denied.contains(*topic));
         topics.first()?;

@@ -45,6 +45,7 @@ pub(crate) async fn delete_for_topics(
     topics: &[&str],
 ) -> anyhow::Result<Exit> {
     let (partitions, errors) = look_up(options, admin, topics).await?;
+    // Partition -1 stands for a whole topic.
     let missing = errors
         .into_iter()
         .map(|(topic, error)| (TopicPartition::new(topic, -1), Err(error)))

@@ -134,8 +134,8 @@ pub(crate) async fn delete(
     Ok(Some(DeletionResult { deleted, failed }))
 }
 
-/// Returns why a group must not be deleted, given the result of describing it. DeleteGroups accepts
-/// groups of any kind, so a group of another kind counts as missing.
+/// Returns why a group must not be deleted, given its member count or the error from describing it.
+/// DeleteGroups accepts groups of any kind, so a group of another kind counts as missing.
 fn refusal(kind: Kind, id: &str, members: Result<usize, ClientError>) -> Option<DeleteError> {
     let is_share = kind == Kind::Share;
     let (error, kafka) = match members {

@@ -126,6 +126,8 @@ impl Columns {
         })
     }
 
+    /// Finds the columns by their names. `cells` is the length of the header, with trailing empty
+    /// cells.
     fn from_header(fields: &[String], cells: usize) -> Result<Columns, String> {
         let names: Vec<String> = fields
             .iter()

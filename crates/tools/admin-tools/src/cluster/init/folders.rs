@@ -226,6 +226,7 @@ rsm.config.encryption.key.pairs.k1.private.key.file={}/bucket.pem
         Ok(credentials.join(" "))
     }
 
+    /// Returns the systemd unit, adapted to the plan's directories.
     fn unit(&self) -> String {
         let data = &self.plan.data_dir;
         let mut writable = data.clone();
@@ -233,7 +234,7 @@ rsm.config.encryption.key.pairs.k1.private.key.file={}/bucket.pem
             // With the dash, the node also starts while the bucket's directory is missing.
             writable += &format!(" -{dir}");
         }
-        // With `true`, these directories are empty for the node, even if ReadWritePaths has them.
+        // ProtectHome=true makes home directories empty for the node, despite ReadWritePaths.
         let paths = format!("{writable} {}", self.plan.config_dir);
         let is_in_home = |path: &str| {
             let path = Path::new(path.trim_start_matches('-'));

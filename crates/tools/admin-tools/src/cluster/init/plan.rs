@@ -80,6 +80,7 @@ impl Plan {
         })
     }
 
+    /// Merges the request of this run into the plan, and rejects changes that are not allowed.
     pub(super) fn apply(&mut self, request: Request<'_>) -> anyhow::Result<()> {
         if request.wants_new_id {
             if self.remote.is_none() {

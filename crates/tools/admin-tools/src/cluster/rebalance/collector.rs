@@ -117,15 +117,16 @@ impl StateCollector {
         }
         sleep(SAMPLE_TIME).await;
         self.measure_traffic(admin, &cluster).await;
-        if cluster
+        let total_rate = cluster
             .partitions()
             .iter()
             .map(|partition| self.meter.rate(&partition.name))
-            .fold(0, u64::saturating_add)
-            < BUSY_BYTES_PER_SEC
-        {
+            .fold(0, u64::saturating_add);
+        if total_rate < BUSY_BYTES_PER_SEC {
             return Ok(cluster);
         }
+
+        // A busy cluster gets a longer sample, and a new snapshot.
         drop(cluster);
         sleep(REFRESH_INTERVAL - SAMPLE_TIME).await;
         self.refreshed = None;

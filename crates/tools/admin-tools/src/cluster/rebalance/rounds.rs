@@ -158,11 +158,11 @@ impl BalancerLoop {
     ) -> anyhow::Error {
         self.is_logging = true;
         let idle_interval = timers.idle_interval();
-        let mut told = None;
+        let mut reported_error = None;
         loop {
             match self.round(session, admin).await {
                 Ok(pause) => {
-                    if told.take().is_some() {
+                    if reported_error.take().is_some() {
                         session.warn("rebalancing has recovered");
                     }
                     sleep(pause).await;
@@ -174,13 +174,13 @@ impl BalancerLoop {
                 Err(error) if is_permanent(&error) => return error,
                 Err(error) => {
                     let line = one_line(&error);
-                    if told.as_ref() != Some(&line) {
+                    if reported_error.as_ref() != Some(&line) {
                         self.progress.hide();
                         session.warn(format_args!(
                             "a rebalance round failed and will be retried: {line}"
                         ));
                     }
-                    told = Some(line);
+                    reported_error = Some(line);
                     sleep(BUSY_INTERVAL).await;
                 }
             }
@@ -576,18 +576,22 @@ impl BalancerLoop {
     }
 
     fn show_progress(&mut self, session: &mut Session) {
-        let waiting = self.balancer.waiting().iter().map(|one| (one, &[][..]));
+        let waiting = self
+            .balancer
+            .waiting()
+            .iter()
+            .map(|planned| (planned, &[][..]));
         let mut moving = 0;
         let mut copies = BTreeMap::new();
-        for (one, copied) in self.balancer.running().chain(waiting) {
+        for (planned, copied) in self.balancer.running().chain(waiting) {
             moving += 1;
-            for (at, copy) in one.copies.iter().enumerate() {
+            for (at, copy) in planned.copies.iter().enumerate() {
                 let done = copied.get(at).copied().unwrap_or(0);
                 copies.insert(
-                    replica(one, copy.broker),
+                    replica(planned, copy.broker),
                     CopyProgress {
                         done,
-                        total: one.size.max(done),
+                        total: planned.size.max(done),
                     },
                 );
             }

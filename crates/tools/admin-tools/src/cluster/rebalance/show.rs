@@ -19,18 +19,18 @@ const MAX_MOVES_LISTED: usize = 20;
 pub(super) fn estimate_cost(plan: &Plan, cluster: &Cluster, throttle: u64) -> Cost {
     // Bytes to transfer, keyed by (broker, is sender).
     let mut sums: BTreeMap<(i32, bool), u64> = BTreeMap::new();
-    for one in &plan.moves {
+    for planned in &plan.moves {
         let leader = cluster
-            .position(&one.name.topic, one.name.partition)
+            .position(&planned.name.topic, planned.name.partition)
             .and_then(|at| cluster.partitions()[at].leader);
-        for copy in &one.copies {
+        for copy in &planned.copies {
             let sender = leader
-                .filter(|_| !one.from.contains(&copy.broker))
+                .filter(|_| !planned.from.contains(&copy.broker))
                 .map(|id| (id, true));
             sender
                 .into_iter()
                 .chain([(copy.broker, false)])
-                .for_each(|side| *sums.entry(side).or_default() += one.size);
+                .for_each(|side| *sums.entry(side).or_default() += planned.size);
         }
     }
 
@@ -101,7 +101,7 @@ fn brokers_table(shares: &[BrokerLoad]) -> Table {
 
     let mut table = Table::new(columns);
     for share in shares {
-        let both = |measure: LoadMetric| {
+        let before_and_after = |measure: LoadMetric| {
             let is_count = matches!(measure, LoadMetric::Replicas | LoadMetric::Leaders);
             TableCell::from(
                 share
@@ -119,11 +119,11 @@ fn brokers_table(shares: &[BrokerLoad]) -> Table {
 
         let mut row = vec![
             TableCell::from(share.broker),
-            both(LoadMetric::Bytes),
-            both(LoadMetric::Replicas),
-            both(LoadMetric::Leaders),
+            before_and_after(LoadMetric::Bytes),
+            before_and_after(LoadMetric::Replicas),
+            before_and_after(LoadMetric::Leaders),
         ];
-        row.extend(has_traffic.then(|| both(LoadMetric::Traffic)));
+        row.extend(has_traffic.then(|| before_and_after(LoadMetric::Traffic)));
         table.row(row);
     }
 
