@@ -192,6 +192,8 @@ fn kafka_message(error: &anyhow::Error) -> String {
     }
 }
 
+/// Prints the groups that pass `filter`. A broker that cannot be queried is reported and sets the
+/// exit code, or is fatal in compatibility mode.
 fn list(session: &mut Session, options: &Options, filter: &Filter) -> anyhow::Result<Exit> {
     let config = connect::admin_config(session, options, Some(TIMEOUT_MS))?;
     let runtime = runtime()?;

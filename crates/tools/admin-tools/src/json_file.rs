@@ -24,6 +24,8 @@ pub(crate) struct Node<'a> {
     is_compat: bool,
 }
 
+/// Reads a JSON file. With `is_compat`, anything after the first value is ignored, and errors have
+/// Kafka's wording.
 pub(crate) fn read(path: &str, is_compat: bool) -> Result<Value, Failure> {
     let bytes = std::fs::read(path).map_err(|error| match is_compat {
         true => Failure::new(format!("Unable to read file {path}")),
@@ -82,6 +84,7 @@ fn jackson_error_message(text: &str) -> String {
     )
 }
 
+/// Parses JSON, with advice for common copy-and-paste mistakes. Rejects duplicate keys.
 fn parse(text: &str) -> Result<Value, Failure> {
     if text.trim().is_empty() {
         return Err(Failure::new("the file is empty"));
@@ -89,6 +92,7 @@ fn parse(text: &str) -> Result<Value, Failure> {
 
     let value = serde_json::from_str(text).map_err(|error| {
         let failure = Failure::new(format!("not JSON: {error}"));
+        // `kafka-reassign-partitions` prints its plans under these headings.
         if text.contains(" partition re")
             && text
                 .trim_start()
@@ -102,17 +106,17 @@ fn parse(text: &str) -> Result<Value, Failure> {
             .lines()
             .nth(error.line().saturating_sub(1))
             .unwrap_or_default();
-        let rest = line
+        let from_error = line
             .get(error.column().saturating_sub(1)..)
             .unwrap_or_default();
 
         if text.contains(['“', '”', '„']) {
             failure.advise("the file has curly quotes; JSON needs \"")
-        } else if rest.starts_with("```") {
+        } else if from_error.starts_with("```") {
             failure.advise("remove the lines with ```, which are not part of the JSON")
         } else if ["#", "//", "/*"]
             .iter()
-            .any(|comment| rest.starts_with(comment))
+            .any(|comment| from_error.starts_with(comment))
         {
             failure.advise("remove the comment; JSON does not allow comments")
         } else {

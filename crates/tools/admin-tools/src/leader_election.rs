@@ -250,17 +250,18 @@ fn scope(session: &Session, options: &Options) -> anyhow::Result<PartitionScope>
     })
 }
 
-/// Reads the partitions from a JSON file. `kafkas_way` accepts only what Kafka's tool accepts, and
+/// Reads the partitions from a JSON file. `is_compat` accepts only what Kafka's tool accepts, and
 /// uses its messages.
-fn read_partitions_file(path: &str, kafkas_way: bool) -> Result<BTreeSet<TopicPartition>, Failure> {
+fn read_partitions_file(path: &str, is_compat: bool) -> Result<BTreeSet<TopicPartition>, Failure> {
     const ENTRY_KEYS: [&str; 2] = ["topic", "partition"];
 
-    let value = json_file::read(path, kafkas_way).map_err(|failure| match std::fs::read(path) {
-        Ok(_) if kafkas_way => Failure::new("Replica election data is empty"),
+    // Read the file again to tell an I/O error from invalid JSON.
+    let value = json_file::read(path, is_compat).map_err(|failure| match std::fs::read(path) {
+        Ok(_) if is_compat => Failure::new("Replica election data is empty"),
         Ok(_) => failure,
         Err(error) => Failure::new(format!("cannot read {path}: {error}")),
     })?;
-    let root = Node::root(&value, path, kafkas_way);
+    let root = Node::root(&value, path, is_compat);
     let missing = || {
         root.refuse(
             "Replica election data is missing \"partitions\" field",
@@ -287,10 +288,10 @@ fn read_partitions_file(path: &str, kafkas_way: bool) -> Result<BTreeSet<TopicPa
         return Ok(partitions);
     }
 
-    let twice = join_partitions(&duplicates);
+    let duplicate_names = join_partitions(&duplicates);
     Err(root.refuse(
-        format!("Replica election data contains duplicate partitions: [{twice}]"),
-        format_args!("more than one entry for {twice}"),
+        format!("Replica election data contains duplicate partitions: [{duplicate_names}]"),
+        format_args!("more than one entry for {duplicate_names}"),
     ))
 }
 
@@ -445,7 +446,8 @@ async fn elect(
     }
 }
 
-/// Returns the partitions whose preferred replica is offline, with that broker's id.
+/// Returns the partitions whose preferred replica is offline, with that broker's id. It checks all
+/// partitions of the topics that occur in `partitions`.
 async fn find_offline_preferred(
     admin: &Admin,
     partitions: impl Iterator<Item = &TopicPartition>,
@@ -454,6 +456,7 @@ async fn find_offline_preferred(
         .await
         .map(|registered| registered.down())
         .unwrap_or_default();
+    // If no broker is down, no topic needs to be described.
     let topics: BTreeSet<String> = partitions
         .filter(|_| !down.is_empty())
         .map(|partition| partition.topic.clone())
@@ -464,8 +467,10 @@ async fn find_offline_preferred(
         .await
     {
         for info in described.map(|topic| topic.partitions).unwrap_or_default() {
-            let first = info.replicas.first().filter(|id| down.contains(id));
-            found.extend(first.map(|id| (TopicPartition::new(topic.clone(), info.partition), *id)));
+            let offline = info.replicas.first().filter(|id| down.contains(id));
+            found.extend(
+                offline.map(|id| (TopicPartition::new(topic.clone(), info.partition), *id)),
+            );
         }
     }
     found
@@ -491,7 +496,7 @@ struct Candidate {
     outlook: Option<String>,
 }
 
-/// Returns what an election of this type would do to a partition.
+/// Returns what an election of this type would do to a partition, or `None` if it needs none.
 pub fn predict_outcome(election_type: ElectionType, info: &TopicPartitionInfo) -> Option<String> {
     let preferred = info.replicas.first().copied();
     match election_type {

@@ -60,15 +60,17 @@ pub async fn repartition_warnings(
         .collect_map()
 }
 
+/// Returns the topics whose `cleanup.policy` includes `compact`. The policy is fetched for
+/// increases that do not state it.
 async fn compacted_topics(admin: &Admin, increases: &[PartitionIncrease<'_>]) -> Vec<String> {
-    let unknown: Vec<ConfigResource> = increases
+    let without_policy: Vec<ConfigResource> = increases
         .iter()
         .filter(|increase| increase.policy.is_none())
         .map(|increase| ConfigResource::topic(increase.topic))
         .collect();
     let keys = ["cleanup.policy".to_owned()];
     let configs = admin
-        .describe_configs(&unknown, Some(&keys), false, false)
+        .describe_configs(&without_policy, Some(&keys), false, false)
         .await;
 
     let policy = |increase: &PartitionIncrease| {

@@ -335,16 +335,19 @@ fn unknown_class_error(session: &Session, class: &str) -> Failure {
         return Failure::new(format!("Error: Could not find or load main class {class}"));
     }
 
-    let short = |class: &'static str| class.rsplit('.').next().unwrap_or(class);
+    let simple_name = |class: &'static str| class.rsplit('.').next().unwrap_or(class);
     let typed = class.rsplit('.').next().unwrap_or(class);
-    let near = suggest::closest(typed, CLASSES.iter().map(|(_, current, _)| short(current)));
-    let near = CLASSES
-        .iter()
-        .find(|(_, current, _)| short(current) == typed || Some(short(current)) == near);
+    let closest_name = suggest::closest(
+        typed,
+        CLASSES.iter().map(|(_, current, _)| simple_name(current)),
+    );
+    let similar_class = CLASSES.iter().find(|(_, current, _)| {
+        simple_name(current) == typed || Some(simple_name(current)) == closest_name
+    });
 
     let advice = match (
         REMOVED_CLASSES.iter().find(|(gone, _)| *gone == typed),
-        near,
+        similar_class,
     ) {
         (Some((_, instead)), _) => (*instead).to_owned(),
         (None, Some((_, current, _))) => format!("did you mean {current}?"),

@@ -61,7 +61,7 @@ pub struct Screen {
     quits: Signal,
     /// Whether the process received SIGCONT but is not in the foreground yet.
     awaits_foreground: bool,
-    looks: Interval,
+    foreground_checks: Interval,
 }
 
 impl Screen {
@@ -79,8 +79,8 @@ impl Screen {
         });
 
         let (sender, input) = mpsc::channel(64);
-        let mut looks = tokio::time::interval(Duration::from_millis(200));
-        looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut foreground_checks = tokio::time::interval(Duration::from_millis(200));
+        foreground_checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
 
         // From here on, dropping the screen restores the terminal.
         let screen = Screen {
@@ -90,7 +90,7 @@ impl Screen {
             continues: signal(SignalKind::from_raw(Number::CONT.as_raw()))?,
             quits: signal(SignalKind::quit())?,
             awaits_foreground: false,
-            looks,
+            foreground_checks,
         };
 
         ottla_cli::retry_notices::stop();
@@ -120,7 +120,7 @@ impl Screen {
                 _ = self.stops.recv() => suspend_process(),
                 _ = self.continues.recv() => self.awaits_foreground = true,
                 () = COMMAND_ENDED.notified() => self.awaits_foreground = true,
-                _ = self.looks.tick(), if self.awaits_foreground => {
+                _ = self.foreground_checks.tick(), if self.awaits_foreground => {
                     // After `bg` or `kill` the shell owns the terminal, and `fg` does not signal a
                     // running job.
                     self.awaits_foreground = termios::tcgetpgrp(io::stdout())
@@ -171,6 +171,8 @@ impl Drop for Screen {
     }
 }
 
+/// Switches to the alternate screen and to unbuffered key input, saving the terminal settings for
+/// `restore`. Does nothing while a credential command has the terminal.
 fn enter_full_screen() -> io::Result<()> {
     let mut state = state();
     if CREDENTIAL_COMMANDS.load(Ordering::SeqCst) > 0 {
@@ -187,15 +189,15 @@ fn enter_full_screen() -> io::Result<()> {
     }
 
     if let State::FullScreen(Some(original)) = &*state {
-        let mut by_key = original.clone();
+        let mut unbuffered = original.clone();
         // Keep the Ctrl-C and Ctrl-Z signals. Disable Ctrl-S, which would look like a hang.
-        by_key
+        unbuffered
             .local_modes
             .remove(LocalModes::ICANON | LocalModes::ECHO | LocalModes::IEXTEN);
-        by_key.input_modes.remove(InputModes::IXON);
-        by_key.special_codes[SpecialCodeIndex::VMIN] = 1;
-        by_key.special_codes[SpecialCodeIndex::VTIME] = 0;
-        termios::tcsetattr(io::stdin(), OptionalActions::Now, &by_key)?;
+        unbuffered.input_modes.remove(InputModes::IXON);
+        unbuffered.special_codes[SpecialCodeIndex::VMIN] = 1;
+        unbuffered.special_codes[SpecialCodeIndex::VTIME] = 0;
+        termios::tcsetattr(io::stdin(), OptionalActions::Now, &unbuffered)?;
     }
 
     execute!(
@@ -233,6 +235,7 @@ fn restore() {
 /// screen would read some of its characters as key presses, and show them.
 fn yield_terminal(command: &dyn Fn()) {
     CREDENTIAL_COMMANDS.fetch_add(1, Ordering::SeqCst);
+    // Wait for a key read in progress to finish.
     drop(KEY_READ_LOCK.lock());
     let was_shown = matches!(*state(), State::FullScreen(_));
     restore();

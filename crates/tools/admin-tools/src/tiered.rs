@@ -66,11 +66,13 @@ pub async fn tier_sizes(
 /// Returns each partition's size on its leader. Empty without Describe permission on the cluster.
 pub async fn partition_sizes(
     admin: &Admin,
-    led: &[(TopicPartition, i32)],
+    leaders: &[(TopicPartition, i32)],
 ) -> BTreeMap<TopicPartition, i64> {
-    let brokers: BTreeSet<i32> = led.iter().map(|(_, leader)| *leader).collect_set();
-    let partitions: Vec<TopicPartition> =
-        led.iter().map(|(partition, _)| partition.clone()).collect();
+    let brokers: BTreeSet<i32> = leaders.iter().map(|(_, leader)| *leader).collect_set();
+    let partitions: Vec<TopicPartition> = leaders
+        .iter()
+        .map(|(partition, _)| partition.clone())
+        .collect();
     let described = admin
         .describe_log_dirs(&Vec::from_iter(brokers), Some(&partitions))
         .await;
@@ -87,7 +89,7 @@ pub async fn partition_sizes(
             replicas.find(|replica| !replica.is_future)?.size,
         ))
     };
-    let mut sizes = led.iter().filter_map(size).collect_map();
+    let mut sizes = leaders.iter().filter_map(size).collect_map();
     add_remote_bytes(admin, &mut sizes).await;
     sizes
 }

@@ -69,7 +69,7 @@ pub(crate) fn parse_range(text: &str) -> Option<Range<i32>> {
             None
         }
     };
-    let or = |text: &str, default| {
+    let number_or = |text: &str, default| {
         if text.is_empty() {
             Some(default)
         } else {
@@ -77,7 +77,7 @@ pub(crate) fn parse_range(text: &str) -> Option<Range<i32>> {
         }
     };
     match text.split_once('-') {
-        Some((start, end)) => Some(or(start, 0)?..or(end, i32::MAX)?),
+        Some((start, end)) => Some(number_or(start, 0)?..number_or(end, i32::MAX)?),
         None if text.is_empty() => Some(0..i32::MAX),
         None => number(text).map(|only| only..only.saturating_add(1)),
     }
@@ -88,20 +88,20 @@ pub(crate) fn topic_partitions(
     options: &Options,
     argument: &str,
 ) -> Result<Vec<TopicPartition>, Usage> {
-    let kafkas = match parse_as_kafka(argument) {
+    let kafka_message = match parse_as_kafka(argument) {
         Ok(partitions) => return Ok(partitions),
         Err(error) => error.0,
     };
-    let ours = Usage(format!(
+    let usage = Usage(format!(
         "'{argument}' is not TOPIC or TOPIC:PARTITION,..., as in orders:0,1"
     ));
     if options.uses_kafka_errors() {
-        return Err(Usage(kafkas));
+        return Err(Usage(kafka_message));
     }
-    let (topic, partitions) = argument.split_once(':').ok_or_else(|| ours.clone())?;
+    let (topic, partitions) = argument.split_once(':').ok_or_else(|| usage.clone())?;
     let numbers = Partitions::parse(partitions).and_then(|partitions| partitions.numbers());
     Ok(numbers
-        .ok_or(ours)?
+        .ok_or(usage)?
         .into_iter()
         .map(|number| TopicPartition::new(topic, number))
         .collect())

@@ -80,9 +80,9 @@ pub fn resolve(name: &str, value: &str) -> Result<String, Failure> {
         return Ok(number.to_string());
     }
 
-    if let Some((unit, unit_ms)) = DURATION_CONFIG_SUFFIXES
+    if let Some((suffix, unit_ms)) = DURATION_CONFIG_SUFFIXES
         .iter()
-        .find(|(end, _)| name.ends_with(end))
+        .find(|(suffix, _)| name.ends_with(suffix))
     {
         let parsed =
             time::duration_ms(value).or_else(|reason| long_duration_ms(value).ok_or(reason));
@@ -90,7 +90,7 @@ pub fn resolve(name: &str, value: &str) -> Result<String, Failure> {
             Ok(ms) if ms % unit_ms == 0 => Ok((ms / unit_ms).to_string()),
             Ok(_) => Err(Failure::new(format!(
                 "{name}={value} is not a whole number of {}",
-                &unit[1..]
+                &suffix[1..]
             ))),
             Err(reason) if time::is_duration(value) => {
                 Err(Failure::new(format!("{name}: {reason}")))
@@ -99,7 +99,10 @@ pub fn resolve(name: &str, value: &str) -> Result<String, Failure> {
         };
     }
 
-    if SIZE_CONFIG_SUFFIXES.iter().any(|end| name.ends_with(end)) {
+    if SIZE_CONFIG_SUFFIXES
+        .iter()
+        .any(|suffix| name.ends_with(suffix))
+    {
         bytes(name, value)
     } else {
         as_is()
@@ -121,6 +124,7 @@ pub(crate) fn bytes(name: &str, value: &str) -> Result<String, Failure> {
             .ok_or_else(|| Failure::new(format!("{name}={value} is out of range")));
     }
 
+    // Reject suffixes such as `kb`, which can mean powers of 1000 or of 1024.
     if let Some((prefix, power)) = [("k", 1), ("m", 2), ("g", 3), ("t", 4)]
         .iter()
         .find(|(prefix, _)| suffix == format!("{prefix}b"))
@@ -144,6 +148,7 @@ pub(crate) fn format_with_unit(name: &str, value: &str) -> Option<String> {
         return Some(UNLIMITED.to_owned());
     }
 
+    // Use the largest unit that divides the size exactly.
     if name.ends_with(".bytes") && rest > 0 {
         let (unit, bits) = [("TiB", 40), ("GiB", 30), ("MiB", 20), ("KiB", 10)]
             .into_iter()

@@ -78,8 +78,8 @@ impl ResetTarget {
         if options.has("to-latest") {
             return Ok(Some(ResetTarget::Latest));
         }
-        if let Some(offsets) = options.parsed("shift-by")? {
-            return Ok(Some(ResetTarget::ShiftBy(offsets)));
+        if let Some(shift) = options.parsed("shift-by")? {
+            return Ok(Some(ResetTarget::ShiftBy(shift)));
         }
         if let Some(text) = options.value("to-datetime")? {
             return Ok(Some(ResetTarget::from_time(session, behavior, text)?));
@@ -160,10 +160,10 @@ impl ResetTarget {
             plan.iter().partition(|(group, _)| groups.contains(group));
 
         for (other, rows) in others.iter().filter(|(other, _)| !existing.contains(other)) {
-            let meant = selected
+            let intended = selected
                 .iter()
                 .find(|(group, offsets)| is_typo_of((other, rows), (group, offsets)));
-            if let Some((group, _)) = meant {
+            if let Some((group, _)) = intended {
                 let failure = Failure::new(format!(
                     "the file has rows for group '{other}' that group '{group}' lacks"
                 ));
@@ -174,7 +174,7 @@ impl ResetTarget {
         }
 
         if !selected.is_empty()
-            && let Some((first, _)) = others.first()
+            && let Some((first_other, _)) = others.first()
         {
             let count: usize = others.iter().map(|(_, rows)| rows.len()).sum();
             let rows = if count == 1 {
@@ -183,7 +183,7 @@ impl ResetTarget {
                 format!("{count} rows of the file are")
             };
             session.warn(format_args!(
-                "{rows} for other groups, such as '{first}', and not used"
+                "{rows} for other groups, such as '{first_other}', and not used"
             ));
         }
         Ok(())
@@ -412,13 +412,14 @@ async fn since(
     behavior: Behavior,
     admin: &Admin,
     partitions: &BTreeSet<TopicPartition>,
-    moment: i64,
+    timestamp_ms: i64,
 ) -> anyhow::Result<NewOffsets> {
-    let found = list_offsets(admin, partitions, OffsetSpec::Timestamp(moment)).await?;
-    let (mut offsets, empty): (NewOffsets, NewOffsets) =
+    let found = list_offsets(admin, partitions, OffsetSpec::Timestamp(timestamp_ms)).await?;
+    // The broker returns offset -1 if no record is at or after the time.
+    let (mut offsets, without_record): (NewOffsets, NewOffsets) =
         found.into_iter().partition(|(_, offset)| *offset >= 0);
 
-    for partition in empty.keys() {
+    for partition in without_record.keys() {
         if behavior.prints_problems_to_stdout {
             writeln!(
                 session.out,
@@ -432,8 +433,8 @@ async fn since(
         }
     }
 
-    if !empty.is_empty() {
-        offsets.extend(list_offsets(admin, empty.keys(), OffsetSpec::Latest).await?);
+    if !without_record.is_empty() {
+        offsets.extend(list_offsets(admin, without_record.keys(), OffsetSpec::Latest).await?);
     }
     Ok(offsets)
 }

@@ -246,10 +246,11 @@ impl Node {
 
 impl Status {
     fn from_quorum(cluster_id: Option<String>, quorum: &QuorumInfo) -> Result<Status, Failure> {
-        let leader = replicas(quorum)?[0].1;
+        // `replicas` lists the leader first.
+        let (_, leader) = replicas(quorum)?[0];
 
         // If several voters are equally far behind, the first one is used.
-        let last = quorum
+        let slowest = quorum
             .voters
             .iter()
             .min_by_key(|voter| voter.log_end_offset)
@@ -257,10 +258,10 @@ impl Status {
 
         let max_follower_lag_time_ms = match (
             leader.last_caught_up_timestamp,
-            last.last_caught_up_timestamp,
+            slowest.last_caught_up_timestamp,
         ) {
-            _ if last.replica_id == leader.replica_id => 0,
-            (Some(leader), Some(last)) => leader - last,
+            _ if slowest.replica_id == leader.replica_id => 0,
+            (Some(leader_ms), Some(slowest_ms)) => leader_ms - slowest_ms,
             _ => -1,
         };
 
@@ -283,7 +284,7 @@ impl Status {
             leader_id: quorum.leader_id,
             leader_epoch: quorum.leader_epoch,
             high_watermark: quorum.high_watermark,
-            max_follower_lag: leader.log_end_offset - last.log_end_offset,
+            max_follower_lag: leader.log_end_offset - slowest.log_end_offset,
             max_follower_lag_time_ms,
             current_voters: quorum.voters.iter().map(node).collect(),
             current_observers: quorum.observers.iter().map(node).collect(),

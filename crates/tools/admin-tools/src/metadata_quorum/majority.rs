@@ -84,7 +84,7 @@ fn has_majority(voters: usize, silent: usize) -> bool {
 /// Returns the IDs of the `voters` that are not the leader and have not fetched after `since_ms`. A
 /// fetch with a different directory ID does not count.
 fn inactive_voters(quorum: &QuorumInfo, voters: &[&QuorumReplica], since_ms: i64) -> Vec<i32> {
-    let runs = |voter: &QuorumReplica| {
+    let is_active = |voter: &QuorumReplica| {
         let is_same = |replica: &&QuorumReplica| {
             (replica.replica_id, replica.replica_directory_id)
                 == (voter.replica_id, voter.replica_directory_id)
@@ -96,7 +96,7 @@ fn inactive_voters(quorum: &QuorumInfo, voters: &[&QuorumReplica], since_ms: i64
     };
     voters
         .iter()
-        .filter(|voter| !runs(voter))
+        .filter(|voter| !is_active(voter))
         .map(|voter| voter.replica_id)
         .collect()
 }

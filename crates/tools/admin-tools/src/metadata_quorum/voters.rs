@@ -31,24 +31,27 @@ struct Controller {
 const WRONG_FILE_HINT: &str = "Is this a valid controller configuration file?";
 
 impl Controller {
+    /// Reads a controller's identity from its node properties and its `meta.properties` file.
     fn read(properties: &BTreeMap<String, String>) -> Result<Controller, Failure> {
-        let odd = |text: String| Failure::new(format!("{text} {WRONG_FILE_HINT}"));
+        let wrong_file = |text: String| Failure::new(format!("{text} {WRONG_FILE_HINT}"));
         let id = properties
             .get("node.id")
-            .ok_or_else(|| odd("node.id not found in configuration file.".to_owned()))?;
+            .ok_or_else(|| wrong_file("node.id not found in configuration file.".to_owned()))?;
         let id: i32 = id
             .trim()
             .parse()
             .map_err(|_| Failure::new(format!("For input string: \"{id}\"")))?;
         if id < 0 {
-            return Err(odd("node.id was negative in configuration file.".to_owned()));
+            return Err(wrong_file(
+                "node.id was negative in configuration file.".to_owned(),
+            ));
         }
 
         if !properties
             .get("process.roles")
             .is_some_and(|roles| roles.contains("controller"))
         {
-            return Err(odd(
+            return Err(wrong_file(
                 "process.roles did not contain 'controller' in configuration file.".to_owned(),
             ));
         }
@@ -60,8 +63,9 @@ impl Controller {
             .get("metadata.log.dir")
             .map(String::as_str)
             .or(first_log_dir);
-        let directory = directory
-            .ok_or_else(|| odd("Neither metadata.log.dir nor log.dirs were found.".to_owned()))?;
+        let directory = directory.ok_or_else(|| {
+            wrong_file("Neither metadata.log.dir nor log.dirs were found.".to_owned())
+        })?;
         Ok(Controller {
             id,
             directory_id: directory_id(directory.trim())?,
@@ -225,6 +229,8 @@ fn choose_credentials(
         let mechanism = properties
             .get("sasl.mechanism.controller.protocol")
             .cloned();
+        // Copy the listener's settings to keys without its prefix. Those of the SASL mechanism are
+        // copied last, so they take precedence.
         let prefix = format!("listener.name.{}.", listener.name.to_lowercase());
         let of_mechanism = mechanism.iter().map(|name| format!("{prefix}{name}."));
         for prefix in [prefix.clone()].into_iter().chain(of_mechanism) {
@@ -294,6 +300,7 @@ async fn check_addition(
         None => session.warn(format_args!(
             "controller {id} does not follow the leader yet; start it before you add it"
         )),
+        // A dry run with `--force` skips the majority check.
         Some(_) => {}
     }
 

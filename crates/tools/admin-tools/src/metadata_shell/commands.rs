@@ -215,11 +215,11 @@ impl Shell {
     /// Returns full-path completions for the last component of `path`. The line editor prints them
     /// unescaped, so names with control characters are omitted.
     pub(super) fn completions(&self, path: &str) -> Vec<String> {
-        let (before, last) = path.split_at(path.rfind('/').map_or(0, |slash| slash + 1));
+        let (parent, name_prefix) = path.split_at(path.rfind('/').map_or(0, |slash| slash + 1));
         let Some(PathMatch { node, .. }) = glob::find(
             &self.tree,
             &self.directory,
-            if before.is_empty() { "." } else { before },
+            if parent.is_empty() { "." } else { parent },
         )
         .pop() else {
             return Vec::new();
@@ -237,12 +237,11 @@ impl Shell {
             }
         };
 
-        let names =
-            self.tree.names(&node).into_iter().filter(|name| {
-                name.starts_with(last) && !name.contains(escape::is_terminal_control)
-            });
+        let names = self.tree.names(&node).into_iter().filter(|name| {
+            name.starts_with(name_prefix) && !name.contains(escape::is_terminal_control)
+        });
         names
-            .map(|name| format!("{before}{name}{}", slash(&name)))
+            .map(|name| format!("{parent}{name}{}", slash(&name)))
             .collect()
     }
 
@@ -435,6 +434,7 @@ fn print_columns(names: &[String], width: Option<usize>, out: &mut dyn Write) ->
     Ok(())
 }
 
+/// Prints the last `count` lines of the history with their indexes, or all lines without a count.
 fn history(count: Option<&String>, lines: &[String], out: &mut dyn Write) -> io::Result<()> {
     let count = match count.map(|count| (count, count.parse::<i32>())) {
         None => lines.len(),

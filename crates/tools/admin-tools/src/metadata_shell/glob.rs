@@ -32,7 +32,7 @@ pub(super) fn components(directory: &str, path: &str) -> Vec<String> {
     names
 }
 
-/// Returns all nodes that match a path, in order.
+/// Returns all nodes that match a path, in order. A relative path starts at `directory`.
 pub(super) fn find(tree: &Tree, directory: &str, path: &str) -> Vec<PathMatch> {
     let mut found = vec![PathMatch {
         path: Vec::new(),
@@ -41,7 +41,7 @@ pub(super) fn find(tree: &Tree, directory: &str, path: &str) -> Vec<PathMatch> {
     for component in components(directory, path) {
         let pattern =
             glob_to_regex(&component).and_then(|expression| Pattern::whole(&expression).ok());
-        let below = |parent: PathMatch| {
+        let matching_children = |parent: PathMatch| {
             let names = match &pattern {
                 None => vec![component.clone()],
                 Some(pattern) => tree
@@ -60,7 +60,7 @@ pub(super) fn find(tree: &Tree, directory: &str, path: &str) -> Vec<PathMatch> {
             };
             names.into_iter().filter_map(child).collect::<Vec<_>>()
         };
-        found = found.into_iter().flat_map(below).collect();
+        found = found.into_iter().flat_map(matching_children).collect();
     }
 
     found
@@ -91,6 +91,7 @@ fn glob_to_regex(glob: &str) -> Option<String> {
             }
         }
 
+        // Only glob syntax gets here; literal characters continue the loop above.
         is_literal = false;
         in_group = match letter {
             '{' => true,

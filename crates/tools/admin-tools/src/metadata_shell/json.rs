@@ -45,6 +45,7 @@ pub(super) fn run_command(tree: &Tree, words: &[String]) -> anyhow::Result<Vec<V
                         .advise("use ls or tree")
                         .into());
                 }
+                // `tree`, or `cat` of a file.
                 _ => nodes.push(json!({"path": path, "content": content(tree, &node)})),
             }
         }

@@ -79,6 +79,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     }
 
     let mut shell = Shell::new(image, session.terminals.stdout);
+    // The non-option arguments are the command to run.
     if options.stray().is_empty() {
         return prompt::run(session, shell);
     }

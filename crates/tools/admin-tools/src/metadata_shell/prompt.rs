@@ -126,6 +126,7 @@ impl Completer for PathCompleter {
             .rfind(char::is_whitespace)
             .map_or(0, |blank| blank + 1);
         let last = &typed[start..];
+        // Complete a command name as the first word or after `man`, and otherwise a path.
         let candidates = match typed[..start].trim() {
             "" | "man" => commands::names()
                 .filter(|name| name.starts_with(last))

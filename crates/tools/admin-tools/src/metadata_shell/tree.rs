@@ -263,6 +263,7 @@ fn resource_name(resource: &ConfigResource) -> String {
     }
 }
 
+/// Returns the node name of a quota entity, such as `clientId(app)_user(alice)`.
 fn entity_name(entity: &ClientQuotaEntity) -> String {
     let escaped = |name: &str| {
         name.replace('\\', "\\\\")

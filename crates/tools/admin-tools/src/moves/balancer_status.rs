@@ -36,6 +36,7 @@ pub fn extract_status(response: &ListPartitionReassignmentsResponse) -> Option<V
 /// Returns the status as `ottla cluster balancer status --output json` prints it.
 pub async fn balancer_status(admin: &Admin) -> Result<Value, ClientError> {
     let request = ListPartitionReassignmentsRequest {
+        // Ask about no topic: only the status in the response is needed.
         topics: Some(Vec::new()),
         ..request()
     };

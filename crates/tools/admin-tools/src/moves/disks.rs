@@ -95,10 +95,8 @@ impl Disks {
         let without_rack = brokers
             .iter()
             .find(|(_, broker)| broker.rack.is_none() && broker.state != State::Down);
-        if let (Some((id, _)), true) = (
-            without_rack,
-            brokers.values().any(|broker| broker.rack.is_some()),
-        ) {
+        let any_has_rack = brokers.values().any(|broker| broker.rack.is_some());
+        if any_has_rack && let Some((id, _)) = without_rack {
             let failure = Failure::new(format!(
                 "broker {id} has no rack, but other brokers have one"
             ));
@@ -115,7 +113,7 @@ pub fn clamp_size(size: i64) -> u64 {
 /// Returns a broker's placement state and available bytes. Brokers before Kafka 3.3 do not report
 /// free space.
 fn capacity(directories: &BTreeMap<String, LogDirDescription>) -> (State, Option<u64>) {
-    let is_cordoned = !directories.is_empty()
+    let is_broker_cordoned = !directories.is_empty()
         && directories
             .values()
             .all(|directory| directory.is_cordoned || directory.error.is_some());
@@ -134,23 +132,24 @@ fn capacity(directories: &BTreeMap<String, LogDirDescription>) -> (State, Option
             usable: usable.unsigned_abs(),
             held: 0,
         };
-        let (volume, is_open) = volumes.entry((total, usable)).or_insert((volume, false));
+        let (volume, counts_as_room) = volumes.entry((total, usable)).or_insert((volume, false));
         volume.held = directory
             .replicas
             .values()
             .map(|replica| clamp_size(replica.size))
             .fold(volume.held, u64::saturating_add);
-        *is_open |= is_cordoned || !directory.is_cordoned;
+        // A cordoned directory adds no room, unless the whole broker is cordoned.
+        *counts_as_room |= is_broker_cordoned || !directory.is_cordoned;
     }
 
     let room = volumes
         .values()
-        .filter(|(_, is_open)| *is_open)
+        .filter(|(_, counts_as_room)| *counts_as_room)
         .map(|(volume, _)| volume.room())
         .reduce(u64::saturating_add);
 
     match room {
-        _ if is_cordoned => (State::Cordoned, room),
+        _ if is_broker_cordoned => (State::Cordoned, room),
         Some(0) => (State::Full, room),
         _ => (State::Open, room),
     }

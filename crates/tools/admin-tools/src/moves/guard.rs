@@ -176,13 +176,13 @@ pub(crate) fn check_empty(placements: &[Placement], id: i32) -> Result<(), Failu
         "broker {id} still holds {}",
         pluralize(held.len(), "replica")
     );
-    let last: Vec<&Placement> = held
+    let last_in_sync: Vec<&Placement> = held
         .iter()
         .copied()
         .filter(|placement| placement.is_last_in_sync(id))
         .collect();
 
-    Err(Failure::new(match last.as_slice() {
+    Err(Failure::new(match last_in_sync.as_slice() {
         [] => format!("{holds}, such as {}", first.partition),
         [one] => format!(
             "{holds}, and no other broker is in sync for {}",

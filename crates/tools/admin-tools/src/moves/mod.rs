@@ -37,6 +37,7 @@ pub(crate) fn format_ids(brokers: &[i32]) -> String {
 
 /// Parses a rate flag in bytes per second, with an optional unit as in `10m`.
 pub(crate) fn parse_rate(options: &Options, flag: &str) -> Result<Option<i64>, Usage> {
+    // In compatibility mode, only a plain number is accepted.
     let Some(text) = options
         .value(flag)?
         .filter(|_| !options.uses_kafka_errors())

@@ -44,6 +44,7 @@ impl Progress {
         moving: usize,
         copies: BTreeMap<TopicPartitionReplica, CopyProgress>,
     ) {
+        // The time since the last call, or zero if there is no earlier progress to compare with.
         let elapsed = self
             .shown_at
             .replace(Instant::now())
@@ -106,7 +107,7 @@ impl Progress {
         now: BTreeMap<TopicPartitionReplica, CopyProgress>,
         elapsed: Duration,
     ) {
-        let before = self.sum().done;
+        let done_before = self.sum().done;
         for (replica, copy) in &mut self.copies {
             copy.done = now.get(replica).map_or(copy.total, |copy| copy.done);
         }
@@ -114,11 +115,12 @@ impl Progress {
         self.moving = moving;
         let seconds = elapsed.as_secs_f64();
         if seconds > 0.0 {
-            let latest = self.sum().done.saturating_sub(before) as f64 / seconds;
+            let latest_rate = self.sum().done.saturating_sub(done_before) as f64 / seconds;
+            // Smooth the rate with an exponential moving average.
             self.rate = if self.rate > 0.0 {
-                0.7 * self.rate + 0.3 * latest
+                0.7 * self.rate + 0.3 * latest_rate
             } else {
-                latest
+                latest_rate
             };
         }
     }
@@ -134,6 +136,7 @@ impl Progress {
         if self.rate < 1.0 || self.moving == 0 {
             return format!("{partitions}, {bytes}");
         }
+        // The cap keeps `from_secs_f64` from panicking on overflow.
         let left =
             Duration::from_secs_f64((total.saturating_sub(done) as f64 / self.rate).min(1e9));
         format!(

@@ -14,13 +14,13 @@ pub(crate) fn spread(
     others: &Assignment,
     sizes: &Sizes,
     brokers: &Brokers,
-    wish: PlacementGoal,
+    goal: PlacementGoal,
 ) -> Result<Assignment, Failure> {
     let name = |key: &TopicPartition| PartitionName {
         topic: key.topic.as_str().into(),
         partition: key.partition,
     };
-    let planned = ottla_balance::spread::spread(partitions, others, sizes, brokers, wish, name);
+    let planned = ottla_balance::spread::spread(partitions, others, sizes, brokers, goal, name);
     planned.map_err(|error| {
         guard::too_few_brokers(&error.partition, error.count, error.usable, error.obstacle)
     })

@@ -16,13 +16,14 @@ use super::summary::Move;
 pub(crate) const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) const RETRY_DELAY: Duration = Duration::from_millis(200);
 
-/// Starts the moves, and returns the rejected ones. A topic may have been deleted meanwhile.
+/// Starts the moves, and returns the rejected ones. Moves of topics that were deleted meanwhile do
+/// not count as rejected.
 pub(crate) async fn start(admin: &Admin, moves: &[Move]) -> BTreeMap<TopicPartition, ClientError> {
     let mut targets: BTreeMap<TopicPartition, Option<Vec<i32>>> = moves
         .iter()
         .map(|planned| (planned.partition.clone(), Some(planned.to.clone())))
         .collect_map();
-    let end = Instant::now() + PROPAGATION_TIMEOUT;
+    let deadline = Instant::now() + PROPAGATION_TIMEOUT;
 
     // A plan based on stale metadata must not change a replication factor by accident.
     let mut allows_factor_change = false;
@@ -44,7 +45,7 @@ pub(crate) async fn start(admin: &Admin, moves: &[Move]) -> BTreeMap<TopicPartit
             }
             // Retry: an uncordon reaches the controller only with the next heartbeat.
             Some(error)
-                if error.is(ErrorCode::InvalidReplicaAssignment) && Instant::now() < end =>
+                if error.is(ErrorCode::InvalidReplicaAssignment) && Instant::now() < deadline =>
             {
                 sleep(RETRY_DELAY).await
             }

@@ -289,6 +289,7 @@ impl Summary {
                 .len()
         };
 
+        // A lower replication factor may need fewer racks, which does not count as a loss.
         let mut losing_racks = self.moves.iter().filter(|planned| {
             rack_count(&planned.to) < rack_count(&planned.from).min(planned.to.len())
         });
@@ -306,21 +307,21 @@ impl Summary {
 
     /// `estimatedSeconds` is null without a throttle.
     pub(crate) fn json(&self) -> Value {
-        let share = |load: &BrokerLoad| {
+        let load_json = |load: &BrokerLoad| {
             json!({
                 "bytes": load.bytes,
                 "replicas": load.replicas,
                 "leaders": load.leaders,
             })
         };
-        let broker = |(id, change): (&i32, &Change)| {
+        let broker_json = |(id, change): (&i32, &Change)| {
             json!({
                 "nodeId": id,
-                "before": share(&change.before),
-                "after": share(&change.after),
+                "before": load_json(&change.before),
+                "after": load_json(&change.after),
             })
         };
-        let one = |planned: &Move| {
+        let move_json = |planned: &Move| {
             let TopicPartition { topic, partition } = &planned.partition;
             json!({
                 "topic": topic,
@@ -333,8 +334,8 @@ impl Summary {
         json!({
             "bytes": self.bytes(),
             "estimatedSeconds": self.cost().estimated_seconds(),
-            "brokers": self.brokers.iter().map(broker).collect::<Vec<Value>>(),
-            "moves": self.moves.iter().map(one).collect::<Vec<Value>>(),
+            "brokers": self.brokers.iter().map(broker_json).collect::<Vec<Value>>(),
+            "moves": self.moves.iter().map(move_json).collect::<Vec<Value>>(),
         })
     }
 }

@@ -371,7 +371,7 @@ fn report_partial(
     execution: &ExecuteOptions,
 ) -> Exit {
     let mut exit = Exit::FAILURE;
-    let count = failed.len();
+    let failed_count = failed.len();
     for line in failed {
         exit = session.report(&anyhow::Error::msg(line));
     }
@@ -380,11 +380,12 @@ fn report_partial(
     } else {
         let started_names = started.join(",");
         session.warn(format_args!(
-            "{} partitions are being moved: {started_names}; {count} are not",
+            "{} partitions are being moved: {started_names}; {failed_count} are not",
             started.len()
         ));
         session.warn("fix the plan and run it again with --additional, or roll back with --cancel");
     }
+    // A negative rate means no throttle.
     if execution.throttle >= 0 || execution.log_dirs_throttle >= 0 {
         session.warn("the throttles are set; run --verify after the moves finish to remove them");
     }

@@ -320,6 +320,7 @@ impl Request {
     }
 }
 
+/// Prints the current assignment and a proposed one. In compatibility mode the proposal is random.
 pub(super) async fn run(
     session: &mut Session,
     admin: &Admin,

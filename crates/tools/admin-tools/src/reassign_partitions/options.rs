@@ -167,6 +167,7 @@ impl Action {
         }
     }
 
+    /// Returns the optional flags that Kafka's tool accepts with this action.
     fn permitted_flags(self) -> &'static [&'static str] {
         match self {
             Action::Verify => &["preserve-throttles"],

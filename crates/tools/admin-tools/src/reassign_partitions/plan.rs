@@ -196,6 +196,7 @@ pub(super) fn plan_json(assignment: &Assignment, log_dirs: &LogDirs) -> Value {
     json!({"version": 1, "partitions": assignment.iter().map(entry).collect::<Vec<Value>>()})
 }
 
+/// Reads the topic names from a topics-to-move JSON file, and rejects duplicates.
 pub(super) fn read_topics(path: &str, is_compat: bool) -> Result<Vec<String>, Failure> {
     let value = json_file::read(path, is_compat)?;
     let root = Node::root(&value, path, is_compat);
@@ -208,12 +209,12 @@ pub(super) fn read_topics(path: &str, is_compat: bool) -> Result<Vec<String>, Fa
         .iter()
         .map(|topic| topic.field("topic", &["topic"])?.topic())
         .collect::<Result<_, _>>()?;
-    let twice = duplicates(topics.iter().cloned());
-    match twice.is_empty() {
+    let repeated = duplicates(topics.iter().cloned());
+    match repeated.is_empty() {
         true => Ok(topics),
         false => Err(Failure::new(format!(
             "List of topics to reassign contains duplicate entries: [{}]",
-            join_items(&twice, ", ")
+            join_items(&repeated, ", ")
         ))),
     }
 }
@@ -235,13 +236,13 @@ pub(super) fn read_brokers(name: &str, text: &str, is_compat: bool) -> Result<Ve
         .split(',')
         .map(number)
         .collect::<Result<_, _>>()?;
-    let twice = duplicates(brokers.iter().copied());
+    let repeated = duplicates(brokers.iter().copied());
 
-    match twice.is_empty() {
+    match repeated.is_empty() {
         true => Ok(brokers),
         false => Err(Failure::new(format!(
             "Broker list contains duplicate entries: [{}]",
-            join_items(&twice, ", ")
+            join_items(&repeated, ", ")
         ))),
     }
 }

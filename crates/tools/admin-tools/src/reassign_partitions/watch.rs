@@ -20,12 +20,14 @@ pub(super) async fn follow(
     session: &mut Session,
     admin: &Admin,
     plan: &Plan,
-    every: Duration,
+    poll_interval: Duration,
 ) -> anyhow::Result<Exit> {
     let mut signals = Signals::listen()?;
     let exit = tokio::select! {
         exit = signals.next() => exit,
-        done = wait_until_done(session, admin, plan, every) => return done.map(|()| Exit::SUCCESS),
+        done = wait_until_done(session, admin, plan, poll_interval) => {
+            return done.map(|()| Exit::SUCCESS);
+        }
     };
     session
         .warn("the moves continue; use --verify --watch to follow them, or --cancel to stop them");
@@ -36,7 +38,7 @@ pub(super) async fn wait_until_done(
     session: &mut Session,
     admin: &Admin,
     plan: &Plan,
-    every: Duration,
+    poll_interval: Duration,
 ) -> anyhow::Result<()> {
     let mut progress = Progress::new(plan.partitions.len());
     loop {
@@ -45,7 +47,7 @@ pub(super) async fn wait_until_done(
         if moving == 0 {
             return Ok(());
         }
-        tokio::time::sleep(every).await;
+        tokio::time::sleep(poll_interval).await;
     }
 }
 
@@ -63,19 +65,19 @@ async fn poll_progress(
         .list_partition_reassignments(Some(&partitions))
         .await?;
     let directories = log_dir_states(admin, &plan.log_dirs).await?;
-    let active: Vec<&TopicPartitionReplica> = directories
+    let log_dir_moves: Vec<&TopicPartitionReplica> = directories
         .iter()
         .filter(|(_, state)| matches!(state, LogDirState::Active { .. }))
         .map(|(replica, _)| replica)
         .collect();
     let mut copies = fetch_copied_sizes(admin, &moving).await?;
-    copies.extend(log_dir_progress(admin, &active).await);
+    copies.extend(log_dir_progress(admin, &log_dir_moves).await);
 
-    let others = active
+    let log_dir_only_count = log_dir_moves
         .iter()
         .filter(|replica| !moving.contains_key(&replica.topic_partition))
         .count();
-    Ok((moving.len() + others, copies))
+    Ok((moving.len() + log_dir_only_count, copies))
 }
 
 /// Returns the bytes copied so far to each destination broker.
@@ -175,6 +177,7 @@ async fn log_dir_progress(
             if replicas.contains(&&name) {
                 let copy = copies.entry(name).or_default();
                 let size = replica.size.max(0).unsigned_abs();
+                // The future replica is the copy, and the current one is its source.
                 if replica.is_future {
                     copy.done = size
                 } else {

@@ -124,8 +124,8 @@ impl Request {
             Some("-2") => OffsetSpec::Earliest,
             Some(text) => match text.parse::<i64>() {
                 Ok(timestamp) => {
-                    if let Some(doubt) = time::wrong_unit_hint(text).filter(|_| !session.compat()) {
-                        session.warn(doubt);
+                    if let Some(hint) = time::wrong_unit_hint(text).filter(|_| !session.compat()) {
+                        session.warn(hint);
                     }
                     OffsetSpec::Timestamp(timestamp)
                 }
@@ -288,23 +288,25 @@ async fn offsets(
     };
 
     let mut offsets = BTreeMap::new();
-    let mut missing = false;
+    let mut has_missing_offset = false;
     for (partition, listed) in ask(spec).await {
         let offset = listed
             .map_err(|error| Failure::new(format!("{partition}: {error}")).caused_by(&error))?
             .offset;
-        missing |= offset < 0;
+        has_missing_offset |= offset < 0;
         offsets.insert(partition, offset);
     }
 
-    if missing {
+    if has_missing_offset {
         for (partition, listed) in ask(OffsetSpec::Latest).await {
             let end = listed
                 .map_err(|error| Failure::new(format!("{partition}: {error}")).caused_by(&error))?
                 .offset;
-            offsets
-                .entry(partition)
-                .and_modify(|offset| *offset = if *offset < 0 { end } else { *offset });
+            offsets.entry(partition).and_modify(|offset| {
+                if *offset < 0 {
+                    *offset = end;
+                }
+            });
         }
     }
 
@@ -604,6 +606,7 @@ async fn fetch_from(
                 Some(Ok(read)) if is_left_out(read, *offset)
             )
         });
+        // Stop when no partition was left out, or when this round made no progress.
         if fetch.offsets.is_empty() || fetch.offsets.len() == asked {
             return results;
         }

@@ -93,6 +93,7 @@ impl Daemon {
         Err(error).with_context(|| format!("cannot run the {}", self.noun))
     }
 
+    /// Returns the path of the file for the server's output, and creates its directory.
     fn output_file(&self, session: &Session) -> anyhow::Result<PathBuf> {
         let variable = |name: &str| {
             session

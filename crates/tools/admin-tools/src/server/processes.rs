@@ -25,6 +25,8 @@ pub(super) fn find_running(command: &str) -> anyhow::Result<Vec<(Pid, ServerMark
     })
 }
 
+/// Returns the process of a `/proc` entry and its marker, if it has one and its first argument is
+/// `command`.
 fn read_marker(entry: &fs::DirEntry, command: &str) -> Option<(Pid, ServerMarker)> {
     let process = Pid::from_raw(entry.file_name().to_str()?.parse().ok()?)?;
     let words = fs::read(entry.path().join("cmdline")).ok()?;

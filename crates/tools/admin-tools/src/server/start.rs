@@ -156,6 +156,8 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     Err(error).context("cannot run the broker")
 }
 
+/// Prints the JSON result, if requested. A server that is not ready yet is a failure only if the
+/// user set a time limit.
 fn report_started(
     session: &mut Session,
     mark: &ServerMarker,

@@ -65,6 +65,7 @@ async fn offsets(
     admin: &Admin,
     groups: &[ShareGroupDescription],
 ) -> anyhow::Result<Vec<GroupOffsets>> {
+    // `None` asks for all partitions of a group.
     let wanted = groups
         .iter()
         .map(|group| (group.group_id.clone(), None))
@@ -137,15 +138,16 @@ fn print_offsets(
     Ok(())
 }
 
+/// Prints the groups' members if `shows_members` is set, and otherwise their states.
 fn print_groups(
     session: &mut Session,
     groups: &[Group],
-    members: bool,
+    shows_members: bool,
     verbose: bool,
 ) -> anyhow::Result<()> {
     match session.format() {
         Format::Json => print_json(session, &groups)?,
-        Format::Table if members => rows::members_table(groups).print(session)?,
+        Format::Table if shows_members => rows::members_table(groups).print(session)?,
         Format::Table => rows::state_table(groups).print(session)?,
         Format::Plain => {
             for group in groups {
@@ -165,7 +167,7 @@ fn print_groups(
                     }
                 }
 
-                if !members {
+                if !shows_members {
                     session
                         .out
                         .write_all(rows::state_plain(group, verbose).as_bytes())?;

@@ -165,7 +165,7 @@ async fn start_offsets(
     Ok(current)
 }
 
-/// Returns the `--topic` partitions, or all the group's partitions. Not used for `--from-file`.
+/// Returns the `--topic` partitions, or all the group's partitions. Empty with `--from-file`.
 async fn partitions(
     behavior: Behavior,
     options: &Options,

@@ -43,14 +43,14 @@ pub fn read_properties(
 ) -> anyhow::Result<BTreeMap<String, String>> {
     let name = || path.display().to_string();
     let mut file = properties::read(&std::fs::read(path).with_context(name)?).with_context(name)?;
-    let mut doubts = config_providers::resolve(&mut file.properties)
+    let mut config_warnings = config_providers::resolve(&mut file.properties)
         .map_err(|error| Failure::new(error.to_string()))?;
     match config::directory_names::check(&file.properties) {
-        Ok(warnings) => doubts.extend(warnings),
-        Err(error) if session.compat() => doubts.push(error.to_string()),
+        Ok(warnings) => config_warnings.extend(warnings),
+        Err(error) if session.compat() => config_warnings.push(error.to_string()),
         Err(error) => return Err(Failure::new(error.to_string()).into()),
     }
-    for warning in file.warnings.iter().chain(&doubts) {
+    for warning in file.warnings.iter().chain(&config_warnings) {
         session.warn(format_args!("{}: {warning}", path.display()));
     }
     Ok(file.properties)

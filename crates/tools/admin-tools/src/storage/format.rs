@@ -340,14 +340,16 @@ fn parse_dynamic_voter(text: &str) -> Result<(i32, String, u16, Uuid), String> {
     Ok((id, host.to_owned(), port, directory))
 }
 
+/// Returns the `metadata.version` to format with: from `--release-version`, from the `--feature`
+/// values in `levels`, or the default.
 fn effective_release(
     known: KnownLevels,
-    asked: Option<MetadataVersion>,
+    release_version: Option<MetadataVersion>,
     levels: &BTreeMap<String, i16>,
-    unstable: bool,
+    allows_unstable: bool,
 ) -> Result<MetadataVersion, Failure> {
     let newest = known.unstable();
-    let version = match (levels.get(METADATA_VERSION), asked) {
+    let version = match (levels.get(METADATA_VERSION), release_version) {
         (Some(_), Some(_)) => {
             return fail(format!(
                 "Use --release-version instead of --feature {METADATA_VERSION}=X to avoid \
@@ -364,11 +366,11 @@ fn effective_release(
         }
         (None, Some(version)) => version,
         // Kafka would use its unstable metadata.version; cap it at the latest this build supports.
-        (None, None) if unstable => newest.min(LATEST_METADATA_VERSION),
+        (None, None) if allows_unstable => newest.min(LATEST_METADATA_VERSION),
         (None, None) => DEFAULT_RELEASE,
     };
 
-    if version > known.stable && !unstable {
+    if version > known.stable && !allows_unstable {
         return fail(format!(
             "{METADATA_VERSION} {} is not yet stable.",
             version.name_of_any().unwrap_or_default()
@@ -449,6 +451,8 @@ fn effective_levels(
     Ok(levels)
 }
 
+/// Returns the initial metadata records: the feature levels, then a SCRAM credential for each
+/// argument in `users`.
 fn bootstrap_records(
     version: MetadataVersion,
     levels: &BTreeMap<String, i16>,

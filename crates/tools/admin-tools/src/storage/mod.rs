@@ -144,6 +144,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             require_flag(options, "feature")?;
             feature_levels::print_dependencies(session, &options.values("feature"), &LEVEL_SYNTAX)
         }
+        // `random-uuid`
         _ => {
             let id = Uuid::random(&mut Random::from_entropy()).to_string();
             match session.format() {

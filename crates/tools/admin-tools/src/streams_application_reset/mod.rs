@@ -106,7 +106,7 @@ fn config(session: &mut Session, options: &Options) -> anyhow::Result<ClientConf
 }
 
 fn target(session: &mut Session, options: &Options) -> anyhow::Result<ResetTarget> {
-    let given = [
+    let target_flags = [
         "to-offset",
         "to-datetime",
         "by-duration",
@@ -115,7 +115,7 @@ fn target(session: &mut Session, options: &Options) -> anyhow::Result<ResetTarge
         "from-file",
         "shift-by",
     ];
-    if !given.iter().any(|flag| options.has(flag)) {
+    if !target_flags.iter().any(|flag| options.has(flag)) {
         return Ok(ResetTarget::Earliest);
     }
 
@@ -572,7 +572,7 @@ async fn partitions(
     Ok(partitions)
 }
 
-/// Prompts for confirmation before deleting topics.
+/// Prompts for confirmation before deleting topics. Returns whether to proceed.
 fn confirm(
     session: &mut Session,
     request: &Request,

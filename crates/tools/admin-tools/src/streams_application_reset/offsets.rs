@@ -110,23 +110,23 @@ async fn offsets_for_time(
     session: &mut Session,
     admin: &Admin,
     partitions: &BTreeSet<TopicPartition>,
-    moment: i64,
+    timestamp_ms: i64,
 ) -> anyhow::Result<NewOffsets> {
-    let mut offsets = list(admin, partitions, OffsetSpec::Timestamp(moment)).await?;
-    let without: BTreeSet<TopicPartition> = offsets
+    let mut offsets = list(admin, partitions, OffsetSpec::Timestamp(timestamp_ms)).await?;
+    let without_record: BTreeSet<TopicPartition> = offsets
         .iter()
         .filter(|(_, offset)| **offset < 0)
         .map(|(partition, _)| partition.clone())
         .collect_set();
-    for TopicPartition { topic, partition } in &without {
+    for TopicPartition { topic, partition } in &without_record {
         let text = format!(
             "Partition {partition} from topic {topic} is empty, without a committed record. \
              Falling back to latest known offset."
         );
         print_line(session, &text)?;
     }
-    if !without.is_empty() {
-        offsets.extend(end_offsets(admin, &without).await?);
+    if !without_record.is_empty() {
+        offsets.extend(end_offsets(admin, &without_record).await?);
     }
     Ok(offsets)
 }

@@ -31,16 +31,17 @@ pub(super) fn internal_topics(
     group: &StreamsGroupDescription,
 ) -> anyhow::Result<Vec<String>> {
     let inputs = input_topics(group);
-    let made = subtopologies(group).iter().flat_map(|part| {
-        part.repartition_source_topics
+    let generated = subtopologies(group).iter().flat_map(|subtopology| {
+        subtopology
+            .repartition_source_topics
             .iter()
-            .chain(&part.state_changelog_topics)
+            .chain(&subtopology.state_changelog_topics)
     });
-    let made = made
+    let generated = generated
         .map(|topic| topic.name.as_str())
         .filter(|topic| !inputs.contains(topic));
     let (internal, others): (Vec<&str>, Vec<&str>) =
-        made.partition(|topic| is_internal_topic(topic, &group.group_id));
+        generated.partition(|topic| is_internal_topic(topic, &group.group_id));
 
     for topic in others {
         let id = &group.group_id;

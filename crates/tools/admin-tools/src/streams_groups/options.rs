@@ -202,7 +202,8 @@ pub(super) fn parse_action(
 }
 
 fn check_delete_offsets(options: &Options) -> Result<(), Usage> {
-    if !options.has("group") || !(options.has("input-topic") || options.has("all-input-topics")) {
+    let selects_topics = options.has("input-topic") || options.has("all-input-topics");
+    if !options.has("group") || !selects_topics {
         return Err(options.mistake(
             "Option [delete-offsets] takes the [group] and one of these options: \
              [all-input-topics], [input-topic]",

@@ -146,7 +146,7 @@ pub(super) async fn run(
     Ok(exit)
 }
 
-/// Prompts before resetting all groups or deleting internal topics.
+/// Prompts before resetting all groups or deleting internal topics. Returns whether to proceed.
 fn confirm(
     session: &mut Session,
     behavior: Behavior,
@@ -154,9 +154,10 @@ fn confirm(
     offsets: &BTreeMap<String, NewOffsets>,
     internal_topics: &InternalTopics,
 ) -> anyhow::Result<bool> {
-    let all = options.has("all-groups");
+    let resets_all_groups = options.has("all-groups");
     let topics: Vec<&String> = internal_topics.values().flatten().collect();
-    if !behavior.confirms_changes || (topics.is_empty() && !all) || offsets.is_empty() {
+    if !behavior.confirms_changes || (topics.is_empty() && !resets_all_groups) || offsets.is_empty()
+    {
         return Ok(true);
     }
     session.announce("The offsets of these groups will be set", offsets.keys())?;
@@ -170,7 +171,7 @@ fn confirm(
             writeln!(session.err, "  {topic}")?;
         }
     }
-    session.confirm("Continue?", all)
+    session.confirm("Continue?", resets_all_groups)
 }
 
 /// Deletes the internal topics and reports failures. Returns true if all were deleted.
@@ -276,7 +277,8 @@ async fn compute_new_offsets(
     .await
 }
 
-/// Returns an error unless the group has committed offsets for all of these partitions.
+/// Returns `partitions` if the group has committed offsets for all of them. Otherwise fails, or,
+/// where problems go to stdout, prints Kafka's message and returns no partitions.
 async fn require_committed(
     session: &mut Session,
     behavior: Behavior,
@@ -285,12 +287,12 @@ async fn require_committed(
     partitions: BTreeSet<TopicPartition>,
 ) -> anyhow::Result<BTreeSet<TopicPartition>> {
     let committed = fetch_committed(admin, group).await?;
-    let foreign: Vec<String> = partitions
+    let uncommitted: Vec<String> = partitions
         .iter()
         .filter(|partition| !committed.contains_key(partition))
         .map(ToString::to_string)
         .collect();
-    if foreign.is_empty() {
+    if uncommitted.is_empty() {
         return Ok(partitions);
     }
 
@@ -304,7 +306,7 @@ async fn require_committed(
 
     let failure = Failure::new(format!(
         "group '{group}' has no offsets for {}",
-        foreign.join(", ")
+        uncommitted.join(", ")
     ));
     Err(failure
         .advise("use --all-input-topics to select the topics that it reads")

@@ -141,6 +141,7 @@ fn report_missing(
     Ok(session.report(&anyhow::anyhow!("{problem}{advice}")))
 }
 
+/// Returns the subtopologies, followed by one for each global store, whose ID is its position.
 fn subtopologies(description: TopologyDescription) -> anyhow::Result<Vec<Subtopology>> {
     let mut parts = Vec::new();
     for part in description.subtopologies {

@@ -111,6 +111,7 @@ async fn report_created(
                 });
                 outcome.done(session, Some(&text), document)?;
             }
+            // With `--if-not-exists`, an existing topic is skipped silently.
             Some(Err(error)) if is_tolerated(error, request) => {}
             Some(Err(error)) => {
                 outcome.failed(session, name, explain(error, request, admin).await)?

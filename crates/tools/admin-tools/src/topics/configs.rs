@@ -53,6 +53,7 @@ pub(super) async fn alter(
     Ok(propagation::alter_configs(session, admin, by_topic, request.dry_run).await)
 }
 
+/// Prints each topic's result of the config changes, and records it in `outcome`.
 pub(super) async fn report(
     session: &mut Session,
     request: &Request,

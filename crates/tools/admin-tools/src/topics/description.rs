@@ -178,6 +178,7 @@ pub(super) fn filter(
     topics
         .into_iter()
         .filter_map(|mut topic| {
+            // Show only topics that have config overrides, without their partitions.
             if filters.overrides {
                 topic.partitions.clear();
                 return (!topic.configs.as_ref()?.is_empty()).then_some(topic);
@@ -187,7 +188,8 @@ pub(super) fn filter(
             topic
                 .partitions
                 .retain(|partition| partition.passes(filters, min_insync_replicas, live_brokers));
-            (!filters.has_partition_filter() || !topic.partitions.is_empty()).then_some(topic)
+            let is_filtered_out = filters.has_partition_filter() && topic.partitions.is_empty();
+            (!is_filtered_out).then_some(topic)
         })
         .collect()
 }

@@ -346,6 +346,7 @@ impl Request {
 
 /// Returns the error of Java's `Uuid.fromString` for an invalid id.
 pub(crate) fn kafkas_uuid_error(text: &str) -> String {
+    // A UUID has at most 24 characters in base64, including padding.
     if let Some((end, _)) = text.char_indices().nth(24) {
         return format!(
             "Input string with prefix `{}` is too long to be decoded as a base64 UUID",

@@ -74,6 +74,7 @@ fn print_grouped(session: &mut Session, names: &[String], metadata: &Metadata) -
     let (internal, own): (Vec<_>, Vec<_>) =
         listings.into_iter().partition(|listing| listing.internal);
 
+    // Without any topic, the first table is printed empty.
     if !own.is_empty() || internal.is_empty() {
         list_table("TOPIC", &own).print(session)?;
     }

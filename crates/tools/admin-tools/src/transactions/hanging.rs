@@ -153,17 +153,17 @@ async fn candidates(
                     || "Optional.empty".to_owned(),
                     |broker| format!("Optional[{broker}]"),
                 );
-                let what = format!(
+                let kafka_context = format!(
                     "Failed to describe producers for {} partitions on broker {broker}",
                     batch.len()
                 );
-                let what = if session.compat() {
-                    what
+                let context = if session.compat() {
+                    kafka_context
                 } else {
                     format!("cannot read the producers of {partition}")
                 };
-                let words = producers_message(&partition, search.broker, &error);
-                to_user_error(session, what, error, words)
+                let kafka_message = producers_message(&partition, search.broker, &error);
+                to_user_error(session, context, error, kafka_message)
             })?;
 
             let is_old = |state: &ProducerState| {

@@ -488,7 +488,7 @@ async fn fetch_transaction(
             Some(ErrorCode::TransactionalIdNotFound) => "because the ID could not be found",
             _ => "due to unexpected error",
         };
-        let words = match &error {
+        let kafka_message = match &error {
             ClientError::Api(_) => {
                 format!("DescribeTransactions request for transactionalId `{id}` failed {reason}")
             }
@@ -498,7 +498,7 @@ async fn fetch_transaction(
             session,
             format_args!("Failed to describe transaction state of transactional-id `{id}`"),
             error,
-            words,
+            kafka_message,
         )
     })
 }
@@ -612,12 +612,12 @@ async fn describe_producers(
         .map_err(|error| {
             let place =
                 broker.map_or_else(|| "leader".to_owned(), |broker| format!("broker {broker}"));
-            let words = producers_message(partition, broker, &error);
+            let kafka_message = producers_message(partition, broker, &error);
             to_user_error(
                 session,
                 format_args!("Failed to describe producers for partition {partition} on {place}"),
                 error,
-                words,
+                kafka_message,
             )
         })?;
 
@@ -819,18 +819,20 @@ fn print_done(session: &mut Session, what: &str, change: &str) -> anyhow::Result
     print_change(session, what, change, false)
 }
 
+/// Reports that `subject` was changed. `change` is a past participle. A real change prints plain
+/// text only on a terminal, and not in compatibility mode.
 fn print_change(
     session: &mut Session,
-    what: &str,
+    subject: &str,
     change: &str,
     is_dry_run: bool,
 ) -> anyhow::Result<Exit> {
     if session.format() == Format::Json {
         print_json(session, &json!({"change": change, "dryRun": is_dry_run}))?;
     } else if is_dry_run {
-        writeln!(session.out, "{} would be {change}.", capitalised(what))?;
+        writeln!(session.out, "{} would be {change}.", capitalised(subject))?;
     } else if session.terminals.stdout && !session.compat() {
-        writeln!(session.out, "{} is {change}.", capitalised(what))?;
+        writeln!(session.out, "{} is {change}.", capitalised(subject))?;
     }
     Ok(Exit::SUCCESS)
 }

@@ -93,6 +93,7 @@ impl AckPattern {
             if let Some(name) = record.unanswered.pop_front() {
                 *counts.entry(name).or_default() += 1;
             }
+            // A renewed record is delivered again, so it keeps its place in the pattern.
             if record.renewals == 0 && record.unanswered.is_empty() {
                 open.remove(&(partition, offset));
             }

@@ -311,6 +311,8 @@ impl<'a> Copier<'a> {
         Ok(Exit::SUCCESS)
     }
 
+    /// Polls for the records of the next transaction, up to the message limit. After a rebalance it
+    /// seeks back and returns none.
     async fn next_records(&mut self, session: &mut Session) -> anyhow::Result<Vec<ConsumerRecord>> {
         let mut records = self.consumer.poll(POLL_TIMEOUT).await?;
         if let Some(partitions) = self.rebalances.try_iter().last() {
@@ -324,10 +326,13 @@ impl<'a> Copier<'a> {
             self.count_remaining().await?;
         }
         let wanted = usize::try_from(self.request.max_messages - self.copied).unwrap_or(usize::MAX);
-        self.rewind(&records.split_off(wanted.min(records.len())))?;
+        let excess = records.split_off(wanted.min(records.len()));
+        self.rewind(&excess)?;
         Ok(records)
     }
 
+    /// Copies the records in one transaction. After a random abort or a recoverable error, it
+    /// aborts and seeks back, so that the records are read again.
     async fn copy_records(
         &mut self,
         session: &mut Session,
@@ -350,6 +355,7 @@ impl<'a> Copier<'a> {
                 self.copied_since_rebalance += records.len() as i64;
                 return self.count_remaining().await;
             }
+            // A random abort.
             Ok(()) => {}
             Err(
                 error @ ClientError::Transaction(
@@ -369,6 +375,8 @@ impl<'a> Copier<'a> {
         self.rewind(records)
     }
 
+    /// Sends the records and their offsets in a new transaction, which stays open unless `commits`
+    /// is set.
     async fn write(
         &self,
         records: &[ConsumerRecord],

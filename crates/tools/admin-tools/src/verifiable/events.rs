@@ -37,6 +37,7 @@ impl Emitter {
         }
         let line = java_json::text(&Value::Object(event)) + "\n";
         let mut out = self.out();
+        // Keep the first write error, and write nothing after it.
         if self.0.failure.get().is_none()
             && let Err(error) = out.write_all(line.as_bytes()).and_then(|()| out.flush())
         {

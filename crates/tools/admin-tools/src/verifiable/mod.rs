@@ -53,18 +53,18 @@ fn require_servers(session: &Session, options: &Options) -> Result<(), Usage> {
 fn check_deprecated_config(
     session: &mut Session,
     options: &Options,
-    former: &str,
+    deprecated_flag: &str,
 ) -> anyhow::Result<()> {
-    if options.has(former) && options.has("command-config") {
+    if options.has(deprecated_flag) && options.has("command-config") {
         return Err(Usage(format!(
-            "Options --{former} and --command-config are mutually exclusive."
+            "Options --{deprecated_flag} and --command-config are mutually exclusive."
         ))
         .into());
     }
-    if options.has(former) {
+    if options.has(deprecated_flag) {
         session.deprecated(&format!(
-            "Option --{former} has been deprecated and will be removed in a future version. Use \
-             --command-config instead."
+            "Option --{deprecated_flag} has been deprecated and will be removed in a future \
+             version. Use --command-config instead."
         ))?;
     }
     Ok(())

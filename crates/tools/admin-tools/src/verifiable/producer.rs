@@ -191,7 +191,7 @@ async fn produce(
     };
 
     let interrupted = tokio::select! {
-        () = sending.all(started, || events.is_broken()) => None,
+        () = sending.send_all(started, || events.is_broken()) => None,
         exit = signals.next() => Some(exit),
     };
 
@@ -238,11 +238,11 @@ struct SendLoop<'a> {
 
 impl SendLoop<'_> {
     /// Sends all records, or stops when standard output is closed.
-    async fn all(&mut self, started: Instant, is_broken: impl Fn() -> bool) {
+    async fn send_all(&mut self, started: Instant, is_broken: impl Fn() -> bool) {
         let start_ms = self.clock.now_ms();
         let mut create_time = self.request.create_time;
-        let last = u64::try_from(self.request.max_messages).unwrap_or(u64::MAX);
-        while self.sent < last && !is_broken() {
+        let limit = u64::try_from(self.request.max_messages).unwrap_or(u64::MAX);
+        while self.sent < limit && !is_broken() {
             self.send_one(create_time).await;
             // As in Kafka's tool, each record advances the timestamp by the total elapsed time.
             create_time = create_time.map(|time| time + (self.clock.now_ms() - start_ms));
@@ -254,6 +254,7 @@ impl SendLoop<'_> {
                     let due = Duration::from_secs_f64((self.sent - 1) as f64 / f64::from(rate));
                     tokio::time::sleep_until(started + due).await;
                 }
+                // A negative throughput means no limit.
                 _ => {}
             }
             tokio::task::yield_now().await;

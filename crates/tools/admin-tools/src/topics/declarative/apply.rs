@@ -71,6 +71,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     });
 
     match result {
+        // With `--check`, exit code 1 means drift, so a failure needs a code of its own.
         Err(error) if options.has("check") => {
             session.report(&error);
             Ok(EXIT_UNKNOWN)

@@ -145,6 +145,7 @@ struct SpecReader {
 }
 
 impl SpecReader {
+    /// Parses one file and adds its topics. The size limits apply to all files together.
     fn add(&mut self, path: &str, input: io::Result<impl Read>) -> Result<(), Failure> {
         let too_large = || {
             let limit = format!("{} MiB or {MAX_NODES} configs", MAX_BYTES >> 20);

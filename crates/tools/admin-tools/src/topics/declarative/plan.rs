@@ -96,6 +96,7 @@ fn planned_values<'a>(
     planned.collect_map()
 }
 
+/// Returns the config overrides to set, change or remove. `state` is `None` for a new topic.
 fn config_changes<'a>(
     spec: &'a TopicSpec,
     state: Option<&'a TopicState>,
@@ -119,6 +120,7 @@ fn config_changes<'a>(
             (Some(from), Some(to)) if is_same_value(name, from, to) => continue,
             (Some(_), Some(_)) => None,
             (Some(_), None) => defaults.get(name).map(String::as_str),
+            // Without an override, the effective value is the inherited one.
             (None, _) => effective(name),
         };
 

@@ -23,16 +23,16 @@ pub(super) fn batches<T>(
     records: impl Fn(&T) -> usize,
 ) -> Vec<Vec<T>> {
     let mut batches: Vec<Vec<T>> = Vec::new();
-    let mut total = 0;
+    let mut batch_records = 0;
     for item in items {
         let needed = records(&item);
-        total += needed;
+        batch_records += needed;
 
         match batches.last_mut() {
-            Some(batch) if total <= RECORDS_PER_REQUEST => batch.push(item),
+            Some(batch) if batch_records <= RECORDS_PER_REQUEST => batch.push(item),
             _ => {
                 batches.push(vec![item]);
-                total = needed;
+                batch_records = needed;
             }
         }
     }
@@ -69,6 +69,7 @@ impl Step {
         }
     }
 
+    /// Sends this step's request for a batch of topics, and returns the result by topic name.
     async fn send(
         self,
         admin: &Admin,
