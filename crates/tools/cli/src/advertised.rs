@@ -25,6 +25,7 @@ pub fn explain(problem: &UnreachableListeners, flag: &str) -> String {
     )
 }
 
+/// Suggests how to map the advertised address to a reachable one with `flag`.
 pub(crate) fn workaround(problem: &UnreachableListeners, flag: &str) -> String {
     let mapping = |actual: &str| {
         format!(

@@ -316,6 +316,8 @@ impl Options {
         &self.given
     }
 
+    /// Parses the normalized arguments with clap. `args` is the original command line, and `strict`
+    /// selects Kafka's error messages.
     fn from_rewritten(
         command: Command,
         rewritten: RewrittenArgs,

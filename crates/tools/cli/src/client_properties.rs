@@ -50,10 +50,10 @@ pub(crate) fn read_file(path: &str) -> Result<PropertiesFile, ConnectError> {
         .filter_map(|line| line.strip_prefix("#! ottla.")?.split_once('='))
     {
         // A list extends the one URL that is there for earlier releases.
-        let known = file.properties.entry(format!("ottla.{key}"));
-        let known = known.or_insert_with(|| urls.to_owned());
-        if split_urls(urls).contains(&known.as_str()) {
-            *known = urls.to_owned();
+        let stored = file.properties.entry(format!("ottla.{key}"));
+        let stored = stored.or_insert_with(|| urls.to_owned());
+        if split_urls(urls).contains(&stored.as_str()) {
+            *stored = urls.to_owned();
         }
     }
     Ok(file)

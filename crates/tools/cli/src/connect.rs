@@ -161,6 +161,7 @@ pub fn has_servers(session: &Session, options: &Options) -> bool {
         options.value("command-config"),
         options.value_if_defined(FORMER_COMMAND_CONFIG),
     ];
+    // Skip absent flags and unreadable files.
     let mut config_keys = config_files
         .into_iter()
         .flatten()
@@ -197,7 +198,8 @@ pub fn require_servers_or(session: &Session, options: &Options, kafkas: &str) ->
     Err(options.mistake(kafkas, ours))
 }
 
-/// Validates bootstrap addresses like Kafka's `ToolsUtils.validateBootstrapServer`.
+/// Validates bootstrap addresses like Kafka's `ToolsUtils.validateBootstrapServer`, in
+/// compatibility mode only.
 pub fn check_addresses(session: &Session, options: &Options, flag: &str) -> Result<(), Usage> {
     let servers = options.value(flag)?.unwrap_or_default();
     if !session.compat() {
@@ -273,25 +275,25 @@ pub fn admin_builder(
     let servers = options.value("bootstrap-server")?;
     let controllers = options.value_if_defined("bootstrap-controller")?;
 
-    let mut typed = options.client_properties()?;
+    let mut cli_properties = options.client_properties()?;
 
     // An address overrides both `bootstrap.servers` and `bootstrap.controllers` of the sources
     // below it, because the two are exclusive.
     let is_address = |key: &String| BOOTSTRAP_PROPERTIES.contains(&key.as_str());
-    let has_flag = servers.is_some() || controllers.is_some();
-    if has_flag || typed.keys().any(is_address) {
+    let has_address_flag = servers.is_some() || controllers.is_some();
+    if has_address_flag || cli_properties.keys().any(is_address) {
         properties.retain(|key, _| !is_address(key));
     }
-    typed.retain(|key, _| !(has_flag && is_address(key)));
+    cli_properties.retain(|key, _| !(has_address_flag && is_address(key)));
 
     let mut builder = ClientConfig::builder(ClientKind::Admin).profile_from(profile(session)?);
-    let names_controllers = [&properties, &typed]
+    let names_controllers = [&properties, &cli_properties]
         .iter()
         .any(|source| source.contains_key("bootstrap.controllers"));
     if controllers.is_none() && !names_controllers {
         builder = builder.environment(servers_from_env(session));
     }
-    builder = with_properties(builder.file(properties), &typed);
+    builder = with_properties(builder.file(properties), &cli_properties);
 
     if let Some(servers) = servers {
         builder = builder.flag("bootstrap.servers", servers);

@@ -64,6 +64,7 @@ impl ConnectError {
             .or(matches!(self, ConnectError::Config(_)).then_some(CONFIG_EXCEPTION))
     }
 
+    /// Returns the error as a failure, with advice where there is any.
     pub fn explained(&self) -> Failure {
         let failure = Failure::new(self.to_string());
         match self {

@@ -35,13 +35,14 @@ fn name_in<'a>(message: &'a str, kind: &str) -> Option<&'a str> {
 
 /// Returns advice if the message is an authorization error. `address` is the flag for the cluster;
 /// the administrator needs other credentials than the user.
+/// `named_resources` has the kind and name of each resource on the command line.
 pub(crate) fn advice(
-    original: &str,
+    original_message: &str,
     address: &str,
     user: Option<&str>,
-    named: &[(&str, String)],
+    named_resources: &[(&str, String)],
 ) -> Option<String> {
-    let message = original
+    let message = original_message
         .to_lowercase()
         .replace("transactional id", "transactional-id");
     DENIAL_PHRASES
@@ -53,11 +54,14 @@ pub(crate) fn advice(
     };
     let resource = match RESOURCE_KINDS.into_iter().find(|kind| is_refused(kind)) {
         Some(kind) => {
-            let typed = named
+            let typed = named_resources
                 .iter()
-                .find(|resource| resource.0 == kind)
-                .map(|resource| resource.1.as_str());
-            flag(kind, name_in(original, kind).or(typed).unwrap_or("NAME"))
+                .find(|(named_kind, _)| *named_kind == kind)
+                .map(|(_, name)| name.as_str());
+            flag(
+                kind,
+                name_in(original_message, kind).or(typed).unwrap_or("NAME"),
+            )
         }
         None if is_refused("cluster") || message.contains("request(") => " --cluster".to_owned(),
         None => " ...".to_owned(),

@@ -41,13 +41,14 @@ fn wrap_description(line: &str, width: usize) -> String {
 
 /// Indents a command and wraps it with backslash continuations.
 pub fn wrap_command(line: &str, width: usize) -> String {
+    // With the space before the first part, this makes an indent of two.
     let mut lines = vec![" ".to_owned()];
     let parts = split_at_breaks(line, width.saturating_sub("       \\".len()));
     for (at, part) in parts.iter().enumerate() {
-        let end = if at + 1 < parts.len() { " \\".len() } else { 0 };
+        let continuation_len = if at + 1 < parts.len() { " \\".len() } else { 0 };
         match lines
             .last_mut()
-            .filter(|last| at == 0 || last.len() + 1 + part.len() + end <= width)
+            .filter(|last| at == 0 || last.len() + 1 + part.len() + continuation_len <= width)
         {
             Some(last) => last.extend([" ", part]),
             None => lines.push(format!("      {part}")),

@@ -26,8 +26,8 @@ impl Format {
 /// Decides whether to use color. Precedence: `--color`, non-empty NO_COLOR, CLICOLOR_FORCE,
 /// CLICOLOR=0, TERM=dumb, then whether stdout is a terminal.
 pub(crate) fn wants_color(
-    asked: Option<&str>,
-    terminal: bool,
+    color_flag: Option<&str>,
+    is_terminal: bool,
     environment: &BTreeMap<String, String>,
 ) -> bool {
     let variable = |name: &str| {
@@ -36,13 +36,13 @@ pub(crate) fn wants_color(
             .map(String::as_str)
             .filter(|value| !value.is_empty())
     };
-    match asked {
+    match color_flag {
         Some("always") => true,
         Some("never") => false,
         _ if variable("NO_COLOR").is_some() => false,
         _ if variable("CLICOLOR_FORCE").is_some_and(|value| value != "0") => true,
         _ if variable("CLICOLOR") == Some("0") || variable("TERM") == Some("dumb") => false,
-        _ => terminal,
+        _ => is_terminal,
     }
 }
 

@@ -38,11 +38,12 @@ impl<'de> Visitor<'de> for UniqueKeys {
     fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<(), A::Error> {
         let mut seen = BTreeSet::new();
         while let Some(name) = fields.next_key::<String>()? {
-            if !seen.insert(if self.ignores_case {
+            let key = if self.ignores_case {
                 name.to_ascii_lowercase()
             } else {
                 name.clone()
-            }) {
+            };
+            if !seen.insert(key) {
                 return Err(de::Error::custom(format_args!(
                     "'{}' is there twice",
                     excerpt(&name)

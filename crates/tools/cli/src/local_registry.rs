@@ -24,13 +24,17 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Returns the local registry, if neither a cluster nor a registry was configured.
 pub async fn find(session: &mut Session, options: &Options) -> Option<Registry> {
-    if !schema_registry::is_unconfigured(session, options)
-        || !tokio::time::timeout(PROBE_TIMEOUT, belongs_to_local_broker())
-            .await
-            .ok()??
-    {
+    if !schema_registry::is_unconfigured(session, options) {
         return None;
     }
+
+    let is_same_cluster = tokio::time::timeout(PROBE_TIMEOUT, belongs_to_local_broker())
+        .await
+        .ok()??;
+    if !is_same_cluster {
+        return None;
+    }
+
     schema_registry::find(
         session,
         options,

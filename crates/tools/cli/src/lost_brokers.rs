@@ -55,6 +55,7 @@ impl OutageNotices {
                 }
             }
 
+            // Wait, so that a brief outage is not reported.
             tokio::time::sleep(MIN_OUTAGE_TIME).await;
             let now = self.lost.borrow().clone();
             match self.reachability.unreported_diagnosis() {
@@ -100,6 +101,8 @@ impl Session {
         )
     }
 
+    /// Prints a cluster's notices on standard error from a background task, until the guard is
+    /// dropped.
     fn print_notices(
         &self,
         notices_of: fn(&Cluster) -> OutageNotices,

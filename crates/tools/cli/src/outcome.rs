@@ -42,6 +42,8 @@ impl Outcome {
         Ok(())
     }
 
+    /// Reports the failure of the item `name` and sets the exit code. Returns the error instead if
+    /// there is only one item, or in compatibility mode.
     pub fn failed(
         &mut self,
         session: &mut Session,

@@ -508,6 +508,7 @@ pub fn pad(cells: &[(&str, usize)]) -> String {
 
 /// Formats a table as `ToolsUtils.prettyPrintTable` does: padded cells, each followed by a tab.
 pub fn format_tab_table(headings: &[&str], rows: &[Vec<String>]) -> String {
+    // Java measures strings in UTF-16 code units.
     let length = |text: &str| text.encode_utf16().count();
     let width = |at: usize| {
         rows.iter()

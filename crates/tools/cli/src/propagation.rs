@@ -113,6 +113,8 @@ impl CommittedChanges {
         checks
     }
 
+    /// Polls until the changes are visible through `admin`. Returns true if that, or connecting to
+    /// `broker`, times out.
     async fn is_late(&self, admin: &Admin, broker: i32) -> bool {
         let cluster = admin.cluster();
         let deadline = Instant::now() + PROPAGATION_TIMEOUT.min(cluster.call_timeout());
@@ -185,13 +187,15 @@ impl CommittedChanges {
             })
     }
 
+    /// Returns whether the ACL changes and the new SCRAM user are visible, or cannot be verified.
     async fn shows_access(&self, admin: &Admin) -> bool {
         for (filter, must_match) in &self.acls {
             let described = admin.describe_acls(filter).await;
-            if !described.map_or_else(
+            let is_settled = described.map_or_else(
                 |error| is_unverifiable(&error),
                 |acls| acls.is_empty() != *must_match,
-            ) {
+            );
+            if !is_settled {
                 return false;
             }
         }
@@ -267,6 +271,7 @@ fn is_unverifiable(error: &ClientError) -> bool {
     !error.recovery().is_retriable() && !matches!(error, ClientError::TimedOut { .. })
 }
 
+/// Returns whether a described config reflects `op`. Values are compared as unordered lists.
 fn is_applied(op: &AlterConfigOp, entry: &ConfigEntry) -> bool {
     let is_override = entry.source == ConfigSource::DynamicTopicConfig;
     let wanted = op.value.as_deref().unwrap_or_default();

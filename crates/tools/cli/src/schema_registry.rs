@@ -188,7 +188,7 @@ pub fn require(
 
 /// Returns whether the command uses the default local broker and has no registry setting.
 pub(crate) fn is_unconfigured(session: &Session, options: &Options) -> bool {
-    let is_naming = |key: &String| {
+    let selects_cluster_or_registry = |key: &String| {
         BOOTSTRAP_PROPERTIES.contains(&key.as_str())
             || (is_registry_property(key) && key != serdes::RULES_DISABLED)
     };
@@ -201,11 +201,16 @@ pub(crate) fn is_unconfigured(session: &Session, options: &Options) -> bool {
             .iter()
             .chain(&["bootstrap-server", "connect-to"])
             .all(|flag| options.values_if_defined(flag).is_empty())
-        && client_properties(options)
-            .is_ok_and(|layers| !layers.iter().flat_map(Properties::keys).any(is_naming))
+        && client_properties(options).is_ok_and(|layers| {
+            !layers
+                .iter()
+                .flat_map(Properties::keys)
+                .any(selects_cluster_or_registry)
+        })
         && ProfileSelection::read(session, None).is_ok_and(|choice| !choice.has_address())
 }
 
+/// Returns the registry client's properties for the `--schema-registry` flags.
 pub fn flag_properties(options: &Options) -> anyhow::Result<Properties> {
     let [url, user, password, authority] = FLAGS.map(|flag| options.value_if_defined(flag));
     let mut properties = Properties::new();
@@ -312,20 +317,20 @@ fn client_properties(options: &Options) -> anyhow::Result<Vec<Properties>> {
 /// because a later layer names another registry.
 fn merge(layers: Vec<Properties>) -> (Properties, bool) {
     let mut merged = Properties::new();
-    let mut is_withheld = false;
+    let mut has_dropped_credentials = false;
     for layer in layers {
-        let own = urls(&merged);
-        if !own.is_empty()
+        let merged_urls = urls(&merged);
+        if !merged_urls.is_empty()
             && !urls(&layer)
                 .iter()
-                .all(|url| own.iter().any(|own| own.covers(url)))
+                .all(|url| merged_urls.iter().any(|known| known.covers(url)))
         {
-            is_withheld |= has_credentials(&merged);
+            has_dropped_credentials |= has_credentials(&merged);
             merged.retain(|key, _| !serdes::is_auth_property(key));
         }
         overlay(&mut merged, layer);
     }
-    (merged, is_withheld)
+    (merged, has_dropped_credentials)
 }
 
 const TRUSTSTORE: &str = "schema.registry.ssl.truststore.";

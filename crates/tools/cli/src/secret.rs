@@ -61,20 +61,21 @@ impl Drop for EchoGuard {
     }
 }
 
+/// Prompts and reads a line with echo disabled. Returns `None` if the user cancels.
 fn read_hidden(session: &mut Session, question: &str) -> anyhow::Result<Option<String>> {
     write!(session.err, "{question}")
         .and_then(|()| session.err.flush())
         .context("cannot ask")?;
     let before = tcgetattr(io::stdin()).context("cannot ask")?;
-    let mut by_key = before.clone();
+    let mut unbuffered = before.clone();
     // Read Ctrl-C as a key, because a signal would leave echo disabled.
-    by_key
+    unbuffered
         .local_modes
         .remove(LocalModes::ECHO | LocalModes::ICANON | LocalModes::ISIG);
-    tcsetattr(io::stdin(), OptionalActions::Now, &by_key).context("cannot ask")?;
-    let restored = EchoGuard(before);
+    tcsetattr(io::stdin(), OptionalActions::Now, &unbuffered).context("cannot ask")?;
+    let echo_guard = EchoGuard(before);
     let typed = read_raw_line(io::stdin().lock());
-    drop(restored);
+    drop(echo_guard);
     writeln!(session.err).context("cannot ask")?;
     typed.context("cannot read the password")
 }
@@ -85,6 +86,7 @@ fn read_raw_line(keys: impl BufRead) -> io::Result<Option<String>> {
     for key in keys.bytes() {
         match key? {
             b'\r' | b'\n' => break,
+            // Ctrl-C and Ctrl-D.
             0x03 => return Ok(None),
             0x04 if line.is_empty() => return Ok(None),
             // Backspace removes a whole character, which may have several bytes.

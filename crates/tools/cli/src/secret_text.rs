@@ -92,19 +92,19 @@ pub const FLAGS: [&str; 11] = [
 /// Returns a warning if the value of one of [`FLAGS`] contains a secret.
 pub fn warning(flag: &str, value: &str) -> Option<String> {
     // Warn about a JAAS config or command only if it contains a literal password.
-    let is_spelt_out = |(name, rest): (&str, &str)| {
+    let is_literal_secret = |(name, rest): (&str, &str)| {
         !name.contains("jaas")
             && !is_command(name)
             && !rest.trim_start_matches(['"', '\'']).starts_with("${")
     };
 
-    let way_out = match flag {
+    let advice = match flag {
         "hmac" if !value.is_empty() && !value.starts_with('@') => "use --hmac @FILE",
         "schema-registry" if url_credentials(value).next().is_some() => {
             "use --schema-registry-user and --schema-registry-password-file"
         }
         "schema-registry-user" if value.contains(':') => "use --schema-registry-password-file",
-        _ if !secrets(value).any(is_spelt_out) => return None,
+        _ if !secrets(value).any(is_literal_secret) => return None,
         "add-scram" => "use password-file=FILE instead",
         "add-config" if value.contains("SCRAM-SHA-") => {
             "omit it to be prompted, or use --password-file"
@@ -117,7 +117,7 @@ pub fn warning(flag: &str, value: &str) -> Option<String> {
     };
 
     Some(format!(
-        "ps shows the secret in --{flag} to other users of this machine; {way_out}"
+        "ps shows the secret in --{flag} to other users of this machine; {advice}"
     ))
 }
 

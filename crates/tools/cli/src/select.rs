@@ -69,6 +69,7 @@ enum NameMatching {
     AreNeverPatterns,
 }
 
+/// Returns the topics that the `wanted` arguments match, sorted, or all topics without arguments.
 fn select_by(
     all: &[Candidate],
     wanted: &[String],

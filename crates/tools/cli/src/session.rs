@@ -733,14 +733,15 @@ impl Session {
         exit
     }
 
-    /// Prompts before a destructive change. Without a terminal, it proceeds as Kafka's tools do,
-    /// unless `needed` is set, in which case `--yes` is required.
-    pub fn confirm(&mut self, question: &str, needed: bool) -> anyhow::Result<bool> {
+    /// Prompts before a destructive change, and returns whether to proceed. Without a terminal, it
+    /// proceeds as Kafka's tools do, unless `requires_consent` is set, in which case `--yes` is
+    /// required.
+    pub fn confirm(&mut self, question: &str, requires_consent: bool) -> anyhow::Result<bool> {
         if self.yes || self.compat || self.skips_confirmations {
             return Ok(true);
         }
         if !(self.terminals.stdin && self.terminals.stderr) {
-            if needed {
+            if requires_consent {
                 return Err(Failure::new("confirmation required")
                     .advise("add --yes to proceed")
                     .into());

@@ -137,11 +137,14 @@ fn noun(text: &str) -> Option<&str> {
 /// If `text` starts with a command, returns its length up to the closing quote. Its words may
 /// have quotes of their own, as [`shell_word`] writes them.
 fn command_length(text: &str) -> Option<usize> {
+    // Other quoted text is not a command.
     noun(text)?;
 
     let mut rest = text;
     loop {
         let (before, after) = rest.split_once('\'')?;
+        // A quote after a space, a `$` or the `=` of a value opens a word. Any other ends the
+        // command.
         let is_value = before.ends_with('=')
             && after.starts_with(|character| !matches!(character, ' ' | ',' | '.' | ';'));
         if !is_value && !before.ends_with([' ', '$']) {

@@ -71,17 +71,18 @@ impl<W: Write> EscapingWriter<W> {
 impl<W: Write> Write for EscapingWriter<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let mut start = 0;
-        let mut is_own = false;
+        // Text between a pair of markers is written unescaped, and the markers are dropped.
+        let mut is_trusted = false;
         if let Some(mark) = TRUST_MARKER.get() {
             for at in memmem::find_iter(bytes, mark.as_bytes()) {
                 let part = &bytes[start..at];
-                if is_own {
+                if is_trusted {
                     self.0.write_all(part)
                 } else {
                     self.write_escaped(part)
                 }?;
                 start = at + mark.len();
-                is_own = !is_own;
+                is_trusted = !is_trusted;
             }
         }
         self.write_escaped(&bytes[start..])?;

@@ -116,6 +116,7 @@ pub fn wrong_unit_hint(number: &str) -> Option<String> {
         ));
     }
 
+    // Current times have 10 digits in seconds and 13 in milliseconds.
     let (unit, meant) = match number.len() {
         9..=11 => ("seconds", format!("{number}000")),
         14..=17 => ("microseconds", number[..number.len() - 3].to_owned()),
@@ -254,6 +255,7 @@ pub fn duration_ms(text: &str) -> Result<i64, String> {
         ));
     }
 
+    // A comma before three digits could be a thousands separator or a decimal comma.
     let has_thousands = text
         .split(',')
         .skip(1)

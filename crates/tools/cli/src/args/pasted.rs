@@ -76,7 +76,8 @@ pub(super) fn is_free_text(arg: &Arg) -> bool {
     })
 }
 
-/// Strips typographic quotes and a doubled `=` from a pasted value.
+/// Strips typographic quotes and a doubled `=` from a pasted value. `attached` is set if the value
+/// followed its flag after a `=`.
 pub(super) fn normalize_value(command: &Command, arg: &Arg, text: String, attached: bool) -> Value {
     let is_key = arg
         .get_value_names()

@@ -91,6 +91,7 @@ fn unknown_flag_error(command: &Command, name: &str, other_tools: OtherTools) ->
 /// Resolves an argument to its flag and attached value. For combined short flags, returns the last.
 pub fn resolve_flag<'a>(command: &'a Command, word: &str) -> Option<(&'a Arg, Option<String>)> {
     let mut word = connection::expand_property(command, word).unwrap_or_else(|| word.to_owned());
+    // Expand one short flag per round. The number of arguments only bounds the loop.
     for _ in command.get_arguments() {
         let Some((long, rest)) = short_flags::expand(command, &word).ok()? else {
             break;

@@ -84,7 +84,8 @@ pub(super) fn expand(
     let is_long = command
         .get_arguments()
         .any(|arg| arg.get_long() == body.split('=').next() && arg.get_long().is_some());
-    if is_long || command.get_arguments().all(|arg| arg.get_short().is_none()) {
+    let has_short_flags = command.get_arguments().any(|arg| arg.get_short().is_some());
+    if is_long || !has_short_flags {
         return Ok(None);
     }
 

@@ -294,7 +294,7 @@ fn is_transient(session: &Session, error: &ClientError) -> bool {
         ClientError::Connect(failures) if session.compat() && has_no_address(failures) => false,
         ClientError::Connect(failures) => {
             // A permanent error at any of a hostname's IP addresses applies to the whole hostname.
-            let hopeless: BTreeSet<&str> = failures
+            let permanently_failed: BTreeSet<&str> = failures
                 .failures
                 .iter()
                 .filter(|failure| is_permanent(&failure.error))
@@ -303,7 +303,7 @@ fn is_transient(session: &Session, error: &ClientError) -> bool {
             failures
                 .failures
                 .iter()
-                .any(|failure| !hopeless.contains(&*failure.server))
+                .any(|failure| !permanently_failed.contains(&*failure.server))
         }
         ClientError::Request(RequestError::Disconnected { reason, .. }) => reason.is_transient(),
         ClientError::Request(RequestError::TimedOut { .. }) | ClientError::TimedOut { .. } => true,

@@ -74,6 +74,8 @@ impl Layout<'_> {
         ])
     }
 
+    /// Returns the `-h` text: as many of the common flags as fit, followed by the address and
+    /// output flags if the command connects to a cluster.
     pub(super) fn summary(&self) -> String {
         let visible = || {
             self.command
@@ -99,15 +101,16 @@ impl Layout<'_> {
             .collect();
         flags.retain(|flag| !shared.contains(flag));
 
-        let first = |count: usize| [&flags[..count], &shared[..]].concat();
+        let first_flags = |count: usize| [&flags[..count], &shared[..]].concat();
         let fits = |count: &usize| {
             Layout { width: 80, ..*self }
-                .summary_with(&first(*count))
+                .summary_with(&first_flags(*count))
                 .lines()
                 .count()
                 <= SUMMARY_LINES
         };
-        self.summary_with(&first((0..=flags.len()).rev().find(fits).unwrap_or(0)))
+        let flag_count = (0..=flags.len()).rev().find(fits).unwrap_or(0);
+        self.summary_with(&first_flags(flag_count))
     }
 
     fn summary_with(&self, flags: &[&Arg]) -> String {
@@ -116,10 +119,10 @@ impl Layout<'_> {
             .command
             .get_positionals()
             .filter(|arg| !arg.is_hide_set() && page.commands.is_empty());
-        let has_letters = flags.iter().any(|arg| arg.get_short().is_some());
+        let has_short_flags = flags.iter().any(|arg| arg.get_short().is_some());
 
         // `ottla` subcommands show the equivalent Kafka command after each example.
-        let is_short = self.command.get_name().starts_with("ottla ");
+        let is_ottla_subcommand = self.command.get_name().starts_with("ottla ");
         join_sections(&[
             self.prose(&page.about),
             self.usage(),
@@ -132,14 +135,14 @@ impl Layout<'_> {
                 "Options:",
                 &flags
                     .iter()
-                    .map(|arg| row(arg, has_letters))
+                    .map(|arg| row(arg, has_short_flags))
                     .collect::<Vec<_>>(),
             ),
             self.examples(
                 "Examples:",
                 page.examples
                     .iter()
-                    .filter(|line| !(is_short && line.starts_with("kafka-")))
+                    .filter(|line| !(is_ottla_subcommand && line.starts_with("kafka-")))
                     .take(2),
             ),
             self.prose(&format!(
@@ -177,8 +180,10 @@ impl Layout<'_> {
         )
     }
 
+    /// Formats names and wrapped descriptions in two columns. A name that is too long for its
+    /// column gets a line of its own.
     fn table(&self, heading: &str, rows: &[Row]) -> String {
-        let column = rows
+        let name_width = rows
             .iter()
             .map(|(name, _)| name.len())
             .filter(|length| *length <= NAME_COLUMNS.min(self.width / 2))
@@ -187,11 +192,14 @@ impl Layout<'_> {
         let mut lines = Vec::new();
         for (name, text) in rows {
             let mut name = name.as_str();
-            if name.len() > column {
+            if name.len() > name_width {
                 lines.push(format!("  {}", std::mem::take(&mut name)));
             }
-            for line in wrap_words(text, self.width.saturating_sub(column + 4)) {
-                lines.push(format!("  {:column$}  {line}", std::mem::take(&mut name)));
+            for line in wrap_words(text, self.width.saturating_sub(name_width + 4)) {
+                lines.push(format!(
+                    "  {:name_width$}  {line}",
+                    std::mem::take(&mut name)
+                ));
             }
         }
         self.section(heading, &lines)

@@ -146,6 +146,7 @@ impl Page {
                 self.commands
                     .extend(rows.map(|(name, about)| (name.to_owned(), about.trim().to_owned())));
             } else {
+                // A paragraph with indented lines keeps its line breaks.
                 self.description.push(if paragraph.contains("\n  ") {
                     paragraph.to_owned()
                 } else {

@@ -32,7 +32,7 @@ pub(super) fn from_registry_urls(urls: &[RegistryUrl]) -> Addresses {
 impl Addresses {
     /// Parses a comma-separated list. It rejects nothing, because the client validates addresses.
     pub(super) fn parse(text: &str) -> Addresses {
-        let one = |text: &str| {
+        let parse_one = |text: &str| {
             let address = text.split_once("://").map_or(text, |(_, address)| address);
             let (host, port) = address.rsplit_once(':').unwrap_or((address, ""));
             let host = host
@@ -57,7 +57,7 @@ impl Addresses {
             text.split(',')
                 .map(str::trim)
                 .filter(|text| !text.is_empty())
-                .map(one)
+                .map(parse_one)
                 .collect(),
         )
     }
@@ -80,6 +80,7 @@ impl Addresses {
     /// Returns whether the two sets resolve to a common socket address. May block on DNS.
     pub(super) fn shares_socket_address(&self, other: &Addresses) -> bool {
         let sockets = |addresses: &Addresses, others: &Addresses| -> BTreeSet<SocketAddr> {
+            // Resolve only the hosts whose port occurs in the other set.
             let comparable = addresses
                 .0
                 .iter()

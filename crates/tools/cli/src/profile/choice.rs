@@ -127,44 +127,55 @@ impl KnownProfile {
     }
 
     /// Returns whether `given` is this profile's cluster. `met` is the connected cluster.
-    fn matches_cluster(&self, given: &Addresses, met: Option<&ClusterInfo>) -> bool {
-        let nodes = Addresses::parse(&met.map(|met| met.nodes.join(",")).unwrap_or_default());
-        if met.is_some_and(|met| met.id.is_some() && met.id == self.cluster_id)
+    fn matches_cluster(&self, given: &Addresses, connected: Option<&ClusterInfo>) -> bool {
+        let advertised = Addresses::parse(
+            &connected
+                .map(|connected| connected.nodes.join(","))
+                .unwrap_or_default(),
+        );
+        // An equal cluster id suffices if it is unique, or if the addresses support it.
+        if connected
+            .is_some_and(|connected| connected.id.is_some() && connected.id == self.cluster_id)
             && (self.has_unique_id()
-                || self.addresses.contains_any(&nodes)
-                || self.addresses.shares_remote_host(&nodes))
+                || self.addresses.contains_any(&advertised)
+                || self.addresses.shares_remote_host(&advertised))
         {
             return true;
         }
-        let own =
+        let own_bootstrap =
             Addresses::parse(addresses::from_properties(&self.properties).unwrap_or_default());
-        own.contains_any(given)
-            || own.contains_any(&nodes)
-            || (met.is_some() && !self.has_unique_id() && own.shares_socket_address(given))
+        own_bootstrap.contains_any(given)
+            || own_bootstrap.contains_any(&advertised)
+            || (connected.is_some()
+                && !self.has_unique_id()
+                && own_bootstrap.shares_socket_address(given))
     }
 
     /// Returns whether advertised addresses could route this profile's client to `other`'s cluster,
     /// with no cluster id mismatch to reveal it.
-    fn may_be_misrouted_to(&self, other: &KnownProfile, met: &ClusterInfo) -> bool {
+    fn may_be_misrouted_to(&self, other: &KnownProfile, connected: &ClusterInfo) -> bool {
         let is_checked = self
             .properties
             .get("metadata.cluster.check.enable")
             .is_none_or(|value| !value.eq_ignore_ascii_case("false"));
-        let is_undetectable = match (met.id.as_deref(), other.cluster_id.as_deref()) {
+        let is_undetectable = match (connected.id.as_deref(), other.cluster_id.as_deref()) {
             (Some(id), Some(other_id)) if id != other_id => !is_checked,
             (Some(id), _) => NON_UNIQUE_CLUSTER_IDS.contains(&id),
             (None, _) => true,
         };
-        let [own, others] = [self, other].map(|profile| {
+        let [own_bootstrap, other_bootstrap] = [self, other].map(|profile| {
             Addresses::parse(addresses::from_properties(&profile.properties).unwrap_or_default())
         });
-        let nodes = Addresses::parse(&met.nodes.join(","));
+        let advertised = Addresses::parse(&connected.nodes.join(","));
         // A profile that bootstraps from an advertised address is for the same cluster.
         is_undetectable
-            && others.contains_any(&nodes)
-            && ![&nodes, &others].into_iter().any(|addresses| {
-                own.contains_any(addresses) || own.shares_socket_address(addresses)
-            })
+            && other_bootstrap.contains_any(&advertised)
+            && ![&advertised, &other_bootstrap]
+                .into_iter()
+                .any(|addresses| {
+                    own_bootstrap.contains_any(addresses)
+                        || own_bootstrap.shares_socket_address(addresses)
+                })
     }
 }
 
@@ -394,6 +405,7 @@ impl ProfileSelection {
     }
 
     /// Stores the flags that give a suggested command the same connection as `resolved`.
+    /// `named` and `variable` are the addresses from the command line and the environment.
     fn record_connection(&self, resolved: &Profile, named: Option<&str>, variable: Option<&str>) {
         // `--profile` sends the profile's credentials to any address, so it is only for a profile
         // that was used.
@@ -423,6 +435,7 @@ impl ProfileSelection {
         profile
     }
 
+    /// Like `choose`, but falls back to the local broker if nothing gives an address.
     fn choose_or_local(
         &self,
         named: Option<&str>,
@@ -470,6 +483,7 @@ impl ProfileSelection {
                     Err(asked.no_address_error())
                 }
                 Some((_, ChosenBy::Flag)) => Ok(self.with_mappings(profile)),
+                // Only a profile chosen by a flag gives its properties to the target.
                 _ => Ok(self.with_mappings(Profile {
                     properties: BTreeMap::new(),
                     ..profile
