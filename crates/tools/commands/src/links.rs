@@ -107,6 +107,8 @@ fn is_replaceable(path: &Path) -> io::Result<bool> {
     }
 }
 
+/// Replaces `path` with a symlink to `program`, or with a script that runs it if `name` ends in
+/// `.sh`.
 fn install(program: &Path, name: &str, path: &Path) -> io::Result<()> {
     // Remove it first: writing through an old symlink would overwrite the executable.
     fs::remove_file(path).or_else(|error| {

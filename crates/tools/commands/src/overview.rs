@@ -361,11 +361,12 @@ fn print(session: &mut Session, groups: &[Group]) -> io::Result<()> {
             let mut name = *name;
             let room = COLUMNS.saturating_sub(width + 4);
             // Wrap only if needed, because wrapping collapses the alignment spaces.
-            for line in if about.len() <= room {
+            let lines = if about.len() <= room {
                 vec![about.clone()]
             } else {
                 wrap_words(about, room)
-            } {
+            };
+            for line in lines {
                 writeln!(out, "  {:<width$}  {line}", std::mem::take(&mut name))?;
             }
         }

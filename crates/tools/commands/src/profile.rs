@@ -27,7 +27,8 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Connects to a protected profile's cluster to cache its id.
 fn cache_cluster_id(session: &mut Session, name: &str, entry: &Entry) -> anyhow::Result<()> {
-    if !(entry.read_only || entry.ask_first)
+    let is_protected = entry.read_only || entry.ask_first;
+    if !is_protected
         || entry
             .merged()
             .is_ok_and(|properties| is_only_registry(&properties))
@@ -43,7 +44,7 @@ fn cache_cluster_id(session: &mut Session, name: &str, entry: &Entry) -> anyhow:
     });
     let runtime = runtime()?;
 
-    let met = config.is_some_and(|config| {
+    let has_connected = config.is_some_and(|config| {
         // A credential command may prompt for a passphrase, and must not outlive this process.
         runtime.block_on(async {
             prepare_login(&config).await.is_ok()
@@ -55,7 +56,7 @@ fn cache_cluster_id(session: &mut Session, name: &str, entry: &Entry) -> anyhow:
     });
 
     runtime.shutdown_background();
-    if !met && !session.quiet() {
+    if !has_connected && !session.quiet() {
         session.warn(format_args!(
             "the cluster of '{name}' is unreachable; until a tool connects, it may be unprotected \
              at other addresses"

@@ -98,7 +98,10 @@ impl App {
                     .handle_request(ViewRequest::Say("An export is running; Esc cancels it"));
             }
             Some(Key::Letter('q')) => return Effect::Quit,
-            Some(Key::Tab) => (self.records, self.is_on_groups) = (None, !self.is_on_groups),
+            Some(Key::Tab) => {
+                self.records = None;
+                self.is_on_groups = !self.is_on_groups;
+            }
             Some(key) => return self.key_in_view(key),
             None => {}
         }
@@ -114,9 +117,12 @@ impl App {
         self.handle_request(request)
     }
 
+    /// Handles a key for `prompt`, which the caller took out of `self`. The prompt stays open only
+    /// if it is put back.
     fn key_in_prompt(&mut self, mut prompt: Prompt, event: KeyEvent) -> Effect {
         match (event.code, &mut self.records) {
             (KeyCode::Esc, _) => return Effect::None,
+            // Outside the records view, the only prompt is the filter.
             (KeyCode::Enter, None) => return self.key_in_view(Key::Open),
             (KeyCode::Enter, Some(records)) => {
                 match records.answer(&self.context, prompt.question, &prompt.text) {
@@ -170,6 +176,7 @@ impl App {
             }
             ViewRequest::Copy(text) => {
                 self.message = Some("Sent the value to the terminal's clipboard".into());
+                // OSC 52 sets the clipboard.
                 return Effect::Send(format!("\x1b]52;c;{}\x07", STANDARD.encode(&text)));
             }
         }
@@ -255,7 +262,11 @@ impl App {
             None => (self.topics.status(), topics::HINTS),
         };
         let status = match &self.prompt {
-            Some(prompt) => TableCell::with_tone(prompt.question.texts().1, Tone::Quiet),
+            Some(prompt) => {
+                let (_, help) = prompt.question.texts();
+                TableCell::with_tone(help, Tone::Quiet)
+            }
+            // Errors are drawn on lines of their own.
             None => self
                 .message
                 .clone()
@@ -282,6 +293,7 @@ impl App {
             .chain(self.records.iter().flat_map(Records::path))
             .collect();
 
+        // With a path, only the current tab is shown, as its first part.
         for (name, is_current) in [
             ("  Topics", !self.is_on_groups),
             ("  Groups", self.is_on_groups),
@@ -318,6 +330,7 @@ fn draw_hints(canvas: &mut Canvas, line: Rect, hints: Hints) {
         rest = canvas.put_right(rest, meaning, MUTED_STYLE);
         rest = canvas.put_right(
             Rect {
+                // Take back the gap that `put_right` leaves.
                 width: (rest.width + 1).min(line.width),
                 ..rest
             },

@@ -216,7 +216,8 @@ impl Canvas {
         )
     }
 
-    /// Writes at the end of a line, and returns the part of the line before the text.
+    /// Writes at the end of a line, and returns the part of the line before the text, less a gap of
+    /// one column.
     pub(super) fn put_right(&mut self, line: Rect, text: &str, style: Style) -> Rect {
         let width = line
             .width
@@ -332,11 +333,11 @@ impl Canvas {
     /// Returns the escape sequences that turn `before` into this frame, or redraw all if it is
     /// `None`.
     pub(super) fn diff_escape_codes(&self, before: Option<&Canvas>) -> io::Result<Vec<u8>> {
-        let mut diff_escape_codes = Vec::new();
+        let mut codes = Vec::new();
         let mut shown = match before.filter(|before| before.area() == self.area()) {
             Some(before) => before.buffer.clone(),
             None => {
-                queue!(diff_escape_codes, terminal::Clear(terminal::ClearType::All))?;
+                queue!(codes, terminal::Clear(terminal::ClearType::All))?;
                 Buffer::empty(self.area())
             }
         };
@@ -348,9 +349,10 @@ impl Canvas {
                 .chunks_mut(width)
                 .zip(self.buffer.content.chunks(width)),
         ) {
+            // Redraw the whole row if the terminal may give one of its characters another width.
             if *old != *new && old.iter().chain(new).any(has_uncertain_width) {
                 queue!(
-                    diff_escape_codes,
+                    codes,
                     cursor::MoveTo(0, row),
                     terminal::Clear(terminal::ClearType::CurrentLine)
                 )?;
@@ -359,11 +361,11 @@ impl Canvas {
         }
 
         let changed = shown.diff(&self.buffer);
-        if !changed.is_empty() || !diff_escape_codes.is_empty() {
-            CrosstermBackend::new(&mut diff_escape_codes).draw(changed.into_iter())?;
+        if !changed.is_empty() || !codes.is_empty() {
+            CrosstermBackend::new(&mut codes).draw(changed.into_iter())?;
         }
 
-        Ok(diff_escape_codes)
+        Ok(codes)
     }
 }
 

@@ -108,10 +108,12 @@ enum Body {
 }
 
 impl Body {
+    /// Lays out a key or value as text, or as a hex dump if it is binary or `is_hex` is set.
     fn new(bytes: &Bytes, is_hex: bool, width: usize) -> Body {
         match readable::as_text(bytes).filter(|_| !is_hex) {
             None => Body::Dump {
                 bytes: bytes.clone(),
+                // A byte takes four columns: two digits, a space and its character.
                 per_row: [16_usize, 8]
                     .into_iter()
                     .find(|count| 12 + 4 * count <= width)
@@ -295,16 +297,18 @@ impl RecordDetail {
             .laid_out
             .take()
             .filter(|(wrapped_at, _)| *wrapped_at == width)
-            .map_or_else(|| self.bodies(width), |cached| cached.1);
+            .map_or_else(|| self.bodies(width), |(_, bodies)| bodies);
         self.height = area.height.into();
         self.rows = bodies.iter().map(Body::rows).sum();
         self.top = self.top.min(self.rows.saturating_sub(self.height));
-        let mut first = 0;
+        let mut first_row = 0;
         for body in &bodies {
-            for row in self.top.max(first)..(self.top + self.height).min(first + body.rows()) {
-                body.draw(row - first, canvas, line(area, row - self.top));
+            for row in
+                self.top.max(first_row)..(self.top + self.height).min(first_row + body.rows())
+            {
+                body.draw(row - first_row, canvas, line(area, row - self.top));
             }
-            first += body.rows();
+            first_row += body.rows();
         }
         self.laid_out = Some((width, bodies));
     }
@@ -403,6 +407,7 @@ impl RecordDetail {
         bodies
     }
 
+    /// Returns the note beside a key's or value's title: its size, schema and whether it is cut.
     fn about(&self, part: &Part) -> String {
         let schema = part
             .decoded

@@ -157,7 +157,8 @@ impl Groups {
                 opened.selection.step(step, rows);
             }
             Key::Letter('m') => {
-                (opened.shows_members, opened.selection.at) = (!opened.shows_members, 0)
+                opened.shows_members = !opened.shows_members;
+                opened.selection.at = 0;
             }
             Key::Open if !opened.shows_members => {
                 if let Some((partition, row)) =
@@ -260,13 +261,13 @@ impl Groups {
             .catalog
             .visible(usize::from(area.height).saturating_sub(1));
 
-        let chart = (usize::from(area.width) / 6).clamp(10, 30);
+        let chart_width = (usize::from(area.width) / 6).clamp(10, 30);
         let row = |name: &String| {
             let mut row = vec![TableCell::from(name)];
             row.extend(
                 self.known
                     .get(name)
-                    .map(|group| group.stat_cells(chart))
+                    .map(|group| group.stat_cells(chart_width))
                     .unwrap_or_default(),
             );
             row.resize(GROUP_COLUMNS.len(), TableCell::default());

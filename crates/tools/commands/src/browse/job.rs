@@ -34,6 +34,7 @@ pub(super) struct Context {
 }
 
 impl Context {
+    /// Runs `work` on a new thread. Dropping the returned job cancels it.
     pub(super) fn start<T: Send + 'static>(
         &self,
         work: impl FnOnce(Context, Reporter<T>) -> Work + Send + 'static,

@@ -80,12 +80,14 @@ impl FilteredList {
 
     /// Reapplies the filter and sort, optionally with new names. The selection follows the selected
     /// name, unless the first row is selected.
-    pub(super) fn arrange(&mut self, names: Option<Vec<String>>, weigh: SortKeyFn<'_>) {
+    pub(super) fn arrange(&mut self, names: Option<Vec<String>>, sort_key: SortKeyFn<'_>) {
         let selected = self
             .selected()
             .filter(|_| self.selection.at > 0)
             .map(str::to_owned);
-        self.names = names.or(self.names.take());
+        if names.is_some() {
+            self.names = names;
+        }
 
         let names = self.names.as_deref().unwrap_or_default();
         let filter = self.filter.to_lowercase();
@@ -94,12 +96,12 @@ impl FilteredList {
                 .split_whitespace()
                 .all(|word| names[*at].to_lowercase().contains(word))
         };
-        let mut weighed: Vec<_> = (0..names.len())
+        let mut keyed: Vec<_> = (0..names.len())
             .filter(passes)
-            .map(|at| (Reverse(weigh(&names[at])), at))
+            .map(|at| (Reverse(sort_key(&names[at])), at))
             .collect();
-        weighed.sort_unstable();
-        self.shown = weighed.into_iter().map(|(_, at)| at).collect();
+        keyed.sort_unstable();
+        self.shown = keyed.into_iter().map(|(_, at)| at).collect();
 
         if let Some(row) =
             selected.and_then(|name| self.shown.iter().position(|&at| names[at] == name))

@@ -50,7 +50,7 @@ impl Prompt {
         let (before, after) = self.text.split_at(self.at);
         let left = self.at - before.chars().next_back().map_or(0, char::len_utf8);
         let right = self.at + after.chars().next().map_or(0, char::len_utf8);
-        let word = before
+        let word_start = before
             .trim_end()
             .trim_end_matches(|letter: char| !letter.is_whitespace())
             .len();
@@ -58,6 +58,7 @@ impl Prompt {
         let end = self.text.len();
         self.mistake = None;
 
+        // The cursor moves to the start of the removed range, so an empty range only moves it.
         let removed = match (key.code, key.modifiers.contains(KeyModifiers::CONTROL)) {
             (KeyCode::Left, _) | (KeyCode::Char('b'), true) => left..left,
             (KeyCode::Right, _) | (KeyCode::Char('f'), true) => right..right,
@@ -65,7 +66,7 @@ impl Prompt {
             (KeyCode::End, _) | (KeyCode::Char('e'), true) => end..end,
             (KeyCode::Backspace, _) | (KeyCode::Char('h'), true) => left..at,
             (KeyCode::Delete, _) | (KeyCode::Char('d'), true) => at..right,
-            (KeyCode::Char('w'), true) => word..at,
+            (KeyCode::Char('w'), true) => word_start..at,
             (KeyCode::Char('u'), true) => 0..at,
             (KeyCode::Char('k'), true) => at..end,
             (KeyCode::Char(letter), false) => {
@@ -80,20 +81,26 @@ impl Prompt {
     }
 
     pub(super) fn draw(&self, canvas: &mut Canvas, line: Rect) {
-        let rest = canvas.put(
-            line,
-            &format!("{}: ", self.question.texts().0),
-            STRONG_STYLE,
-        );
+        let (label, _) = self.question.texts();
+        let rest = canvas.put(line, &format!("{label}: "), STRONG_STYLE);
         let (before, after) = self.text.split_at(self.at);
-        let (under, after) = after.split_at(after.chars().next().map_or(0, char::len_utf8));
+        let (under_cursor, after) = after.split_at(after.chars().next().map_or(0, char::len_utf8));
+        // Keep room for the cursor and for up to ten columns after it.
         let room = usize::from(rest.width).saturating_sub(2 + after.width().min(10));
         let rest = canvas.put(
             rest,
             &cut(&printable(before), room, Elide::Front),
             Style::new(),
         );
-        let rest = canvas.put(rest, if under.is_empty() { " " } else { under }, SELECTED);
+        let rest = canvas.put(
+            rest,
+            if under_cursor.is_empty() {
+                " "
+            } else {
+                under_cursor
+            },
+            SELECTED,
+        );
         canvas.put(rest, after, Style::new());
     }
 }

@@ -42,6 +42,8 @@ pub(super) struct Records {
 }
 
 impl Records {
+    /// Opens a topic at its newest records, or only one partition if `at` gives a partition and
+    /// offset.
     pub(super) fn new(context: &Context, topic: String, at: Option<(i32, i64)>) -> Records {
         let scope = Scope {
             topic,
@@ -293,6 +295,8 @@ impl Records {
         Ok(ViewRequest::Nothing)
     }
 
+    /// Parses a partition number. Its range is checked only while all partitions are shown, because
+    /// their count is unknown otherwise.
     fn partition(&self, text: &str) -> Result<i32, String> {
         let number = text
             .parse::<u32>()
@@ -453,18 +457,18 @@ impl Records {
     }
 
     pub(super) fn draw(&mut self, canvas: &mut Canvas, area: Rect) {
-        let mut list = area;
-        let mut beside = area;
+        let mut list_area = area;
+        let mut detail_area = area;
         if !self.is_opened && area.width >= SPLIT_VIEW_MIN_WIDTH {
-            list.width = area.width * 3 / 5;
-            beside.x = list.right() + 3;
-            beside.width = area.width - list.width - 3;
+            list_area.width = area.width * 3 / 5;
+            detail_area.x = list_area.right() + 3;
+            detail_area.width = area.width - list_area.width - 3;
 
             for row in 0..usize::from(area.height) {
                 canvas.put(
                     line(
                         Rect {
-                            x: list.right() + 1,
+                            x: list_area.right() + 1,
                             width: 1,
                             ..area
                         },
@@ -477,14 +481,14 @@ impl Records {
         }
 
         if !self.is_opened {
-            self.draw_list(canvas, list);
+            self.draw_list(canvas, list_area);
         }
 
         if self.is_opened || area.width >= SPLIT_VIEW_MIN_WIDTH {
             self.select_detail();
             self.detail
                 .iter_mut()
-                .for_each(|detail| detail.draw(canvas, beside));
+                .for_each(|detail| detail.draw(canvas, detail_area));
         }
     }
 

@@ -139,10 +139,12 @@ impl Topics {
             .catalog
             .visible(usize::from(area.height).saturating_sub(1));
         let rows: Vec<Vec<TableCell>> = names.iter().map(|name| self.row(name)).collect();
-        let has_warnings = rows.iter().any(|row| !row[5].text.is_empty());
+        // The last column holds warnings, and is hidden if there are none.
+        let warning_column: usize = 5;
+        let has_warnings = rows.iter().any(|row| !row[warning_column].text.is_empty());
         canvas.table(
             area,
-            &COLUMNS[..5 + usize::from(has_warnings)],
+            &COLUMNS[..warning_column + usize::from(has_warnings)],
             rows,
             self.catalog.selection.visible_index(),
         );

@@ -249,7 +249,9 @@ impl Window {
         } = progress;
         self.remarks = remarks;
 
-        if self.extent.replace(extent).is_none() {
+        let is_first_page = self.extent.is_none();
+        self.extent = Some(extent);
+        if is_first_page {
             self.newer.edge = edge.clone();
             self.older.edge = edge.clone();
         }
@@ -275,13 +277,14 @@ impl Window {
 
         // Keep the same record selected, or select the first record after a jump.
         let added = rows.len().saturating_sub(usize::from(self.rows.is_empty()));
-        (self.selection.at, self.selection.top) =
-            (self.selection.at + added, self.selection.top + added);
+        self.selection.at += added;
+        self.selection.top += added;
         rows.into_iter().for_each(|row| self.rows.push_front(row));
         self.drop_oldest();
     }
 
     fn add_new_rows(&mut self, fresh: NewRows) {
+        // The window must have no holes, so a gap discards the rows before it.
         if let Some(edge) = fresh.gap {
             self.rows.clear();
             self.older = WindowEdge { edge, left: None };
@@ -314,6 +317,7 @@ impl Window {
         }
     }
 
+    /// Trims the window to `MAX_ROWS` by dropping the newest rows, or the oldest while following.
     fn drop_newest(&mut self) {
         if self.is_following {
             return self.drop_oldest();
@@ -323,10 +327,8 @@ impl Window {
         {
             self.newer.edge.insert(row.partition, row.offset);
             self.newer.left = None;
-            (self.selection.at, self.selection.top) = (
-                self.selection.at.saturating_sub(1),
-                self.selection.top.saturating_sub(1),
-            );
+            self.selection.at = self.selection.at.saturating_sub(1);
+            self.selection.top = self.selection.top.saturating_sub(1);
         }
     }
 }

@@ -137,6 +137,7 @@ impl MetadataChecker<'_> {
         });
     }
 
+    /// Reports unreadable snapshots, and loads the newest readable one.
     fn read_snapshots(&mut self, paths: &[PathBuf]) -> Result<(), StorageError> {
         let id_of = |path: &PathBuf| SnapshotId::from_file_name(path.file_name()?.to_str()?);
         let mut newest: Option<(SnapshotId, Vec<MetadataRecord>)> = None;

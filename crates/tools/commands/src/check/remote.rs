@@ -173,12 +173,13 @@ async fn check_partition<'a>(
     Ok(checked)
 }
 
+/// Returns a segment's metadata, if it can be read, and the result of verifying the segment.
 async fn check_segment(
     storage: RemoteStorage,
     listed: ListedSegment,
-    turns: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
 ) -> (Option<SegmentMetadata>, Result<(), RemoteError>) {
-    let _turn = turns.acquire().await;
+    let _permit = permits.acquire().await;
     // Boxing keeps tasks small while they wait for a permit.
     match Box::pin(storage.describe(&listed)).await {
         Ok(segment) => {
@@ -189,6 +190,8 @@ async fn check_segment(
     }
 }
 
+/// Records offsets that no segment covers as findings, and unneeded segments or an undecided
+/// transaction as notes.
 async fn check_history(
     storage: &RemoteStorage,
     segments: Vec<SegmentMetadata>,

@@ -142,7 +142,7 @@ fn difference_json(difference: &Difference) -> Value {
     json
 }
 
-fn report_json(report: &Report, first: Option<&[Finding]>) -> Value {
+fn report_json(report: &Report, repaired: Option<&[Finding]>) -> Value {
     let Counts {
         logs,
         segments,
@@ -151,15 +151,16 @@ fn report_json(report: &Report, first: Option<&[Finding]>) -> Value {
         bytes,
     } = report.counts;
 
-    let all = |findings: &[Finding]| findings.iter().map(finding_json).collect::<Vec<_>>();
-    let mut findings = all(&report.findings);
+    let findings_json =
+        |findings: &[Finding]| findings.iter().map(finding_json).collect::<Vec<_>>();
+    let mut findings = findings_json(&report.findings);
     findings.extend(report.faults().map(difference_json));
     let mut document = json!({
         "logs": logs, "segments": segments, "batches": batches, "records": records, "bytes": bytes,
         "findings": findings,
     });
-    if let Some(first) = first {
-        document["repaired"] = all(first).into();
+    if let Some(repaired) = repaired {
+        document["repaired"] = findings_json(repaired).into();
     }
 
     if let Some(comparison) = &report.comparison {

@@ -38,13 +38,14 @@ pub(super) fn run_with_timeout<T: Send + 'static>(
     receiver.recv_timeout(limit).ok().flatten()
 }
 
-/// Returns fresh cached names, else those from `ask`, else stale ones. `question` is the cache key.
+/// Returns the fresh names cached under `key`, else those from `ask`, else stale ones.
 pub(super) fn names(
     session: &Session,
-    question: &str,
+    key: &str,
     ask: Box<dyn FnOnce() -> Option<Vec<String>> + Send>,
 ) -> Vec<String> {
-    let cache = Cache::new(session, question);
+    let cache = Cache::new(session, key);
+    // A fresh cache needs no request, and so no time limit.
     let limit = match cache.as_ref().and_then(Cache::age_ms) {
         Some(0..CACHE_TTL_MS) => None,
         Some(CACHE_TTL_MS..RECENT_MS) => Some(CACHED_TIMEOUT),
@@ -65,7 +66,7 @@ struct Cache {
 }
 
 impl Cache {
-    fn new(session: &Session, question: &str) -> Option<Cache> {
+    fn new(session: &Session, key: &str) -> Option<Cache> {
         let base = match session
             .variable("XDG_CACHE_HOME")
             .filter(|dir| dir.starts_with('/'))
@@ -74,7 +75,7 @@ impl Cache {
             None => PathBuf::from(session.variable("HOME")?).join(".cache"),
         };
         let mut hasher = DefaultHasher::new();
-        question.hash(&mut hasher);
+        key.hash(&mut hasher);
         Some(Cache {
             path: base
                 .join("ottla")

@@ -78,6 +78,7 @@ impl Invocation {
 
     /// Parses the arguments of a Kafka tool.
     pub(super) fn from_tool(session: &Session, tool: &Tool, words: &[String]) -> Invocation {
+        // For `kafka-run-class`, complete the words after the class as those of its tool.
         let tool_of = |word: &String| {
             run_class::CLASSES
                 .iter()
@@ -310,7 +311,7 @@ impl Invocation {
     /// Returns the connection settings of the cluster to query for the word at the cursor.
     pub(super) fn address(&self) -> ConnectionArgs {
         // The target of `ottla copy` may be in a different cluster.
-        let is_written = self.program == "copy"
+        let completes_target = self.program == "copy"
             && (self.has("from-file") || (self.pending.is_none() && !self.operands.is_empty()));
 
         let of_target = |(id, value): &(String, String)| {
@@ -329,7 +330,7 @@ impl Invocation {
         let target: Vec<(String, String)> = self
             .flags
             .iter()
-            .filter(|_| is_written)
+            .filter(|_| completes_target)
             .filter_map(of_target)
             .collect();
 

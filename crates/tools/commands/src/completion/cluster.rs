@@ -160,7 +160,7 @@ pub(super) fn names(
         .map(|(_, value)| value.as_str())
         .collect();
     let config = run_with_timeout(UNCACHED_TIMEOUT, Box::new(move || address.config()))?;
-    let question = format!(
+    let cache_key = format!(
         "{}{mappings}{} {names:?} {owner}",
         connect::describe_servers(&config),
         config.profile().unwrap_or_default()
@@ -175,7 +175,7 @@ pub(super) fn names(
         runtime.shutdown_background();
         found
     };
-    Some(cache::names(session, &question, Box::new(ask)))
+    Some(cache::names(session, &cache_key, Box::new(ask)))
 }
 
 /// Returns the registry's subjects, or the versions of `subject`.
@@ -198,7 +198,7 @@ pub(super) fn registry_names(
         return Vec::new();
     };
 
-    let question = format!("{} {subject:?}", registry.url());
+    let cache_key = format!("{} {subject:?}", registry.url());
     let subject = subject.map(str::to_owned);
     let ask = move || {
         runtime().ok()?.block_on(async {
@@ -217,7 +217,7 @@ pub(super) fn registry_names(
         })
     };
 
-    cache::names(session, &question, Box::new(ask))
+    cache::names(session, &cache_key, Box::new(ask))
 }
 
 /// Returns the sorted, distinct names of one kind. `owner` is the topic for partitions, or the

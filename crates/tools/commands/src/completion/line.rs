@@ -234,6 +234,7 @@ impl<'a> WordSplitter<'a> {
         match rest.strip_prefix(":-") {
             _ if name.is_empty() => return self.push(UNRESOLVED_CHAR),
             Some(default) if value.is_empty() => value = default,
+            // Other forms of parameter expansion are not resolved.
             None if !["", "[@]"].contains(&rest.as_str()) => return self.push(UNRESOLVED_CHAR),
             _ => {}
         }

@@ -45,6 +45,7 @@ pub(super) fn complete_list_item<'a>(
     if let Candidates::Names(offers) = &mut answer.offers
         && answer.typed == item
     {
+        // Do not offer what the list already has.
         let listed = earlier
             .split_terminator(',')
             .filter_map(|item| item.split('=').next())
@@ -240,7 +241,7 @@ fn connect_actions(call: &Invocation, typed: &str) -> Vec<Candidate> {
         .collect()
 }
 
-fn property_names(session: &Session, call: &Invocation, pairs: PropertyScope) -> Vec<Candidate> {
+fn property_names(session: &Session, call: &Invocation, scope: PropertyScope) -> Vec<Candidate> {
     match call.entity_type().unwrap_or("topics") {
         "broker-loggers" => {
             let broker = call.value("broker-logger").or(call.value("entity-name"));
@@ -253,7 +254,7 @@ fn property_names(session: &Session, call: &Invocation, pairs: PropertyScope) ->
                 .map(Candidate::new)
                 .collect()
         }
-        type_ => properties::names(pairs, type_),
+        type_ => properties::names(scope, type_),
     }
 }
 

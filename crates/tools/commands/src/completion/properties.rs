@@ -19,8 +19,8 @@ const DESERIALIZERS: [&str; 3] = [
 const LOG_LEVELS: &[&str] = &["TRACE", "DEBUG", "INFO", "WARN", "ERROR", "FATAL"];
 
 /// Returns the names of the properties. `entity_type` matters only for [`PropertyScope::Entity`].
-pub(super) fn names(pairs: PropertyScope, entity_type: &str) -> Vec<Candidate> {
-    let names: Vec<&str> = match pairs {
+pub(super) fn names(scope: PropertyScope, entity_type: &str) -> Vec<Candidate> {
+    let names: Vec<&str> = match scope {
         PropertyScope::Entity => configs::config_names(entity_type),
         PropertyScope::Node => config::broker()
             .described()
@@ -46,7 +46,7 @@ pub(super) fn names(pairs: PropertyScope, entity_type: &str) -> Vec<Candidate> {
 
     let help = |name| {
         documentation::of(name)
-            .filter(|_| matches!(pairs, PropertyScope::Entity | PropertyScope::Node))
+            .filter(|_| matches!(scope, PropertyScope::Entity | PropertyScope::Node))
             .unwrap_or_default()
     };
     names
@@ -56,8 +56,8 @@ pub(super) fn names(pairs: PropertyScope, entity_type: &str) -> Vec<Candidate> {
 }
 
 /// Returns a property's possible values, if they can be enumerated.
-pub(super) fn values(pairs: PropertyScope, entity_type: &str, name: &str) -> Vec<String> {
-    let values = match pairs {
+pub(super) fn values(scope: PropertyScope, entity_type: &str, name: &str) -> Vec<String> {
+    let values = match scope {
         PropertyScope::Entity if entity_type == "broker-loggers" => LOG_LEVELS,
         PropertyScope::Entity => config_choices(configs::config_definition(entity_type, name)),
         PropertyScope::Node => config_choices(config::broker().get(name)),

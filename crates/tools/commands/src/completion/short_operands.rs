@@ -100,6 +100,7 @@ fn resource<'a>(mut words: impl Iterator<Item = &'a str>) -> Kind {
             Some("user-principal") => Kind::Cluster(NameKind::Principals),
             Some(_) => Kind::Free,
         };
+        // Skip the name of this resource. If there is none yet, it is the next operand.
         if words.next().is_none() {
             return kind;
         }

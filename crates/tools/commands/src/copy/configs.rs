@@ -88,16 +88,16 @@ pub(super) fn timestamp_overrides(target: &Configs, source: &Description, now_ms
     }
     // Only the first record's timestamp is known, and a later one may be older. Future timestamps
     // may be an hour ahead by default, so most copies need no permission to change that limit.
-    let ahead = source
+    let ahead_ms = source
         .newest_ms
         .map_or(0, |newest| newest.saturating_sub(now_ms));
-    for (side, least) in [
+    for (side, needed_limit_ms) in [
         ("before", i64::MAX),
         ("difference", i64::MAX),
-        ("after", ahead),
+        ("after", ahead_ms),
     ] {
         let name = format!("message.timestamp.{side}.max.ms");
-        if number(value(target, &name)).is_some_and(|limit| limit < least) {
+        if number(value(target, &name)).is_some_and(|limit| limit < needed_limit_ms) {
             needed.insert(name, i64::MAX.to_string());
         }
     }

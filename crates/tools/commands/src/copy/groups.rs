@@ -137,7 +137,7 @@ pub(super) async fn find_skipped(
     admin: &Admin,
     name: &str,
     groups: &GroupOffsets,
-    notes: &JournalMeta,
+    journal_meta: &JournalMeta,
     overwrites: bool,
 ) -> anyhow::Result<SkippedGroups> {
     let names: Vec<String> = groups.keys().cloned().collect();
@@ -151,16 +151,17 @@ pub(super) async fn find_skipped(
         .remove(name)
         .unwrap_or_default()
     {
-        let ours = |partition| {
-            notes
+        let committed_by_copy = |partition| {
+            journal_meta
                 .committed
                 .get(&group)
-                .and_then(|ours| ours.get(partition))
+                .and_then(|by_partition| by_partition.get(partition))
         };
 
-        if !offsets.iter().all(|(partition, found)| {
-            ours(partition).is_some_and(|ours| ours.contains(&found.offset))
-        }) {
+        let are_all_from_copy = offsets.iter().all(|(partition, found)| {
+            committed_by_copy(partition).is_some_and(|ours| ours.contains(&found.offset))
+        });
+        if !are_all_from_copy {
             skipped.entry(group).or_insert_with(|| {
                 "it has offsets of its own in the target; --overwrite-offsets replaces them"
                     .to_owned()

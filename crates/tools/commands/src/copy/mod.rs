@@ -48,13 +48,11 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     }
     session.set_wait_limit(options.wait_limit()?);
     session.report_retries();
-    let (route, period) = (
-        CopyMode::read(&options)?,
-        options::parse_time_range(&options)?,
-    );
+    let mode = CopyMode::read(&options)?;
+    let period = options::parse_time_range(&options)?;
     session.log_to_stderr();
     let runtime = runtime()?;
-    let result = runtime.block_on(copy(session, &options, route, period));
+    let result = runtime.block_on(copy(session, &options, mode, period));
     // Exit without waiting for pending DNS lookups.
     runtime.shutdown_background();
     result
@@ -213,7 +211,7 @@ async fn plan_job(
     session: &Session,
     options: &Options,
     mut origin: CopySource,
-    aim: &CopyTarget,
+    target: &CopyTarget,
     period: Period,
 ) -> anyhow::Result<Job> {
     origin.narrow(period).await?;
@@ -223,7 +221,7 @@ async fn plan_job(
             .map(|(plan, sink)| (plan, Destination::File(Box::new(sink))))
     };
 
-    let (plan, destination) = match aim {
+    let (plan, destination) = match target {
         CopyTarget::File(path) => into_file(path)?,
         CopyTarget::Dir(dir) => into_file(&selection::topic_file_path(dir, topic))?,
         CopyTarget::Cluster(side, name) => {

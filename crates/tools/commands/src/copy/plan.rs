@@ -171,7 +171,8 @@ impl Plan {
             .out
             .write_all(text.as_bytes())
             .and_then(|()| session.out.flush());
-        let subject = self.source.1["topic"]
+        let (_, source_json) = &self.source;
+        let subject = source_json["topic"]
             .as_str()
             .filter(|_| has_others)
             .map(|topic| format!("{topic}: "))
@@ -194,6 +195,7 @@ impl Plan {
         )
     }
 
+    /// Returns the plan and its result as JSON. `copied` is `None` for a dry run.
     pub(super) fn json(&self, copied: Option<CopyProgress>) -> Value {
         let gap = |(partition, offsets): &(i32, Range<i64>)| {
             json!({
@@ -202,10 +204,12 @@ impl Plan {
                 "end": offsets.end,
             })
         };
+        let (_, source_json) = &self.source;
+        let (_, target_json) = &self.target;
         let mut document = json!({
             "dryRun": copied.is_none(),
-            "source": self.source.1,
-            "target": self.target.1,
+            "source": source_json,
+            "target": target_json,
             "resumed": self.resumes,
             "planned": {"maxRecords": self.offsets, "bytes": self.bytes},
             "copied": copied.map(|tally| json!({"records": tally.records, "bytes": tally.bytes})),

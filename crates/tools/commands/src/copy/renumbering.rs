@@ -28,10 +28,10 @@ pub(super) async fn predict_offset_change(
     sink: Option<&TopicSink>,
     target_ends: &[i64],
 ) -> Option<String> {
-    let mut new = (0..)
+    let mut unstarted = (0..)
         .zip(&origin.description.partitions)
         .filter(|(partition, _)| sink.is_none_or(|sink| sink.position(*partition).is_none()));
-    let starts_differ = new.any(|(partition, extent)| {
+    let starts_differ = unstarted.any(|(partition, extent)| {
         extent.start != target_ends.get(partition as usize).copied().unwrap_or(0)
     });
     if starts_differ || sink.is_some_and(offsets_differ) || ends_with_marker(origin).await {
@@ -55,6 +55,8 @@ pub(super) async fn predict_offset_change(
     }
 }
 
+/// Returns whether the last offset of any source partition has no readable record, as with a
+/// transaction marker.
 async fn ends_with_marker(origin: &CopySource) -> bool {
     let Some(topic) = &origin.topic else {
         return false;
@@ -65,6 +67,7 @@ async fn ends_with_marker(origin: &CopySource) -> bool {
         .zip(&origin.description.partitions)
         .filter(|(_, extent)| extent.start < extent.end)
     {
+        // Pose as a group that has only the last offset left to read.
         let log = LogOffsets {
             start: Some(extent.start),
             stable: Some(extent.end),
@@ -100,6 +103,7 @@ async fn ends_with_marker(origin: &CopySource) -> bool {
         .any(|(_, position)| position.next == NextRecord::Nothing)
 }
 
+/// Returns the warning about changed offsets. `differ` completes "the offsets in the target".
 pub(super) async fn warning(origin: &CopySource, differ: &str) -> String {
     let mut text = format!(
         "the offsets in the target {differ}; start an application that stores its own offsets, \

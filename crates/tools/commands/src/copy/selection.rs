@@ -82,11 +82,12 @@ impl Selection {
     /// Returns the selected topics, sorted. `place` names the cluster or directory for errors.
     fn select_from(&self, all: BTreeSet<String>, place: &str) -> anyhow::Result<Vec<String>> {
         let mut chosen = Vec::new();
-        for topic in if self.named.is_empty() {
+        let candidates = if self.named.is_empty() {
             all
         } else {
             self.named.clone()
-        } {
+        };
+        for topic in candidates {
             if self.has(&topic)? {
                 chosen.push(topic);
             }

@@ -98,7 +98,7 @@ impl ClusterConnection {
         let label = config
             .profile()
             .map_or_else(|| connect::describe_servers(config), str::to_owned);
-        let tell = if is_target {
+        let report_lost = if is_target {
             Session::report_lost_target_brokers
         } else {
             Session::report_lost_brokers
@@ -112,7 +112,7 @@ impl ClusterConnection {
         Ok(ClusterConnection {
             flags,
             label,
-            _notices: Rc::new(tell(session, admin.cluster())),
+            _notices: Rc::new(report_lost(session, admin.cluster())),
             admin,
         })
     }

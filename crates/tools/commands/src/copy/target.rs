@@ -172,6 +172,7 @@ pub(super) async fn init_journal_meta(side: &ClusterConnection) -> anyhow::Resul
     }
 }
 
+/// Sets a topic's configs, and deletes those whose value is `None`.
 async fn alter(
     topic: &Topic,
     values: impl Iterator<Item = (String, Option<String>)>,
@@ -207,6 +208,7 @@ pub(super) async fn override_configs(
     temporary: &Configs,
     own: &Configs,
 ) -> anyhow::Result<()> {
+    // Journal the original values first. An entry from an earlier run is kept.
     let mut notes = sink.journal.notes().clone();
     for name in temporary.keys() {
         notes

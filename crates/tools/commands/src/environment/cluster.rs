@@ -36,6 +36,7 @@ pub(super) fn has_other_nodes(
         })
     };
     let voters = count(given.get("controller.quorum.voters"));
+    // A node with only one role needs another node for the other role.
     Ok(voters > 1
         || (voters == 1 && requested_broker_count(given) > Some(1))
         || count(given.get("process.roles")) == 1

@@ -263,19 +263,20 @@ fn with_newer_names(mut all: BTreeMap<String, String>) -> BTreeMap<String, Strin
 fn merge_properties(
     defaults: BTreeMap<String, String>,
     file: BTreeMap<String, String>,
-    set: BTreeMap<String, String>,
+    from_variables: BTreeMap<String, String>,
 ) -> BTreeMap<String, String> {
     let mut all = with_newer_names(file);
-    all.extend(with_newer_names(set));
+    all.extend(with_newer_names(from_variables));
 
-    let says_where = LISTENER_CONFIGS.iter().any(|name| all.contains_key(*name));
+    let has_listener_config = LISTENER_CONFIGS.iter().any(|name| all.contains_key(*name));
     for (name, value) in defaults {
-        if !(says_where && LISTENER_CONFIGS.contains(&name.as_str())) {
+        if !(has_listener_config && LISTENER_CONFIGS.contains(&name.as_str())) {
             all.entry(name).or_insert(value);
         }
     }
 
-    if let Some(node) = all.get("node.id").filter(|_| !says_where)
+    // With the default listeners, this node is the voter, whatever its ID is.
+    if let Some(node) = all.get("node.id").filter(|_| !has_listener_config)
         && let Some((_, address)) = all
             .get("controller.quorum.voters")
             .and_then(|voters| voters.split_once('@'))

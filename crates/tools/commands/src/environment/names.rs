@@ -17,6 +17,7 @@ pub(super) struct Listener {
     pub(super) is_for_brokers: bool,
 }
 
+/// Returns the node's listeners, including its controller listeners, with lower-case names.
 pub(super) fn listeners(properties: &Properties) -> Vec<Listener> {
     let list = |name: &str| -> Vec<String> {
         let items = properties
@@ -81,8 +82,10 @@ pub(super) fn restore_listener_names(
     let mut all = Properties::new();
 
     for (name, value) in set {
-        if let Some(whole) = restore_name(&name, &listeners).filter(|whole| *whole != name) {
-            all.entry(whole).or_insert(value);
+        if let Some(full_name) =
+            restore_name(&name, &listeners).filter(|full_name| *full_name != name)
+        {
+            all.entry(full_name).or_insert(value);
         } else if let Some(stem) = name
             .strip_suffix(".file")
             .filter(|_| !variables::is_known(&name))
@@ -102,23 +105,24 @@ fn restore_name(name: &str, listeners: &[String]) -> Option<String> {
     let written = name
         .strip_prefix("listener.name.")?
         .replace(".scram.sha.", ".scram-sha-");
-    let is_setting = |whole: &str| {
-        variables::is_known(whole)
-            || variables::strip_prefixes(whole).starts_with("ssl.") && !whole.ends_with(".file")
+    let is_setting = |full_name: &str| {
+        variables::is_known(full_name)
+            || variables::strip_prefixes(full_name).starts_with("ssl.")
+                && !full_name.ends_with(".file")
     };
 
-    let of = |listener: &String| {
+    let restore_for = |listener: &String| {
         let spellings = [listener.clone(), listener.replace(['_', '-'], ".")];
         let rest = spellings
             .iter()
             .find_map(|spelling| written.strip_prefix(spelling.as_str())?.strip_prefix('.'))?;
         Some((listener.len(), format!("listener.name.{listener}.{rest}")))
-            .filter(|(_, whole)| is_setting(whole))
+            .filter(|(_, full_name)| is_setting(full_name))
     };
 
     listeners
         .iter()
-        .filter_map(of)
+        .filter_map(restore_for)
         .max()
-        .map(|(_, whole)| whole)
+        .map(|(_, full_name)| full_name)
 }

@@ -36,7 +36,7 @@ fn mounts(mountinfo: &str) -> impl Iterator<Item = (&str, &str)> {
 pub(super) fn choose(
     session: &mut Session,
     defaults: &mut Properties,
-    mounted: &Properties,
+    mounted_file: &Properties,
     is_bitnamis: bool,
     set: &mut Properties,
 ) {
@@ -57,7 +57,7 @@ pub(super) fn choose(
     }
 
     let dir = default.as_str();
-    if mounted
+    if mounted_file
         .get("log.dirs")
         .is_some_and(|named| named.trim() != dir)
         && Path::new(dir).join(META_PROPERTIES).exists()

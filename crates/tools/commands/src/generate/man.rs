@@ -45,6 +45,7 @@ const TOOL_ENVIRONMENT: [(&str, &str); 2] = [
 /// The maximum example width. `man` would wrap longer lines without a continuation backslash.
 const EXAMPLE_COLUMNS: usize = 70;
 
+/// Returns the file name and content of every man page.
 pub(super) fn pages(own: &[OwnCommand]) -> anyhow::Result<Vec<(String, String)>> {
     let mut commands: Vec<(String, Command)> = SHORT_COMMANDS
         .iter()
@@ -196,8 +197,8 @@ fn see_also(program: &str) -> String {
         .map_or(program, |(_, tool)| tool);
     let related = ["ottla", tool].map(str::to_owned).into_iter().chain(
         shorts()
-            .filter(|short| short.1 == tool)
-            .map(|short| short.0),
+            .filter(|(_, short_tool)| *short_tool == tool)
+            .map(|(name, _)| name),
     );
     let links: Vec<String> = related
         .filter(|name| name != program)

@@ -148,20 +148,22 @@ fn skip_reason(facts: &Snapshot) -> Option<&'static str> {
         }
     });
 
-    let is_shifting = disks
+    let has_log_dir_move = disks
         .flatten()
         .flat_map(|disk| &disk.topics)
         .flat_map(|topic| &topic.partitions)
         .any(|partition| partition.is_future_key);
 
-    if facts.partitions().any(|(_, partition)| {
+    let has_replica_down = facts.partitions().any(|(_, partition)| {
         partition
             .replica_nodes
             .iter()
             .any(|id| !facts.is_responding(*id))
-    }) {
+    });
+
+    if has_replica_down {
         Some("a broker is down")
-    } else if is_shifting || facts.adding.as_ref().is_ok_and(|adding| !adding.is_empty()) {
+    } else if has_log_dir_move || facts.adding.as_ref().is_ok_and(|adding| !adding.is_empty()) {
         Some("partitions are being moved")
     } else {
         facts

@@ -36,11 +36,13 @@ pub fn wait_until_can_stop(
     Box::pin(poll(config.with_call_timeout(REQUEST_TIMEOUT), node, log))
 }
 
+/// Checks the cluster until waiting is over. Returns `None` if the node can stop safely, and
+/// otherwise the reason for giving up.
 async fn poll(config: ClientConfig, node: i32, log: fn(&str)) -> Option<&'static str> {
-    let mut logged = "";
-    let mut clear_since: Option<Instant> = None;
+    let mut logged_kind = "";
+    let mut not_waiting_since: Option<Instant> = None;
     loop {
-        let look = Instant::now();
+        let checked_at = Instant::now();
         let decision = match gather::collect_snapshot(&config, REQUEST_TIMEOUT, false).await {
             Ok(Ok(facts)) => decide(facts, node),
             Ok(Err(_)) => NO_OTHER_BROKER,
@@ -51,20 +53,23 @@ async fn poll(config: ClientConfig, node: i32, log: fn(&str)) -> Option<&'static
         };
 
         // An answer must hold until other nodes have had the time to ask, or to be seen as gone.
-        let is_settled = clear_since.is_some_and(|since| look >= since + VOTER_SETTLE_TIME);
+        let is_settled =
+            not_waiting_since.is_some_and(|since| checked_at >= since + VOTER_SETTLE_TIME);
         match decision {
             Decision::Stop if is_settled => return None,
             Decision::GiveUp(reason) if is_settled => return Some(reason),
-            Decision::Stop | Decision::GiveUp(_) => clear_since = clear_since.or(Some(look)),
+            Decision::Stop | Decision::GiveUp(_) => {
+                not_waiting_since = not_waiting_since.or(Some(checked_at))
+            }
             Decision::Wait(kind, message) => {
-                clear_since = None;
-                if kind != logged {
+                not_waiting_since = None;
+                if kind != logged_kind {
                     log(&format!("waiting: {message}"));
-                    logged = kind;
+                    logged_kind = kind;
                 }
             }
         }
-        sleep(poll_interval(look)).await;
+        sleep(poll_interval(checked_at)).await;
     }
 }
 
@@ -83,6 +88,7 @@ pub(super) fn decide(mut facts: Snapshot, node: i32) -> Decision {
         return NO_OTHER_BROKER;
     }
 
+    // Of the nodes that are about to stop, the higher IDs go first, so count them as gone.
     for id in stopping.into_iter().filter(|id| *id > node) {
         facts
             .brokers

@@ -115,20 +115,20 @@ fn with_cause(
     let mut items = AffectedItems::new("replica");
     let mut first = None;
     for (id, report) in &facts.tiers {
-        for (name, state) in report
+        for (name, partition) in report
             .partitions
             .iter()
-            .filter(|(_, state)| cause(state).is_some())
+            .filter(|(_, partition)| cause(partition).is_some())
         {
-            let pending = state
+            let pending = partition
                 .sizes
-                .filter(|_| state.stalled_ms > 0)
+                .filter(|_| partition.stalled_ms > 0)
                 .map(|sizes| format!(" ({} not uploaded)", HumanBytes(sizes.pending_bytes)));
             items.add(format_args!(
                 "{name} on broker {id}{}",
                 pending.unwrap_or_default()
             ));
-            first = first.or(cause(state));
+            first = first.or(cause(partition));
         }
     }
 
@@ -153,6 +153,7 @@ fn late_uploads(facts: &Snapshot) -> AffectedItems {
         ));
     }
 
+    // For leaders without a report, estimate the pending bytes from the share of pending offsets.
     for upload in facts
         .uploads
         .iter()

@@ -71,6 +71,7 @@ pub(super) fn check_cluster(facts: &Snapshot) -> Report {
 
 /// Tells in the finding about brokers that are down what follows from that.
 fn add_effects_to_cause(checks: &mut [Check]) {
+    // The first check is the one about nodes.
     let (nodes, others) = checks.split_at_mut(1);
     let Some(cause) = nodes[0].findings.first_mut() else {
         return;
@@ -81,6 +82,7 @@ fn add_effects_to_cause(checks: &mut [Check]) {
         .flat_map(|check| &check.findings)
         .filter(|finding| finding.is_effect)
     {
+        // A message has the form "2 partitions offline: a-0, a-1".
         let (effect, names) = finding.message.split_once(": ").unwrap_or_default();
         let subject = finding.items.counted();
         let verb = if finding.items.count == 1 {
@@ -122,10 +124,9 @@ pub(super) fn unreachable(cause: &Unreachable, node: Option<i32>) -> Report {
         "internal topics",
     ];
 
-    for name in others
-        .into_iter()
-        .take(if node.is_some() { 2 } else { others.len() })
-    {
+    // `--can-stop` checks only the quorum and the partitions.
+    let check_count = if node.is_some() { 2 } else { others.len() };
+    for name in others.into_iter().take(check_count) {
         checks.push(Check {
             gaps: vec![DataGap::transient("no broker answers")],
             ..Check::new(name)

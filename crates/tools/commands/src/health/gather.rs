@@ -428,6 +428,7 @@ struct BrokerProbes {
 }
 
 impl BrokerProbes {
+    /// Probes these brokers concurrently, and records their state, or that they are unreachable.
     async fn add(&mut self, routes: &[(i32, BrokerConnector)]) {
         let mut tasks = JoinSet::new();
         for (id, route) in routes {
@@ -592,6 +593,7 @@ async fn quorum(routes: &[(i32, BrokerConnector)]) -> Quorum {
         });
     }
 
+    // The leader with the highest epoch wins, then a permanent failure, then a missing leader.
     let best = tasks
         .join_all()
         .await
@@ -734,11 +736,11 @@ async fn largest_min_isrs(
     connections: &BTreeMap<i32, Connection>,
     names: &[&str],
 ) -> (usize, Vec<Fetched<usize>>) {
-    let told = min_isrs(source, names).await;
-    let mut of_brokers: Fetched<usize> = Ok(0);
+    let source_values = min_isrs(source, names).await;
+    let mut largest_default: Fetched<usize> = Ok(0);
 
     // Querying one topic without an override is enough to learn each broker's default.
-    let heir = told.iter().position(|answer| {
+    let inheriting = source_values.iter().position(|answer| {
         matches!(
             answer,
             Ok(MinIsr {
@@ -748,30 +750,30 @@ async fn largest_min_isrs(
         )
     });
 
-    if let Some(heir) = heir {
+    if let Some(inheriting) = inheriting {
         for connection in connections.values() {
             if connection.is_closed() {
                 continue;
             }
-            for other in min_isrs(connection, &names[heir..=heir]).await {
-                of_brokers = of_brokers
+            for other in min_isrs(connection, &names[inheriting..=inheriting]).await {
+                largest_default = largest_default
                     .and_then(|largest| other.map(|min_isr| largest.max(min_isr.replicas)));
             }
         }
     }
 
     let mut values = Vec::new();
-    for min_isr in told {
+    for min_isr in source_values {
         values.push(match min_isr {
             Ok(MinIsr {
                 replicas,
                 is_inherited: true,
-            }) => of_brokers.clone().map(|largest| largest.max(replicas)),
+            }) => largest_default.clone().map(|largest| largest.max(replicas)),
             own => own.map(|min_isr| min_isr.replicas),
         });
     }
 
-    (of_brokers.unwrap_or(0), values)
+    (largest_default.unwrap_or(0), values)
 }
 
 /// Returns each topic's `min.insync.replicas` on one broker, in the order of `names`.

@@ -63,6 +63,7 @@ pub(super) async fn find(
             let partitions = hanging.into_iter().map(|open| open.partition);
             (partitions.collect(), gap)
         }
+        // A failed check matters only if a transaction is old enough to be hanging.
         Err(later_gap) if has_old => (Vec::new(), Some(later_gap)),
         Err(_) => (Vec::new(), gap),
     }
@@ -169,14 +170,15 @@ async fn open_transactions(
         tasks.spawn(query_leader(connection.clone(), leader, requests));
     }
 
-    for (open, of_leader) in tasks.join_all().await {
+    for (open, leader_gap) in tasks.join_all().await {
         found.extend(open);
-        gap = gap.or(of_leader);
+        gap = gap.or(leader_gap);
     }
 
     (found, gap)
 }
 
+/// Returns the open transactions in one leader's partitions, and why the list may be incomplete.
 async fn query_leader(
     connection: Connection,
     leader: i32,

@@ -32,6 +32,7 @@ pub(super) async fn find(connections: &BTreeMap<i32, Connection>, limit: Duratio
     stuck
 }
 
+/// Returns the IDs of a coordinator's prepared transactions that have not completed by `deadline`.
 async fn query_coordinator(connection: Connection, deadline: Instant) -> Fetched<Vec<String>> {
     let request = ListTransactionsRequest {
         state_filters: PREPARED_STATES.map(str::to_owned).into(),

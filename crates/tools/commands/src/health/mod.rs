@@ -125,12 +125,12 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
         session.warn(notice);
     }
 
-    let question = HealthArgs::read(&options)?;
-    let config =
-        connect::admin_config(session, &options, None)?.with_call_timeout(question.answer_within);
+    let health_args = HealthArgs::read(&options)?;
+    let config = connect::admin_config(session, &options, None)?
+        .with_call_timeout(health_args.answer_within);
     session.log_to_stderr();
     let runtime = runtime()?;
-    let report = runtime.block_on(poll_report(session, &config, &question));
+    let report = runtime.block_on(poll_report(session, &config, &health_args));
 
     // Do not wait for pending DNS lookups.
     runtime.shutdown_background();
@@ -210,7 +210,7 @@ fn poll_interval(look: Instant) -> Duration {
 /// Checks the cluster once, and returns what `--output json` prints.
 pub(crate) async fn check_once(
     config: &ClientConfig,
-    connection: &str,
+    connection_flags: &str,
 ) -> anyhow::Result<serde_json::Value> {
     let mut report = match gather::collect_snapshot(
         &config.clone().with_call_timeout(REQUEST_TIMEOUT),
@@ -222,7 +222,7 @@ pub(crate) async fn check_once(
         Ok(facts) => checks::check_cluster(&facts),
         Err(unreachable) => checks::unreachable(&unreachable, None),
     };
-    report.complete_advice(connection);
+    report.complete_advice(connection_flags);
     Ok(report.to_json())
 }
 

@@ -399,6 +399,7 @@ impl AffectedItems {
 impl Display for AffectedItems {
     /// Writes the first name, and up to two more if they are short.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // The names are short if they have at most 72 bytes in total.
         let shown = (2..=3)
             .take_while(|count| {
                 self.first

@@ -34,14 +34,14 @@ pub(super) async fn send_once<R: Request>(
     })
 }
 
-/// Checks a response's error code. `right` is the permission that the request needs.
-pub(super) fn check_error_code(code: i16, right: &str) -> Fetched<()> {
+/// Checks a response's error code. `permission` is what the request needs, for a denial's message.
+pub(super) fn check_error_code(code: i16, permission: &str) -> Fetched<()> {
     match ErrorCode::from_code(code) {
         ErrorCode::None => Ok(()),
         ErrorCode::ClusterAuthorizationFailed
         | ErrorCode::TopicAuthorizationFailed
         | ErrorCode::TransactionalIdAuthorizationFailed => {
-            Err(DataGap::permanent(format!("{DENIED_PREFIX} {right}")))
+            Err(DataGap::permanent(format!("{DENIED_PREFIX} {permission}")))
         }
         ErrorCode::UnsupportedVersion => {
             Err(DataGap::permanent("the cluster does not serve the request"))
@@ -68,7 +68,7 @@ pub(super) async fn topic_configs(
         ..Default::default()
     };
     let mut values = Vec::new();
-    let right = format!("DescribeConfigs on some topics, to read {}", keys[0]);
+    let permission = format!("DescribeConfigs on some topics, to read {}", keys[0]);
 
     for batch in names.chunks(MAX_ITEMS_PER_REQUEST) {
         let request = DescribeConfigsRequest {
@@ -89,7 +89,7 @@ pub(super) async fn topic_configs(
 
         for name in batch {
             let (code, configs) = results.remove(*name).unwrap_or_default();
-            values.push(check_error_code(code, &right).map(|()| configs));
+            values.push(check_error_code(code, &permission).map(|()| configs));
         }
     }
 

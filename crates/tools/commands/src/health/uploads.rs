@@ -109,6 +109,7 @@ pub(super) async fn find(
     (uploads, gap)
 }
 
+/// Fills in each upload's count of local offsets, and of those not uploaded yet, from its leader.
 async fn query_leader(leader: Connection, mut uploads: Vec<Upload>) -> Fetched<Vec<Upload>> {
     if !leader
         .version_of::<ListOffsetsRequest>()

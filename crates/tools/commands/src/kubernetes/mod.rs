@@ -85,6 +85,7 @@ async fn run_action(session: &mut Session, options: &Options) -> anyhow::Result<
     }
 }
 
+/// Fills the cluster's secrets, and drains the brokers that a scale-down will remove.
 async fn prepare(session: &mut Session, options: &Options) -> anyhow::Result<()> {
     let api = Api::in_pod(session)?;
     let release = &Release::from_environment(session)?;
@@ -116,6 +117,8 @@ async fn prepare(session: &mut Session, options: &Options) -> anyhow::Result<()>
     Ok(())
 }
 
+/// Waits until all brokers have registered, then applies the users, decommissions surplus brokers
+/// and runs the release's commands.
 async fn finish(session: &mut Session, options: &Options) -> anyhow::Result<()> {
     let api = Api::in_pod(session)?;
     let release = &Release::from_environment(session)?;

@@ -18,6 +18,7 @@ const PASSWORD: &str = "password";
 /// The key of the hash of the password that the cluster last got.
 const APPLIED: &str = "applied-password-hash";
 
+/// Stores each user's password and client file in a secret, and sets the password in the cluster.
 pub(super) async fn apply(api: &Api, admin: &Admin, release: &Release) -> anyhow::Result<()> {
     let ca = match &release.ca_file {
         Some(file) => Some(std::fs::read_to_string(file).with_context(|| file.clone())?),
@@ -50,6 +51,7 @@ pub(super) async fn apply(api: &Api, admin: &Admin, release: &Release) -> anyhow
         }
         api.save(&mut secret).await?;
 
+        // `APPLIED` holds the hash of the last password that the cluster was given.
         let hash = content_hash(password.as_bytes());
         if secret.get(APPLIED).as_ref() != Some(&hash) || !existing.contains_key(&user.name) {
             set_password(admin, &user.name, password).await?;
@@ -69,6 +71,7 @@ fn client_file(release: &Release, user: &User, password: &str, ca: Option<&str>)
     );
 
     if let Some(ca) = ca {
+        // Put the PEM text on one line, for the properties file.
         let words: Vec<&str> = ca.split_whitespace().collect();
         text += &format!(
             "ssl.truststore.type=PEM\nssl.truststore.certificates={}\n",

@@ -166,17 +166,20 @@ fn parse_added_topic(text: &str) -> Result<AddedTopic, Usage> {
     Ok(AddedTopic { id, name })
 }
 
+/// Returns the restored cluster's id: the given one, that of an earlier restore, or a new one.
 fn cluster_id(options: &Options, target: &Target, found: &RestoreState) -> Result<Uuid, Usage> {
     const HINT: &str = "generate one with 'ottla storage random-uuid', and use it on every node";
     let new = Uuid::random(&mut Random::from_entropy());
     let configured = target.properties.get(formatting::CLUSTER_ID);
-    let configured = configured.filter(|_| target.is_part && !options.has("dry-run"));
+    // Nodes that are restored separately must be told the same id.
+    let needs_given_id = target.is_part && !options.has("dry-run");
+    let configured = configured.filter(|_| needs_given_id);
     let given = options.value("cluster-id")?;
     match (given.or(configured.map(|id| id.trim())), found) {
         (Some(text), _) => text
             .parse()
             .map_err(|_| Usage(format!("--cluster-id {text} is not an id; {HINT}"))),
-        (None, _) if target.is_part && !options.has("dry-run") => Err(Usage(format!(
+        (None, _) if needs_given_id => Err(Usage(format!(
             "the restored cluster needs a new --cluster-id; {HINT}"
         ))),
         // A copy must not reuse the cluster id of a restore that owns the bucket.

@@ -370,15 +370,12 @@ fn connector_warnings(connector: &AffectedConnector) -> Vec<String> {
          them"
     );
 
-    let has = |is_held: bool| {
-        offsets
-            .iter()
-            .any(|offset| offset.restored.is_none() == is_held)
-    };
-    has(false)
+    let is_any_set_back = offsets.iter().any(|offset| offset.restored.is_some());
+    let is_any_held = offsets.iter().any(|offset| offset.restored.is_none());
+    is_any_set_back
         .then_some(set_back)
         .into_iter()
-        .chain(has(true).then_some(held))
+        .chain(is_any_held.then_some(held))
         .collect()
 }
 

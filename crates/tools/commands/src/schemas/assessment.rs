@@ -230,6 +230,8 @@ impl Candidate<'_> {
         Ok(())
     }
 
+    /// Asks the registry whether `text` is compatible. `compared` has the versions to ask about one
+    /// by one if it cannot check them all at once.
     async fn query_compatibility(
         &self,
         text: &SchemaText,

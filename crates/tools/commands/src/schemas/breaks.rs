@@ -42,20 +42,20 @@ pub(super) fn find_breaks(
     policy: Policy,
 ) -> Result<Vec<BreakingChange>, SchemaError> {
     let mut breaks = Vec::new();
-    for (is_protected, is_backward, reader, writer) in [
+    for (is_required, is_backward, reader, writer) in [
         (level.is_backward(), true, new, old),
         (level.is_forward(), false, old, new),
     ] {
-        if !is_protected {
+        if !is_required {
             continue;
         }
 
-        let read = reader.schema.schema_type();
-        let written = writer.schema.schema_type();
-        let causes = if read == written {
+        let reader_type = reader.schema.schema_type();
+        let writer_type = writer.schema.schema_type();
+        let causes = if reader_type == writer_type {
             reader.schema.incompatibilities(writer.schema, policy)?
         } else {
-            let reason = format!("the reader is {read}, and the writer is {written}");
+            let reason = format!("the reader is {reader_type}, and the writer is {writer_type}");
             vec![Incompatibility {
                 kind: "SCHEMA_TYPE_CHANGED",
                 field: String::new(),

@@ -181,6 +181,7 @@ async fn select_versions(
         None => require_versions(registry, subject, permanent).await?,
     };
 
+    // A permanent delete must not include a version that is still live.
     let mut live = if permanent {
         version_numbers(registry, subject, false).await?
     } else {

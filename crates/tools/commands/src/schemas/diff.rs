@@ -111,6 +111,7 @@ fn is_version(word: &str) -> bool {
     word == "latest" || word.bytes().all(|byte| byte.is_ascii_digit())
 }
 
+/// Loads one side of the diff. `word` is a version of `subject`, or else the path of a file.
 async fn load_input(
     session: &mut Session,
     options: &Options,

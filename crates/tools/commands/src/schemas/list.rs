@@ -105,15 +105,15 @@ pub(super) async fn run(
 /// Fetches each row's summary, skipping versions that were deleted concurrently.
 async fn describe(registry: &Registry, rows: Vec<Row>) -> anyhow::Result<Vec<Value>> {
     let mut rows = rows.into_iter();
-    let mut asked = VecDeque::new();
+    let mut in_flight = VecDeque::new();
     let mut entries = Vec::new();
     loop {
-        asked.extend(
+        in_flight.extend(
             rows.by_ref()
-                .take(MAX_IN_FLIGHT - asked.len())
+                .take(MAX_IN_FLIGHT - in_flight.len())
                 .map(|row| tokio::spawn(entry(registry.clone(), row))),
         );
-        let Some(next) = asked.pop_front() else {
+        let Some(next) = in_flight.pop_front() else {
             return Ok(entries);
         };
         entries.extend(next.await??);
@@ -136,6 +136,7 @@ async fn read(
     ignore_not_found(registry.version(subject, version, is_deleted).await)
 }
 
+/// Returns a row's JSON summary, or `None` if its version no longer exists.
 async fn entry(
     registry: Registry,
     (subject, version, is_deleted): Row,

@@ -90,7 +90,9 @@ fn run_with_registry(
     runtime()?
         .block_on(run_action(session, options, &registry, action, operands))
         .map_err(|error| {
-            if !(is_default && matches!(error.downcast_ref(), Some(SerdesError::Unavailable(_)))) {
+            let is_default_unavailable =
+                is_default && matches!(error.downcast_ref(), Some(SerdesError::Unavailable(_)));
+            if !is_default_unavailable {
                 return error;
             }
             Failure::new(error.to_string())

@@ -258,29 +258,32 @@ pub(super) fn action(options: &Options) -> Result<(&'static str, Vec<&str>), Usa
 /// Returns a usage hint if a level or mode was passed to `config` or `mode` without its flag.
 pub(super) fn misplaced_setting(words: &[String]) -> Option<Usage> {
     let words: Vec<&str> = words.iter().flat_map(|word| word.splitn(2, '=')).collect();
-    let typed = words
+    let typed_action = words
         .iter()
         .copied()
         .find(|word| ACTIONS.iter().any(|action| action.name == *word));
-    let typed = typed.filter(|action| matches!(*action, "config" | "mode"))?;
+    let typed_action = typed_action.filter(|action| matches!(*action, "config" | "mode"))?;
 
-    let (before, (what, action, flag, setting)) = words.windows(2).rev().find_map(|pair| {
-        let level =
-            Level::from_name(pair[1]).map(|level| ("level", "config", "--level", level.name()));
-        let mode = MODES
-            .into_iter()
-            .find(|mode| mode.eq_ignore_ascii_case(pair[1]))
-            .map(|mode| ("mode", "mode", "--set", mode));
-        Some((pair[0], level.or(mode)?))
-    })?;
+    let (previous_word, (what, action, flag, setting)) =
+        words.windows(2).rev().find_map(|pair| {
+            let level =
+                Level::from_name(pair[1]).map(|level| ("level", "config", "--level", level.name()));
+            let mode = MODES
+                .into_iter()
+                .find(|mode| mode.eq_ignore_ascii_case(pair[1]))
+                .map(|mode| ("mode", "mode", "--set", mode));
+            Some((pair[0], level.or(mode)?))
+        })?;
 
-    let is_right = typed == action && before.len() > 2 && flag.starts_with(before);
+    // The flag may be abbreviated, but `--` alone does not count.
+    let follows_its_flag =
+        typed_action == action && previous_word.len() > 2 && flag.starts_with(previous_word);
     let target = if words.contains(&"--global") {
         "--global"
     } else {
         "SUBJECT"
     };
-    (!is_right).then(|| {
+    (!follows_its_flag).then(|| {
         Usage(format!(
             "{setting} is a {what}; set it with 'ottla schemas {action} {target} {flag} {setting}'"
         ))

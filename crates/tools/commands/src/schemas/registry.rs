@@ -21,15 +21,15 @@ pub(crate) fn find(session: &mut Session, options: &Options) -> anyhow::Result<(
         .profile()
         .or(session.variable("KAFKA_PROFILE"))
         .is_some_and(|name| !name.trim().is_empty());
-    let mut own = BTreeMap::new();
+    let mut fallback = BTreeMap::new();
     let has_url = options.client_properties()?.contains_key(URL);
     if !has_profile && !has_url && !options.has("command-config") {
-        own.extend(
+        fallback.extend(
             [(URL, local_registry::URL), ("max.retries", "0")]
                 .map(|(key, value)| (key.to_owned(), value.to_owned())),
         );
     }
-    Ok((schema_registry::require(session, options, &own)?, true))
+    Ok((schema_registry::require(session, options, &fallback)?, true))
 }
 
 pub(super) fn ignore_not_found<T>(
@@ -83,6 +83,7 @@ pub(super) async fn require_versions(
     }
 }
 
+/// Fetches a version, or fails with the versions that exist. `deleted` includes soft-deleted ones.
 pub(super) async fn fetch(
     registry: &Registry,
     subject: &str,

@@ -83,18 +83,19 @@ pub(super) async fn mode(
         return Err(Usage::new("--force works only with --set IMPORT").into());
     }
 
-    let mut own = registry.mode(subject, false).await?;
-    check_subject(options, registry, subject, own.is_some()).await?;
+    // With `false`, `mode` returns only a mode set here; with `true`, also an inherited one.
+    let mut own_mode = registry.mode(subject, false).await?;
+    check_subject(options, registry, subject, own_mode.is_some()).await?;
 
     if let Some(new) = new {
         if imports && !force && registry.mode(subject, true).await?.as_deref() != Some("IMPORT") {
             check_empty(registry, subject).await?;
         }
         registry.set_mode(subject, &new).await?;
-        own = Some(new);
-    } else if let Some(subject) = subject.filter(|_| options.has("reset") && own.is_some()) {
+        own_mode = Some(new);
+    } else if let Some(subject) = subject.filter(|_| options.has("reset") && own_mode.is_some()) {
         registry.delete_mode(subject).await?;
-        own = None;
+        own_mode = None;
     }
 
     let effective = registry.mode(subject, true).await?;
@@ -102,7 +103,7 @@ pub(super) async fn mode(
         session,
         subject,
         &json!({"mode": effective}),
-        &json!({"mode": own}),
+        &json!({"mode": own_mode}),
         "mode",
     )
 }

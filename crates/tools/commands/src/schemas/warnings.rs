@@ -185,6 +185,8 @@ fn with_metadata(mut tags: Tags, others: &Map<String, Value>) -> Tags {
     tags
 }
 
+/// Returns a hazard for each field that loses a tag which a rule uses. `old` names the earlier
+/// schema.
 fn dropped_tags(before: &Tags, after: &Tags, rules: &[Rule<'_>], old: &str) -> Vec<Hazard> {
     let added: Vec<&BTreeSet<String>> = after
         .iter()

@@ -260,18 +260,18 @@ fn check_effect(args: &ShortArgs) -> Result<(), Usage> {
         )));
     }
 
-    let is_left_out = |type_: &str| match type_ {
+    let is_ignored_by_role = |type_: &str| match type_ {
         "topic" | "transactional-id" => false,
         "group" => !args.has("consumer"),
         "cluster" => !args.has("idempotent"),
         _ => true,
     };
     let role = ROLES.into_iter().find(|(_, flag)| args.has(flag));
-    let left_out = RESOURCE_TYPES
+    let ignored_type = RESOURCE_TYPES
         .into_iter()
-        .find(|type_| args.has(type_) && is_left_out(type_));
+        .find(|type_| args.has(type_) && is_ignored_by_role(type_));
 
-    match (role, left_out) {
+    match (role, ignored_type) {
         (Some((role, _)), Some(type_)) => Err(Usage(format!(
             "'{role}' does not apply to a {type_}; use a separate command for it"
         ))),
@@ -279,6 +279,8 @@ fn check_effect(args: &ShortArgs) -> Result<(), Usage> {
     }
 }
 
+/// Consumes the user operand, and adds it as the value of `flag`. A name without a type gets
+/// `User:`.
 fn principal(args: &mut ShortArgs, flag: &str) -> Result<(), Usage> {
     let user = args.operand("USER")?;
     // A certificate's distinguished name may contain commas, as in `CN=alice,O=shop`.

@@ -178,6 +178,7 @@ fn entity_type(args: &mut ShortArgs) -> Result<Option<(&'static str, &'static st
     Ok(Some((flag, type_)))
 }
 
+/// Consumes the entity's type and name, and adds them as the tool's flag.
 fn take_entity(args: &mut ShortArgs) -> Result<(), Usage> {
     let Some((flag, type_)) = entity_type(args)? else {
         return Ok(());

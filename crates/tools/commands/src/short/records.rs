@@ -72,8 +72,8 @@ fn produce(args: &mut ShortArgs) -> Result<(), Usage> {
 
     // Also accept NAME=VALUE headers, as kcat and rpk do.
     for header in args.take("header") {
-        let has_equals = header.matches([':', '=']).next() == Some("=");
-        let header = if has_equals {
+        let is_equals_first = header.matches([':', '=']).next() == Some("=");
+        let header = if is_equals_first {
             header.replacen('=', ":", 1)
         } else {
             header

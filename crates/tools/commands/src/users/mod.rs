@@ -136,7 +136,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
 /// Returns the action and the user, which is empty for `list`.
 fn parse_action(options: &Options) -> Result<(&str, &str), Usage> {
     let words: Vec<&str> = options.stray().iter().map(String::as_str).collect();
-    let (action, user, flags): (_, _, &[&str]) = match words[..] {
+    let (action, user, allowed_flags): (_, _, &[&str]) = match words[..] {
         [] | ["list"] => ("list", "", &[]),
         ["list", extra, ..] | [_, _, extra, ..] => {
             return Err(Usage(format!("unexpected argument '{extra}'")));
@@ -169,7 +169,7 @@ fn parse_action(options: &Options) -> Result<(&str, &str), Usage> {
 
     match ["file", "format", "password-file", "acls"]
         .into_iter()
-        .find(|flag| options.has(flag) && !flags.contains(flag))
+        .find(|flag| options.has(flag) && !allowed_flags.contains(flag))
     {
         Some(flag) => Err(Usage(format!("{action} does not take --{flag}"))),
         None => Ok((action, user)),

@@ -319,6 +319,7 @@ pub(in crate::browse) async fn record(
             .fetch(&[PeekRequest {
                 partition,
                 offset,
+                // The broker returns at least one whole batch.
                 max_bytes: 1,
             }])
             .await

@@ -67,6 +67,8 @@ impl Row {
         })
     }
 
+    /// Copies a record with at most `headers` headers. `keep` copies or truncates each part; its
+    /// second argument is 0 for the key, 1 for the value and 2 for a header.
     fn new(
         record: &ConsumerRecord,
         lens: &RecordInspector,

@@ -78,13 +78,9 @@ pub(super) struct Scan {
 
 impl Scan {
     pub(super) fn new(direction: Direction, ranges: Ranges) -> Scan {
-        let keep = (READ_AHEAD_ROWS
-            / ranges
-                .values()
-                .filter(|range| !range.is_empty())
-                .count()
-                .max(1))
-        .clamp(1, MAX_PAGE_ROWS);
+        // The partitions that have records share the read-ahead rows equally.
+        let non_empty_count = ranges.values().filter(|range| !range.is_empty()).count();
+        let keep = (READ_AHEAD_ROWS / non_empty_count.max(1)).clamp(1, MAX_PAGE_ROWS);
 
         let lane = |(partition, unread)| PartitionScan {
             partition,
@@ -223,6 +219,8 @@ impl PartitionScan {
             .max(self.unread.start)
     }
 
+    /// Adds the matching records of a response to `rows`, until it holds `keep` rows. Each time
+    /// that limit is reached, it grows for the next read.
     async fn read_forward(
         &mut self,
         source: &mut Source,
@@ -317,22 +315,24 @@ impl PartitionScan {
         Ok(())
     }
 
+    /// Takes the rows of a chunk of a backward scan, and moves the end of the unread range before
+    /// them.
     fn finish(&mut self, chunk: Chunk) {
+        // Estimate how many offsets fill the next chunk, growing by a factor of at most 256.
         let covered = (self.unread.end - chunk.from) as f64;
         self.span = ((covered * (self.chunk_bytes as f64 / chunk.bytes.max(1) as f64).min(256.0))
             as i64)
             .max(1);
         match chunk.rows.back().filter(|_| chunk.has_dropped_rows) {
             Some(oldest) => {
-                (self.unread.end, self.frontier, self.keep) = (
-                    oldest.offset,
-                    oldest.timestamp,
-                    (self.keep * 4).min(MAX_PAGE_ROWS),
-                )
+                // The dropped rows stay unread.
+                self.unread.end = oldest.offset;
+                self.frontier = oldest.timestamp;
+                self.keep = (self.keep * 4).min(MAX_PAGE_ROWS);
             }
             None => {
-                (self.unread.end, self.frontier) =
-                    (chunk.from, chunk.first_timestamp.unwrap_or(self.frontier))
+                self.unread.end = chunk.from;
+                self.frontier = chunk.first_timestamp.unwrap_or(self.frontier);
             }
         }
         self.rows = chunk.rows;
