@@ -44,6 +44,7 @@ impl Search {
     /// Finds a regular expression in a key, a value or a header, in linear time.
     pub fn from_regex(text: &str) -> Result<Search, String> {
         let pattern = TextSearch::from_regex(text);
+        // The last line of a regex error has the reason; the others show the position.
         let pattern = pattern.map_err(|error| {
             error
                 .to_string()
@@ -257,10 +258,10 @@ impl RecordInspector {
     /// Reads keys (0) or values (1) as Protobuf: with a schema and message, or by field numbers.
     pub fn use_protobuf(
         &mut self,
-        at: usize,
+        part: usize,
         message: Option<(&dyn Schema, &str)>,
     ) -> Result<(), SerdesError> {
-        self.parts.is_raw_protobuf[at] = message.is_none();
+        self.parts.is_raw_protobuf[part] = message.is_none();
         let Some((schema, name)) = message else {
             return Ok(());
         };
@@ -276,8 +277,8 @@ impl RecordInspector {
             .parts
             .decoding
             .get_or_insert_with(|| RecordDecoder::new([None, None], ErrorPolicy::Mixed));
-        decoding.decoders[at] = Some(Decoder::local(schema, PARTS[at], options)?);
-        decoding.warns_of_unknown_fields[at] = true;
+        decoding.decoders[part] = Some(Decoder::local(schema, PARTS[part], options)?);
+        decoding.warns_of_unknown_fields[part] = true;
         Ok(())
     }
 

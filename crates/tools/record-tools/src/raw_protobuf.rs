@@ -14,7 +14,10 @@ const MAX_BYTES: usize = 2 << 20;
 
 /// Returns `None` if the bytes are not a message, or exceed a limit.
 pub(crate) fn decode(mut bytes: &[u8], depth: usize) -> Option<Value> {
-    (depth < MAX_DEPTH && bytes.len() <= MAX_BYTES).then_some(())?;
+    if depth >= MAX_DEPTH || bytes.len() > MAX_BYTES {
+        return None;
+    }
+
     let mut fields = BTreeMap::<u32, Vec<Value>>::new();
     while !bytes.is_empty() {
         let (number, value) = WireValue::read_field(&mut bytes).ok()?;

@@ -122,6 +122,7 @@ fn render_text(text: &str, kind: TokenKind, layout: Layout, each: &mut dyn FnMut
 }
 
 fn render_json(text: &str, layout: Layout, each: &mut dyn FnMut(TokenKind, &str)) {
+    // Levels too deep to indent are written on one line.
     let has_lines =
         |depth: usize| layout == Layout::Indented && depth * INDENT <= INDENTATION.len();
     let mut tokens = Tokens::new(text);

@@ -263,6 +263,8 @@ fn write_headers(out: &mut Vec<u8>, headers: &[RecordHeader]) {
     out.push(b']');
 }
 
+/// Appends a key or value. If `decoded` is set, the bytes are JSON already, and a field with the
+/// schema id, which may be null, follows them.
 fn write_part(
     out: &mut Vec<u8>,
     name: &str,
@@ -524,6 +526,7 @@ impl LineContext {
 
     fn timestamp(self, field: &str, value: Value) -> Result<Option<i64>, RecordJsonError> {
         let Value::String(text) = &value else {
+            // -1 means no timestamp.
             return Ok(self.number::<i64>(field, value, -1)?.filter(|ms| *ms != -1));
         };
         let invalid = |reason: String| RecordJsonError::Invalid {

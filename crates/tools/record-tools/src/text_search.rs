@@ -30,6 +30,7 @@ impl TextSearch {
                 .build()
         };
 
+        // Build a pattern that also matches if JSON has other whitespace around the punctuation.
         let mut with_gaps = String::new();
         for piece in text.split_inclusive(PUNCTUATION) {
             let (padded, sign) = piece.split_at(piece.trim_end_matches(PUNCTUATION).len());
@@ -87,6 +88,8 @@ impl TextSearch {
             || (has_escapes && is_in_json(true))
     }
 
+    /// Matches against the JSON's tokens, separated by `GAP` if the search text has punctuation.
+    /// With `unescapes`, the escapes in strings are decoded first.
     fn matches_tokens(&self, json: &str, unescapes: bool) -> bool {
         let mut text = Vec::with_capacity(2 * json.len());
         for token in Tokens::new(json) {

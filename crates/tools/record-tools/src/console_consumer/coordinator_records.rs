@@ -46,13 +46,13 @@ impl Kind {
             ))
         };
 
-        let (number, key) = split_i16_prefix(key)
+        let (type_id, key) = split_i16_prefix(key)
             .ok_or_else(|| unreadable("the record key has no type prefix".to_owned()))?;
-        let Some(record_type) = self.record_type(number) else {
+        let Some(record_type) = self.record_type(type_id) else {
             return Ok(());
         };
         let data = (record_type.key)(key).map_err(|error| unreadable(error.to_string()))?;
-        let key = json!({"type": number, "data": data});
+        let key = json!({"type": type_id, "data": data});
 
         let value = match value {
             None => Value::Null,

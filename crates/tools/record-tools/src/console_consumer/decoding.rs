@@ -118,6 +118,7 @@ impl RecordDecoder {
             };
 
             decoder.fetch(record.topic, id).await;
+            // `fetch` returns no result, so a trial decode reveals whether it failed.
             if let Err(error) = decoder.decode(record.topic, record.headers, bytes, &mut Vec::new())
                 && is_registry_failure(&error, id)
             {

@@ -203,6 +203,7 @@ impl Filter {
                 };
             }
 
+            // A plain condition fails without a match, and a negated one with a match.
             if has_match == condition.is_negated {
                 return Ok(false);
             }

@@ -28,11 +28,11 @@ impl UnreadOutput {
         self.bytes += bytes;
 
         // Forget a write once the later ones are too large for it to be still unread.
-        while let Some(&(oldest, _)) = self.writes.front()
-            && self.bytes - oldest >= MAX_UNREAD_BYTES
+        while let Some(&(oldest_bytes, _)) = self.writes.front()
+            && self.bytes - oldest_bytes >= MAX_UNREAD_BYTES
         {
             self.writes.pop_front();
-            self.bytes -= oldest;
+            self.bytes -= oldest_bytes;
         }
     }
 

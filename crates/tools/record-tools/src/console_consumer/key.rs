@@ -47,6 +47,7 @@ impl KeySearch {
             )));
         };
 
+        // A decoded key matches the text as a string, or as JSON if it is valid JSON.
         let mut decoded = vec![Value::from(text)];
         decoded.extend(serde_json::from_str::<Value>(text).ok());
 
@@ -76,6 +77,7 @@ impl KeySearch {
                 && serde_json::from_slice(json)
                     .is_ok_and(|key: Value| self.decoded.contains(&key)));
 
+        // A match rules out the "key not found" hint.
         self.is_settled |= is_match;
         self.has_met_binary_keys =
             self.has_met_binary_keys || (!has_schema && readable::as_text(key).is_none());

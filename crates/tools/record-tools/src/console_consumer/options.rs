@@ -510,6 +510,7 @@ fn parse_topic_source(options: &Options, mode: Mode) -> Result<Source, Usage> {
         _ if mode.kafka_syntax => Err(Usage::new(
             "Exactly one of the following arguments is required: [include], [topic]",
         )),
+        // `require` fails first, and may suggest a stray argument as the topic.
         (None, None) => options
             .require("topic")
             .and_then(|()| Err(Usage::new("--topic is missing"))),

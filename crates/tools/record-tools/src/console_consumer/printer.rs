@@ -91,6 +91,7 @@ impl<'a> Printer<'a> {
             }
 
             let record = PrintableRecord::from(record);
+            // `try_print` returns false if a schema must be fetched first.
             while !self.try_print(session, &record)? {
                 self.fetch_schemas(&record).await?;
             }

@@ -255,6 +255,7 @@ impl<'a> Partition<'a> {
                     .await?
                 && found.offset < usable.end
             {
+                // If the segment's first record matches, a gap before it may have matches too.
                 return Ok(if found.offset > usable.start {
                     found.offset
                 } else {

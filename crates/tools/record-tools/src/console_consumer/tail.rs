@@ -85,6 +85,7 @@ pub(super) async fn last_records(
         filter.search.restart();
         pass.read(consumer, &mut filter).await?;
 
+        // A partition needs a larger window if it gave too few records and has earlier ones.
         let may_have_more = |(partition, range): (&TopicPartition, &ScanRange)| {
             let beginning = partitions
                 .get(partition)
@@ -198,6 +199,7 @@ struct ScanPass {
 }
 
 impl ScanPass {
+    /// Reads every range to its end, and collects the newest records that pass the filter.
     async fn read(
         &mut self,
         consumer: &Consumer,
@@ -233,6 +235,7 @@ impl ScanPass {
         Ok(())
     }
 
+    /// Keeps a wanted record if it is among the newest `count` so far.
     fn add(&mut self, record: ConsumerRecord, is_wanted: bool) {
         let partition = TopicPartition::new(&*record.topic, record.partition);
         let Some(range) = self
@@ -243,6 +246,7 @@ impl ScanPass {
             return;
         };
 
+        // Sorting by the running maximum keeps a partition's records in offset order.
         range.time = range.time.max(record.timestamp);
         if !is_wanted {
             return;

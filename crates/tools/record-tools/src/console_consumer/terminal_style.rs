@@ -15,6 +15,7 @@ pub(crate) struct TerminalStyle {
 impl TerminalStyle {
     pub(super) fn new(has_color: bool) -> TerminalStyle {
         let code = |kind: TokenKind| {
+            // In an SGR sequence, 1 is bold and 30 to 37 are the foreground colors.
             let parameter = kind.color().map_or(1, |color| 30 + color);
             mark_trusted_bytes(format!("\x1b[{parameter}m").as_bytes())
         };

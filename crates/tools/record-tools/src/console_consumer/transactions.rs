@@ -52,6 +52,7 @@ impl FetchedBatches {
         self.partitions.lock()
     }
 
+    /// Records the transactional batches and the markers in one partition's fetch response.
     pub(super) fn add(&self, partition: &TopicPartition, fetch_offset: i64, data: &PartitionData) {
         let Some(bytes) = data.records.as_ref().and_then(|records| records.as_bytes()) else {
             return;
@@ -85,6 +86,7 @@ impl FetchedBatches {
 }
 
 impl Partition {
+    /// Tracks a batch of an open transaction. Beyond `MAX_BATCHES`, the oldest batch is forgotten.
     fn add_batch(&mut self, producer_id: i64, offsets: Range<i64>) {
         self.batches.entry(offsets.start).or_insert(Batch {
             end: offsets.end,
@@ -128,6 +130,7 @@ impl Partition {
         }
     }
 
+    /// Counts these printed offsets towards the transactional batches that contain them.
     fn add_printed(&mut self, offsets: &Range<i64>) {
         let overlapping = self
             .batches
@@ -167,6 +170,7 @@ impl TransactionTracker {
         self.fetched.has_transactions.load(Ordering::Relaxed)
     }
 
+    /// Notes a printed record. Consecutive offsets of one partition are collected in a run.
     pub(super) fn add_printed(&mut self, record: &PrintableRecord<'_>) {
         let end = record.offset.saturating_add(1);
         match &mut self.run {

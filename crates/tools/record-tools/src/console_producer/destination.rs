@@ -128,6 +128,7 @@ impl<'a> Destination<'a> {
         if let Some(partition) = pending.record.partition
             && partition >= count
         {
+            // Add partitions only to a topic that this run created, and only for imported records.
             if !self.created.contains(topic) || pending.partition_source.is_none() {
                 return Err(too_few_partitions(pending, count, partition + 1, None).into());
             }
@@ -153,8 +154,8 @@ impl<'a> Destination<'a> {
         let now = SystemClock::new().now_ms();
         let timestamp = record.timestamp.unwrap_or(now);
 
-        let mut since = match self.kept_since.get(topic) {
-            Some(since) => *since,
+        let mut cutoff_ms = match self.kept_since.get(topic) {
+            Some(cutoff_ms) => *cutoff_ms,
             None if timestamp >= now - RETENTION_CHECK_AGE_MS => {
                 return now - RETENTION_CHECK_AGE_MS;
             }
@@ -163,18 +164,18 @@ impl<'a> Destination<'a> {
                 .map_or(i64::MIN, |ms| now.saturating_sub(ms)),
         };
 
-        if timestamp < since {
+        if timestamp < cutoff_ms {
             session.warn(format_args!(
                 "topic '{topic}' will soon delete the record of {}, which is older than its \
                  retention.ms; to keep such records, set retention.ms=-1 and send them again",
                 time::utc_text(timestamp)
             ));
             // No timestamp is below this cutoff, so the warning is not repeated.
-            since = i64::MIN;
+            cutoff_ms = i64::MIN;
         }
 
-        self.kept_since.insert(topic.to_owned(), since);
-        since
+        self.kept_since.insert(topic.to_owned(), cutoff_ms);
+        cutoff_ms
     }
 
     fn admin(&self) -> Admin {

@@ -570,6 +570,8 @@ impl SchemaResolver<'_> {
         self.subject(None).unwrap_or_default()
     }
 
+    /// Returns the explicit subject, or the one that the naming strategy derives. `name` is the
+    /// record type name.
     fn subject(&self, name: Option<&str>) -> anyhow::Result<String> {
         let SchemaChoice {
             subject, strategy, ..

@@ -308,6 +308,7 @@ impl RecordGenerator {
 
         if let Some(interval) = self.interval {
             let now = Instant::now();
+            // After a long stall, restart the schedule instead of catching up in a burst.
             let due = self
                 .due
                 .filter(|due| *due + MAX_CATCH_UP_TIME >= now)

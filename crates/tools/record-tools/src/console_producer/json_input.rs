@@ -6,13 +6,13 @@ use ottla_cli::exit::Failure;
 
 use crate::record_json::{self, ParsedRecord};
 
-/// Parses all records in `text`. Fails if any is invalid or there are more than `most`.
+/// Parses all records in `text`. Fails if any is invalid or there are more than `max_records`.
 ///
 /// `has_schema` says whether keys and values have a schema. The flags returned with each record say
 /// whether its key and value are JSON to encode, rather than exported bytes.
 pub fn read_all(
     text: &str,
-    most: usize,
+    max_records: usize,
     has_schema: [bool; 2],
 ) -> Result<Vec<(ParsedRecord, [bool; 2])>, Failure> {
     let mut splitter = JsonRecordSplitter::default();
@@ -27,9 +27,11 @@ pub fn read_all(
             .feed_line(line.as_bytes(), number)
             .ok_or_else(not_a_record)?
         {
-            if records.len() == most {
-                return Err(Failure::new(format!("there are more than {most} records"))
-                    .advise("send them with 'ottla produce'"));
+            if records.len() == max_records {
+                return Err(
+                    Failure::new(format!("there are more than {max_records} records"))
+                        .advise("send them with 'ottla produce'"),
+                );
             }
 
             let read = |by_schema| {

@@ -475,7 +475,8 @@ fn find_registry(
         || follows_subject
         || options.has("no-register")
         || PARTS.into_iter().any(needs_registry);
-    if named.is_some() || !may_detect || properties.keys().any(|key| key != RULES_DISABLED) {
+    let has_registry_properties = properties.keys().any(|key| key != RULES_DISABLED);
+    if named.is_some() || !may_detect || has_registry_properties {
         return Ok(named);
     }
 

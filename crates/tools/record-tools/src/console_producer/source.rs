@@ -45,6 +45,7 @@ pub(super) fn size(path: &str) -> Result<Option<u64>, Failure> {
         return Ok(None);
     }
 
+    // Opening the file checks the permission to read it.
     open(path).map_err(unreadable)?;
     Ok(Some(metadata.len()))
 }

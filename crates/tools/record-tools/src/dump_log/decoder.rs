@@ -232,6 +232,7 @@ fn parse_error(error: &RecordError) -> String {
     }
 }
 
+/// Returns the key and value to print. For an unreadable record, the error takes the key's place.
 fn coordinator_record(
     coordinator: Coordinator,
     offset: i64,
@@ -274,14 +275,14 @@ fn try_coordinator_record(
             "Could not read record with version {version} from {name}'s buffer due to: {reason}."
         ))
     };
-    let (number, key) = split_i16_prefix(key).ok_or_else(|| no_version("key"))?;
+    let (type_id, key) = split_i16_prefix(key).ok_or_else(|| no_version("key"))?;
     let record_type = coordinator
-        .record_type(number)
-        .ok_or(RecordDecodeError::Type(number))?;
-    let key = (record_type.key)(key).map_err(|error| unreadable(number, "key", &error))?;
+        .record_type(type_id)
+        .ok_or(RecordDecodeError::Type(type_id))?;
+    let key = (record_type.key)(key).map_err(|error| unreadable(type_id, "key", &error))?;
 
     // Kafka prints the type and the version as strings.
-    let key = json!({"type": number.to_string(), "data": key});
+    let key = json!({"type": type_id.to_string(), "data": key});
     let Some(value) = value else {
         return Ok((key, None));
     };
@@ -289,13 +290,14 @@ fn try_coordinator_record(
     let (version, value) = split_i16_prefix(value).ok_or_else(|| no_version("value"))?;
     if !record_type.value_versions.contains(version) {
         return Err(RecordDecodeError::Other(format!(
-            "Found an unknown record version {version} for {number} type"
+            "Found an unknown record version {version} for {type_id} type"
         )));
     }
 
     let mut value = (record_type.value)(value, version)
         .map_err(|error| unreadable(version, "value", &error))?;
-    if (coordinator, number) == (Coordinator::Group, 2) {
+    // Type 2 is a classic group's metadata, whose members have encoded fields.
+    if (coordinator, type_id) == (Coordinator::Group, 2) {
         decode_member_metadata(&mut value);
     }
 

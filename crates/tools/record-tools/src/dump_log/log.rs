@@ -410,7 +410,7 @@ impl Dump<'_> {
         let mut shown = json!({});
         if !self.request.skip_metadata {
             let text = |bytes: &Bytes| Value::from(String::from_utf8_lossy(bytes));
-            let one = |header: &RecordHeader| {
+            let header_json = |header: &RecordHeader| {
                 json!({
                     "key": text(&header.key),
                     "value": header.value.as_ref().map(text),
@@ -422,7 +422,7 @@ impl Dump<'_> {
                 "keySize": size(record.key.as_ref()),
                 "valueSize": size(record.value.as_ref()),
                 "sequence": sequence(header, record),
-                "headers": record.headers.iter().map(one).collect::<Vec<_>>(),
+                "headers": record.headers.iter().map(header_json).collect::<Vec<_>>(),
             });
             if header.is_control() {
                 let (name, value) = decode_control_record(record)?;

@@ -267,6 +267,7 @@ impl Dump<'_> {
     }
 
     fn dump_txn_index(&mut self) -> anyhow::Result<()> {
+        // Fail if the file name is not an offset.
         self.base_offset()?;
         let mut index = TxnIndexFile::open(self.path)?;
 

@@ -13,22 +13,22 @@ use ottla_wire::protocol::messages::*;
 pub(super) fn format_record(value: Bytes) -> Result<String, String> {
     let mut reader = Reader::new(value);
     let malformed = |error: DecodeError| error.to_string();
-    let frame = reader.uvarint().map_err(malformed)?;
-    if frame != 1 {
+    let frame_version = reader.uvarint().map_err(malformed)?;
+    if frame_version != 1 {
         return Err(format!(
-            "Could not deserialize metadata record due to unknown frame version {frame}(only frame \
-             version 1 is supported)"
+            "Could not deserialize metadata record due to unknown frame version \
+             {frame_version}(only frame version 1 is supported)"
         ));
     }
-    let number = reader.uvarint().map_err(malformed)?;
+    let type_id = reader.uvarint().map_err(malformed)?;
     let version = i16::try_from(reader.uvarint().map_err(malformed)?).unwrap_or(i16::MAX);
     let body = reader.into_rest();
-    match number {
-        0 => format_segment(&read(number, body, version)?),
-        1 => format_update(&read(number, body, version)?),
-        2 => format_deletion(&read(number, body, version)?),
-        3 => format_snapshot(&read(number, body, version)?),
-        _ => Err(format!("Unknown metadata id {number}")),
+    match type_id {
+        0 => format_segment(&read(type_id, body, version)?),
+        1 => format_update(&read(type_id, body, version)?),
+        2 => format_deletion(&read(type_id, body, version)?),
+        3 => format_snapshot(&read(type_id, body, version)?),
+        _ => Err(format!("Unknown metadata id {type_id}")),
     }
 }
 

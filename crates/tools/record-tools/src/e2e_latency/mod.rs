@@ -268,9 +268,9 @@ fn print(
         });
         return print_json(session, &result);
     }
-    let whole = session.format() == Format::Plain;
+    let whole_ms = session.format() == Format::Plain;
     let [p50, p99, p999] =
-        [50.0, 99.0, 99.9].map(|percent| milliseconds(latencies.percentile_us(percent), whole));
+        [50.0, 99.0, 99.9].map(|percent| milliseconds(latencies.percentile_us(percent), whole_ms));
     writeln!(
         session.out,
         "Avg latency: {} ms",

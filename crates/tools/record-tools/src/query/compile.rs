@@ -38,6 +38,7 @@ pub(super) fn compile(text: &str, is_condition: bool) -> Result<CompiledFilter, 
             text.len()
         ));
     }
+    // Compile on a thread whose stack grows with the length of the filter.
     std::thread::scope(|scope| {
         let thread =
             std::thread::Builder::new().stack_size((4 << 20) + STACK_PER_BYTE * text.len());

@@ -187,6 +187,7 @@ fn indices(whole: Value, part: Value) -> ValR<Value> {
         (Val::Arr(_), _) => whole.index(&Value::from_iter([part])),
         (Val::TStr(text), Val::TStr(wanted)) => {
             meter::charge_read(text.len().saturating_mul(wanted.len().div_ceil(16)));
+            // Pair each character index with its byte offset.
             let starts = (0..text.len())
                 .filter(|at| char_count(&text[*at..=*at]) == 1)
                 .enumerate();

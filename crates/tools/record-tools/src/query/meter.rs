@@ -48,6 +48,8 @@ thread_local! {
     };
 }
 
+/// Runs `work` with limits that grow with the size of the record. Any other panic is returned as
+/// `AbortReason::Fault`.
 pub(super) fn run_with_limits<T>(
     record_bytes: usize,
     work: impl FnOnce() -> T,

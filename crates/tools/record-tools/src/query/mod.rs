@@ -173,6 +173,8 @@ impl Query {
         Ok(false)
     }
 
+    /// Returns the filter's input: the parsed value, or null for a tombstone or if the filter does
+    /// not read the value. Counts the record as skipped and returns `None` if it cannot be parsed.
     fn input(&mut self, record: &PrintableRecord<'_>) -> Option<Val> {
         let Some(text) = record.value.filter(|_| self.reads()[1]) else {
             return Some(Val::Null);
@@ -186,6 +188,7 @@ impl Query {
                 record,
                 &format!(": the value has more than {} levels", meter::MAX_DEPTH),
             ),
+            // A zero byte and a four-byte id begin a value with a schema.
             Err(JsonError::NotJson) if text.len() >= 5 && text[0] == 0 => {
                 self.tally.not_json.add(
                     record,
@@ -230,6 +233,7 @@ fn variable(name: &str, record: &PrintableRecord<'_>) -> Val {
         "$topic" => json::string(record.topic),
         "$partition" => integer(record.partition.into()),
         "$offset" => integer(record.offset),
+        // `$timestamp`
         _ => integer(record.timestamp),
     }
 }

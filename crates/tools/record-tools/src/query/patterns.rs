@@ -102,15 +102,15 @@ fn groups(
     regex: &Regex,
     captures: &Captures<'_>,
     text: &str,
-    byte: usize,
-    character: usize,
+    byte_offset: usize,
+    char_offset: usize,
 ) -> ValR<Value> {
     let string = |text: &str| Value::from(text.to_owned());
     let mut groups = Vec::new();
     for (group, name) in captures.iter().zip(regex.capture_names()) {
         // As in jq, an unmatched group is included with offset -1.
         let offset = group.map_or(Value::from(-1isize), |group| {
-            Value::from(character + text[byte..group.start()].chars().count())
+            Value::from(char_offset + text[byte_offset..group.start()].chars().count())
         });
         let mut members = vec![
             (string("offset"), offset),

@@ -124,11 +124,12 @@ impl Value {
                 }
             }
             (left, right) => {
-                meter::charge_read(size(if shallow_size(left) < shallow_size(right) {
+                let smaller = if shallow_size(left) < shallow_size(right) {
                     left
                 } else {
                     right
-                }))
+                };
+                meter::charge_read(size(smaller))
             }
         }
     }

@@ -19,6 +19,7 @@ pub(crate) struct Parser {
 
 impl Parser {
     /// Returns the record of a line, and appends its headers to `headers`.
+    /// Returns `None` unless the line has exactly the exported form.
     pub(crate) fn parse<'a>(
         &'a mut self,
         line: &'a [u8],
@@ -86,15 +87,17 @@ impl<'a> Cursor<'a> {
 
     /// Reads up to 18 digits, which cannot overflow.
     fn number(&mut self) -> Option<i64> {
-        let digits = self.0.split_off(
-            ..self
-                .0
-                .iter()
-                .take(18)
-                .take_while(|byte| byte.is_ascii_digit())
-                .count(),
-        )?;
-        (!matches!(digits, [] | [b'0', _, ..])).then(|| {
+        let length = self
+            .0
+            .iter()
+            .take(18)
+            .take_while(|byte| byte.is_ascii_digit())
+            .count();
+        let digits = self.0.split_off(..length)?;
+
+        // JSON allows no leading zeros.
+        let is_valid = !matches!(digits, [] | [b'0', _, ..]);
+        is_valid.then(|| {
             digits
                 .iter()
                 .fold(0, |number, digit| number * 10 + i64::from(digit - b'0'))

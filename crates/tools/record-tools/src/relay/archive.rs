@@ -225,12 +225,12 @@ impl ArchiveScan {
         let is_known = |partition: &i32| self.partitions.contains_key(partition);
         let is_whole =
             !self.partitions.is_empty() && description.partitions.len() == self.partitions.len();
-        (is_whole
+        let is_consistent = is_whole
             && description
                 .groups
                 .values()
-                .all(|offsets| offsets.keys().all(is_known)))
-        .then_some(description)
+                .all(|offsets| offsets.keys().all(is_known));
+        is_consistent.then_some(description)
     }
 }
 

@@ -181,6 +181,8 @@ impl FileSink {
         Ok(())
     }
 
+    /// Starts the partial file: keeps or copies the first `length` bytes, or writes the magic
+    /// number and the header frame if there are none.
     fn write_header(&mut self, source: &Description) -> io::Result<()> {
         if let Some(mut earlier) = self.earlier.take() {
             let mut file = self.file()?;
@@ -240,8 +242,9 @@ impl FileSink {
             lost,
         } in pieces
         {
-            let place = (partition.to_be_bytes(), next.to_be_bytes());
-            let mut parts: Vec<&[u8]> = vec![&place.0, &place.1];
+            let partition_bytes = partition.to_be_bytes();
+            let next_bytes = next.to_be_bytes();
+            let mut parts: Vec<&[u8]> = vec![&partition_bytes, &next_bytes];
             for batch in &batches {
                 records += BatchHeader::parse(batch)?.record_count as u64;
                 bytes += batch.len() as u64;

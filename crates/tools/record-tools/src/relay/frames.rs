@@ -44,6 +44,7 @@ pub(super) fn read(file: &mut dyn Read, position: &mut u64) -> io::Result<FrameR
         _ => return Ok(FrameRead::Truncated),
     }
 
+    // The header has the kind (1 byte), the length (4), the content's CRC (4) and its own CRC.
     if header[9..] != header_crc(*position, &header[..9]) {
         return Ok(FrameRead::Damaged);
     }

@@ -110,16 +110,19 @@ impl PartitionState {
                     if first.is_empty() {
                         self.in_doubt.pop_front();
                     }
-                    (self.target_end, self.arrived, count) =
-                        (end, self.arrived + taken, count - taken);
+                    self.target_end = end;
+                    self.arrived += taken;
+                    count -= taken;
                 }
             }
             JournalStep::Miss { start, count } => self
                 .missed
                 .extend((count > 0).then_some(start..start.checked_add(count)?)),
             JournalStep::Abandon => {
-                (self.read, self.epochs, self.arrived) =
-                    (self.position(), self.epochs.checked_add(1)?, 0);
+                let position = self.position();
+                self.epochs = self.epochs.checked_add(1)?;
+                self.read = position;
+                self.arrived = 0;
                 self.in_doubt.clear();
                 self.missed.retain(|offsets| offsets.start < self.read);
             }
@@ -309,6 +312,7 @@ impl Journal {
             JournalStep::Abandon => (2, 0, 0),
             JournalStep::Miss { start, count } => (3, start, count),
         };
+        // A step is stored as four unsigned varints.
         for number in [kind, partition.into(), skip, count] {
             let mut number = number.cast_unsigned();
             while number >= 0x80 {
@@ -353,6 +357,7 @@ impl Journal {
                 let Some(&(source_start, target_start)) = starts.get(partition as usize) else {
                     return;
                 };
+                // The records from `source.start` to `end` are below the log start of the target.
                 let end = source
                     .end
                     .min(source.start.saturating_add(target_start - target));
@@ -399,6 +404,7 @@ impl Journal {
     }
 }
 
+/// Consumes one step, stored as four unsigned varints, and returns it with its partition.
 fn decode(rest: &mut &[u8]) -> Option<(i32, JournalStep)> {
     let mut number = || {
         let length = rest.iter().take(9).position(|byte| *byte < 0x80)? + 1;

@@ -115,6 +115,7 @@ impl PackedBatches {
         Ok(())
     }
 
+    /// Finishes the batch being built, if any. Fails if it is too large for the target.
     fn close(&mut self, partition: i32, max_batch_bytes: usize) -> anyhow::Result<()> {
         let Some(open) = self.open.take() else {
             return Ok(());

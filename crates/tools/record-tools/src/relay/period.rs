@@ -165,6 +165,8 @@ impl Reader<'_> {
         }
     }
 
+    /// Returns the next round of chunks. With a backoff, it retries a failed read from the same
+    /// positions.
     async fn next(&mut self) -> anyhow::Result<Vec<PartitionChunk>> {
         let positions = self.source.positions();
         loop {

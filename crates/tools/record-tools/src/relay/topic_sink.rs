@@ -140,6 +140,7 @@ impl TopicSink {
                     .get(&partition)
                     .map(Vec::as_slice)
                     .unwrap_or_default();
+                // The source has the ranges between its gaps.
                 let starts = std::iter::once(extent.start).chain(gaps.iter().map(|gap| gap.end));
                 let ends = gaps.iter().map(|gap| gap.start).chain([extent.end]);
                 let missed = &self.journal.partition_state(partition).missed;
@@ -310,6 +311,8 @@ impl TopicSink {
         unconfirmed_count: i64,
     ) -> anyhow::Result<i64> {
         let partition_state = self.journal.partition_state(partition);
+        // The number of this copy's unconfirmed records before the batch. Sequence numbers wrap at
+        // 31 bits.
         let ahead = i64::from(
             header
                 .base_sequence

@@ -155,6 +155,7 @@ impl ReadLoop<'_> {
         self.notices.has_checked_idle_member = true;
     }
 
+    /// Warns if the group gives this member no partitions.
     pub(super) fn report_idle_member(&mut self, session: &mut Session, group: &StableGroup) {
         if !self.request.wants_notices || !group.own.is_empty() {
             return;
@@ -247,6 +248,7 @@ impl ReadLoop<'_> {
         }
     }
 
+    /// Warns that the output has aborted or uncommitted records, unless these counts were reported.
     fn report_transactions(&mut self, session: &mut Session, counts: Counts) {
         if counts == self.notices.reported {
             return;

@@ -70,7 +70,11 @@ impl<'a> Cursor<'a> {
             if self.segment == run.history.segments.len() {
                 self.runs = later;
                 self.segment = 0;
-            } else if !self.read(run).await? {
+                continue;
+            }
+
+            let is_segment_done = !self.read(run).await?;
+            if is_segment_done {
                 self.segment += 1;
                 self.aborted = None;
             }

@@ -153,16 +153,16 @@ async fn load_histories(
 
 /// Fails if several topic ids share the name, because the user may want the deleted topic.
 fn require_unique_topic_id(topic_segments: &[ListedSegment]) -> Result<(), Failure> {
-    let mut uploads: BTreeMap<Uuid, i64> = BTreeMap::new();
+    let mut last_upload_ms: BTreeMap<Uuid, i64> = BTreeMap::new();
     for segment in topic_segments {
-        let latest = uploads.entry(segment.topic_id).or_default();
+        let latest = last_upload_ms.entry(segment.topic_id).or_default();
         *latest = segment.modified_ms.max(*latest);
     }
-    if uploads.len() == 1 {
+    if last_upload_ms.len() == 1 {
         return Ok(());
     }
 
-    let ids: Vec<String> = uploads
+    let ids: Vec<String> = last_upload_ms
         .iter()
         .map(|(id, latest)| format!("{id} (last upload {})", time::utc_text(*latest)))
         .collect();

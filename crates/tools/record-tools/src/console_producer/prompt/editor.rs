@@ -267,6 +267,7 @@ impl Editor {
             Motion::End => self.line.len(),
             Motion::Left => self.character_before(self.cursor),
             Motion::Right => self.character_after(self.cursor),
+            // The number of bytes before the previous word is its position.
             Motion::WordLeft | Motion::FieldLeft => before
                 .iter()
                 .rev()

@@ -85,6 +85,7 @@ pub(super) fn decode(input: &[u8]) -> Option<(Key<'_>, usize)> {
             b'R' => Key::Search,
             b'T' => Key::Transpose,
             b'U' => Key::Delete(Motion::Start),
+            // Ctrl-V inserts the next byte literally.
             b'V' => return Some((Key::Text(input.get(1..2)?), 2)),
             b'W' => Key::Delete(Motion::FieldLeft),
             b'X' if *input.get(1)? == CTRL_U => return Some((Key::Undo, 2)),
@@ -139,6 +140,7 @@ fn control_sequence(input: &[u8]) -> Option<(Key<'_>, usize)> {
         (_, b'B') => Key::Newer,
         (b"", b'C') => Key::Move(Motion::Right),
         (b"", b'D') => Key::Move(Motion::Left),
+        // Parameters mean a modifier key, such as Ctrl.
         (_, b'C') => Key::Move(Motion::WordRight),
         (_, b'D') => Key::Move(Motion::WordLeft),
         (_, b'H') | (b"1" | b"7", b'~') => Key::Move(Motion::Start),

@@ -72,6 +72,7 @@ impl Prompt {
             .name("prompt".to_owned())
             .spawn(reader)?;
 
+        // These terminals cannot do line editing, so `None` leaves them in canonical mode.
         let original = if matches!(term, Some("dumb" | "emacs" | "cons25")) {
             None
         } else {
@@ -138,7 +139,9 @@ impl Prompt {
                     self.set_raw_mode(false)?;
                     self.show()?;
 
-                    if !std::mem::replace(&mut self.is_reading, true) {
+                    // A cancelled call may have left a read in progress.
+                    if !self.is_reading {
+                        self.is_reading = true;
                         // If the thread has ended, the channel below reports it.
                         let _ = self.read_requests.send(());
                     }
@@ -223,6 +226,8 @@ impl Prompt {
         }
     }
 
+    /// Puts the terminal in raw mode, if it supports line editing. With `sends_signals`, Ctrl-C
+    /// raises a signal instead of arriving as a byte.
     fn set_raw_mode(&mut self, sends_signals: bool) -> io::Result<()> {
         self.sends_signals = sends_signals;
         let Some(mut raw) = self.original.clone() else {

@@ -81,6 +81,7 @@ impl SendLoop<'_> {
     }
 
     /// Sends the records that [`JsonRecordSplitter`] has collected.
+    /// The inner error means that a record is invalid.
     pub(super) async fn send_json_records(
         &mut self,
         session: &mut Session,
@@ -107,6 +108,7 @@ impl SendLoop<'_> {
         Ok(Ok(()))
     }
 
+    /// Sends one imported record. The inner error means that it has no topic.
     async fn send_json_record(
         &mut self,
         session: &mut Session,

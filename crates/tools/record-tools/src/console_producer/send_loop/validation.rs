@@ -45,6 +45,7 @@ impl SendLoop<'_> {
             starts.push(source::open(path)?.stream_position()?);
         }
 
+        // While this is set, the send functions only validate their records.
         self.is_validating = true;
         self.progress.restart(true);
         match &args.split {

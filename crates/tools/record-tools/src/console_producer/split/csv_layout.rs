@@ -144,6 +144,7 @@ fn sample(stream: &mut Stream) -> anyhow::Result<&[u8]> {
         && let Some(byte) = stream.peek(length)?
     {
         let is_break = matches!(byte, b'\r' | b'\n');
+        // A run of line breaks ends one line, so empty lines do not count.
         lines += usize::from(is_break && !was_break);
         length += 1;
         was_break = is_break;

@@ -202,6 +202,7 @@ impl Rows<'_> {
 
 /// Checks the quotes of a parsed cell in its source text, and advances `raw` to the next cell. The
 /// csv crate accepts any quoting, so an unclosed quote would silently swallow the rows after it.
+/// Returns the cell's content, or `None` if its quoting is invalid.
 fn check_cell_quotes<'a>(cell: &'a [u8], raw: &mut &[u8]) -> Option<&'a [u8]> {
     // `length` is the size of the content, and `quotes` counts the quotes that the parser removed.
     let mut length = cell.len();

@@ -31,6 +31,7 @@ impl FieldTypes {
         }
     }
 
+    /// Returns the JSON types that the Avro or JSON schema allows for the column `name`.
     pub(super) fn column_type(&self, name: &str) -> CellType {
         let mut found = CellType {
             string: matches!(self, FieldTypes::Strings),

@@ -60,19 +60,19 @@ impl Delimiter {
 
     pub(super) fn split(&self, stream: &mut Stream, key_field: Option<&str>) -> anyhow::Result<()> {
         stream.size_advice = "check --delimiter, or raise the limit with --command-property";
-        let mut searched = 0;
+        let mut search_from = 0;
 
         loop {
-            if let Some(found) = self.pattern.find_at(stream.pending(), searched) {
+            if let Some(found) = self.pattern.find_at(stream.pending(), search_from) {
                 let found = found.range();
                 push(stream, found.start, key_field)?;
                 stream.consume(found.end);
-                searched = 0;
+                search_from = 0;
                 continue;
             }
 
             // A delimiter may begin in the last bytes and end in those that are read next.
-            searched = stream.pending().len().saturating_sub(self.longest_match);
+            search_from = stream.pending().len().saturating_sub(self.longest_match);
             if !stream.fill()? {
                 break;
             }

@@ -37,6 +37,7 @@ fn next_token(stream: &mut Stream) -> io::Result<Option<u8>> {
     stream.peek(0)
 }
 
+/// Queues each element of the array whose `[` is next in the stream.
 fn split_array(stream: &mut Stream, key_field: Option<&str>) -> anyhow::Result<()> {
     let first_line = stream.line;
     let mut needs_comma = false;
@@ -56,6 +57,7 @@ fn split_array(stream: &mut Stream, key_field: Option<&str>) -> anyhow::Result<(
             ),
             Some(_) => read_value(stream, key_field)?,
         }
+        // Values and commas alternate.
         needs_comma = !needs_comma;
     }
 
