@@ -215,9 +215,9 @@ pub fn kafka_duration_ms(text: &str) -> Result<i64, String> {
                     let whole_ms = whole.parse::<i64>().ok()?.checked_mul(1000)?;
                     let millis: i64 = format!("{fraction:0<3}")[..3].parse().ok()?;
                     if whole.starts_with('-') {
-                        whole_ms - millis
+                        whole_ms.checked_sub(millis)?
                     } else {
-                        whole_ms + millis
+                        whole_ms.checked_add(millis)?
                     }
                 }
                 Some(_) => return None,
@@ -464,7 +464,17 @@ mod tests {
         ] {
             assert_eq!(kafka_duration_ms(text), Ok(ms), "{text}");
         }
-        for text in ["1h", "P1M", "P", "PT", "P1DT", "PT1M1H", "", "P1.5D"] {
+        for text in [
+            "1h",
+            "P1M",
+            "P",
+            "PT",
+            "P1DT",
+            "PT1M1H",
+            "",
+            "P1.5D",
+            "PT9223372036854775.999S",
+        ] {
             assert!(kafka_duration_ms(text).is_err(), "{text}");
         }
     }

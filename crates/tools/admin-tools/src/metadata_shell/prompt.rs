@@ -122,9 +122,7 @@ impl Completer for PathCompleter {
         _: &rustyline::Context<'_>,
     ) -> rustyline::Result<(usize, Vec<String>)> {
         let typed = &line[..position];
-        let start = typed
-            .rfind(char::is_whitespace)
-            .map_or(0, |blank| blank + 1);
+        let start = last_word_start(typed);
         let last = &typed[start..];
         // Complete a command name as the first word or after `man`, and otherwise a path.
         let candidates = match typed[..start].trim() {
@@ -146,9 +144,21 @@ impl Highlighter for PathCompleter {}
 impl Validator for PathCompleter {}
 impl Helper for PathCompleter {}
 
+/// Returns the byte position after the last whitespace, which may have several bytes.
+fn last_word_start(line: &str) -> usize {
+    line.trim_end_matches(|c: char| !c.is_whitespace()).len()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_word_to_complete_starts_after_any_whitespace() {
+        assert_eq!(last_word_start("ls"), 0);
+        assert_eq!(last_word_start("ls /im"), 3);
+        assert_eq!(last_word_start("ls\u{a0}/im"), 4);
+    }
 
     #[test]
     fn quotes_and_backslashes_keep_words_together() {
