@@ -48,8 +48,8 @@ async fn offsets_are_chosen_by_place_time_and_partition() {
          [{\"topic\":\"a\",\"partition\":1,\"offset\":null,\"timestamp\":null}]\n\
          $ kafka-get-offsets --topic b --partitions 9-11 --output table\n\
          TOPIC  PARTITION  OFFSET\n\
-         b          9       0\n\
-         b         10       0\n"
+         b              9       0\n\
+         b             10       0\n"
     );
 }
 

@@ -1,8 +1,8 @@
 //! Generates random topologies and inputs, and prints the output of `ottla::streams`.
 //!
 //! `streams_oracle FIRST COUNT` prints a line of JSON for each seed. Without arguments it reads
-//! such lines and computes their output again. tests/interop/streams/StreamsOracle.java compares it with
-//! Java's.
+//! such lines and computes their output again. tests/interop/streams/StreamsOracle.java compares
+//! it with Java's.
 
 mod cases;
 mod operators;
