@@ -140,7 +140,7 @@ impl Writer {
 
     fn nested(&mut self, [open, close]: [char; 2], members: impl FnOnce(&mut Writer)) {
         self.out.push(open);
-        self.depth = self.depth + 1;
+        self.depth += 1;
         self.is_empty = true;
         members(self);
         self.depth -= 1;
