@@ -5,8 +5,6 @@
 
 use std::collections::BTreeMap;
 
-use ottla_wire::internal::SharedSort;
-
 /// The order in which partitions are listed in a Fetch request.
 #[derive(Debug)]
 pub struct FetchOrder<K> {
@@ -42,7 +40,7 @@ impl<K: Ord + Clone> FetchOrder<K> {
 
     /// Sorts a request's entries by queue position. All their partitions must be queued.
     pub fn sort<T>(&self, entries: &mut [T], partition_of: impl Fn(&T) -> &K) {
-        entries.shared_sort_by_cached_key(|entry| self.turns.get(partition_of(entry)).copied());
+        entries.sort_by_cached_key(|entry| self.turns.get(partition_of(entry)).copied());
     }
 
     /// Queues a request's new partitions, and sorts its entries.

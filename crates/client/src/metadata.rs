@@ -10,7 +10,6 @@ use std::sync::Arc;
 
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::SharedSort;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::MetadataResponse;
 use ottla_wire::protocol::messages::metadata_response::{
@@ -321,7 +320,7 @@ fn topic_metadata(
 ) -> TopicMetadata {
     let mut partitions: Vec<PartitionMetadata> =
         topic.partitions.iter().map(partition_metadata).collect();
-    partitions.shared_sort_by_key(|partition| partition.partition);
+    partitions.sort_by_key(|partition| partition.partition);
 
     for partition in &mut partitions {
         if version < RELIABLE_EPOCHS_VERSION {

@@ -19,7 +19,6 @@ use std::net::SocketAddr;
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
-use ottla_wire::internal::SharedSort;
 use ottla_wire::internal::sync::Mutex;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
@@ -528,7 +527,7 @@ pub(super) fn connect_any_except<'a>(
                     next_attempt_at = Instant::now() + CONNECT_STAGGER_DELAY;
                 }
                 else => {
-                    failures.shared_sort_by_key(|(index, rank, _)| (*index, *rank));
+                    failures.sort_by_key(|(index, rank, _)| (*index, *rank));
                     let failures = failures.into_iter().map(|(_, _, failure)| failure).collect();
                     return Err(ConnectFailures { failures });
                 }

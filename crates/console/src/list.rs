@@ -2,7 +2,6 @@
 
 use std::cmp::Ordering;
 
-use ottla_wire::internal::SharedSort;
 use serde_json::{Value, json};
 
 use crate::call::ApiCall;
@@ -68,7 +67,7 @@ pub(crate) fn paginate<'a, T>(
         let mut keyed = keyed.ok_or_else(|| invalid_field("sort", "a column of the list"))?;
 
         // Unknown values come last in both directions.
-        keyed.shared_sort_by(|(one, _), (other, _)| {
+        keyed.sort_by(|(one, _), (other, _)| {
             let order = one.partial_cmp(other).unwrap_or(Ordering::Equal);
             (*one == SortKey::Unknown)
                 .cmp(&(*other == SortKey::Unknown))

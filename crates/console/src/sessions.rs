@@ -12,7 +12,6 @@ use hyper::header::COOKIE;
 use ottla_security::secret::Secret;
 use ottla_service::caller::Caller;
 use ottla_service::throttle::Throttle;
-use ottla_wire::internal::SharedSort;
 use ottla_wire::internal::sync::Mutex;
 use serde_json::Value;
 use tokio::sync::watch;
@@ -202,7 +201,7 @@ impl Sessions {
 
         let mut open = self.open.lock();
         open.retain(Session::holds);
-        open.shared_sort_by_key(|session| session.used);
+        open.sort_by_key(|session| session.used);
 
         let own: Vec<usize> = (0..open.len())
             .filter(|at| open[*at].user() == session.user())

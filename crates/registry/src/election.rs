@@ -13,7 +13,6 @@ use ottla_client::internal::{
     BoxFuture, Group, GroupProtocol, GroupSettings, JoinInterruption, NextStep,
 };
 use ottla_client::{ClientError, Cluster, ErrorCode};
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::messages::leave_group_request::MemberIdentity;
 use ottla_wire::protocol::messages::{JoinGroupResponse, LeaveGroupRequest};
 use serde_json::{Value, json};
@@ -129,10 +128,7 @@ fn elect(members: &[(&str, Identity)], is_sticky: bool) -> Value {
         [only] => Some(only),
         _ => eligible().min_by_key(|(_, identity)| (identity.is_on_loopback(), identity.url())),
     };
-    let urls: BTreeSet<String> = members
-        .iter()
-        .map(|(_, identity)| identity.url())
-        .collect_set();
+    let urls: BTreeSet<String> = members.iter().map(|(_, identity)| identity.url()).collect();
     let error = if urls.len() < members.len() {
         DUPLICATE_URLS
     } else {

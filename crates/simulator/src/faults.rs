@@ -4,7 +4,6 @@
 //! most of its faults at one victim node and one partition.
 
 use anyhow::Result;
-use ottla_wire::internal::SharedSort;
 
 use crate::absence;
 use crate::chance::pick;
@@ -310,7 +309,7 @@ impl FaultRound {
         // The active machines in random order, with the target last.
         let mut everybody = active_machines(world);
         world.random.shuffle(&mut everybody);
-        everybody.shared_sort_by_key(|&other| other == index);
+        everybody.sort_by_key(|&other| other == index);
 
         let client = world.random.below(world.clients.len() as u64) as usize;
         let topic = if may_delete_records(self.topic) {
@@ -336,7 +335,7 @@ impl FaultRound {
             }
             Fault::StopAll => {
                 // Stop the brokers before the nodes that are only controllers.
-                everybody.shared_sort_by_key(|&other| {
+                everybody.sort_by_key(|&other| {
                     !world.plan.brokers.contains(&world.machines[other].node_id)
                 });
                 everybody
@@ -625,7 +624,7 @@ impl FaultRound {
     ) -> Result<()> {
         let mut pair = world.plan.brokers.clone();
         world.random.shuffle(&mut pair);
-        pair.shared_sort_by_key(|id| world.plan.controllers.contains(id));
+        pair.sort_by_key(|id| world.plan.controllers.contains(id));
         pair.truncate(2);
         world.assign(topic, partition, &pair)?;
         world.set(topic, "min.insync.replicas=1")?;

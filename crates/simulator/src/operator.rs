@@ -3,7 +3,6 @@
 
 use anyhow::{Context, Result, bail};
 use ottla_log::metadata::image::ConfigResource;
-use ottla_wire::internal::SharedSort;
 use serde_json::{Value, json};
 
 use crate::chance::{pick, random_in};
@@ -189,7 +188,7 @@ impl World<'_> {
     pub(crate) fn crowd(&mut self, leader: Host) -> Result<ProcessId> {
         let mut brokers = self.plan.brokers.clone();
         self.random.shuffle(&mut brokers);
-        brokers.shared_sort_by_key(|&id| id != leader);
+        brokers.sort_by_key(|&id| id != leader);
         let assignment = vec![format!("{}:{}", brokers[0], brokers[1]); WIDE_PARTITIONS].join(",");
         self.ask(
             "topics",
@@ -328,7 +327,7 @@ impl World<'_> {
         };
         let mut replicas = self.plan.brokers.clone();
         self.random.shuffle(&mut replicas);
-        replicas.shared_sort_by_key(|&id| id != to);
+        replicas.sort_by_key(|&id| id != to);
         replicas.truncate(if current.replicas.len() == 1 {
             1
         } else {
@@ -373,7 +372,7 @@ impl World<'_> {
         for topic in topics.iter().filter_map(|name| image.topics.topic(name)) {
             for (index, partition) in &topic.partitions {
                 let mut replicas = partition.replicas.clone();
-                replicas.shared_sort_by_key(|&id| id != broker);
+                replicas.sort_by_key(|&id| id != broker);
                 if replicas[0] == broker {
                     plans.push(
                         json!({ "topic": topic.name, "partition": index, "replicas": replicas }),

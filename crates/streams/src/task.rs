@@ -17,7 +17,6 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use ottla_client::producer::partition_for_key;
-use ottla_wire::internal::SharedSort;
 use ottla_wire::protocol::batch::Record;
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
@@ -906,7 +905,7 @@ impl Task {
             .map(|timer| (self.cx.state.register(timer.next), timer))
             .filter(|(next, _)| *next <= now)
             .collect();
-        due.shared_sort_by_key(|(next, _)| *next);
+        due.sort_by_key(|(next, _)| *next);
 
         for (next, timer) in due {
             if next < 0 {

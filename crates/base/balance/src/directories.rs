@@ -2,8 +2,6 @@
 
 use std::cmp::Reverse;
 
-use ottla_wire::internal::SharedSort;
-
 use crate::band::{TINY_BYTES, Threshold};
 use crate::layout::Layout;
 use crate::reasons::{LoadMetric, Reason};
@@ -28,7 +26,7 @@ fn balance_volume_pair(layout: &mut Layout<'_>, node: usize, gate: Threshold) ->
 
     // A cordoned directory is drained only on an operator's request.
     volumes.retain(|volume| layout.spaces[*volume].is_open);
-    volumes.shared_sort_by_key(|volume| Reverse(layout.spaces[*volume].fullness()));
+    volumes.sort_by_key(|volume| Reverse(layout.spaces[*volume].fullness()));
     let Some(to) = volumes.pop() else {
         return false;
     };
@@ -56,7 +54,7 @@ fn balance_volume_pair(layout: &mut Layout<'_>, node: usize, gate: Threshold) ->
             .filter(|at| layout.places(*at).contains(&from))
             .filter(is_movable)
             .collect();
-        chosen.shared_sort_by_key(|at| Reverse(layout.parts[*at].size));
+        chosen.sort_by_key(|at| Reverse(layout.parts[*at].size));
 
         // Simulate the moves, largest first. Keep those that are still needed, do not overshoot,
         // and fit on the target.

@@ -6,8 +6,6 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
-use ottla_wire::internal::SharedSort;
-
 use crate::band::{BalancedRange, UNIT_WEIGHT, find_best_swap, max_transfer};
 use crate::layout::Layout;
 use crate::reasons::{Cause, LoadMetric};
@@ -192,7 +190,7 @@ impl LeaderCounts {
             high - low >= 2 && band.is_uneven(high * UNIT_WEIGHT, low * UNIT_WEIGHT)
         };
         let mut peers: Vec<usize> = layout.peers().collect();
-        peers.shared_sort_by_key(|node| -self.totals[*node]);
+        peers.sort_by_key(|node| -self.totals[*node]);
 
         if peers
             .first()

@@ -7,8 +7,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_wire::internal::SharedSort;
-
 use crate::band::{BalancedRange, Threshold, UNIT_WEIGHT};
 use crate::cluster::{Cluster, PartitionName};
 use crate::layout::{Layout, PlanScope};
@@ -280,7 +278,7 @@ pub fn plan(cluster: &Cluster, scope: &PlanScope) -> Plan {
         .filter_map(|at| Some((at, to_move(&layout, at, elects)?)))
         .collect();
     // Repairs come first, with the smallest ISR first. The other moves follow by reason.
-    moves.shared_sort_by_key(|(at, planned)| {
+    moves.sort_by_key(|(at, planned)| {
         if planned.reason.is_replica_repair() {
             (None, cluster.partitions[*at].isr.len())
         } else {

@@ -4,8 +4,6 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use ottla_wire::internal::SharedSort;
-
 use crate::band::TINY_BYTES;
 use crate::layout::{Layout, PlanScope};
 use crate::reasons::{Cause, LoadMetric, Reason};
@@ -55,7 +53,7 @@ pub(crate) fn replace_lost_replicas(layout: &mut Layout<'_>, scope: &PlanScope) 
 
     // Space goes to partitions that reject writes, then to the smallest ISRs, then to large
     // partitions, so that small ones fill the gaps.
-    lost.shared_sort_by_cached_key(|(at, ..)| {
+    lost.sort_by_cached_key(|(at, ..)| {
         (
             !is_below_min_isr(layout, scope, *at),
             cluster.partitions[*at].isr.len(),
@@ -200,7 +198,7 @@ pub(crate) fn free_disk_space(layout: &mut Layout<'_>, scope: &PlanScope) -> Unf
             .filter(|at| layout.places(*at).contains(&volume))
             .collect();
         held.retain(|at| layout.parts[*at].size > TINY_BYTES);
-        held.shared_sort_by_key(|at| layout.parts[*at].size);
+        held.sort_by_key(|at| layout.parts[*at].size);
 
         let mut obstacle = None;
         for is_local in [true, false] {

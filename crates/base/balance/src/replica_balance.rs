@@ -7,8 +7,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_wire::internal::SharedSort;
-
 use crate::band::{BalancedRange, TINY_BYTES, find_best_swap, max_transfer};
 use crate::layout::Layout;
 use crate::reasons::{Cause, LoadMetric, Reason};
@@ -144,7 +142,7 @@ pub(crate) fn balance_replicas(layout: &mut Layout<'_>, measure: LoadMetric) {
         // old ones.
         let stride = 0x9e37_79b9_7f4a_7c15_u64.wrapping_mul(node as u64 + 1);
 
-        candidates.shared_sort_by_cached_key(|candidate| {
+        candidates.sort_by_cached_key(|candidate| {
             let was_on_broker = layout
                 .volumes_before(candidate.at)
                 .iter()
@@ -183,7 +181,7 @@ pub(crate) fn balance_replicas(layout: &mut Layout<'_>, measure: LoadMetric) {
         if step == MoveRule::Beyond {
             pass.shelves
                 .iter_mut()
-                .for_each(|candidates| candidates.shared_sort_by_key(|candidate| candidate.weight));
+                .for_each(|candidates| candidates.sort_by_key(|candidate| candidate.weight));
         }
 
         // Each pair of brokers scans the candidates only once, which keeps the cost linear.
@@ -338,7 +336,7 @@ fn swap_replicas(layout: &mut Layout<'_>, bytes: BalancedRange) {
     });
     by_broker
         .iter_mut()
-        .for_each(|candidates| candidates.shared_sort_by_key(|candidate| candidate.weight));
+        .for_each(|candidates| candidates.sort_by_key(|candidate| candidate.weight));
 
     let mut hopeless = BTreeSet::new();
     balance_broker_pairs(layout, LoadMetric::Traffic, |layout, from, to| {

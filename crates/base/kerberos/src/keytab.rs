@@ -5,8 +5,6 @@ use std::collections::HashSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use ottla_wire::internal::SharedSort;
-
 use crate::binary::{Cursor, MAX_FILE_BYTES, read_file};
 use crate::crypto::{Enctype, Key};
 use crate::error::{Error, Kind, format_first_items};
@@ -120,7 +118,7 @@ impl Keytab {
             Enctype::require(first.enctype, &format!("the key{whose} in {name}"))?;
         }
 
-        keys.shared_sort_by_key(|entry| Reverse(entry.version));
+        keys.sort_by_key(|entry| Reverse(entry.version));
         Ok(keys)
     }
 

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use ottla_wire::internal::Collect;
 use ottla_wire::internal::sync::Mutex;
 
 use crate::bucket::Bucket;
@@ -124,7 +123,7 @@ impl Memory {
             .objects
             .iter()
             .map(|(key, (data, _))| (key.clone(), data.clone()))
-            .collect_map()
+            .collect()
     }
 
     pub fn insert(&self, key: &str, data: Bytes) {

@@ -12,8 +12,6 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use ottla_wire::internal::SharedSort;
-
 /// Two crashes within this time quarantine a job. Rarer ones leave the service usable.
 const CRASH_WINDOW: Duration = Duration::from_secs(24 * 3600);
 const MAX_REASON_BYTES: u64 = 200;
@@ -161,7 +159,7 @@ impl CrashMarkers {
             .filter(|path| path.with_extension("") == self.stem())
             .filter_map(read_crash)
             .collect();
-        crashes.shared_sort();
+        crashes.sort();
 
         let (later, second) = crashes.pop()?;
         let (earlier, first) = crashes.pop()?;

@@ -17,7 +17,6 @@ use ottla_security::principal::Principal;
 use ottla_security::secret::Secret;
 use ottla_wire::common::random::Random;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::SharedSort;
 use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::acls::AclOperation;
 use tokio::sync::OnceCell;
@@ -69,7 +68,7 @@ pub fn mechanisms(own: &Properties) -> Vec<&'static str> {
     // PLAIN exposes the password, so without TLS it is tried only if configured.
     let mut mechanisms = Vec::from(MECHANISMS);
     mechanisms.retain(|mechanism| *mechanism != "PLAIN" || named == Some("PLAIN") || has_tls(own));
-    mechanisms.shared_sort_by_key(|mechanism| Some(*mechanism) != named);
+    mechanisms.sort_by_key(|mechanism| Some(*mechanism) != named);
     mechanisms
 }
 
@@ -180,7 +179,7 @@ impl ClusterUsers {
                 return Ok(true);
             }
             // Try the mechanism that worked last time first.
-            mechanisms.shared_sort_by_key(|mechanism| *mechanism != known.mechanism);
+            mechanisms.sort_by_key(|mechanism| *mechanism != known.mechanism);
         }
 
         for mechanism in mechanisms {

@@ -15,7 +15,6 @@ use std::io::{IsTerminal, Write};
 use std::sync::{MutexGuard, OnceLock};
 
 use ottla_wire::internal::sync::Mutex;
-use ottla_wire::internal::{Collect, SharedSort};
 use tokio::sync::watch;
 use tracing::level_filters::LevelFilter;
 use tracing::subscriber::Interest;
@@ -117,14 +116,14 @@ impl Loggers {
             .iter()
             .copied()
             .chain(state.seen.iter().map(String::as_str))
-            .collect_set();
+            .collect();
         names.extend(state.levels.keys().map(String::as_str));
         let mut all: Vec<(String, String)> = names
             .into_iter()
             .map(|name| (name.to_owned(), state.level(name).to_owned()))
             .collect();
         all.push((ROOT.to_owned(), state.root.clone()));
-        all.shared_sort();
+        all.sort();
         all
     }
 

@@ -1,8 +1,6 @@
 //! Internals for ottla's other crates. They may change in any release.
 
 pub use crate::common::backoff::Backoff;
-pub use crate::common::collect::Collect;
-pub use crate::common::sort::SharedSort;
 
 pub mod address {
     pub use crate::common::address::*;

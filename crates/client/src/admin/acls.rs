@@ -1,6 +1,5 @@
 //! Access control lists. Source: `KafkaAdminClient.describeAcls`, `createAcls`, `deleteAcls`.
 
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::acls::{AclOperation, AclPermissionType, PatternType, ResourceType};
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::create_acls_request::AclCreation;
@@ -260,5 +259,5 @@ fn zip_results<K: Ord + Clone, T>(
     items
         .iter()
         .map(|item| (item.clone(), results.next().unwrap_or_else(missing)))
-        .collect_map()
+        .collect()
 }

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use ottla_wire::common::topic_partition::{TopicPartition, by_topic};
-use ottla_wire::internal::{Collect, SharedSort};
 use ottla_wire::protocol::api_key::ApiKey;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
@@ -106,7 +105,7 @@ impl Admin {
                     is_fenced: broker.is_fenced,
                 })
                 .collect();
-            brokers.shared_sort_by_key(|broker| broker.id);
+            brokers.sort_by_key(|broker| broker.id);
 
             Ok(ClusterDescription {
                 cluster_id: Some(response.cluster_id).filter(|id| !id.is_empty()),
@@ -181,7 +180,7 @@ impl Admin {
 
                     let description = LogDirDescription {
                         error,
-                        replicas: replicas.collect_map(),
+                        replicas: replicas.collect(),
                         total_bytes: (directory.total_bytes >= 0).then_some(directory.total_bytes),
                         usable_bytes: (directory.usable_bytes >= 0)
                             .then_some(directory.usable_bytes),
@@ -190,7 +189,7 @@ impl Admin {
                     (directory.log_dir, description)
                 });
 
-                Ok(directories.collect_map())
+                Ok(directories.collect::<BTreeMap<_, _>>())
             });
             results.insert(broker, outcome);
         }

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::create_topics_response::CreatableTopicConfigs;
 use ottla_wire::protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -14,7 +13,6 @@ use ottla_wire::protocol::messages::{
 };
 
 use super::{Admin, RequestTarget, Results, per_item_results};
-use crate::boxed::Boxed;
 use crate::error::ApiError;
 
 /// A type of resource that has configs. The discriminants are the wire values.
@@ -242,75 +240,59 @@ impl Admin {
         include_synonyms: bool,
         include_documentation: bool,
     ) -> Results<ConfigResource, Vec<ConfigEntry>> {
-        self.describe_configs_boxed(resources, keys, include_synonyms, include_documentation)
-            .await
-    }
-
-    #[inline(never)]
-    fn describe_configs_boxed<'a>(
-        &'a self,
-        resources: &'a [ConfigResource],
-        keys: Option<&'a [String]>,
-        include_synonyms: bool,
-        include_documentation: bool,
-    ) -> Boxed<'a, Results<ConfigResource, Vec<ConfigEntry>>> {
-        Box::pin(async move {
-            let call = &self.call();
-            let requests =
-                group_by_broker(resources.iter().cloned().map(|resource| (resource, ())))
-                    .into_iter()
-                    .map(|(broker, resources)| {
-                        let request = DescribeConfigsRequest {
-                            resources: resources
-                                .iter()
-                                .map(|(resource, ())| DescribeConfigsResource {
-                                    resource_type: resource.type_ as i8,
-                                    resource_name: resource.name.clone(),
-                                    configuration_keys: keys.map(<[String]>::to_vec),
-                                    ..Default::default()
-                                })
-                                .collect(),
-                            include_synonyms,
-                            include_documentation,
+        let call = &self.call();
+        let requests = group_by_broker(resources.iter().cloned().map(|resource| (resource, ())))
+            .into_iter()
+            .map(|(broker, resources)| {
+                let request = DescribeConfigsRequest {
+                    resources: resources
+                        .iter()
+                        .map(|(resource, ())| DescribeConfigsResource {
+                            resource_type: resource.type_ as i8,
+                            resource_name: resource.name.clone(),
+                            configuration_keys: keys.map(<[String]>::to_vec),
                             ..Default::default()
-                        };
+                        })
+                        .collect(),
+                    include_synonyms,
+                    include_documentation,
+                    ..Default::default()
+                };
 
-                        let resources: Vec<ConfigResource> = resources
-                            .into_iter()
-                            .map(|(resource, ())| resource)
-                            .collect();
-                        (
-                            resources,
-                            broker.map_or(RequestTarget::AnyBroker, RequestTarget::Broker),
-                            request,
-                        )
-                    });
+                let resources: Vec<ConfigResource> = resources
+                    .into_iter()
+                    .map(|(resource, ())| resource)
+                    .collect();
+                (
+                    resources,
+                    broker.map_or(RequestTarget::AnyBroker, RequestTarget::Broker),
+                    request,
+                )
+            });
 
-            let mut results = BTreeMap::new();
-            for (resources, outcome) in call
-                .call_each_target("describeConfigs", requests, |_| ErrorCode::None)
-                .await
-            {
-                let outcome = outcome.map(|response| {
-                    let results = response.results.into_iter().map(|result| {
-                        let resource = ConfigResource::new(
-                            ConfigResourceType::from_code(result.resource_type),
-                            result.resource_name,
-                        );
-                        let entries = result.configs.into_iter().map(ConfigEntry::from).collect();
-                        (
-                            resource,
-                            ApiError::check(result.error_code, result.error_message)
-                                .map(|()| entries),
-                        )
-                    });
-                    results.collect_map()
+        let mut results = BTreeMap::new();
+        for (resources, outcome) in call
+            .call_each_target("describeConfigs", requests, |_| ErrorCode::None)
+            .await
+        {
+            let outcome = outcome.map(|response| {
+                let results = response.results.into_iter().map(|result| {
+                    let resource = ConfigResource::new(
+                        ConfigResourceType::from_code(result.resource_type),
+                        result.resource_name,
+                    );
+                    let entries = result.configs.into_iter().map(ConfigEntry::from).collect();
+                    (
+                        resource,
+                        ApiError::check(result.error_code, result.error_message).map(|()| entries),
+                    )
                 });
-                results.extend(per_item_results(resources, outcome));
-            }
+                results.collect::<BTreeMap<_, _>>()
+            });
+            results.extend(per_item_results(resources, outcome));
+        }
 
-            results
-        })
+        results
     }
 
     /// Changes only the given configs. With `validate_only` the changes are not applied.
@@ -319,81 +301,68 @@ impl Admin {
         changes: &BTreeMap<ConfigResource, Vec<AlterConfigOp>>,
         validate_only: bool,
     ) -> Results<ConfigResource, ()> {
-        self.incremental_alter_configs_boxed(changes, validate_only)
-            .await
-    }
+        let call = &self.call();
+        let requests = group_by_broker(
+            changes
+                .iter()
+                .map(|(resource, ops)| (resource.clone(), ops)),
+        )
+        .into_iter()
+        .map(|(broker, changes)| {
+            let config = |op: &AlterConfigOp| incremental_alter_configs_request::AlterableConfig {
+                name: op.name.clone(),
+                config_operation: op.type_ as i8,
+                value: op.value.clone(),
+                ..Default::default()
+            };
 
-    #[inline(never)]
-    fn incremental_alter_configs_boxed<'a>(
-        &'a self,
-        changes: &'a BTreeMap<ConfigResource, Vec<AlterConfigOp>>,
-        validate_only: bool,
-    ) -> Boxed<'a, Results<ConfigResource, ()>> {
-        Box::pin(async move {
-            let call = &self.call();
-            let requests = group_by_broker(
-                changes
+            let request = IncrementalAlterConfigsRequest {
+                resources: changes
                     .iter()
-                    .map(|(resource, ops)| (resource.clone(), ops)),
+                    .map(|(resource, ops)| {
+                        incremental_alter_configs_request::AlterConfigsResource {
+                            resource_type: resource.type_ as i8,
+                            resource_name: resource.name.clone(),
+                            configs: ops.iter().map(config).collect(),
+                            ..Default::default()
+                        }
+                    })
+                    .collect(),
+                validate_only,
+                ..Default::default()
+            };
+
+            let resources: Vec<ConfigResource> =
+                changes.into_iter().map(|(resource, _)| resource).collect();
+            (
+                resources,
+                broker.map_or(RequestTarget::Controller, RequestTarget::Broker),
+                request,
             )
-            .into_iter()
-            .map(|(broker, changes)| {
-                let config =
-                    |op: &AlterConfigOp| incremental_alter_configs_request::AlterableConfig {
-                        name: op.name.clone(),
-                        config_operation: op.type_ as i8,
-                        value: op.value.clone(),
-                        ..Default::default()
-                    };
+        });
 
-                let request = IncrementalAlterConfigsRequest {
-                    resources: changes
-                        .iter()
-                        .map(|(resource, ops)| {
-                            incremental_alter_configs_request::AlterConfigsResource {
-                                resource_type: resource.type_ as i8,
-                                resource_name: resource.name.clone(),
-                                configs: ops.iter().map(config).collect(),
-                                ..Default::default()
-                            }
-                        })
-                        .collect(),
-                    validate_only,
-                    ..Default::default()
-                };
-
-                let resources: Vec<ConfigResource> =
-                    changes.into_iter().map(|(resource, _)| resource).collect();
-                (
-                    resources,
-                    broker.map_or(RequestTarget::Controller, RequestTarget::Broker),
-                    request,
-                )
-            });
-
-            let mut results = BTreeMap::new();
-            for (resources, outcome) in call
-                .call_each_target("incrementalAlterConfigs", requests, |_| ErrorCode::None)
-                .await
-            {
-                let outcome = outcome.map(|response| {
-                    let results = response.responses.into_iter().map(|result| {
-                        let resource = ConfigResource::new(
-                            ConfigResourceType::from_code(result.resource_type),
-                            result.resource_name,
-                        );
-                        (
-                            resource,
-                            ApiError::check(result.error_code, result.error_message),
-                        )
-                    });
-                    results.collect_map()
+        let mut results = BTreeMap::new();
+        for (resources, outcome) in call
+            .call_each_target("incrementalAlterConfigs", requests, |_| ErrorCode::None)
+            .await
+        {
+            let outcome = outcome.map(|response| {
+                let results = response.responses.into_iter().map(|result| {
+                    let resource = ConfigResource::new(
+                        ConfigResourceType::from_code(result.resource_type),
+                        result.resource_name,
+                    );
+                    (
+                        resource,
+                        ApiError::check(result.error_code, result.error_message),
+                    )
                 });
-                results.extend(per_item_results(resources, outcome));
-            }
+                results.collect::<BTreeMap<_, _>>()
+            });
+            results.extend(per_item_results(resources, outcome));
+        }
 
-            results
-        })
+        results
     }
 
     /// Replaces all dynamic configs of resources. This is for brokers before Kafka 2.3, which do

@@ -1,7 +1,8 @@
 //! Elects the leaders of partitions. Source: `KafkaAdminClient.electLeaders`; KIP-460.
 
+use std::collections::BTreeMap;
+
 use ottla_wire::common::topic_partition::{TopicPartition, by_topic};
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::elect_leaders_request::TopicPartitions;
 use ottla_wire::protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
@@ -70,6 +71,6 @@ impl Admin {
                     )
                 })
             });
-        Ok(results.collect_map())
+        Ok(results.collect::<BTreeMap<_, _>>())
     }
 }

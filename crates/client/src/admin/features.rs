@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::update_features_request::FeatureUpdateKey;
 use ottla_wire::protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
@@ -88,10 +87,10 @@ impl Admin {
         });
 
         Ok(FeatureMetadata {
-            finalized: finalized.collect_map(),
+            finalized: finalized.collect(),
             finalized_epoch: (response.finalized_features_epoch >= 0)
                 .then_some(response.finalized_features_epoch),
-            supported: supported.collect_map(),
+            supported: supported.collect(),
         })
     }
 
@@ -134,7 +133,7 @@ impl Admin {
             let mut results: Results<String, ()> = updates
                 .keys()
                 .map(|feature| (feature.clone(), Ok(())))
-                .collect_map();
+                .collect::<BTreeMap<_, _>>();
             results.extend(response.results.into_iter().map(|result| {
                 (
                     result.feature,

@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use ottla_wire::common::topic_partition::{TopicPartition, by_topic};
 use ottla_wire::internal::sync::Mutex;
-use ottla_wire::internal::{Collect, SharedSort};
 use ottla_wire::protocol::api_key::ApiKey;
 use ottla_wire::protocol::codec::{DecodeError, Message, Reader};
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -29,7 +28,6 @@ use tokio::task::JoinSet;
 use super::{
     Admin, Results, authorized_operations, fail_all_items, group_offsets, per_item_results,
 };
-use crate::boxed::Boxed;
 use crate::cluster::{AutoCreate, Topics};
 use crate::committed::{OffsetAndMetadata, offset_commit_topics};
 use crate::error::{ApiError, ClientError};
@@ -295,50 +293,39 @@ impl Admin {
         &self,
         filter: &ListGroupsFilter,
     ) -> Result<ListedGroups, ClientError> {
-        self.list_groups_boxed(filter).await
-    }
+        let call = &self.call();
 
-    #[inline(never)]
-    fn list_groups_boxed<'a>(
-        &'a self,
-        filter: &'a ListGroupsFilter,
-    ) -> Boxed<'a, Result<ListedGroups, ClientError>> {
-        Box::pin(async move {
-            let call = &self.call();
-
-            // Refresh the broker list first, because each group is listed only by its coordinator.
-            call.run_with_retries("listGroups", || async {
-                call.cluster.refresh(Topics::None, AutoCreate::Never).await
-            })
-            .await?;
-
-            let metadata = call.cluster.metadata();
-            let mut requests = JoinSet::new();
-            for broker in metadata.brokers.keys().copied() {
-                let call = call.clone();
-                let filter = filter.clone();
-                requests.spawn(async move {
-                    (broker, call.list_groups_on_broker(broker, &filter).await)
-                });
-            }
-
-            let mut listed = ListedGroups::default();
-            let mut seen = BTreeMap::new();
-            for (broker, outcome) in requests.join_all().await {
-                match outcome {
-                    Err(error) => listed.errors.push((broker, error)),
-                    Ok(groups) => seen.extend(
-                        groups
-                            .into_iter()
-                            .map(|group| (group.group_id.clone(), group)),
-                    ),
-                }
-            }
-
-            listed.errors.shared_sort_by_key(|(broker, _)| *broker);
-            listed.groups = seen.into_values().collect();
-            Ok(listed)
+        // Refresh the broker list first, because each group is listed only by its coordinator.
+        call.run_with_retries("listGroups", || async {
+            call.cluster.refresh(Topics::None, AutoCreate::Never).await
         })
+        .await?;
+
+        let metadata = call.cluster.metadata();
+        let mut requests = JoinSet::new();
+        for broker in metadata.brokers.keys().copied() {
+            let call = call.clone();
+            let filter = filter.clone();
+            requests
+                .spawn(async move { (broker, call.list_groups_on_broker(broker, &filter).await) });
+        }
+
+        let mut listed = ListedGroups::default();
+        let mut seen = BTreeMap::new();
+        for (broker, outcome) in requests.join_all().await {
+            match outcome {
+                Err(error) => listed.errors.push((broker, error)),
+                Ok(groups) => seen.extend(
+                    groups
+                        .into_iter()
+                        .map(|group| (group.group_id.clone(), group)),
+                ),
+            }
+        }
+
+        listed.errors.sort_by_key(|(broker, _)| *broker);
+        listed.groups = seen.into_values().collect();
+        Ok(listed)
     }
 
     async fn list_groups_on_broker(
@@ -376,121 +363,99 @@ impl Admin {
         &self,
         groups: &[String],
     ) -> Results<String, ConsumerGroupDescription> {
-        self.describe_consumer_groups_boxed(groups).await
-    }
+        // Tries ConsumerGroupDescribe first, and falls back to DescribeGroups for the groups that it
+        // does not find and for brokers that lack it.
+        let call = &self.call();
+        let known_classic = &NonConsumerGroups::default();
+        call.rounds(
+            "describeConsumerGroups",
+            groups.iter().cloned(),
+            |pending: Vec<String>| async move {
+                let (coordinators, mut results) = call.group_by_coordinator(&pending).await;
+                let mut consumer_by_broker: BTreeMap<i32, Vec<String>> = BTreeMap::new();
+                let mut classic_by_broker: BTreeMap<i32, Vec<String>> = BTreeMap::new();
+                for (broker, groups) in coordinators {
+                    let serves_new_api = match call.cluster.connection(broker, Use::General).await {
+                        Ok(connection) => connection.served().serves(ApiKey::ConsumerGroupDescribe),
+                        // The request below reports the error.
+                        Err(_) => true,
+                    };
 
-    /// Tries ConsumerGroupDescribe first, and falls back to DescribeGroups for the groups that it
-    /// does not find and for brokers that lack it.
-    #[inline(never)]
-    fn describe_consumer_groups_boxed<'a>(
-        &'a self,
-        groups: &'a [String],
-    ) -> Boxed<'a, Results<String, ConsumerGroupDescription>> {
-        Box::pin(async move {
-            let call = &self.call();
-            let known_classic = &NonConsumerGroups::default();
-            call.rounds(
-                "describeConsumerGroups",
-                groups.iter().cloned(),
-                |pending: Vec<String>| async move {
-                    let (coordinators, mut results) = call.group_by_coordinator(&pending).await;
-                    let mut consumer_by_broker: BTreeMap<i32, Vec<String>> = BTreeMap::new();
-                    let mut classic_by_broker: BTreeMap<i32, Vec<String>> = BTreeMap::new();
-                    for (broker, groups) in coordinators {
-                        let serves_new_api =
-                            match call.cluster.connection(broker, Use::General).await {
-                                Ok(connection) => {
-                                    connection.served().serves(ApiKey::ConsumerGroupDescribe)
-                                }
-                                // The request below reports the error.
-                                Err(_) => true,
-                            };
-
-                        for group in groups {
-                            let by_broker = if serves_new_api && !known_classic.contains(&group) {
-                                &mut consumer_by_broker
-                            } else {
-                                &mut classic_by_broker
-                            };
-                            by_broker.entry(broker).or_default().push(group);
-                        }
+                    for group in groups {
+                        let by_broker = if serves_new_api && !known_classic.contains(&group) {
+                            &mut consumer_by_broker
+                        } else {
+                            &mut classic_by_broker
+                        };
+                        by_broker.entry(broker).or_default().push(group);
                     }
+                }
 
-                    let answers = call.send_to_brokers(
-                        consumer_by_broker,
-                        |connection, groups: &[String]| {
-                            let request = ConsumerGroupDescribeRequest {
-                                group_ids: groups.to_vec(),
-                                ..Default::default()
-                            };
-                            Ok((
-                                request,
-                                connection.version_of::<ConsumerGroupDescribeRequest>()?,
-                            ))
-                        },
-                    );
+                let answers =
+                    call.send_to_brokers(consumer_by_broker, |connection, groups: &[String]| {
+                        let request = ConsumerGroupDescribeRequest {
+                            group_ids: groups.to_vec(),
+                            ..Default::default()
+                        };
+                        Ok((
+                            request,
+                            connection.version_of::<ConsumerGroupDescribeRequest>()?,
+                        ))
+                    });
 
-                    for (broker, groups, answer) in answers.await {
-                        match answer {
-                            Err(error) => results.extend(fail_all_items(groups, &error)),
-                            Ok((response, _)) => {
-                                for group in response.groups {
-                                    match ErrorCode::from_code(group.error_code) {
-                                        ErrorCode::GroupIdNotFound
-                                        | ErrorCode::UnsupportedVersion => {
-                                            known_classic.insert(
-                                                group.group_id.clone(),
-                                                group.error_message,
-                                            );
-                                            classic_by_broker
-                                                .entry(broker)
-                                                .or_default()
-                                                .push(group.group_id);
-                                        }
-                                        code => {
-                                            let outcome = ApiError::check(
-                                                code.code(),
-                                                group.error_message.clone(),
-                                            );
-                                            let id = group.group_id.clone();
-                                            results.insert(
-                                                id,
-                                                outcome.map(|()| {
-                                                    call.to_consumer_group(broker, group)
-                                                }),
-                                            );
-                                        }
+                for (broker, groups, answer) in answers.await {
+                    match answer {
+                        Err(error) => results.extend(fail_all_items(groups, &error)),
+                        Ok((response, _)) => {
+                            for group in response.groups {
+                                match ErrorCode::from_code(group.error_code) {
+                                    ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion => {
+                                        known_classic
+                                            .insert(group.group_id.clone(), group.error_message);
+                                        classic_by_broker
+                                            .entry(broker)
+                                            .or_default()
+                                            .push(group.group_id);
+                                    }
+                                    code => {
+                                        let outcome = ApiError::check(
+                                            code.code(),
+                                            group.error_message.clone(),
+                                        );
+                                        let id = group.group_id.clone();
+                                        results.insert(
+                                            id,
+                                            outcome.map(|()| call.to_consumer_group(broker, group)),
+                                        );
                                     }
                                 }
                             }
                         }
                     }
+                }
 
-                    for (id, outcome) in call.describe_classic_round(classic_by_broker).await {
-                        let outcome = outcome.and_then(|group| call.classic_consumer_group(group));
-                        let outcome =
-                            outcome.map_err(|error| match (&error, known_classic.message(&id)) {
-                                // Prefer the ConsumerGroupDescribe error message, which is more
-                                // specific.
-                                (
-                                    ClientError::Api(ApiError {
-                                        code: ErrorCode::GroupIdNotFound,
-                                        ..
-                                    }),
-                                    Some(message),
-                                ) => {
-                                    ApiError::new(ErrorCode::GroupIdNotFound, Some(message)).into()
-                                }
-                                _ => error,
-                            });
-                        results.insert(id, outcome);
-                    }
+                for (id, outcome) in call.describe_classic_round(classic_by_broker).await {
+                    let outcome = outcome.and_then(|group| call.classic_consumer_group(group));
+                    let outcome =
+                        outcome.map_err(|error| match (&error, known_classic.message(&id)) {
+                            // Prefer the ConsumerGroupDescribe error message, which is more
+                            // specific.
+                            (
+                                ClientError::Api(ApiError {
+                                    code: ErrorCode::GroupIdNotFound,
+                                    ..
+                                }),
+                                Some(message),
+                            ) => ApiError::new(ErrorCode::GroupIdNotFound, Some(message)).into(),
+                            _ => error,
+                        });
+                    results.insert(id, outcome);
+                }
 
-                    results
-                },
-            )
-            .await
-        })
+                results
+            },
+        )
+        .await
     }
 
     /// Describes classic groups of any protocol type.
@@ -590,7 +555,7 @@ impl Admin {
                 upgraded: (member.member_type != -1).then_some(member.member_type == 1),
             })
             .collect();
-        members.shared_sort_by(|a, b| a.member_id.cmp(&b.member_id));
+        members.sort_by(|a, b| a.member_id.cmp(&b.member_id));
 
         ConsumerGroupDescription {
             group_id: group.group_id,
@@ -623,7 +588,7 @@ impl Admin {
                 assignment: member.member_assignment,
             })
             .collect();
-        members.shared_sort_by(|a, b| a.member_id.cmp(&b.member_id));
+        members.sort_by(|a, b| a.member_id.cmp(&b.member_id));
 
         ClassicGroupDescription {
             group_id: group.group_id,
@@ -676,7 +641,7 @@ impl Admin {
                         ApiError::check(result.error_code, result.error_message),
                     )
                 })
-                .collect_map()
+                .collect::<BTreeMap<_, _>>()
         };
 
         call.send_to_coordinators(
@@ -697,125 +662,108 @@ impl Admin {
         partitions: Option<&[TopicPartition]>,
         require_stable: bool,
     ) -> Result<Results<TopicPartition, Option<OffsetAndMetadata>>, ClientError> {
-        self.list_group_offsets_boxed(group, partitions, require_stable)
-            .await
-    }
+        let call = &self.call();
+        let topics = partitions.map(|partitions| {
+            by_topic(
+                partitions
+                    .iter()
+                    .map(|partition| (partition.topic.clone(), partition.partition)),
+            )
+        });
 
-    #[inline(never)]
-    fn list_group_offsets_boxed<'a>(
-        &'a self,
-        group: &'a str,
-        partitions: Option<&'a [TopicPartition]>,
-        require_stable: bool,
-    ) -> Boxed<'a, Result<Results<TopicPartition, Option<OffsetAndMetadata>>, ClientError>> {
-        Box::pin(async move {
-            let call = &self.call();
-            let topics = partitions.map(|partitions| {
-                by_topic(
-                    partitions
-                        .iter()
-                        .map(|partition| (partition.topic.clone(), partition.partition)),
-                )
-            });
-
-            // From version 10 on, requests identify topics by id, but the caller gives only names.
-            let build = |connection: &crate::conn::Connection| {
-                let version = connection.version_up_to::<OffsetFetchRequest>(9)?;
-                let mut request = OffsetFetchRequest {
-                    require_stable: require_stable && version >= 7,
-                    ..Default::default()
-                };
-
-                if version >= 8 {
-                    let topics = topics.as_ref().map(|topics| {
-                        let topics =
-                            topics
-                                .iter()
-                                .map(|(name, partitions)| OffsetFetchRequestTopics {
-                                    name: name.clone(),
-                                    partition_indexes: partitions.clone(),
-                                    ..Default::default()
-                                });
-                        topics.collect()
-                    });
-
-                    request.groups = vec![OffsetFetchRequestGroup {
-                        group_id: group.to_owned(),
-                        topics,
-                        ..Default::default()
-                    }];
-                } else {
-                    request.group_id = group.to_owned();
-                    request.topics = topics.as_ref().map(|topics| {
-                        let topics =
-                            topics
-                                .iter()
-                                .map(|(name, partitions)| OffsetFetchRequestTopic {
-                                    name: name.clone(),
-                                    partition_indexes: partitions.clone(),
-                                    ..Default::default()
-                                });
-                        topics.collect()
-                    });
-                }
-
-                Ok((request, version))
+        // From version 10 on, requests identify topics by id, but the caller gives only names.
+        let build = |connection: &crate::conn::Connection| {
+            let version = connection.version_up_to::<OffsetFetchRequest>(9)?;
+            let mut request = OffsetFetchRequest {
+                require_stable: require_stable && version >= 7,
+                ..Default::default()
             };
 
-            let code = |response: &ottla_wire::protocol::messages::OffsetFetchResponse,
-                        version: i16| {
-                let code = if version >= 8 {
-                    response.groups.first().map_or(0, |group| group.error_code)
-                } else {
-                    response.error_code
-                };
-                let unstable =
-                    |code: i16| ErrorCode::from_code(code) == ErrorCode::UnstableOffsetCommit;
-                let mut partitions = response.groups.iter().flat_map(|group| {
-                    group
-                        .topics
+            if version >= 8 {
+                let topics = topics.as_ref().map(|topics| {
+                    let topics = topics
                         .iter()
-                        .flat_map(|topic| topic.partitions.iter())
+                        .map(|(name, partitions)| OffsetFetchRequestTopics {
+                            name: name.clone(),
+                            partition_indexes: partitions.clone(),
+                            ..Default::default()
+                        });
+                    topics.collect()
                 });
 
-                match ErrorCode::from_code(code) {
-                    ErrorCode::None
-                        if partitions.any(|partition| unstable(partition.error_code)) =>
-                    {
-                        ErrorCode::UnstableOffsetCommit
-                    }
-                    code => code,
-                }
-            };
-
-            let (response, _) = call
-                .call_coordinator("listConsumerGroupOffsets", group, build, code)
-                .await?;
-
-            // A response has groups from version 8 on, and topics before that.
-            let mut results = response
-                .groups
-                .into_iter()
-                .flat_map(group_offsets::extract_offsets)
-                .collect_map();
-
-            for topic in response.topics {
-                for partition in topic.partitions {
-                    let offset = group_offsets::to_committed_offset(
-                        partition.committed_offset,
-                        partition.committed_leader_epoch,
-                        partition.metadata,
-                        partition.error_code,
-                    );
-                    results.insert(
-                        TopicPartition::new(&topic.name, partition.partition_index),
-                        offset,
-                    );
-                }
+                request.groups = vec![OffsetFetchRequestGroup {
+                    group_id: group.to_owned(),
+                    topics,
+                    ..Default::default()
+                }];
+            } else {
+                request.group_id = group.to_owned();
+                request.topics = topics.as_ref().map(|topics| {
+                    let topics = topics
+                        .iter()
+                        .map(|(name, partitions)| OffsetFetchRequestTopic {
+                            name: name.clone(),
+                            partition_indexes: partitions.clone(),
+                            ..Default::default()
+                        });
+                    topics.collect()
+                });
             }
 
-            Ok(results)
-        })
+            Ok((request, version))
+        };
+
+        let code = |response: &ottla_wire::protocol::messages::OffsetFetchResponse,
+                    version: i16| {
+            let code = if version >= 8 {
+                response.groups.first().map_or(0, |group| group.error_code)
+            } else {
+                response.error_code
+            };
+            let unstable =
+                |code: i16| ErrorCode::from_code(code) == ErrorCode::UnstableOffsetCommit;
+            let mut partitions = response.groups.iter().flat_map(|group| {
+                group
+                    .topics
+                    .iter()
+                    .flat_map(|topic| topic.partitions.iter())
+            });
+
+            match ErrorCode::from_code(code) {
+                ErrorCode::None if partitions.any(|partition| unstable(partition.error_code)) => {
+                    ErrorCode::UnstableOffsetCommit
+                }
+                code => code,
+            }
+        };
+
+        let (response, _) = call
+            .call_coordinator("listConsumerGroupOffsets", group, build, code)
+            .await?;
+
+        // A response has groups from version 8 on, and topics before that.
+        let mut results = response
+            .groups
+            .into_iter()
+            .flat_map(group_offsets::extract_offsets)
+            .collect::<BTreeMap<_, _>>();
+
+        for topic in response.topics {
+            for partition in topic.partitions {
+                let offset = group_offsets::to_committed_offset(
+                    partition.committed_offset,
+                    partition.committed_leader_epoch,
+                    partition.metadata,
+                    partition.error_code,
+                );
+                results.insert(
+                    TopicPartition::new(&topic.name, partition.partition_index),
+                    offset,
+                );
+            }
+        }
+
+        Ok(results)
     }
 
     /// Commits offsets for a group, which must have no members.
@@ -856,7 +804,7 @@ impl Admin {
                         )
                     })
                 });
-                results.collect_map()
+                results.collect::<BTreeMap<_, _>>()
             });
 
         per_item_results(offsets.keys().cloned(), outcome)
@@ -912,7 +860,7 @@ impl Admin {
 
         Ok(per_item_results(
             partitions.iter().cloned(),
-            Ok(results.collect_map()),
+            Ok(results.collect::<BTreeMap<_, _>>()),
         ))
     }
 

@@ -4,7 +4,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_wire::common::topic_partition::{TopicPartition, by_topic};
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::AlterReplicaLogDirsRequest;
 use ottla_wire::protocol::messages::alter_replica_log_dirs_request::{
@@ -108,7 +107,7 @@ impl Admin {
                         )
                     })
                 });
-                answered.collect_map()
+                answered.collect::<BTreeMap<_, _>>()
             });
             results.extend(per_item_results(replicas, outcome));
         }
@@ -134,7 +133,7 @@ impl Admin {
         let all: BTreeSet<&TopicPartition> = replicas
             .iter()
             .map(|replica| &replica.topic_partition)
-            .collect_set();
+            .collect();
         let all: Vec<TopicPartition> = all.into_iter().cloned().collect();
         let mut described = call.describe_log_dirs(&brokers, Some(&all)).await;
         let mut results = BTreeMap::new();

@@ -72,7 +72,6 @@ pub use transactions::{
 };
 
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::codec::Request;
 use ottla_wire::protocol::error_code::ErrorCode;
 use tokio::task::JoinSet;
@@ -501,7 +500,7 @@ fn fail_all_items<K: Ord, T>(
     items
         .into_iter()
         .map(|item| (item, Err(error.clone())))
-        .collect_map()
+        .collect()
 }
 
 /// Returns a result per item. Items fail if the whole call failed or the response omits them.

@@ -13,7 +13,6 @@ use ottla_wire::protocol::messages::list_offsets_request::{
 use ottla_wire::protocol::messages::{DeleteRecordsRequest, ListOffsetsRequest};
 
 use super::{Admin, Results, fail_all_items, wire_millis};
-use crate::boxed::Boxed;
 use crate::conn::RequestError;
 use crate::error::ApiError;
 
@@ -84,117 +83,104 @@ impl Admin {
         specs: &BTreeMap<TopicPartition, OffsetSpec>,
         isolation_level: IsolationLevel,
     ) -> Results<TopicPartition, ListedOffset> {
-        self.list_offsets_boxed(specs, isolation_level).await
-    }
+        let call = &self.call();
+        call.rounds(
+            "listOffsets",
+            specs.keys().cloned(),
+            |pending: Vec<TopicPartition>| async move {
+                let (leaders, mut results) = call.by_leader(&pending).await;
+                let timeout_ms = wire_millis(call.cluster.request_timeout());
+                let answers = call.send_to_brokers(
+                    leaders,
+                    |connection, partitions: &[(TopicPartition, i32)]| {
+                        let version = connection.version_of::<ListOffsetsRequest>()?;
+                        let min_version = partitions
+                            .iter()
+                            .filter_map(|(partition, _)| specs.get(partition))
+                            .map(|spec| spec.first_version())
+                            .max();
+                        let with_isolation = isolation_level != IsolationLevel::ReadUncommitted;
 
-    #[inline(never)]
-    fn list_offsets_boxed<'a>(
-        &'a self,
-        specs: &'a BTreeMap<TopicPartition, OffsetSpec>,
-        isolation_level: IsolationLevel,
-    ) -> Boxed<'a, Results<TopicPartition, ListedOffset>> {
-        Box::pin(async move {
-            let call = &self.call();
-            call.rounds(
-                "listOffsets",
-                specs.keys().cloned(),
-                |pending: Vec<TopicPartition>| async move {
-                    let (leaders, mut results) = call.by_leader(&pending).await;
-                    let timeout_ms = wire_millis(call.cluster.request_timeout());
-                    let answers = call.send_to_brokers(
-                        leaders,
-                        |connection, partitions: &[(TopicPartition, i32)]| {
-                            let version = connection.version_of::<ListOffsetsRequest>()?;
-                            let min_version = partitions
-                                .iter()
-                                .filter_map(|(partition, _)| specs.get(partition))
-                                .map(|spec| spec.first_version())
-                                .max();
-                            let with_isolation = isolation_level != IsolationLevel::ReadUncommitted;
-
-                            if version < min_version.unwrap_or(0) || (with_isolation && version < 2)
-                            {
-                                let theirs = connection.served().range(ListOffsetsRequest::KEY);
-                                let mut ours = ListOffsetsRequest::KEY.versions();
-                                ours.min = min_version.unwrap_or(0).max(ours.min);
-                                return Err(RequestError::UnsupportedVersion {
-                                    peer: connection.peer(),
-                                    api: ListOffsetsRequest::KEY,
-                                    ours,
-                                    theirs,
-                                }
-                                .into());
+                        if version < min_version.unwrap_or(0) || (with_isolation && version < 2) {
+                            let theirs = connection.served().range(ListOffsetsRequest::KEY);
+                            let mut ours = ListOffsetsRequest::KEY.versions();
+                            ours.min = min_version.unwrap_or(0).max(ours.min);
+                            return Err(RequestError::UnsupportedVersion {
+                                peer: connection.peer(),
+                                api: ListOffsetsRequest::KEY,
+                                ours,
+                                theirs,
                             }
+                            .into());
+                        }
 
-                            let topics = by_topic(partitions.iter().map(
-                                |(partition, current_leader_epoch)| {
-                                    let entry = ListOffsetsPartition {
-                                        partition_index: partition.partition,
-                                        current_leader_epoch: *current_leader_epoch,
-                                        timestamp: specs
-                                            .get(partition)
-                                            .map_or(-1, |spec| spec.timestamp()),
-                                        ..Default::default()
+                        let topics =
+                            by_topic(partitions.iter().map(|(partition, current_leader_epoch)| {
+                                let entry = ListOffsetsPartition {
+                                    partition_index: partition.partition,
+                                    current_leader_epoch: *current_leader_epoch,
+                                    timestamp: specs
+                                        .get(partition)
+                                        .map_or(-1, |spec| spec.timestamp()),
+                                    ..Default::default()
+                                };
+                                (partition.topic.clone(), entry)
+                            }));
+
+                        let topics =
+                            topics
+                                .into_iter()
+                                .map(|(name, partitions)| ListOffsetsTopic {
+                                    name,
+                                    partitions,
+                                    ..Default::default()
+                                });
+
+                        let request = ListOffsetsRequest {
+                            replica_id: -1,
+                            isolation_level: isolation_level as i8,
+                            topics: topics.collect(),
+                            timeout_ms,
+                            ..Default::default()
+                        };
+                        Ok((request, version))
+                    },
+                );
+
+                for (_, partitions, answer) in answers.await {
+                    match answer {
+                        Err(error) => results.extend(fail_all_items(
+                            partitions.into_iter().map(|(partition, _)| partition),
+                            &error,
+                        )),
+                        Ok((response, _)) => {
+                            for topic in response.topics {
+                                for partition in topic.partitions {
+                                    let listed = ListedOffset {
+                                        offset: partition.offset,
+                                        timestamp: partition.timestamp,
+                                        leader_epoch: (partition.leader_epoch >= 0)
+                                            .then_some(partition.leader_epoch),
                                     };
-                                    (partition.topic.clone(), entry)
-                                },
-                            ));
-
-                            let topics =
-                                topics
-                                    .into_iter()
-                                    .map(|(name, partitions)| ListOffsetsTopic {
-                                        name,
-                                        partitions,
-                                        ..Default::default()
-                                    });
-
-                            let request = ListOffsetsRequest {
-                                replica_id: -1,
-                                isolation_level: isolation_level as i8,
-                                topics: topics.collect(),
-                                timeout_ms,
-                                ..Default::default()
-                            };
-                            Ok((request, version))
-                        },
-                    );
-
-                    for (_, partitions, answer) in answers.await {
-                        match answer {
-                            Err(error) => results.extend(fail_all_items(
-                                partitions.into_iter().map(|(partition, _)| partition),
-                                &error,
-                            )),
-                            Ok((response, _)) => {
-                                for topic in response.topics {
-                                    for partition in topic.partitions {
-                                        let listed = ListedOffset {
-                                            offset: partition.offset,
-                                            timestamp: partition.timestamp,
-                                            leader_epoch: (partition.leader_epoch >= 0)
-                                                .then_some(partition.leader_epoch),
-                                        };
-                                        let outcome = ApiError::check(partition.error_code, None)
-                                            .map(|()| listed);
-                                        results.insert(
-                                            TopicPartition::new(
-                                                topic.name.clone(),
-                                                partition.partition_index,
-                                            ),
-                                            outcome,
-                                        );
-                                    }
+                                    let outcome = ApiError::check(partition.error_code, None)
+                                        .map(|()| listed);
+                                    results.insert(
+                                        TopicPartition::new(
+                                            topic.name.clone(),
+                                            partition.partition_index,
+                                        ),
+                                        outcome,
+                                    );
                                 }
                             }
                         }
                     }
+                }
 
-                    results
-                },
-            )
-            .await
-        })
+                results
+            },
+        )
+        .await
     }
 
     /// Deletes each partition's records before an offset; -1 deletes all current records. Returns

@@ -5,7 +5,6 @@
 use std::collections::BTreeMap;
 
 use ottla_wire::common::topic_partition::{TopicPartition, by_topic};
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::messages::describe_producers_request::TopicRequest;
 use ottla_wire::protocol::messages::{DescribeProducersRequest, DescribeProducersResponse};
 
@@ -45,7 +44,10 @@ impl Admin {
                             .collect(),
                     )
                 });
-                results.extend(call.fetch_producers(leaders.collect_map()).await);
+                results.extend(
+                    call.fetch_producers(leaders.collect::<BTreeMap<_, _>>())
+                        .await,
+                );
                 results
             },
         )

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use ottla_wire::protocol::messages::describe_client_quotas_request::ComponentData;
@@ -85,18 +84,18 @@ impl Admin {
                     .entity
                     .into_iter()
                     .map(|component| (component.entity_type, component.entity_name))
-                    .collect_map();
+                    .collect::<BTreeMap<_, _>>();
                 (
                     entity,
                     entry
                         .values
                         .into_iter()
                         .map(|quota| (quota.key, quota.value))
-                        .collect_map(),
+                        .collect::<BTreeMap<_, _>>(),
                 )
             });
 
-        Ok(described.collect_map())
+        Ok(described.collect::<BTreeMap<_, _>>())
     }
 
     /// Changes quotas. With `validate_only` the controller only checks the changes.
@@ -159,13 +158,13 @@ impl Admin {
                         .entity
                         .into_iter()
                         .map(|component| (component.entity_type, component.entity_name))
-                        .collect_map();
+                        .collect::<BTreeMap<_, _>>();
                     (
                         entity,
                         ApiError::check(entry.error_code, entry.error_message),
                     )
                 });
-                results.collect_map()
+                results.collect::<BTreeMap<_, _>>()
             });
 
         per_item_results(

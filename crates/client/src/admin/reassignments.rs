@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use ottla_wire::common::topic_partition::{TopicPartition, by_topic};
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
@@ -78,7 +77,7 @@ impl Admin {
                 )
             })
         });
-        Ok(reassignments.collect_map())
+        Ok(reassignments.collect::<BTreeMap<_, _>>())
     }
 
     /// Starts reassigning partitions to the given brokers. `None` cancels a reassignment.
@@ -147,7 +146,7 @@ impl Admin {
                         )
                     })
                 });
-                Ok(results.collect_map())
+                Ok(results.collect::<BTreeMap<_, _>>())
             });
 
         per_item_results(targets.keys().cloned(), outcome)

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use ottla_wire::common::random::Random;
 use ottla_wire::common::scram::{Mechanism, random_salt};
-use ottla_wire::internal::{Collect, user_store};
+use ottla_wire::internal::user_store;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::alter_user_scram_credentials_request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,
@@ -82,7 +82,7 @@ impl Admin {
                 ApiError::check(result.error_code, result.error_message).map(|()| infos.collect()),
             )
         });
-        Ok(results.collect_map())
+        Ok(results.collect::<BTreeMap<_, _>>())
     }
 
     /// Returns whether the broker has the single user store of `ottla serve --secure`. There, a
@@ -174,7 +174,7 @@ impl Admin {
                             ApiError::check(result.error_code, result.error_message),
                         )
                     })
-                    .collect_map()
+                    .collect::<BTreeMap<_, _>>()
             });
 
         per_item_results(alterations.keys().cloned(), outcome)

@@ -4,7 +4,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_wire::common::topic_partition::{TopicPartition, by_topic};
-use ottla_wire::internal::{Collect, SharedSort};
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
@@ -100,7 +99,7 @@ impl Admin {
                     .into_iter()
                     .map(to_member_description)
                     .collect();
-                members.shared_sort_by(|a, b| a.member_id.cmp(&b.member_id));
+                members.sort_by(|a, b| a.member_id.cmp(&b.member_id));
 
                 let description = ShareGroupDescription {
                     group_id: group.group_id.clone(),
@@ -115,7 +114,7 @@ impl Admin {
                 (group.group_id, outcome.map(|()| description))
             });
 
-            described.collect_map()
+            described.collect::<BTreeMap<_, _>>()
         };
 
         call.send_to_coordinators("describeShareGroups", groups.iter().cloned(), request, read)
@@ -183,11 +182,11 @@ impl Admin {
                     })
                 });
 
-                let offsets = offsets.collect_map();
+                let offsets = offsets.collect::<BTreeMap<_, _>>();
                 (group.group_id, outcome.map(|()| offsets))
             });
 
-            described.collect_map()
+            described.collect::<BTreeMap<_, _>>()
         };
 
         call.send_to_coordinators(
@@ -259,7 +258,7 @@ impl Admin {
                         )
                     })
                 });
-                Ok(results.collect_map())
+                Ok(results.collect::<BTreeMap<_, _>>())
             });
 
         per_item_results(offsets.keys().cloned(), outcome)
@@ -304,7 +303,7 @@ impl Admin {
                         ApiError::check(topic.error_code, topic.error_message),
                     )
                 });
-                Ok(results.collect_map())
+                Ok(results.collect::<BTreeMap<_, _>>())
             });
         per_item_results(topics.iter().cloned(), outcome)
     }

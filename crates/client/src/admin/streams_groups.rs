@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 
-use ottla_wire::internal::{Collect, SharedSort};
 use ottla_wire::protocol::messages::streams_group_describe_response::{
     self, Assignment, TaskIds, TaskOffset, TopicInfo,
 };
@@ -109,7 +108,7 @@ fn offsets(offsets: Vec<TaskOffset>) -> BTreeMap<(String, i32), i64> {
     offsets
         .into_iter()
         .map(|task| ((task.subtopology_id, task.partition), task.offset))
-        .collect_map()
+        .collect()
 }
 
 fn topics(topics: Vec<TopicInfo>) -> Vec<StreamsTopicInfo> {
@@ -199,7 +198,7 @@ fn without_details(
     results
         .into_iter()
         .map(|(id, result)| (id, result.map(|details| details.group)))
-        .collect_map()
+        .collect()
 }
 
 /// Describes streams groups. With `with_topology` it fails for brokers before Kafka 4.4.
@@ -225,7 +224,7 @@ pub fn streams_group_details<'a>(
                     .into_iter()
                     .map(to_member_description)
                     .collect();
-                members.shared_sort_by(|a, b| a.member_id.cmp(&b.member_id));
+                members.sort_by(|a, b| a.member_id.cmp(&b.member_id));
 
                 let description = StreamsGroupDescription {
                     group_id: group.group_id.clone(),
@@ -247,7 +246,7 @@ pub fn streams_group_details<'a>(
                 (group.group_id, outcome.map(|()| details))
             });
 
-            described.collect_map()
+            described.collect::<BTreeMap<_, _>>()
         };
 
         call.send_to_coordinators(

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::topic_owner::TopicOwner;
-use ottla_wire::internal::{Collect, SharedSort};
 use ottla_wire::protocol::api_key::ApiKey;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::create_partitions_request::{
@@ -24,7 +23,6 @@ use ottla_wire::protocol::messages::{
 
 use super::configs::{ConfigEntry, ConfigResource};
 use super::{Admin, Results, authorized_operations, per_item_results};
-use crate::boxed::Boxed;
 use crate::cluster::{AutoCreate, Topics};
 use crate::error::{ApiError, ClientError};
 use crate::metadata::partition_metadata;
@@ -145,7 +143,7 @@ impl Admin {
                 })
             })
             .collect();
-        listings.shared_sort_by(|a, b| a.name.cmp(&b.name));
+        listings.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(listings)
     }
 
@@ -161,38 +159,26 @@ impl Admin {
         partitions: i32,
         names: &[String],
     ) -> Results<String, TopicDescription> {
-        self.describe_topics_by_pages_of_boxed(partitions, names)
-            .await
-    }
+        let call = &self.call();
+        let outcome = call
+            .run_with_retries("describeTopics", || async {
+                if call.cluster.serves(ApiKey::DescribeTopicPartitions).await? {
+                    call.describe_by_pages(partitions, names).await
+                } else {
+                    let topics = names.iter().map(|name| MetadataRequestTopic {
+                        name: Some(name.clone()),
+                        ..Default::default()
+                    });
+                    let found = call.describe_by_metadata(topics.collect()).await?;
+                    Ok(found
+                        .into_iter()
+                        .map(|(name, _, outcome)| (name, outcome))
+                        .collect::<BTreeMap<_, _>>())
+                }
+            })
+            .await;
 
-    #[inline(never)]
-    fn describe_topics_by_pages_of_boxed<'a>(
-        &'a self,
-        partitions: i32,
-        names: &'a [String],
-    ) -> Boxed<'a, Results<String, TopicDescription>> {
-        Box::pin(async move {
-            let call = &self.call();
-            let outcome = call
-                .run_with_retries("describeTopics", || async {
-                    if call.cluster.serves(ApiKey::DescribeTopicPartitions).await? {
-                        call.describe_by_pages(partitions, names).await
-                    } else {
-                        let topics = names.iter().map(|name| MetadataRequestTopic {
-                            name: Some(name.clone()),
-                            ..Default::default()
-                        });
-                        let found = call.describe_by_metadata(topics.collect()).await?;
-                        Ok(found
-                            .into_iter()
-                            .map(|(name, _, outcome)| (name, outcome))
-                            .collect_map())
-                    }
-                })
-                .await;
-
-            per_item_results(names.iter().cloned(), outcome)
-        })
+        per_item_results(names.iter().cloned(), outcome)
     }
 
     /// Describes topics by id.
@@ -209,7 +195,7 @@ impl Admin {
                 Ok(found
                     .into_iter()
                     .map(|(_, id, outcome)| (id, outcome))
-                    .collect_map())
+                    .collect::<BTreeMap<_, _>>())
             })
             .await;
         per_item_results(ids.iter().copied(), outcome)
@@ -222,7 +208,7 @@ impl Admin {
         names: &[String],
     ) -> Result<Results<String, TopicDescription>, ClientError> {
         let mut sorted = names.to_vec();
-        sorted.shared_sort();
+        sorted.sort();
         sorted.dedup();
         let mut found: Results<String, TopicDescription> = BTreeMap::new();
         let mut cursor: Option<Cursor> = None;
@@ -296,7 +282,7 @@ impl Admin {
         for description in found.values_mut().flatten() {
             description
                 .partitions
-                .shared_sort_by_key(|partition| partition.partition);
+                .sort_by_key(|partition| partition.partition);
         }
 
         Ok(found)
@@ -327,7 +313,7 @@ impl Admin {
                     .iter()
                     .map(|partition| partition_metadata(partition).into())
                     .collect();
-                partitions.shared_sort_by_key(|partition| partition.partition);
+                partitions.sort_by_key(|partition| partition.partition);
                 TopicDescription {
                     name: name.clone(),
                     topic_id: id,
@@ -349,53 +335,42 @@ impl Admin {
         topics: &[NewTopic],
         validate_only: bool,
     ) -> Results<String, CreatedTopic> {
-        self.create_topics_boxed(topics, validate_only).await
-    }
+        let call = &self.call();
+        let build = |version, timeout_ms| {
+            check_defaults(topics, version)?;
+            Ok(CreateTopicsRequest {
+                topics: topics.iter().map(to_creatable_topic).collect(),
+                timeout_ms,
+                validate_only,
+                ..Default::default()
+            })
+        };
 
-    #[inline(never)]
-    fn create_topics_boxed<'a>(
-        &'a self,
-        topics: &'a [NewTopic],
-        validate_only: bool,
-    ) -> Boxed<'a, Results<String, CreatedTopic>> {
-        Box::pin(async move {
-            let call = &self.call();
-            let build = |version, timeout_ms| {
-                check_defaults(topics, version)?;
-                Ok(CreateTopicsRequest {
-                    topics: topics.iter().map(to_creatable_topic).collect(),
-                    timeout_ms,
-                    validate_only,
-                    ..Default::default()
-                })
-            };
-
-            let code = |response: &CreateTopicsResponse| {
-                first_error_code(response.topics.iter().map(|topic| topic.error_code))
-            };
-            let outcome = call.call_controller("createTopics", build, code).await;
-            let results = outcome.map(|response| {
-                let results = response.topics.into_iter().map(|topic| {
-                    let created = CreatedTopic {
-                        topic_id: topic.topic_id,
-                        num_partitions: (topic.num_partitions >= 0).then_some(topic.num_partitions),
-                        replication_factor: (topic.replication_factor >= 0)
-                            .then_some(topic.replication_factor),
-                        configs: topic
-                            .configs
-                            .map(|configs| configs.into_iter().map(ConfigEntry::from).collect()),
-                    };
-                    (
-                        topic.name,
-                        ApiError::check(topic.error_code, topic.error_message).map(|()| created),
-                    )
-                });
-
-                results.collect_map()
+        let code = |response: &CreateTopicsResponse| {
+            first_error_code(response.topics.iter().map(|topic| topic.error_code))
+        };
+        let outcome = call.call_controller("createTopics", build, code).await;
+        let results = outcome.map(|response| {
+            let results = response.topics.into_iter().map(|topic| {
+                let created = CreatedTopic {
+                    topic_id: topic.topic_id,
+                    num_partitions: (topic.num_partitions >= 0).then_some(topic.num_partitions),
+                    replication_factor: (topic.replication_factor >= 0)
+                        .then_some(topic.replication_factor),
+                    configs: topic
+                        .configs
+                        .map(|configs| configs.into_iter().map(ConfigEntry::from).collect()),
+                };
+                (
+                    topic.name,
+                    ApiError::check(topic.error_code, topic.error_message).map(|()| created),
+                )
             });
 
-            per_item_results(topics.iter().map(|topic| topic.name.clone()), results)
-        })
+            results.collect::<BTreeMap<_, _>>()
+        });
+
+        per_item_results(topics.iter().map(|topic| topic.name.clone()), results)
     }
 
     /// Deletes topics by name.
@@ -433,7 +408,7 @@ impl Admin {
                     ApiError::check(topic.error_code, topic.error_message),
                 ))
             });
-            results.collect_map()
+            results.collect::<BTreeMap<_, _>>()
         });
         per_item_results(names.iter().cloned(), results)
     }
@@ -444,56 +419,45 @@ impl Admin {
         topics: &BTreeMap<String, NewPartitions>,
         validate_only: bool,
     ) -> Results<String, ()> {
-        self.create_partitions_boxed(topics, validate_only).await
-    }
+        let call = &self.call();
+        let assignment = |brokers: &Vec<i32>| CreatePartitionsAssignment {
+            broker_ids: brokers.clone(),
+            ..Default::default()
+        };
 
-    #[inline(never)]
-    fn create_partitions_boxed<'a>(
-        &'a self,
-        topics: &'a BTreeMap<String, NewPartitions>,
-        validate_only: bool,
-    ) -> Boxed<'a, Results<String, ()>> {
-        Box::pin(async move {
-            let call = &self.call();
-            let assignment = |brokers: &Vec<i32>| CreatePartitionsAssignment {
-                broker_ids: brokers.clone(),
+        let build = |_, timeout_ms| {
+            let topics = topics.iter().map(|(name, new)| CreatePartitionsTopic {
+                name: name.clone(),
+                count: new.total_count,
+                assignments: new
+                    .assignments
+                    .as_ref()
+                    .map(|assignments| assignments.iter().map(assignment).collect()),
                 ..Default::default()
-            };
-
-            let build = |_, timeout_ms| {
-                let topics = topics.iter().map(|(name, new)| CreatePartitionsTopic {
-                    name: name.clone(),
-                    count: new.total_count,
-                    assignments: new
-                        .assignments
-                        .as_ref()
-                        .map(|assignments| assignments.iter().map(assignment).collect()),
-                    ..Default::default()
-                });
-
-                Ok(CreatePartitionsRequest {
-                    topics: topics.collect(),
-                    timeout_ms,
-                    validate_only,
-                    ..Default::default()
-                })
-            };
-
-            let code = |response: &CreatePartitionsResponse| {
-                first_error_code(response.results.iter().map(|result| result.error_code))
-            };
-            let outcome = call.call_controller("createPartitions", build, code).await;
-            let results = outcome.map(|response| {
-                let results = response.results.into_iter().map(|topic| {
-                    (
-                        topic.name,
-                        ApiError::check(topic.error_code, topic.error_message),
-                    )
-                });
-                results.collect_map()
             });
-            per_item_results(topics.keys().cloned(), results)
-        })
+
+            Ok(CreatePartitionsRequest {
+                topics: topics.collect(),
+                timeout_ms,
+                validate_only,
+                ..Default::default()
+            })
+        };
+
+        let code = |response: &CreatePartitionsResponse| {
+            first_error_code(response.results.iter().map(|result| result.error_code))
+        };
+        let outcome = call.call_controller("createPartitions", build, code).await;
+        let results = outcome.map(|response| {
+            let results = response.results.into_iter().map(|topic| {
+                (
+                    topic.name,
+                    ApiError::check(topic.error_code, topic.error_message),
+                )
+            });
+            results.collect::<BTreeMap<_, _>>()
+        });
+        per_item_results(topics.keys().cloned(), results)
     }
 }
 

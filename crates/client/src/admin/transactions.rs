@@ -6,7 +6,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::write_txn_markers_request::{
     WritableTxnMarker, WritableTxnMarkerTopic,
@@ -93,7 +92,7 @@ fn to_string_keys<T>(results: Results<TransactionalId, T>) -> Results<String, T>
     results
         .into_iter()
         .map(|(id, outcome)| (id.0, outcome))
-        .collect_map()
+        .collect()
 }
 
 impl Admin {
@@ -191,7 +190,7 @@ impl Admin {
                 )
             });
 
-            described.collect_map()
+            described.collect::<BTreeMap<_, _>>()
         };
 
         to_string_keys(

@@ -5,7 +5,6 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use ottla_wire::common::random::Random;
-use ottla_wire::internal::SharedSort;
 use ottla_wire::protocol::api_key::ApiKey;
 use ottla_wire::protocol::codec::Request;
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -53,7 +52,7 @@ impl Cluster {
             for last in 1..brokers.len() {
                 brokers.swap(last, random.below(last as u64 + 1) as usize);
             }
-            brokers.shared_sort_by_key(|(rank_broker, _)| *rank_broker);
+            brokers.sort_by_key(|(rank_broker, _)| *rank_broker);
         }
 
         if let Some(connection) = brokers.first().and_then(|(_, best)| {
@@ -234,47 +233,36 @@ impl Cluster {
 
     /// Returns a connection to a broker. Fetches metadata once if the broker is unknown.
     pub async fn connection(&self, broker_id: i32, use_: Use) -> Result<Connection, ClientError> {
-        self.connection_boxed(broker_id, use_).await
-    }
+        let mut broker = self.metadata().brokers.get(&broker_id).cloned();
+        if broker.is_none() {
+            self.refresh(Topics::None, AutoCreate::Never).await?;
+            broker = self.metadata().brokers.get(&broker_id).cloned();
+        }
 
-    #[inline(never)]
-    fn connection_boxed(
-        &self,
-        broker_id: i32,
-        use_: Use,
-    ) -> Boxed<'_, Result<Connection, ClientError>> {
-        Box::pin(async move {
-            let mut broker = self.metadata().brokers.get(&broker_id).cloned();
-            if broker.is_none() {
-                self.refresh(Topics::None, AutoCreate::Never).await?;
-                broker = self.metadata().brokers.get(&broker_id).cloned();
-            }
+        let pool = self
+            .own
+            .as_ref()
+            .filter(|(own, _)| *own == use_)
+            .map_or(&self.inner.pool, |(_, pool)| pool);
 
-            let pool = self
-                .own
-                .as_ref()
-                .filter(|(own, _)| *own == use_)
-                .map_or(&self.inner.pool, |(_, pool)| pool);
-
-            match broker {
-                Some(broker) => match self.connection_to(pool, &broker, use_).await {
-                    Err(error)
-                        if has_wrong_cluster(&error.failures)
-                            && !self.reachability().has_reached_broker() =>
-                    {
-                        // Propagate the fatal error if the whole cluster is unreachable.
-                        self.any_connection().await?;
-                        Err(error.into())
-                    }
-                    outcome => Ok(outcome?),
-                },
-                None => {
-                    // Metadata omits offline brokers, so this one is down or does not exist.
-                    let message = format!("broker {broker_id} is not among the running brokers");
-                    Err(ApiError::new(ErrorCode::BrokerNotAvailable, Some(message)).into())
+        match broker {
+            Some(broker) => match self.connection_to(pool, &broker, use_).await {
+                Err(error)
+                    if has_wrong_cluster(&error.failures)
+                        && !self.reachability().has_reached_broker() =>
+                {
+                    // Propagate the fatal error if the whole cluster is unreachable.
+                    self.any_connection().await?;
+                    Err(error.into())
                 }
+                outcome => Ok(outcome?),
+            },
+            None => {
+                // Metadata omits offline brokers, so this one is down or does not exist.
+                let message = format!("broker {broker_id} is not among the running brokers");
+                Err(ApiError::new(ErrorCode::BrokerNotAvailable, Some(message)).into())
             }
-        })
+        }
     }
 
     /// Sends a request to a broker, without retries.

@@ -24,7 +24,6 @@ use std::time::Duration;
 
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::SharedSort;
 use ottla_wire::internal::retries::NOTICES;
 use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -36,7 +35,7 @@ use tokio::time::{Instant, timeout_at};
 
 use self::identity::IdentityCheck;
 use self::refresh::Refreshes;
-use crate::boxed::{Boxed, SendBoxed};
+use crate::boxed::Boxed;
 use crate::config::{ClientConfig, ClientKind};
 use crate::conn::{Connection, RequestError};
 use crate::dns::canonical_servers;
@@ -124,104 +123,92 @@ impl Cluster {
     /// `bootstrap.resolve.timeout.ms` for one of the names to resolve.
     pub async fn connect(config: &ClientConfig, client_id: &str) -> Result<Cluster, ClientError> {
         crate::config::logging::log_at_start(config.warnings());
-        Cluster::connect_boxed(config, client_id).await
-    }
+        if !config.is_lazy_connect() {
+            crate::conn::login::prefetch_credentials(config)
+                .await
+                .map_err(ClientError::Connect)?;
+        }
 
-    #[inline(never)]
-    fn connect_boxed<'a>(
-        config: &'a ClientConfig,
-        client_id: &'a str,
-    ) -> SendBoxed<'a, Result<Cluster, ClientError>> {
-        Box::pin(async move {
-            if !config.is_lazy_connect() {
-                crate::conn::login::prefetch_credentials(config)
-                    .await
-                    .map_err(ClientError::Connect)?;
+        let pool = Pool::new(config, client_id, Arc::default());
+        let map = &config.credentials().address_map;
+        let mut bootstrap: Vec<_> = config
+            .bootstrap_servers()
+            .iter()
+            .map(|server| map.advertised((server.host.clone(), server.port)))
+            .collect();
+        let resolve_timeout = config.millis("bootstrap.resolve.timeout.ms");
+
+        // A lazily connecting client retries DNS resolution during each call instead.
+        if !resolve_timeout.is_zero() && !config.is_lazy_connect() {
+            let actual: Vec<_> = bootstrap.iter().map(|server| map.actual(server)).collect();
+            await_address(&actual, resolve_timeout, config.millis("retry.backoff.ms")).await?;
+        }
+
+        if config.string("client.dns.lookup") == Some("resolve_canonical_bootstrap_servers_only") {
+            let (mapped, unmapped): (Vec<_>, Vec<_>) = bootstrap
+                .into_iter()
+                .partition(|address| map.get(&address.0, address.1.into()).is_some());
+            bootstrap = [
+                mapped,
+                canonical_servers(unmapped, pool.options().setup_timeout).await,
+            ]
+            .concat();
+        }
+
+        let call_timeout = match config.kind() {
+            ClientKind::Producer => config.millis("max.block.ms"),
+            ClientKind::Admin | ClientKind::Consumer => config.millis("default.api.timeout.ms"),
+        };
+        let rebootstraps = config
+            .string("metadata.recovery.strategy")
+            .is_none_or(|strategy| !strategy.eq_ignore_ascii_case("none"));
+
+        let cluster = Cluster {
+            inner: Arc::new(Inner {
+                pool,
+                guard: config.guard().cloned(),
+                bootstrap,
+                controllers: config.uses_controllers(),
+                rebootstrap_after: rebootstraps
+                    .then(|| config.millis("metadata.recovery.rebootstrap.trigger.ms")),
+                identity_check: IdentityCheck::new(config, rebootstraps),
+                metadata_missing_since: Mutex::default(),
+                is_reconnecting: AtomicBool::new(false),
+                max_age: config.millis("metadata.max.age.ms"),
+                call_timeout,
+                // The `retries` of a producer apply to its batches, not to these calls.
+                retries: if config.kind() == ClientKind::Admin {
+                    config.int("retries").unsigned_abs()
+                } else {
+                    u32::MAX
+                },
+                backoff: Backoff::for_retries(config),
+                metadata: watch::Sender::default(),
+                brokers_fetched: Mutex::new(Instant::now()),
+                round_trip: Mutex::default(),
+                refreshes: Refreshes::new(),
+                coordinators: Mutex::default(),
+                features: Mutex::new((-1, HashMap::new())),
+            }),
+            deadline: None,
+            own: None,
+            preferred_broker: None,
+            pinned: None,
+        };
+
+        match config.kind() {
+            _ if config.is_lazy_connect() => {}
+            // For an admin client, the initial connection counts towards the call timeout.
+            ClientKind::Admin => {
+                cluster
+                    .until(Instant::now() + call_timeout)
+                    .first_connect()
+                    .await?
             }
+            ClientKind::Producer | ClientKind::Consumer => cluster.first_connect().await?,
+        }
 
-            let pool = Pool::new(config, client_id, Arc::default());
-            let map = &config.credentials().address_map;
-            let mut bootstrap: Vec<_> = config
-                .bootstrap_servers()
-                .iter()
-                .map(|server| map.advertised((server.host.clone(), server.port)))
-                .collect();
-            let resolve_timeout = config.millis("bootstrap.resolve.timeout.ms");
-
-            // A lazily connecting client retries DNS resolution during each call instead.
-            if !resolve_timeout.is_zero() && !config.is_lazy_connect() {
-                let actual: Vec<_> = bootstrap.iter().map(|server| map.actual(server)).collect();
-                await_address(&actual, resolve_timeout, config.millis("retry.backoff.ms")).await?;
-            }
-
-            if config.string("client.dns.lookup")
-                == Some("resolve_canonical_bootstrap_servers_only")
-            {
-                let (mapped, unmapped): (Vec<_>, Vec<_>) = bootstrap
-                    .into_iter()
-                    .partition(|address| map.get(&address.0, address.1.into()).is_some());
-                bootstrap = [
-                    mapped,
-                    canonical_servers(unmapped, pool.options().setup_timeout).await,
-                ]
-                .concat();
-            }
-
-            let call_timeout = match config.kind() {
-                ClientKind::Producer => config.millis("max.block.ms"),
-                ClientKind::Admin | ClientKind::Consumer => config.millis("default.api.timeout.ms"),
-            };
-            let rebootstraps = config
-                .string("metadata.recovery.strategy")
-                .is_none_or(|strategy| !strategy.eq_ignore_ascii_case("none"));
-
-            let cluster = Cluster {
-                inner: Arc::new(Inner {
-                    pool,
-                    guard: config.guard().cloned(),
-                    bootstrap,
-                    controllers: config.uses_controllers(),
-                    rebootstrap_after: rebootstraps
-                        .then(|| config.millis("metadata.recovery.rebootstrap.trigger.ms")),
-                    identity_check: IdentityCheck::new(config, rebootstraps),
-                    metadata_missing_since: Mutex::default(),
-                    is_reconnecting: AtomicBool::new(false),
-                    max_age: config.millis("metadata.max.age.ms"),
-                    call_timeout,
-                    // The `retries` of a producer apply to its batches, not to these calls.
-                    retries: if config.kind() == ClientKind::Admin {
-                        config.int("retries").unsigned_abs()
-                    } else {
-                        u32::MAX
-                    },
-                    backoff: Backoff::for_retries(config),
-                    metadata: watch::Sender::default(),
-                    brokers_fetched: Mutex::new(Instant::now()),
-                    round_trip: Mutex::default(),
-                    refreshes: Refreshes::new(),
-                    coordinators: Mutex::default(),
-                    features: Mutex::new((-1, HashMap::new())),
-                }),
-                deadline: None,
-                own: None,
-                preferred_broker: None,
-                pinned: None,
-            };
-
-            match config.kind() {
-                _ if config.is_lazy_connect() => {}
-                // For an admin client, the initial connection counts towards the call timeout.
-                ClientKind::Admin => {
-                    cluster
-                        .until(Instant::now() + call_timeout)
-                        .first_connect()
-                        .await?
-                }
-                ClientKind::Producer | ClientKind::Consumer => cluster.first_connect().await?,
-            }
-
-            Ok(cluster)
-        })
+        Ok(cluster)
     }
 
     /// Fetches the initial broker list, waiting for a broker that is still starting. Unlike a
@@ -703,7 +690,7 @@ impl Cluster {
             .filter(|partition| !known(partition))
             .map(|partition| partition.topic.clone())
             .collect();
-        wanted.shared_sort();
+        wanted.sort();
         wanted.dedup();
 
         let mut errors: HashMap<String, ClientError> = HashMap::new();

@@ -3,7 +3,8 @@
 //! Differs: parsing is more lenient than Kafka's `ConfigDef`. It trims Unicode whitespace, such as
 //! a no-break space pasted from a web page, and accepts `inf` and `nan` as numbers.
 
-use ottla_wire::internal::Collect;
+use std::collections::BTreeSet;
+
 use ottla_wire::internal::config_def::Validator;
 pub(super) use ottla_wire::internal::config_def::Value;
 
@@ -46,7 +47,7 @@ pub(super) fn parse_type(key: &str, ty: Type, text: &str) -> Result<Value, Confi
 
 /// Returns the violation if a list has duplicate or empty items.
 pub(super) fn find_list_violation(items: &[String]) -> Option<&'static str> {
-    if items.iter().collect_set().len() != items.len() {
+    if items.iter().collect::<BTreeSet<_>>().len() != items.len() {
         return Some("duplicated");
     }
     items.iter().any(String::is_empty).then_some("empty")

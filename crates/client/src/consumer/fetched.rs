@@ -14,7 +14,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::SharedSort;
 use ottla_wire::protocol::batch::{
     BatchError, BatchView, ControlRecordType, DecompressionLimits, OldMessage, OldMessages, Record,
     TimestampType,
@@ -69,7 +68,7 @@ impl CompletedFetch {
         mut aborted: Vec<AbortedTransaction>,
         reading: ReadOptions,
     ) -> CompletedFetch {
-        aborted.shared_sort_by_key(|transaction| transaction.first_offset);
+        aborted.sort_by_key(|transaction| transaction.first_offset);
         CompletedFetch {
             topic: Arc::from(partition.topic.as_str()),
             partition,

@@ -14,7 +14,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::{Collect, SharedSort};
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::JoinGroupResponse;
 use tokio::sync::Notify;
@@ -312,7 +311,7 @@ impl ConsumerProtocol {
             .iter()
             .flat_map(|member| member.topics.iter().cloned())
             .collect();
-        wanted.shared_sort();
+        wanted.sort();
         wanted.dedup();
         if !wanted.is_empty() {
             let cluster = self.shared.cluster.clone();
@@ -357,7 +356,7 @@ impl ConsumerProtocol {
         let partitions = protocol::read_assignment(assignment)
             .map_err(|error| protocol_error(format!("the assignment cannot be read: {error}")))?;
         self.last_assigned = Some((partitions.clone(), group.generation()));
-        let assigned: BTreeSet<TopicPartition> = partitions.into_iter().collect_set();
+        let assigned: BTreeSet<TopicPartition> = partitions.into_iter().collect();
 
         {
             let mut state = self.shared.state();
@@ -372,9 +371,14 @@ impl ConsumerProtocol {
             }
         }
 
-        let owned: BTreeSet<TopicPartition> =
-            self.shared.state().assigned().keys().cloned().collect_set();
-        let revoked: BTreeSet<TopicPartition> = owned.difference(&assigned).cloned().collect_set();
+        let owned: BTreeSet<TopicPartition> = self
+            .shared
+            .state()
+            .assigned()
+            .keys()
+            .cloned()
+            .collect::<BTreeSet<_>>();
+        let revoked: BTreeSet<TopicPartition> = owned.difference(&assigned).cloned().collect();
         if !revoked.is_empty() {
             let mut positions = self.wait_for_permission(group, revoked.clone()).await?;
             positions.retain(|partition, _| revoked.contains(partition));

@@ -46,7 +46,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
-use ottla_wire::internal::Collect;
 use ottla_wire::internal::sync::Mutex;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::Instant;
@@ -356,7 +355,7 @@ impl Consumer {
         &self,
         topics: impl IntoIterator<Item = S>,
     ) -> Result<(), ConsumerError> {
-        let topics: BTreeSet<String> = topics.into_iter().map(Into::into).collect_set();
+        let topics: BTreeSet<String> = topics.into_iter().map(Into::into).collect();
         if topics.is_empty() {
             self.unsubscribe();
             return Ok(());

@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::Collect;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
@@ -223,7 +222,7 @@ impl Consumer {
         let specs = partitions
             .iter()
             .map(|partition| (partition.clone(), spec))
-            .collect_map();
+            .collect::<BTreeMap<_, _>>();
         self.admin
             .list_offsets(&specs, self.shared.settings.reading.isolation_level)
             .await
@@ -249,7 +248,7 @@ impl Consumer {
             return partitions
                 .into_iter()
                 .map(|partition| (partition, Err(timed_out())))
-                .collect_map();
+                .collect::<BTreeMap<_, _>>();
         };
 
         let mut results = BTreeMap::new();

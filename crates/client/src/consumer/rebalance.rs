@@ -14,7 +14,6 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::Collect;
 use tokio::time::Instant;
 
 use super::state::{HookState, RevokePermission, State, Subscription};
@@ -149,7 +148,7 @@ impl State {
             .iter()
             .filter(|partition| self.assigned().contains_key(partition))
             .cloned()
-            .collect_set();
+            .collect();
         if revoked.is_empty() || !self.is_subscribed() {
             return None;
         }

@@ -5,7 +5,6 @@ use std::ops::Range;
 use std::time::Duration;
 
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::fetch_request::FetchPartition;
 use ottla_wire::protocol::records::Records;
@@ -65,7 +64,7 @@ impl<'a> Scanner<'a> {
         // For each partition: the range that is left, and the size of its next fetch.
         let mut pending = allowed
             .map(|(partition, range)| (partition, (range, FIRST_FETCH_BYTES)))
-            .collect_map();
+            .collect::<BTreeMap<_, _>>();
         let mut complete = BTreeSet::new();
 
         while !pending.is_empty() && self.bytes_left > 0 && Instant::now() < self.deadline {

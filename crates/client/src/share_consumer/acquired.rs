@@ -7,7 +7,6 @@
 
 use std::collections::VecDeque;
 
-use ottla_wire::internal::SharedSort;
 use ottla_wire::protocol::batch::BatchError;
 use ottla_wire::protocol::messages::share_fetch_response::AcquiredRecords;
 
@@ -42,7 +41,7 @@ impl AcquiredRecordIter {
         fetched: CompletedFetch,
         mut acquired: Vec<AcquiredRecords>,
     ) -> AcquiredRecordIter {
-        acquired.shared_sort_by_key(|range| range.first_offset);
+        acquired.sort_by_key(|range| range.first_offset);
         // Trim overlaps, so that the ranges are disjoint and ascending.
         let mut ranges = VecDeque::new();
         let mut end = 0;

@@ -12,7 +12,6 @@ use std::time::Duration;
 
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::share_fetch_response::{LeaderIdAndEpoch, PartitionData};
 use ottla_wire::protocol::messages::{
@@ -172,7 +171,7 @@ impl Driver {
             .keys()
             .chain(state.outgoing.keys())
             .copied()
-            .collect_set();
+            .collect();
 
         for node in nodes
             .into_iter()

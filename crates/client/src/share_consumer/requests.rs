@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use ottla_wire::common::topic_partition::by_topic;
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::share_fetch_request::{
     FetchPartition, FetchTopic, ForgottenTopic,
@@ -39,7 +38,7 @@ pub(super) fn fetch(
     let share_session_epoch = session.epoch();
 
     let changes = session.read(partitions);
-    let named: BTreeSet<&TopicIdPartition> = changes.added.iter().chain(sent.keys()).collect_set();
+    let named: BTreeSet<&TopicIdPartition> = changes.added.iter().chain(sent.keys()).collect();
     let topics = by_topic(named.into_iter().map(|named| {
         let batches = sent
             .get(named)

@@ -9,7 +9,6 @@ use ottla_cli::output::{self, Elide, Format, TableCell, Tone, print_json};
 use ottla_cli::session::Session;
 use ottla_connect_api::Properties;
 use ottla_connect_rest::{ConfigCompat, encode_segment};
-use ottla_wire::internal::SharedSort;
 use serde_json::{Value, json};
 
 use crate::client::{Client, connector_path, json_array, json_str};
@@ -126,7 +125,7 @@ async fn fetch_connectors(client: &Client) -> anyhow::Result<(Vec<String>, Vec<P
         .iter()
         .map(|name| json_str(name).to_owned())
         .collect();
-    names.shared_sort();
+    names.sort();
 
     let expanded = client.get("/connectors?expand=info").await?;
     let mut configs = Vec::new();

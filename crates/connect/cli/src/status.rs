@@ -13,7 +13,6 @@ use ottla_cli::session::Session;
 use ottla_cli::time::local_text;
 use ottla_connect_rest::next_attempt;
 use ottla_wire::common::escape;
-use ottla_wire::internal::SharedSort;
 use serde_json::{Value, json};
 
 use crate::client::{Client, connector_path, json_array, json_str};
@@ -137,7 +136,7 @@ async fn fetch(client: &Client, names: &[String]) -> anyhow::Result<Vec<Connecto
             .iter()
             .map(|name| json_str(name).to_owned())
             .collect();
-        names.shared_sort();
+        names.sort();
         expanded = client
             .get("/connectors?expand=info&expand=status&optional=info")
             .await?;

@@ -8,7 +8,6 @@ use futures_util::FutureExt;
 use ottla_connect_api::internal::{Factory, PluginSpec};
 use ottla_connect_api::{ConnectError, Plugin, Properties, Result};
 use ottla_wire::common::suggest::closest;
-use ottla_wire::internal::SharedSort;
 
 pub const PLUGIN_VERSION: &str = env!("CARGO_PKG_VERSION");
 
@@ -88,9 +87,7 @@ impl Plugins {
     pub fn new(mut plugins: Vec<Plugin>) -> Plugins {
         plugins.extend(ottla_connect_converters::plugins());
         plugins.extend(ottla_connect_transforms::plugins());
-        plugins.shared_sort_by_key(|plugin| {
-            (PluginType::from_spec(plugin.facts()), plugin.facts().class)
-        });
+        plugins.sort_by_key(|plugin| (PluginType::from_spec(plugin.facts()), plugin.facts().class));
         Plugins(plugins)
     }
 

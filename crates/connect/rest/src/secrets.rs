@@ -2,8 +2,6 @@
 
 use std::ops::Range;
 
-use ottla_wire::internal::SharedSort;
-
 /// The placeholder for a masked secret.
 pub const HIDDEN: &str = "[hidden]";
 
@@ -158,7 +156,7 @@ pub fn password_ranges(text: &str) -> Vec<Range<usize>> {
     }
 
     found.retain(|range| !range.is_empty() && !is_reference(&text[range.clone()]));
-    found.shared_sort_by_key(|range| range.start);
+    found.sort_by_key(|range| range.start);
     // Merge overlapping ranges.
     found.dedup_by(|next, last| {
         let overlaps = next.start <= last.end;

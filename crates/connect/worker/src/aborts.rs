@@ -4,9 +4,10 @@
 //!
 //! Differs: Java fails the task.
 
+use std::collections::BTreeSet;
+
 use ottla_client::{Admin, ClientError, ErrorCode, Producer};
 use ottla_connect_api::{ConnectError, Result};
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::acls::AclOperation;
 
 use super::in_flight::BatchOutcome;
@@ -47,7 +48,7 @@ pub(super) fn maybe_denied_topics(outcomes: &[BatchOutcome]) -> Vec<String> {
         .filter(|(_, error)| error.is(ErrorCode::TopicAuthorizationFailed));
     denied
         .map(|(topic, _)| topic)
-        .collect_set()
+        .collect::<BTreeSet<_>>()
         .into_iter()
         .map(str::to_owned)
         .collect()

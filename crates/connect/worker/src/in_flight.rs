@@ -9,7 +9,6 @@ use std::time::{Duration, Instant};
 use ottla_client::ClientError;
 use ottla_client::producer::Delivery;
 use ottla_connect_api::{Offsets, Written};
-use ottla_wire::internal::SharedSort;
 
 use super::stages::EncodedRecord;
 
@@ -69,7 +68,7 @@ impl SentBatch {
             written.push(position);
         }
 
-        refusals.shared_sort_by_key(|refusal| refusal.index);
+        refusals.sort_by_key(|refusal| refusal.index);
         BatchOutcome {
             records,
             written,

@@ -19,7 +19,6 @@ use ottla_connect_core::storage::{
 };
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::escape;
-use ottla_wire::internal::SharedSort;
 use ottla_wire::internal::sync::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};
@@ -334,7 +333,7 @@ impl TaskLedger {
             snapshot.state.has_ended() && !unstored.snapshots.contains_key(*id)
         };
         let mut ended: Vec<_> = snapshots.into_iter().flatten().filter(is_over).collect();
-        ended.shared_sort_by_key(|(_, snapshot)| std::cmp::Reverse(snapshot.timestamp));
+        ended.sort_by_key(|(_, snapshot)| std::cmp::Reverse(snapshot.timestamp));
         records.extend(
             ended
                 .iter()

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use ottla_client::admin::{IsolationLevel, OffsetSpec};
 use ottla_client::{Admin, Consumer};
-use ottla_wire::internal::Collect;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
@@ -49,7 +48,7 @@ async fn refresh_end_offsets(consumer: &Consumer, counts: &Counts) -> bool {
         .partitions
         .keys()
         .map(|partition| (partition.clone(), OffsetSpec::Latest))
-        .collect_map();
+        .collect();
     if specs.is_empty() {
         return false;
     }

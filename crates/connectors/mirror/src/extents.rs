@@ -6,7 +6,6 @@ use std::ops::Range;
 use ottla_client::admin::{IsolationLevel, OffsetSpec};
 use ottla_client::{Admin, ClientError, ErrorCode};
 use ottla_connect_api::TopicPartition;
-use ottla_wire::internal::Collect;
 
 pub(crate) type OffsetRanges = BTreeMap<TopicPartition, Result<Range<i64>, ClientError>>;
 
@@ -39,7 +38,7 @@ pub(crate) async fn fetch_offset_ranges(
         partitions
             .iter()
             .map(|partition| (partition.clone(), spec))
-            .collect_map()
+            .collect::<BTreeMap<_, _>>()
     };
     let starts = admin
         .list_offsets(&all(OffsetSpec::Earliest), IsolationLevel::ReadUncommitted)

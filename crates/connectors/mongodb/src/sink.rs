@@ -8,7 +8,6 @@ use ottla_connect_api::{
     ErrorKind, Properties, PutProgress, Rejection, Result, SinkConnector, SinkRecord, SinkTask,
     async_trait,
 };
-use ottla_wire::internal::SharedSort;
 
 use crate::connection::{self, Connection, default_only_key};
 use crate::writes::{
@@ -331,8 +330,7 @@ impl Task {
 
         // In this order, a restarted task retries a failed write before it repeats any other.
         let mut namespaces = Vec::from_iter(namespaces);
-        namespaces
-            .shared_sort_by_key(|(_, statements)| statements.first().map(|first| first.index));
+        namespaces.sort_by_key(|(_, statements)| statements.first().map(|first| first.index));
 
         let tolerates = self
             .config

@@ -10,7 +10,6 @@ use mongodb::bson::Document;
 use ottla_connect_api::{
     ConnectError, Context, JsonMap, Record, Result, SourceBatch, SourceTask, Written, async_trait,
 };
-use ottla_wire::internal::SharedSort;
 
 use crate::copy::{Copy, SnapshotDocument};
 use crate::losses::LossRecorder;
@@ -160,7 +159,7 @@ impl<F: Format> Task<F> {
                 wanted.push(namespace);
             }
         }
-        wanted.shared_sort_by(|left, right| {
+        wanted.sort_by(|left, right| {
             (&left.collection, &left.database).cmp(&(&right.collection, &right.database))
         });
         self.format.warn_of_copy(&wanted);

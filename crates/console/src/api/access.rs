@@ -12,7 +12,6 @@ use ottla_security::internal::why_cidr_never_matches;
 use ottla_security::principal::Principal;
 use ottla_tools::internal::{acl_arguments, acl_is_about_topic, explain_access};
 use ottla_wire::common::scram::Mechanism;
-use ottla_wire::internal::SharedSort;
 use ottla_wire::protocol::acls::{AclOperation, AclPermissionType, PatternType, ResourceType};
 use serde_json::{Value, json};
 
@@ -126,7 +125,7 @@ async fn fetch_acls(call: &ApiCall) -> Result<Vec<AclBinding>> {
 pub(crate) async fn acls(call: &ApiCall) -> Result<Value> {
     let mut acls = fetch_acls(call).await?;
     let topic = call.maybe_name("topic")?;
-    acls.shared_sort_by(|one, other| acl_cells(one).cmp(&acl_cells(other)));
+    acls.sort_by(|one, other| acl_cells(one).cmp(&acl_cells(other)));
 
     // The search term is matched against both the principal and the resource.
     let matching = acls

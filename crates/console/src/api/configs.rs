@@ -7,7 +7,6 @@ use ottla_client::admin::{
     AlterConfigOp, AlterConfigOpType, ConfigEntry, ConfigResource, ConfigResourceType, ConfigSource,
 };
 use ottla_tools::internal::{data_loss_warning, resolve_unit};
-use ottla_wire::internal::{Collect, SharedSort};
 use serde_json::{Value, json};
 
 use super::dependents;
@@ -66,7 +65,7 @@ async fn describe(call: &ApiCall, resource: &ConfigResource) -> Result<Vec<Confi
             .describe_configs(std::slice::from_ref(resource), None, true, true)
             .await,
     )?;
-    entries.shared_sort_by(|one, other| one.name.cmp(&other.name));
+    entries.sort_by(|one, other| one.name.cmp(&other.name));
     Ok(entries)
 }
 
@@ -157,7 +156,7 @@ pub(crate) async fn alter(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let planned = changes
         .iter()
         .filter_map(|(name, value)| Some((name.as_str(), value.as_deref()?)))
-        .collect_map();
+        .collect::<BTreeMap<_, _>>();
     let mut rows = Vec::new();
     let mut added = Vec::new();
     let mut operations = Vec::new();

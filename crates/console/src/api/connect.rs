@@ -15,7 +15,6 @@ use ottla_connect_cli::internal::{
     mask_url_passwords, sink_group_id, snapshots_of, state_of,
 };
 use ottla_wire::common::escape::shell_word;
-use ottla_wire::internal::{Collect, SharedSort};
 use serde_json::{Map, Value, json};
 use tokio::time::timeout;
 
@@ -124,7 +123,7 @@ fn sink_lag(info: &Value, snapshot: Option<&Snapshot>) -> Option<i64> {
         .iter()
         .filter(|(_, status)| status.position.committed.is_some())
         .map(|(name, _)| (name.topic.as_str(), name.partition))
-        .collect_set();
+        .collect();
 
     let mut lag = group.lag();
     for topic in snapshot?
@@ -297,7 +296,7 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
         connector["info"] = connector["status"].clone();
     }
 
-    all.shared_sort_by(|one, other| {
+    all.sort_by(|one, other| {
         str_or_empty(&one["info"]["name"]).cmp(str_or_empty(&other["info"]["name"]))
     });
     for connector in &mut all {
@@ -405,7 +404,7 @@ pub(crate) async fn details(call: &ApiCall) -> Result<Value> {
     let secrets = SecretKeys::fetch(rest, &info["config"]).await;
     let mut config: Vec<(&String, &Value)> =
         info["config"].as_object().into_iter().flatten().collect();
-    config.shared_sort_by_key(|(name, _)| *name);
+    config.sort_by_key(|(name, _)| *name);
 
     let config = config.into_iter().map(|(name, value)| {
         let shown = secrets.shown(name, str_or_empty(value));

@@ -8,7 +8,6 @@ use ottla_client::admin::{GroupState, GroupType, IsolationLevel, ListGroupsFilte
 use ottla_tools::internal::group_status::{GroupStatus, LookupLimits, PartitionStatus};
 use ottla_tools::internal::{OffsetResetPlan, ResetTo, committed_offsets, plan_reset};
 use ottla_wire::common::topic_partition::by_topic;
-use ottla_wire::internal::Collect;
 use serde_json::{Value, json};
 
 use super::permissions;
@@ -404,7 +403,7 @@ async fn reset_scope(
     let partitions = numbers
         .into_iter()
         .map(|number| TopicPartition::new(topic, number));
-    Ok((Some(partitions.collect_set()), scope))
+    Ok((Some(partitions.collect::<BTreeSet<_>>()), scope))
 }
 
 /// Plans deleting a group's offsets for one topic. A consumer group may be active, as long as no

@@ -1,11 +1,11 @@
 //! The overview page's health checks, and the global name search.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use hyper::Method;
 use ottla_connect_cli::internal::{ledger_entries, state_of};
 use ottla_tools::internal::group_status::Status;
-use ottla_wire::internal::{Collect, SharedSort};
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
@@ -277,7 +277,7 @@ fn groups_check(snapshot: &Snapshot, reported: &[String]) -> Value {
         .filter_map(|name| snapshot.group(name)?.blocking_transaction());
     let advice = format!(
         "Check the producer of {}.",
-        Vec::from_iter(transactions.collect_set()).join("; and of ")
+        Vec::from_iter(transactions.collect::<BTreeSet<_>>()).join("; and of ")
     );
 
     let blocked = finding(
@@ -499,7 +499,7 @@ pub(crate) async fn overview(call: &ApiCall) -> Result<Value> {
         .iter()
         .map(|topic| topic.partitions.len())
         .sum::<usize>();
-    topics.shared_sort_by_cached_key(|topic| {
+    topics.sort_by_cached_key(|topic| {
         std::cmp::Reverse((
             topic.rates.last().map(|rate| (rate * 100.0) as i64),
             topic.records(),
@@ -511,7 +511,7 @@ pub(crate) async fn overview(call: &ApiCall) -> Result<Value> {
         .iter()
         .filter(|group| group.lag() > Some(0))
         .collect();
-    groups.shared_sort_by_cached_key(|group| std::cmp::Reverse(group.lag()));
+    groups.sort_by_cached_key(|group| std::cmp::Reverse(group.lag()));
 
     let mut answer = view.add_freshness(json!({
         "status": status,
@@ -610,7 +610,7 @@ pub(crate) async fn find(call: &ApiCall) -> Result<Value> {
     };
 
     let mut hits: Vec<_> = names.into_iter().filter_map(rank).collect();
-    hits.shared_sort_by_key(|(rank, ..)| *rank);
+    hits.sort_by_key(|(rank, ..)| *rank);
     Ok(json!({
         "hits": hits
             .into_iter()

@@ -7,7 +7,6 @@ use ottla_client::admin::{IsolationLevel, OffsetSpec};
 use ottla_client::cluster::AutoCreate;
 use ottla_client::metadata::TopicMetadata;
 use ottla_client::{ConsumerRecord, TopicPartition};
-use ottla_wire::internal::SharedSort;
 use serde_json::{Value, json};
 
 use crate::call::{ApiCall, Download, EventStream};
@@ -465,7 +464,7 @@ pub(crate) async fn export(call: &ApiCall) -> Result<Download> {
     rows.truncate(rows.len() - usize::from(is_too_large));
 
     // Sort by offset, so that importing the file preserves the order of each key's records.
-    rows.shared_sort_by_key(|row| (row.partition, row.offset));
+    rows.sort_by_key(|row| (row.partition, row.offset));
     crate::records::order::merge_by_timestamp(&mut rows, |row| {
         (Some(row.partition), Some(row.time))
     });

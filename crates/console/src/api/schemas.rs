@@ -8,7 +8,6 @@ use ottla_tools::internal::{
     SchemaVerdict, assess_schema, level_of_subject, preview_schema_deletion, schema_diff,
 };
 use ottla_wire::common::escape::shell_word;
-use ottla_wire::internal::SharedSort;
 use serde_json::{Value, json};
 
 use crate::call::ApiCall;
@@ -22,7 +21,7 @@ const CONCURRENCY: usize = 8;
 pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
     let registry = call.clients().registry()?;
     let mut names = registry.subjects(None, false).await?;
-    names.shared_sort();
+    names.sort();
 
     let page = list::paginate(call, names.iter().collect(), |name, field| {
         (field == "name").then_some(SortKey::Text(name))

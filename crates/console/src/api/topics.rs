@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use ottla_client::TopicPartition;
 use ottla_client::admin::{NewPartitions, NewTopic};
 use ottla_tools::internal::{PartitionIncrease, repartition_warnings};
-use ottla_wire::internal::{Collect, SharedSort};
 use serde_json::{Value, json};
 
 use super::internal_topics::{self, TopicAction};
@@ -152,7 +151,7 @@ pub(crate) async fn producers(call: &ApiCall) -> Result<Value> {
         );
     }
 
-    producers.shared_sort_by_key(|(_, state)| std::cmp::Reverse(state.last_timestamp));
+    producers.sort_by_key(|(_, state)| std::cmp::Reverse(state.last_timestamp));
     let rows = producers
         .iter()
         .take(MAX_PRODUCERS)
@@ -182,7 +181,7 @@ pub(crate) async fn create(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let configs: BTreeMap<String, String> = configs::parse_config_values(call, "configs")?
         .into_iter()
         .filter_map(|(key, value)| Some((key, value?)))
-        .collect_map();
+        .collect();
     let mut flags = String::new();
     flags.extend(partitions.map(|count| flag("partitions", count)));
     flags.extend(replicas.map(|count| flag("replication-factor", count)));

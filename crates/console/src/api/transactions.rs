@@ -8,7 +8,6 @@ use ottla_client::admin::{
 };
 use ottla_client::{Admin, TopicPartition};
 use ottla_tools::internal::{HANGING_TXN_AGE_MS, filter_hanging};
-use ottla_wire::internal::SharedSort;
 use serde_json::{Value, json};
 
 use crate::call::ApiCall;
@@ -72,7 +71,7 @@ async fn find_open_in_partitions(
         }
     }
 
-    candidates.shared_sort();
+    candidates.sort();
     candidates.dedup();
 
     let mut open = Vec::new();
@@ -208,7 +207,7 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
         }));
     }
 
-    rows.shared_sort_by_key(|row| std::cmp::Reverse(row["ageMs"].as_i64()));
+    rows.sort_by_key(|row| std::cmp::Reverse(row["ageMs"].as_i64()));
     rows.truncate(MAX_ROWS);
     Ok(json!({"rows": rows, "gaps": gaps.iter().map(Problem::to_json).collect::<Value>()}))
 }

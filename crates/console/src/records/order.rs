@@ -3,7 +3,6 @@
 use std::collections::HashMap;
 
 use ottla_record_tools::record_json::ParsedRecord;
-use ottla_wire::internal::SharedSort;
 
 /// Merges partitions by timestamp, keeping the order within each, so that the newest value of a key
 /// in several partitions is written last. `place` returns a record's partition and timestamp.
@@ -32,7 +31,7 @@ pub(crate) fn merge_by_timestamp<T>(
         )
     };
     let mut timed: Vec<_> = records.drain(..).map(timed).collect();
-    timed.shared_sort_by_key(|(time, _)| *time);
+    timed.sort_by_key(|(time, _)| *time);
     records.extend(timed.into_iter().map(|(_, record)| record));
 }
 

@@ -14,7 +14,6 @@ use ottla_client::metadata::TopicMetadata;
 use ottla_client::producer::partition_for_key;
 use ottla_record_tools::record_json::ParsedRecord;
 use ottla_wire::internal::topic_owner::TopicOwner;
-use ottla_wire::internal::{Collect, SharedSort};
 use tokio::time::timeout;
 
 use super::fetch::{self, TxnOutcome};
@@ -139,7 +138,7 @@ impl KeySearch {
             .flatten()
             .filter(|(_, seen)| seen.has_value)
             .collect();
-        places.shared_sort_by_key(|(_, seen)| seen.time);
+        places.sort_by_key(|(_, seen)| seen.time);
         places
             .into_iter()
             .map(|(partition, _)| *partition)
@@ -163,7 +162,12 @@ struct AffectedKeys<'a>(HashSet<&'a [u8]>, Vec<i32>);
 impl<'a> AffectedKeys<'a> {
     fn add(&mut self, key: &'a [u8], places: &[i32]) {
         self.0.insert(key);
-        self.1 = places.iter().copied().collect_set().into_iter().collect();
+        self.1 = places
+            .iter()
+            .copied()
+            .collect::<BTreeSet<_>>()
+            .into_iter()
+            .collect();
     }
 }
 

@@ -12,7 +12,6 @@ use bytes::Bytes;
 use ottla_client::admin::{IsolationLevel, OffsetSpec};
 use ottla_client::metadata::TopicMetadata;
 use ottla_client::{Admin, ClientError, ConsumerRecord, ErrorCode, TopicPartition};
-use ottla_wire::internal::SharedSort;
 use serde_json::{Value, json};
 
 use super::cursor::Cursor;
@@ -355,7 +354,7 @@ impl<'a> Scan<'a> {
             .iter()
             .filter(|(_, lane)| lane.needs_fetch())
             .collect();
-        to_fetch.shared_sort_by_key(|(_, lane)| lane.readings);
+        to_fetch.sort_by_key(|(_, lane)| lane.readings);
 
         let mut wanted = Vec::new();
         let mut requested_bytes = 0;

@@ -8,7 +8,6 @@ use ottla_client::admin::{ConfigResource, IsolationLevel, OffsetSpec};
 use ottla_client::internal::lag::LogOffsets;
 use ottla_client::{Admin, ErrorCode, TopicPartition};
 use ottla_tools::internal::group_status::{self, GroupStatus, LookupLimits, load};
-use ottla_wire::internal::SharedSort;
 use ottla_wire::internal::topic_owner::TopicOwner;
 
 use super::denials::Denials;
@@ -30,7 +29,7 @@ const LOOKUP_BYTES: usize = 16 << 20;
 pub(super) async fn names_snapshot(admin: &Admin) -> Result<Snapshot> {
     let began = Instant::now();
     let mut listings = admin.list_topics().await?;
-    listings.shared_sort_by(|one, other| one.name.cmp(&other.name));
+    listings.sort_by(|one, other| one.name.cmp(&other.name));
 
     let metadata = admin.cluster().metadata();
     let exists = |name: &str| metadata.topic(name).is_some();

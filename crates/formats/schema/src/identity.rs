@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use md5::{Digest, Md5};
-use ottla_wire::internal::{Collect, SharedSort};
 use serde_json::{Value, json};
 
 use crate::fields::{Fields, object_without_empty};
@@ -89,7 +88,7 @@ impl fmt::Display for Guid {
 /// Sorts strings by UTF-16 units like Java, which puts emoji before U+E000.
 fn sort_like_java<'a>(texts: impl Iterator<Item = &'a String>) -> Vec<&'a String> {
     let mut texts: Vec<_> = texts.collect();
-    texts.shared_sort_by(|a, b| ottla_java::string::compare_text(a, b));
+    texts.sort_by(|a, b| ottla_java::string::compare_text(a, b));
     texts
 }
 
@@ -242,8 +241,10 @@ impl RuleSet {
     /// Merges two rule sets. Rules from `newer` are appended and replace rules with the same name.
     pub fn merge(mut self, newer: RuleSet) -> RuleSet {
         for (rules, added) in self.phases.iter_mut().zip(newer.phases) {
-            let replaced: BTreeSet<&str> =
-                added.iter().map(|rule| rule.name.as_str()).collect_set();
+            let replaced: BTreeSet<&str> = added
+                .iter()
+                .map(|rule| rule.name.as_str())
+                .collect::<BTreeSet<_>>();
             rules.retain(|rule| !replaced.contains(rule.name.as_str()));
             rules.extend(added);
         }

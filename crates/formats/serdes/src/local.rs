@@ -6,7 +6,6 @@ use std::sync::Arc;
 use ottla_schema::json::links::absolute_path;
 use ottla_schema::names::{qualify_reference, without_context};
 use ottla_schema::{Dependency, Schema, SchemaType, Strictness, limits};
-use ottla_wire::internal::SharedSort;
 
 use crate::entities::{Reference, References, RegisteredSchema, SchemaText, Version};
 use crate::error::{BoxedFuture, Result, SerdesError, excerpt, invalid_schema};
@@ -290,7 +289,7 @@ impl<'a> ImportPublisher<'a> {
             .collect();
 
         // Prefer the import's own subject, because two files can have the same name and content.
-        choices.shared_sort_by_key(|choice| (*choice != subject, *choice));
+        choices.sort_by_key(|choice| (*choice != subject, *choice));
         choices.dedup();
 
         let unique = absolute_path(subject)

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use ottla_schema::fields::object_without_empty;
 use ottla_schema::names;
 use ottla_schema::tags::EntityTags;
-use ottla_wire::internal::Collect;
 use serde_json::{Value, json};
 
 use super::call::ApiRequest;
@@ -42,7 +41,7 @@ pub(super) fn add_matching_tags(
     version: &Version,
     mut body: Value,
 ) -> Result<Value> {
-    let wanted: BTreeSet<&str> = call.texts("findTags").collect_set();
+    let wanted: BTreeSet<&str> = call.texts("findTags").collect();
     if wanted.is_empty() {
         return Ok(body);
     }

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use ottla_schema::fields::{Fields, object_without_empty};
 use ottla_schema::identity::Guid;
 use ottla_schema::names;
-use ottla_wire::internal::{Collect, SharedSort};
 use serde_json::{Value, json};
 
 use super::call::ApiRequest;
@@ -58,7 +57,7 @@ pub(super) fn subjects(schemas: Schemas<'_>, call: &ApiRequest) -> Result<String
         .filter(|(_, versions)| is_listed(versions.values().rev().all(|version| version.deleted)));
     let mut subjects: Vec<&str> = subjects.map(|(subject, _)| &**subject).collect();
     subjects.retain(|subject| authorization::can_see_subject(&store, call, subject));
-    subjects.shared_sort();
+    subjects.sort();
     to_json_array(call.page(subjects, store.settings().subject_search)?)
 }
 
@@ -126,7 +125,7 @@ pub(super) fn referenced_by(schemas: Schemas<'_>, call: &ApiRequest) -> Result<S
     });
     let ids: BTreeSet<_> = referrers
         .map(|referrer| (names::context_of(&referrer.subject), referrer.id))
-        .collect_set();
+        .collect();
     to_json_array(
         call.page(ids, store.settings().schema_search)?
             .map(|(_, id)| id),
@@ -137,7 +136,7 @@ pub(super) fn latest_with_metadata(schemas: Schemas<'_>, call: &ApiRequest) -> R
     let store = schemas.read();
     let subject = call.subject(&store);
     let with_deleted = call.flag("deleted");
-    let wanted: BTreeMap<_, _> = call.texts("key").zip(call.texts("value")).collect_map();
+    let wanted: BTreeMap<_, _> = call.texts("key").zip(call.texts("value")).collect();
     let fits = |content: &SchemaContent| {
         content.metadata.is_some()
             && wanted
@@ -399,7 +398,7 @@ pub(super) fn all_schemas(schemas: Schemas<'_>, call: &ApiRequest) -> Result<Str
     let mut subjects: BTreeMap<String, Vec<String>> = store
         .subjects(&prefix)
         .map(|(subject, _)| (subject.to_string(), Vec::new()))
-        .collect_map();
+        .collect();
 
     for (alias, subject) in call
         .flag("aliases")

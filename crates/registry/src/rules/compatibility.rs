@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use ottla_schema::compatibility::Policy;
 use ottla_schema::{Incompatibility, Schema};
-use ottla_wire::internal::Collect;
 
 use super::error::{ApiError, Result};
 use super::parser::{self, ParsedSchema, Schemas};
@@ -158,5 +157,5 @@ fn reserved_fields(content: &SchemaContent) -> BTreeSet<&str> {
         .split(',')
         .map(str::trim)
         .filter(|field| !field.is_empty())
-        .collect_set()
+        .collect()
 }

@@ -5,7 +5,6 @@ use std::sync::{Arc, RwLockReadGuard};
 
 use ottla_schema::identity::Reference;
 use ottla_schema::{Dependency, Schema, SchemaError, SchemaType, Strictness, limits, names};
-use ottla_wire::internal::SharedSort;
 use ottla_wire::internal::sync::{Mutex, RwLock};
 
 use super::error::{ApiError, Result};
@@ -124,7 +123,7 @@ impl<'a> Schemas<'a> {
                 .into();
             content
                 .references
-                .shared_sort_by(|a, b| (&a.subject, a.version).cmp(&(&b.subject, b.version)));
+                .sort_by(|a, b| (&a.subject, a.version).cmp(&(&b.subject, b.version)));
             content.references.dedup();
             schema = self.parse(subject, &content, Strictness::Stored, true)?;
         } else {

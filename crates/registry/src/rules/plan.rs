@@ -3,7 +3,6 @@
 //! Invariant: the store is consistent after every record, because a write can be interrupted.
 
 use ottla_schema::names;
-use ottla_wire::internal::SharedSort;
 
 use crate::backend::Record;
 use crate::store::Store;
@@ -62,7 +61,7 @@ impl WritePlan {
     pub(crate) fn into_records(mut self, store: &Store) -> Vec<Record> {
         self.contexts_to_mark
             .extend(store.contexts_needing_marker().map(str::to_owned));
-        self.contexts_to_mark.shared_sort();
+        self.contexts_to_mark.sort();
         self.contexts_to_mark.dedup();
         let marks = self.contexts_to_mark.into_iter().filter_map(|context| {
             let value = Some(records::highest_id_value(

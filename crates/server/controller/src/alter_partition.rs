@@ -1,11 +1,11 @@
 //! Handles ISR changes from leaders. Source: Kafka's `ReplicationControlManager.alterPartition`.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ottla_log::metadata::image::{LeaderRecoveryState, PartitionRegistration, TopicImage};
 use ottla_log::metadata::record::{MetadataRecord, VersionedRecord};
 use ottla_log::metadata::replay;
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::alter_partition_request::{BrokerState, PartitionData};
 use ottla_wire::protocol::messages::*;
@@ -144,7 +144,7 @@ impl Controller {
         let members = requested_isr(wanted);
         let isr: Vec<i32> = members.iter().map(|member| member.broker_id).collect();
         let is_subset = isr.iter().all(|id| partition.replicas.contains(id));
-        let is_distinct = isr.iter().collect_set().len() == isr.len();
+        let is_distinct = isr.iter().collect::<BTreeSet<_>>().len() == isr.len();
         if !is_subset || !is_distinct || !isr.contains(&partition.leader) {
             return Err(ErrorCode::InvalidRequest);
         }

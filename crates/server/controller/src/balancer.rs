@@ -9,7 +9,6 @@ use ottla_balance::PartitionName;
 use ottla_balance::throttle_markers::{self, CONTROLLER_MARK};
 use ottla_log::metadata::image::{ConfigResource, MetadataImage, PartitionRegistration};
 use ottla_log::metadata::record::VersionedRecord;
-use ottla_wire::internal::SharedSort;
 
 use super::api_error::ApiError;
 use super::config_names::BALANCER_CONFIGS;
@@ -184,7 +183,7 @@ impl Controller {
 
         // Restore the original order, and with it the preferred leader.
         let (mut replicas, target) = original_and_target_replicas(partition);
-        replicas.shared_sort_by_key(|id| planned.from.iter().position(|other| other == id));
+        replicas.sort_by_key(|id| planned.from.iter().position(|other| other == id));
 
         let acceptable = |id: i32| self.can_lead(partition, id);
         for &new in partition

@@ -24,7 +24,6 @@ use ottla_log::metadata::image::{
 use ottla_log::metadata::record::VersionedRecord;
 use ottla_tiered_storage::backup::plan::awaits_restore;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::{ErrorCode, LaterErrorCode};
 use ottla_wire::protocol::messages::*;
 
@@ -231,7 +230,7 @@ impl Controller {
                     (feature.min_supported_version, feature.max_supported_version),
                 )
             })
-            .collect_map();
+            .collect();
 
         if !offered.contains_key(features::METADATA_VERSION) {
             let text = format!(

@@ -9,7 +9,7 @@ use ottla_log::internal::unapplied::is_provider_reference;
 use ottla_log::metadata::image::{ConfigResource, ConfigResourceType};
 use ottla_log::metadata::record::{MetadataRecord, VersionedRecord};
 use ottla_wire::common::topic_name;
-use ottla_wire::internal::{Collect, validation_configs};
+use ottla_wire::internal::validation_configs;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::*;
 
@@ -80,7 +80,7 @@ impl Controller {
                 .configs
                 .iter()
                 .map(|config| (config.name.clone(), config.value.clone()))
-                .collect_map();
+                .collect::<BTreeMap<_, _>>();
             self.replace_configs(resource, &configs)
         });
 
@@ -274,7 +274,7 @@ impl Controller {
         let mut configs: BTreeMap<String, Option<String>> = existing
             .iter()
             .map(|(name, value)| (name.clone(), Some(value.clone())))
-            .collect_map();
+            .collect();
 
         for record in records {
             let MetadataRecord::Config(record) = &record.record else {
@@ -310,7 +310,7 @@ impl Controller {
             let set = configs
                 .into_iter()
                 .filter_map(|(name, value)| Some((name, value?)))
-                .collect_map();
+                .collect::<BTreeMap<_, _>>();
             self.check_schema_validation(&resource.name, &set, existing)?;
         }
 

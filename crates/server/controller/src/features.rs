@@ -12,7 +12,6 @@ use std::collections::BTreeMap;
 use ottla_log::metadata::features::{self, MetadataVersion};
 use ottla_log::metadata::image::{ConfigResource, ConfigResourceType};
 use ottla_log::metadata::record::{MetadataRecord, VersionedRecord};
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::*;
 
@@ -99,7 +98,7 @@ impl Controller {
             .feature_updates
             .iter()
             .map(|update| (update.feature.as_str(), update))
-            .collect_map();
+            .collect();
         let proposed_level = |name: &str| updates.get(name).map(|update| update.max_version_level);
         let proposed_metadata_version = proposed_level(features::METADATA_VERSION)
             .map_or(self.metadata_version(), MetadataVersion);

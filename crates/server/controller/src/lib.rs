@@ -63,7 +63,6 @@ use ottla_log::metadata::replay::ReplayError;
 use ottla_log::metadata::schema::ConfigSchema;
 use ottla_wire::common::random::Random;
 use ottla_wire::common::topic_name;
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 
 /// The maximum number of records per request (`QuorumController.MAX_RECORDS_PER_USER_OP`).
@@ -235,7 +234,7 @@ impl Controller {
             .brokers
             .keys()
             .map(|&id| (id, next_offset - 1))
-            .collect_map();
+            .collect::<BTreeMap<_, _>>();
 
         self.sessions.clear();
         for broker in image.cluster.brokers.values() {

@@ -13,7 +13,6 @@ use ottla_log::metadata::image::{
 };
 use ottla_log::metadata::record::VersionedRecord;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::messages::PartitionChangeRecord;
 
 /// Which replicas an election may choose.
@@ -150,7 +149,7 @@ impl PartitionChange<'_> {
             .iter()
             .chain(&self.partition.isr)
             .copied()
-            .collect_set();
+            .collect();
         let eligible = |id: &i32| {
             self.target_replicas.contains(id)
                 && !self.target_isr.contains(id)

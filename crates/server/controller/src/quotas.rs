@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_log::metadata::image::ClientQuotaEntity;
 use ottla_log::metadata::record::VersionedRecord;
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::*;
 
@@ -66,7 +65,7 @@ impl Controller {
                 .entity
                 .iter()
                 .map(|part| (part.entity_type.clone(), part.entity_name.clone()))
-                .collect_map();
+                .collect::<BTreeMap<_, _>>();
 
             let mut changes = BTreeMap::new();
             for op in &entry.ops {

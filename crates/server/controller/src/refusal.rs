@@ -4,7 +4,8 @@
 
 mod broker_apis;
 
-use ottla_wire::internal::Collect;
+use std::collections::BTreeSet;
+
 use ottla_wire::protocol::codec::Request;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::*;
@@ -156,7 +157,7 @@ impl Refuse for AlterUserScramCredentialsRequest {
             .iter()
             .map(|deletion| &deletion.name)
             .chain(self.upsertions.iter().map(|upsertion| &upsertion.name));
-        let users: std::collections::BTreeSet<&String> = users.collect_set();
+        let users: BTreeSet<&String> = users.collect::<BTreeSet<_>>();
         let results = users.into_iter().map(|user| {
             alter_user_scram_credentials_response::AlterUserScramCredentialsResult {
                 user: user.clone(),

@@ -12,7 +12,6 @@ use ottla_log::metadata::record::VersionedRecord;
 use ottla_tiered_storage::backup::topic::CommitRestoreRequest;
 use ottla_wire::common::topic_name;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use ottla_wire::protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
@@ -794,7 +793,7 @@ fn requested_configs(topic: &CreatableTopic) -> Result<BTreeMap<String, String>,
             config.value.clone().unwrap_or_default(),
         )
     });
-    Ok(configs.collect_map())
+    Ok(configs.collect::<BTreeMap<_, _>>())
 }
 
 /// Returns the error for names that differ only in '.' and '_', which collide in metrics.
@@ -838,7 +837,5 @@ fn split_duplicates<T: Copy + Ord>(items: &[T]) -> (Vec<T>, BTreeSet<T>) {
 #[doc(hidden)]
 pub fn find_duplicates<T: Clone + Ord>(items: impl Iterator<Item = T>) -> BTreeSet<T> {
     let mut seen = BTreeSet::new();
-    items
-        .filter(|item| !seen.insert(item.clone()))
-        .collect_set()
+    items.filter(|item| !seen.insert(item.clone())).collect()
 }

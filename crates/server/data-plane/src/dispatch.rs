@@ -16,7 +16,6 @@ use std::time::Instant;
 use bytes::Bytes;
 use ottla_server_common::quota_usage::TimedFuture;
 use ottla_server_common::request_context::{ListenerKind, Peer, RequestContext, Waited};
-use ottla_wire::internal::SharedSort;
 use ottla_wire::protocol::api_key::{Api, ApiKey};
 use ottla_wire::protocol::codec::{DecodeError, Reader};
 use ottla_wire::protocol::frame;
@@ -88,7 +87,7 @@ pub struct ListenerApis {
 impl ListenerApis {
     pub fn new(table: &'static [ServedApi], kind: ListenerKind) -> ListenerApis {
         let mut apis: Vec<&ServedApi> = table.iter().filter(|api| api.is_on(kind)).collect();
-        apis.shared_sort_by_key(|served| served.api.code());
+        apis.sort_by_key(|served| served.api.code());
 
         let version = |served: &&ServedApi| ApiVersion {
             api_key: served.api.code(),

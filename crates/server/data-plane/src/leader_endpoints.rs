@@ -4,7 +4,6 @@
 use std::collections::BTreeSet;
 
 use ottla_log::metadata::image::MetadataImage;
-use ottla_wire::internal::Collect;
 
 use crate::context::Broker;
 
@@ -33,7 +32,7 @@ pub(crate) fn resolve_endpoints<T>(
     leaders: Vec<i32>,
     make: impl Fn(i32, String, i32, Option<String>) -> T,
 ) -> Vec<T> {
-    let leaders: BTreeSet<i32> = leaders.into_iter().collect_set();
+    let leaders: BTreeSet<i32> = leaders.into_iter().collect();
     leaders
         .into_iter()
         .filter_map(|id| {

@@ -10,7 +10,6 @@ use ottla_tiered_storage::records::is_tiering_topic;
 use ottla_tiered_storage::report::{PartitionReport, TierReport, TierSizes, Unrestorable};
 use ottla_tiering::PartitionStatus;
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::SharedSort;
 
 use crate::backup::rounds::{BackupLoop, is_compacted};
 
@@ -37,7 +36,7 @@ pub(crate) fn broker_report(
             }
         }
     }
-    partitions.shared_sort_by(|(a, _), (b, _)| a.cmp(b));
+    partitions.sort_by(|(a, _), (b, _)| a.cmp(b));
 
     let mut unrestorable = BTreeMap::new();
     if let Some(backups) = BackupLoop::from_broker(broker) {

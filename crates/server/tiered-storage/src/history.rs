@@ -8,7 +8,6 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::SharedSort;
 use ottla_wire::protocol::batch::{BatchBuilder, BatchError, ControlRecord, NO_SEQUENCE};
 use ottla_wire::protocol::compression::Compression;
 
@@ -96,7 +95,7 @@ impl History {
         };
 
         // Sort newest first, so that newer segments take precedence over overlapping older ones.
-        all.shared_sort_by_cached_key(|segment| {
+        all.sort_by_cached_key(|segment| {
             let offsets = history.offsets_of(segment);
             (
                 Reverse(offsets.end),

@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use ottla_object_storage::{Bucket, ErrorKind};
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::{Collect, sync};
+use ottla_wire::internal::sync;
 use tokio::sync::{Mutex, Semaphore};
 use tokio::time::Instant;
 
@@ -378,7 +378,7 @@ fn extract_plugin_settings(properties: &BTreeMap<String, String>) -> BTreeMap<St
     let settings: BTreeMap<String, String> = properties
         .iter()
         .filter_map(|(name, value)| Some((name.strip_prefix(prefix)?.to_owned(), value.clone())))
-        .collect_map();
+        .collect();
     if settings.is_empty() {
         properties.clone()
     } else {

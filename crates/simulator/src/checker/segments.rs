@@ -6,7 +6,6 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::SharedSort;
 use ottla_wire::protocol::batch::{BatchView, Batches};
 
 use crate::damage::Damage;
@@ -86,7 +85,7 @@ pub(super) fn batches(directory: &Path, from: i64, damage: &[Rc<Damage>]) -> BTr
         .into_iter()
         .filter_map(segment)
         .collect();
-    segments.shared_sort();
+    segments.sort();
 
     let first = segments
         .iter()
@@ -273,6 +272,6 @@ pub(crate) fn list_dir(directory: &Path) -> Vec<PathBuf> {
         .flatten()
         .map(|entry| entry.path())
         .collect();
-    paths.shared_sort();
+    paths.sort();
     paths
 }

@@ -20,7 +20,6 @@ use nix::sys::signal::{self, Signal};
 use nix::sys::uio::{RemoteIoVec, process_vm_readv, process_vm_writev};
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::Pid;
-use ottla_wire::internal::Collect;
 use seccompiler::{BpfProgram, SeccompAction, SeccompFilter, TargetArch};
 
 pub(super) type Registers = libc::user_regs_struct;
@@ -98,7 +97,7 @@ pub(crate) fn exec_traced(arguments: &[OsString]) -> Result<()> {
     let untraced: BTreeMap<_, _> = UNTRACED_CALLS
         .iter()
         .map(|&call| (call, Vec::new()))
-        .collect_map();
+        .collect();
     let filter: BpfProgram = SeccompFilter::new(
         untraced,
         SeccompAction::Trace(0),

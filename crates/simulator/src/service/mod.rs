@@ -9,7 +9,6 @@ mod probes;
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
-use ottla_wire::internal::Collect;
 
 use self::guarantees::{ClusterHealth, Guarantee};
 use self::probes::Probes;
@@ -59,7 +58,7 @@ pub(crate) fn probe_availability(
             .iter()
             .filter(|target| target.must_succeed)
             .map(|target| &target.duty)
-            .collect_set();
+            .collect();
         owed_since.retain(|duty, _| owed.contains(duty));
 
         for duty in owed {

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddrV4;
 
 use anyhow::{Context, Result};
-use ottla_wire::internal::Collect;
 use ottla_wire::internal::java::hash::hash_code;
 use ottla_wire::protocol::batch::{BatchBuilder, Batches};
 use ottla_wire::protocol::codec::{Message, Reader, Request};
@@ -81,7 +80,7 @@ impl Probes {
             .under_way
             .iter()
             .flat_map(|probe| probe.duties.clone())
-            .collect_set();
+            .collect();
 
         // Probe unhealthy leaders separately, since a Produce request waits for its slowest
         // partition.

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, ensure};
 use bytes::{Buf, Bytes, BytesMut};
-use ottla_wire::internal::Collect;
 use percent_encoding::percent_decode_str;
 
 #[derive(Debug, Default)]
@@ -37,7 +36,7 @@ impl Request {
                     String::from_utf8_lossy(header.value).into_owned(),
                 )
             })
-            .collect_map();
+            .collect();
 
         ensure!(
             !headers.contains_key("transfer-encoding"),

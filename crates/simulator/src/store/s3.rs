@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use jiff::Timestamp;
-use ottla_wire::internal::Collect;
 
 use super::http::{Request, Response};
 use crate::kernel::WALL_OFFSET_NS;
@@ -176,7 +175,7 @@ impl Bucket {
             let slash = key.strip_prefix(prefix)?.find('/').filter(|_| has_folders);
             Some(slash.map_or(&key[..], |at| &key[..=prefix.len() + at]))
         });
-        let names: BTreeSet<&str> = names.filter(|name| *name > after).collect_set();
+        let names: BTreeSet<&str> = names.filter(|name| *name > after).collect();
         let mut objects = String::new();
         let mut folders = String::new();
         let mut next_page_token = String::new();

@@ -4,7 +4,6 @@ use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 
 use ottla_sql_language::split;
-use ottla_wire::internal::SharedSort;
 use regex::Regex;
 
 use crate::case::{Case, parse_records};
@@ -164,7 +163,7 @@ fn collect_files(
             .file_name()
             .is_some_and(|name| name.as_encoded_bytes().starts_with(b"."))
     });
-    entries.shared_sort();
+    entries.sort();
 
     for entry in entries {
         if entry.is_dir() {

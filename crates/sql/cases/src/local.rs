@@ -1,13 +1,12 @@
 //! Runs a JSON test case in-process, one query at a time, each on its own test driver.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use indexmap::{IndexMap, IndexSet};
 use ottla_sql::PersistentQuery;
 use ottla_sql_language::ast::Statement;
 use ottla_sql_language::{Grammar, SqlResult, split};
-use ottla_wire::internal::Collect;
 use ottla_wire::internal::java::hash::sort_as_map;
 
 use crate::case::Case;
@@ -237,7 +236,7 @@ impl LocalCaseRun<'_> {
             .outputs
             .iter()
             .map(|record| &record.topic)
-            .collect_set()
+            .collect::<BTreeSet<_>>()
         {
             let layout = topic_layout(&world.engine, topic)?;
             let codec = Codec {
@@ -281,7 +280,7 @@ impl LocalCaseRun<'_> {
             .written
             .keys()
             .map(|name| (name.clone(), None))
-            .collect_map();
+            .collect();
         names.extend(
             self.world
                 .topics

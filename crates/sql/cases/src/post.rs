@@ -6,7 +6,6 @@ use std::fmt::Debug;
 use ottla_sql::{Engine, QueryTopic, Source};
 use ottla_sql_formats::{Format, FormatSpec, Part, SchemaRegistry, SchemaType, subject};
 use ottla_sql_language::{NoTypes, parse_schema};
-use ottla_wire::internal::Collect;
 use ottla_wire::internal::java::regex::Regex;
 
 use crate::case::CaseTopic;
@@ -203,8 +202,9 @@ fn check_topic(
             actual.format,
         )?;
 
-        let properties: BTreeMap<String, String> =
-            format["properties"].plain_members().collect_map();
+        let properties: BTreeMap<String, String> = format["properties"]
+            .plain_members()
+            .collect::<BTreeMap<_, _>>();
         check_equal(&field(" properties"), &properties, &actual.properties)?;
         check_features(&field(" features"), format.texts("features")?, actual)?;
         let given = topic

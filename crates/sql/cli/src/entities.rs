@@ -3,7 +3,6 @@
 use std::io;
 
 use ottla_sql_topics::without_links;
-use ottla_wire::internal::SharedSort;
 use serde_json::Value;
 
 use crate::cell;
@@ -86,7 +85,7 @@ fn print_table(screen: &mut Screen, all: &Value, columns: &[(&str, &str)]) -> io
 
 fn sort_by_fields(all: &Value, members: &[&str]) -> Value {
     let mut all = items(all).to_vec();
-    all.shared_sort_by_cached_key(|item| {
+    all.sort_by_cached_key(|item| {
         members
             .iter()
             .map(|member| text(&item[member]))
@@ -191,7 +190,7 @@ fn print_one(screen: &mut Screen, entity: &Value) -> io::Result<()> {
             let mut rows: Vec<Vec<String>> = types
                 .map(|(name, schema)| vec![name.clone(), type_text(schema)])
                 .collect();
-            rows.shared_sort();
+            rows.sort();
             screen.table(&["Type Name", "Schema"], &rows)
         }
         "function_names" => {

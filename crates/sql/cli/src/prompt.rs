@@ -1,6 +1,7 @@
 //! The interactive shell: a line editor with history and completion.
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::io::Write;
 use std::time::Duration;
 
@@ -10,7 +11,6 @@ use ottla_cli::output::printable;
 use ottla_cli::session::Runtime;
 use ottla_sql_language::lexer::{KEYWORDS, tokens};
 use ottla_sql_language::quoted_if_needed;
-use ottla_wire::internal::Collect;
 use rustyline::completion::Completer;
 use rustyline::error::ReadlineError;
 use rustyline::highlight::Highlighter;
@@ -128,7 +128,14 @@ pub(crate) fn completions(
             name
         }
     };
-    (start, offers.map(cased).collect_set().into_iter().collect())
+    (
+        start,
+        offers
+            .map(cased)
+            .collect::<BTreeSet<_>>()
+            .into_iter()
+            .collect(),
+    )
 }
 
 impl Validator for EditorHelper<'_> {

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use ottla_sql_formats::{Part, SchemaText, subject};
 use ottla_sql_language::{Span, SqlError, SqlResult};
-use ottla_wire::internal::SharedSort;
 
 use crate::command::Command;
 use crate::dry_run::DryRunRegistry;
@@ -64,7 +63,7 @@ impl Plan {
         // New versions of existing subjects cannot be rolled back, so register them last, and the
         // rarely changed key last of all.
         let mut registrations: Vec<_> = self.effects.registrations.iter().collect();
-        registrations.shared_sort_by_key(|each| (!each.is_new_subject, each.part == Part::Key));
+        registrations.sort_by_key(|each| (!each.is_new_subject, each.part == Part::Key));
         let outcome = registrations
             .iter()
             .try_for_each(|each| self.register(each));

@@ -2,8 +2,6 @@
 
 use std::sync::LazyLock;
 
-use ottla_wire::internal::SharedSort;
-
 use crate::aggregate;
 use crate::function::Function;
 use crate::scalar::{
@@ -32,7 +30,7 @@ pub fn functions() -> &'static [Function] {
             urls::FUNCTIONS,
         ]
         .concat();
-        all.shared_sort_by_key(|function| function.name);
+        all.sort_by_key(|function| function.name);
         all
     });
 

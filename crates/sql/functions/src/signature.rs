@@ -7,7 +7,6 @@
 use std::fmt;
 
 use ottla_sql_language::{Quoting, SqlError, SqlResult, SqlType};
-use ottla_wire::internal::SharedSort;
 
 use crate::decimal;
 
@@ -295,7 +294,7 @@ pub(crate) fn resolve_overload<'a>(
     let mut candidates = Some(accepting(false))
         .filter(|exact| !exact.is_empty())
         .unwrap_or_else(|| accepting(may_cast));
-    candidates.shared_sort_by_key(|signature| std::cmp::Reverse(signature.rank()));
+    candidates.sort_by_key(|signature| std::cmp::Reverse(signature.rank()));
 
     let given = || join_commas(actuals);
     let problem = match candidates[..] {

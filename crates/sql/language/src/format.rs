@@ -2,8 +2,6 @@
 
 use std::fmt::{self, Display, Formatter};
 
-use ottla_wire::internal::SharedSort;
-
 use crate::ast::{
     ConnectorKind, Constraint, CreateAsSelect, CreateSource, Emit, Expr, ExprKind, Identifier,
     InsertValues, Interval, Join, JoinKind, Listing, LogicalOperator, Print, Properties, Query,
@@ -430,7 +428,7 @@ impl Display for Properties {
         }
 
         let mut sorted: Vec<_> = self.0.iter().collect();
-        sorted.shared_sort_by_key(|property| &property.name);
+        sorted.sort_by_key(|property| &property.name);
         let name = |name: &str| {
             if quoted_if_needed(name) == name {
                 name.to_owned()

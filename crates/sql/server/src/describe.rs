@@ -11,7 +11,6 @@ use ottla_sql_language::ast::{Identifier, Listing, SourceKind};
 use ottla_sql_language::{SqlError, is_secret_name};
 use ottla_streams::StreamsError;
 use ottla_streams::internal::dropped_by_reason;
-use ottla_wire::internal::Collect;
 use serde_json::{Map, Value, json};
 
 use crate::api_error::{ApiError, Result, SERVER_ERROR, blocking};
@@ -158,7 +157,7 @@ fn properties(node: &Node, overrides: &Properties) -> Value {
     let mut all: BTreeMap<_, _> = default_properties()
         .into_iter()
         .map(|(name, value)| (name.to_owned(), value))
-        .collect_map();
+        .collect();
     let defaults: Vec<_> = all
         .keys()
         .filter(|name| !node.config.given.contains_key(*name) && !overrides.contains_key(*name))
@@ -295,7 +294,7 @@ async fn consumer_counts(node: &Node) -> Result<BTreeMap<String, BTreeMap<String
                 .assignment
                 .iter()
                 .map(|partition| &partition.topic)
-                .collect_set()
+                .collect::<BTreeSet<_>>()
                 .into_iter()
                 .for_each(|topic| count(topic, &group.group_id, 1));
         }
@@ -589,7 +588,7 @@ async fn offset_summary(node: &Node, query: &PersistentQuery) -> Value {
         .iter()
         .map(|source| &*source.topic)
         .chain(committed.keys().map(|partition| &*partition.topic))
-        .collect_set();
+        .collect();
 
     for topic in topics {
         let Ok(Some(described)) = kafka.describe(topic).await else {

@@ -8,7 +8,6 @@ use ottla_security::internal::read_text;
 use ottla_sql::{DryRunTopics, Engine, Properties};
 use ottla_sql_language::ast::Statement;
 use ottla_sql_language::{SqlResult, StatementText};
-use ottla_wire::internal::Collect;
 
 use crate::api_error::{ApiError, BAD_STATEMENT};
 use crate::config::Config;
@@ -64,7 +63,7 @@ pub(crate) fn load(
             .sources
             .iter()
             .map(|source| source.topic.clone())
-            .collect_set();
+            .collect();
 
         if !inputs.is_empty() && inputs != own {
             bail!(

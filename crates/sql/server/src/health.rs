@@ -9,7 +9,6 @@ use bytes::Bytes;
 use hyper::Request;
 use ottla_service::exposition::{Exposition, Format, Labels};
 use ottla_streams::internal::dropped_by_reason;
-use ottla_wire::internal::Collect;
 use serde_json::{Map, Value, json};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -96,7 +95,7 @@ pub(crate) async fn cluster_status(node: &Node) -> Value {
         .engine
         .queries()
         .map(|query| (query.application_id.clone(), query.id.clone()))
-        .collect_map();
+        .collect();
     // By server and query id: what its active and its standby tasks hold. Each entry is
     // `(is_store, store or topic name, partition)`.
     let mut servers = BTreeMap::from([(

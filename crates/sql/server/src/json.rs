@@ -7,7 +7,6 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ottla_sql_functions::{coerce, format_date, format_timestamp, time_text};
 use ottla_sql_language::{BigDecimal, Column, Namespace, Row, SqlType, Value, parse_expression};
-use ottla_wire::internal::SharedSort;
 use ottla_wire::internal::java::number;
 use serde_json::json;
 use serde_json::value::RawValue;
@@ -200,7 +199,7 @@ pub(crate) fn read_value(
 fn parse_ordered_entries(text: &str) -> Option<Vec<(String, &RawValue)>> {
     let mut entries =
         Vec::from_iter(serde_json::from_str::<BTreeMap<String, &RawValue>>(text).ok()?);
-    entries.shared_sort_by_key(|(_, value)| value.get().as_ptr());
+    entries.sort_by_key(|(_, value)| value.get().as_ptr());
     Some(entries)
 }
 

@@ -16,8 +16,8 @@ use ottla_client::{
 };
 use ottla_sql::{NewTopic, Properties, TopicInfo, Topics};
 use ottla_wire::common::clock::{Clock, SystemClock};
+use ottla_wire::internal::Backoff;
 use ottla_wire::internal::sync::Mutex;
-use ottla_wire::internal::{Backoff, Collect};
 use tokio::runtime::Handle;
 use tokio::time::sleep;
 
@@ -53,7 +53,7 @@ pub(crate) fn client_config(
         .chain(with(prefix))
         .filter(|(key, _)| is_property_of(kind, key))
         .chain(fixed.iter().copied())
-        .collect_map();
+        .collect();
     Ok(ClientConfig::builder(kind).file(all).build()?)
 }
 
@@ -224,7 +224,7 @@ impl Kafka {
         let specs = partitions
             .iter()
             .map(|partition| (partition.clone(), spec))
-            .collect_map();
+            .collect::<BTreeMap<_, _>>();
         let listed = self
             .admin
             .list_offsets(&specs, IsolationLevel::ReadUncommitted)

@@ -6,7 +6,6 @@ use std::time::Duration;
 use ottla_client::admin::OffsetSpec;
 use ottla_sql::PersistentQuery;
 use ottla_streams::StreamsState;
-use ottla_wire::internal::Collect;
 use tokio::time::timeout;
 
 use crate::kafka::{Kafka, partitions_of};
@@ -42,7 +41,7 @@ async fn group_lag(kafka: &Kafka, query: &PersistentQuery) -> Option<i64> {
         .iter()
         .map(|source| &*source.topic)
         .chain(committed.keys().map(|partition| &*partition.topic))
-        .collect_set();
+        .collect();
     let mut partitions = Vec::new();
     for topic in topics {
         partitions.extend(partitions_of(&kafka.describe(topic).await.ok()??));

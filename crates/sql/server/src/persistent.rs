@@ -14,8 +14,8 @@ use ottla_streams::{
     Counters, OffsetReset, RunningStreams, Streams, StreamsError, StreamsPool, StreamsState,
 };
 use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::Backoff;
 use ottla_wire::internal::sync::Mutex;
-use ottla_wire::internal::{Backoff, Collect};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
@@ -294,7 +294,7 @@ impl QuerySupervisor {
         let ids: BTreeSet<_> = desired_queries
             .iter()
             .map(|(query, ..)| &query.id)
-            .collect_set();
+            .collect();
         runs.iter()
             .filter(|(id, _)| !ids.contains(id))
             .for_each(|(_, run)| {

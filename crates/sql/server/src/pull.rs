@@ -13,7 +13,6 @@ use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
 use ottla_client::producer::partition_for_key;
 use ottla_service::caller::{AclOperation, Caller};
 use ottla_service::shares;
-use ottla_wire::internal::Collect;
 use serde_json::json;
 use tokio::task::JoinSet;
 
@@ -134,7 +133,7 @@ pub(crate) async fn run(
                 let wanted: BTreeSet<_> = keys
                     .iter()
                     .map(|key| partition_for_key(key, owners.len()))
-                    .collect_set();
+                    .collect();
                 owners.retain(|owner| wanted.contains(&owner.partition));
             }
 

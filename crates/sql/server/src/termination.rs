@@ -7,7 +7,6 @@ use ottla_service::caller::{AclOperation, Caller};
 use ottla_sql::Engine;
 use ottla_sql_formats::{Part, subject};
 use ottla_wire::common::pattern::Pattern;
-use ottla_wire::internal::Collect;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -31,7 +30,7 @@ fn topics_to_delete(engine: &Engine, patterns: &[Pattern]) -> Vec<(String, Vec<P
         .sources()
         .filter(|source| !source.is_derived)
         .map(|source| &source.topic)
-        .collect_set();
+        .collect();
     let is_named = |topic: &str| {
         patterns
             .iter()

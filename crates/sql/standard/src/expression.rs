@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use ottla_sql_language::Value;
 use ottla_sql_language::ast::ComparisonOperator;
-use ottla_wire::internal::Collect;
 
 use crate::function::{Function, Outcome};
 use crate::types::Type;
@@ -138,7 +137,7 @@ impl Expr {
 
     /// Returns the referenced columns, excluding lambda parameters.
     pub(crate) fn columns(&self) -> BTreeSet<ColumnId> {
-        let mut columns: BTreeSet<ColumnId> = self.walk().filter_map(Expr::as_column).collect_set();
+        let mut columns: BTreeSet<ColumnId> = self.walk().filter_map(Expr::as_column).collect();
         for node in self.walk() {
             match node.kind {
                 Kind::Lambda(Iteration::Transform { item } | Iteration::Filter { item }) => {

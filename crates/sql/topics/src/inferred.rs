@@ -10,7 +10,6 @@ use ottla_sql_formats::{
 use ottla_sql_language::ast::SourceKind;
 use ottla_sql_language::times::is_time_text;
 use ottla_sql_language::{Name, Quoting, SqlResult, quoted_if_needed};
-use ottla_wire::internal::SharedSort;
 
 use crate::cluster::{OffsetRanges, count_offsets};
 use crate::mentions::ColumnUsage;
@@ -233,7 +232,7 @@ impl InferredTopic {
     pub(crate) fn hidden_fields(&self) -> Vec<String> {
         let topic = &self.source.topic;
         let mut names = self.guesses[VALUE].reserved.clone();
-        names.shared_sort();
+        names.sort();
         names
             .iter()
             .map(|name| {

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use ottla_sql_formats::UsedFields;
 use ottla_sql_language::lexer::{KEYWORDS, Token, TokenKind, tokens};
-use ottla_wire::internal::Collect;
 
 pub(crate) struct ColumnUsage {
     pub(crate) interest: UsedFields,
@@ -29,7 +28,7 @@ pub(crate) fn names_in(text: &str) -> BTreeSet<String> {
     tokens(text)
         .filter(is_name)
         .map(|token| token.unquoted().to_uppercase())
-        .collect_set()
+        .collect()
 }
 
 impl ColumnUsage {

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use ottla_sql::{AdHocSettings, Engine, Properties};
 use ottla_sql_formats::SchemaRegistry;
 use ottla_sql_language::{Name, Row};
-use ottla_wire::internal::SharedSort;
 use tokio::sync::Mutex;
 
 use crate::cluster::{Cluster, OffsetRanges};
@@ -25,7 +24,7 @@ pub(crate) struct SessionClients {
 impl SessionClients {
     pub(crate) async fn names(&self) -> anyhow::Result<Vec<String>> {
         let mut names = self.cluster.consumer.list_topics().await?;
-        names.shared_sort();
+        names.sort();
         Ok(names)
     }
 }

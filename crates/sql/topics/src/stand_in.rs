@@ -9,7 +9,6 @@ use ottla_sql_language::lexer::{TokenKind, tokens};
 use ottla_sql_language::{
     Column, Name, Namespace, NoTypes, SqlType, literal_text, parse_statement, quoted,
 };
-use ottla_wire::internal::SharedSort;
 
 use crate::topics::Topics;
 
@@ -226,7 +225,7 @@ fn columns(description: &Json<'_>) -> Vec<String> {
         format!("{}{role}", field_sql(field))
     };
     let mut fields: Vec<&Json<'_>> = items(&description["fields"]).iter().collect();
-    fields.shared_sort_by_key(|field| {
+    fields.sort_by_key(|field| {
         (
             field["type"].as_str() != Some("KEY"),
             field["type"].as_str() == Some("HEADER"),

@@ -13,7 +13,6 @@ use ottla_client::protocol::messages::streams_group_heartbeat_response::{
 use ottla_client::{Admin, Cluster};
 use ottla_wire::common::clock::Clock;
 use ottla_wire::internal::sync::Mutex;
-use ottla_wire::internal::{Collect, SharedSort};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
@@ -117,7 +116,7 @@ impl Status {
             }
         }
 
-        tasks.shared_sort_by_key(|task| task.id);
+        tasks.sort_by_key(|task| task.id);
         tasks
     }
 
@@ -198,7 +197,7 @@ impl Application {
         partitions: impl IntoIterator<Item = (ottla_client::TopicPartition, OffsetSpec)>,
         isolation: IsolationLevel,
     ) -> Result<BTreeMap<ottla_client::TopicPartition, i64>, StreamsError> {
-        let specs: BTreeMap<_, _> = partitions.into_iter().collect_map();
+        let specs: BTreeMap<_, _> = partitions.into_iter().collect();
         if specs.is_empty() {
             return Ok(BTreeMap::new());
         }

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
 use std::path::Path;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
@@ -210,15 +209,8 @@ impl Streams {
     /// Checks the properties, connects, and starts the application on threads of its own or of its
     /// pool. It returns before the application has tasks; see [`RunningStreams::running`].
     pub async fn start(self) -> Result<RunningStreams, StreamsError> {
-        self.start_boxed().await
-    }
-
-    /// Returns a boxed future, so that the runtime is not recompiled in every calling crate.
-    #[inline(never)]
-    fn start_boxed(
-        self,
-    ) -> Pin<Box<dyn Future<Output = Result<RunningStreams, StreamsError>> + Send>> {
-        Box::pin(self.launch())
+        // The future is large, so keep it off the caller's stack.
+        Box::pin(self.launch()).await
     }
 
     async fn launch(self) -> Result<RunningStreams, StreamsError> {

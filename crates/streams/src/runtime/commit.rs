@@ -16,7 +16,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_client::consumer::OffsetAndMetadata;
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::batch::Record;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
@@ -117,7 +116,7 @@ impl ThreadTasks {
                 .iter()
                 .filter(|&&(_, to, at)| (to, at) == (reader, input))
                 .map(|&(from, ..)| from)
-                .collect_set();
+                .collect();
 
             while let Some(&(from, ..)) = queues
                 .iter()

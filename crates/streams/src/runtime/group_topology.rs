@@ -8,7 +8,6 @@
 use ottla_client::protocol::messages::streams_group_heartbeat_request::{
     CopartitionGroup, KeyValue, Subtopology, TopicInfo, Topology,
 };
-use ottla_wire::internal::SharedSort;
 
 use super::config::{Config, Properties};
 use crate::description::{self, Changelog, Description, StoreDescription};
@@ -22,7 +21,7 @@ pub(super) fn group_topology(description: &Description, config: &Config) -> Topo
     let mut subtopologies: Vec<_> = grouped
         .map(|(id, subtopology)| subtopology_of(id, subtopology, description, config))
         .collect();
-    subtopologies.shared_sort_by(|a, b| a.subtopology_id.cmp(&b.subtopology_id));
+    subtopologies.sort_by(|a, b| a.subtopology_id.cmp(&b.subtopology_id));
     Topology {
         epoch: 0,
         subtopologies,
@@ -40,7 +39,7 @@ fn subtopology_of(
         Vec::from_iter(names.cloned().collect::<std::collections::BTreeSet<_>>())
     };
     let sorted = |mut topics: Vec<TopicInfo>| {
-        topics.shared_sort_by(|a, b| a.name.cmp(&b.name));
+        topics.sort_by(|a, b| a.name.cmp(&b.name));
         topics
     };
     let source_topics = names(
@@ -129,7 +128,7 @@ fn to_hash_set_order(mut names: Vec<&str>) -> Vec<&str> {
             hash.wrapping_mul(31).wrapping_add(byte.into())
         })
     };
-    names.shared_sort_by_key(|name| (hash(name) ^ (hash(name) >> 16)) % 16);
+    names.sort_by_key(|name| (hash(name) ^ (hash(name) >> 16)) % 16);
     names
 }
 

@@ -11,7 +11,6 @@ use ottla_client::cluster::{AutoCreate, Topics};
 use ottla_client::internal::{PartitionPoll, PartitionReader};
 use ottla_client::{ErrorCode, TopicPartition};
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::Collect;
 
 use super::application::Application;
 use super::fault::{client_error, from_consumer_error, unreadable_batch_error};
@@ -35,7 +34,7 @@ pub(super) async fn check_no_stranded_records(
         .chain(former.iter().copied());
     let names: BTreeSet<&str> = names
         .filter(|name| app.topics(false).all(|read| read != *name))
-        .collect_set();
+        .collect();
     let names: Vec<String> = names.into_iter().map(str::to_owned).collect();
     let mut partitions = partitions_of(app, &names).await?;
 

@@ -14,7 +14,6 @@ use ottla_client::protocol::messages::{
 };
 use ottla_client::{ApiError, ClientError, ErrorCode, TopicPartition};
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::Collect;
 
 use super::application::Application;
 use super::fault::client_error;
@@ -160,7 +159,7 @@ async fn request_leaders(
     let names: BTreeSet<&str> = partitions
         .iter()
         .map(|partition| partition.topic.as_str())
-        .collect_set();
+        .collect();
     let topics: Vec<_> = names
         .into_iter()
         .map(|name| MetadataRequestTopic {

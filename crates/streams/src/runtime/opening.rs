@@ -16,7 +16,6 @@ use ottla_client::cluster::{AutoCreate, Topics};
 use ottla_client::consumer::OffsetAndMetadata;
 use ottla_client::metadata::TopicMetadata;
 use ottla_client::{ErrorCode, TopicPartition};
-use ottla_wire::internal::Collect;
 
 use super::application::{Application, Mode};
 use super::config::{OffsetReset, isolation_of};
@@ -44,7 +43,7 @@ pub(super) async fn fetch_topic_metadata(
 ) -> Result<Metadata, StreamsError> {
     let mut names: Vec<String> = app
         .topics(global)
-        .collect_set()
+        .collect::<BTreeSet<_>>()
         .into_iter()
         .map(str::to_owned)
         .collect();
@@ -125,7 +124,7 @@ pub(super) fn all_tasks(app: &Application, global: bool) -> Result<Tasks, Stream
             let joined = || group.iter().map(|input| &subtopology.inputs[*input]);
             let counts: BTreeSet<usize> = joined()
                 .filter_map(|input| partitions.get(&input.name).copied())
-                .collect_set();
+                .collect();
             if counts.len() > 1 {
                 let names: Vec<&str> = joined().map(|input| input.name.as_str()).collect();
                 return Err(StreamsError::Cluster(format!(

@@ -12,7 +12,6 @@ use std::time::Duration;
 
 use ottla_client::cluster::{AutoCreate, Topics};
 use ottla_client::protocol::messages::streams_group_heartbeat_request::Topology;
-use ottla_wire::internal::{Collect, SharedSort};
 use tokio::time::{sleep, timeout};
 
 use super::application::{Application, Mode};
@@ -194,7 +193,7 @@ pub(super) fn group_topology(app: &Application) -> Topology {
         subtopology
             .source_topics
             .extend(matched.map(|(topic, _)| topic.clone()));
-        subtopology.source_topics.shared_sort();
+        subtopology.source_topics.sort();
 
         for topic in subtopology
             .repartition_source_topics
@@ -262,7 +261,7 @@ pub(super) async fn back_off_if_matches_differ(
         .subtopologies
         .into_iter()
         .flat_map(|part| part.source_topics)
-        .collect_set();
+        .collect();
 
     if ours == theirs
         || !ours

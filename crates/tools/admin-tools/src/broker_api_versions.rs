@@ -18,7 +18,6 @@ use ottla_cli::tool::{Parser, Tool};
 use ottla_cli::{connect, java_exception};
 use ottla_client::admin::Admin;
 use ottla_client::metadata::Broker;
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::api_key::{self, ApiKey};
 use ottla_wire::protocol::codec::VersionRange;
 use serde::Serialize;
@@ -145,7 +144,7 @@ fn list_apis(served: BTreeMap<i16, VersionRange>, compat: bool) -> Vec<ApiSuppor
     let for_clients = api_key::Api::all()
         .filter(|api| api.on_broker_listener() && lookup_api(api.code(), compat).is_some())
         .map(|api| (api.code(), None));
-    let mut all: BTreeMap<i16, Option<VersionRange>> = for_clients.collect_map();
+    let mut all: BTreeMap<i16, Option<VersionRange>> = for_clients.collect();
     all.extend(
         served
             .into_iter()

@@ -4,6 +4,7 @@
 //! Unlike in Kafka (which ships no script for it), features are expected to work by default, and
 //! the broker count is optional. Source: `org.apache.kafka.tools.ClientCompatibilityTest`.
 
+use std::collections::BTreeMap;
 use std::io::Write;
 use std::time::Duration;
 
@@ -21,7 +22,6 @@ use ottla_client::producer::{Producer, ProducerRecord};
 use ottla_client::{ClientConfig, ClientError, ClientKind};
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::DescribeAclsRequest;
 use serde_json::json;
@@ -369,7 +369,7 @@ impl CompatibilityTest {
             partitions
                 .iter()
                 .map(|partition| (partition.clone(), spec))
-                .collect_map()
+                .collect::<BTreeMap<_, _>>()
         };
         let offsets = consumer
             .available_offsets(&query_all(OffsetSpec::Timestamp(began_ms)), READ_TIMEOUT)

@@ -24,7 +24,6 @@ use ottla_client::admin::{
 use ottla_wire::common::random::Random;
 use ottla_wire::common::suggest;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::SharedSort;
 use serde_json::{Value, json};
 
 pub const TOOL: Tool = Tool {
@@ -276,7 +275,7 @@ async fn list_names(session: &Session, admin: &Admin) -> Result<Vec<String>, Cli
         .into_iter()
         .map(|resource| resource.name)
         .collect();
-    names.shared_sort();
+    names.sort();
     Ok(names)
 }
 
@@ -340,7 +339,7 @@ async fn show(session: &mut Session, names: &[String], admin: &Admin) -> anyhow:
         let mut entries = described
             .remove(resource)
             .unwrap_or_else(|| Ok(Vec::new()))?;
-        entries.shared_sort_by(|a, b| a.name.cmp(&b.name));
+        entries.sort_by(|a, b| a.name.cmp(&b.name));
 
         let value = |name: &str| {
             entries

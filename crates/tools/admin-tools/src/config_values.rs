@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use ottla_client::admin::{ConfigEntry, ConfigSource};
-use ottla_wire::internal::Collect;
 
 pub type Configs = BTreeMap<String, String>;
 
@@ -11,7 +10,7 @@ pub fn values(entries: &[ConfigEntry]) -> Configs {
     entries
         .iter()
         .filter_map(|entry| Some((entry.name.clone(), entry.value.clone()?)))
-        .collect_map()
+        .collect()
 }
 
 /// Returns the topic-level config overrides.
@@ -20,5 +19,5 @@ pub fn topic_overrides(entries: &[ConfigEntry]) -> Configs {
         .iter()
         .filter(|entry| entry.source == ConfigSource::DynamicTopicConfig);
     own.filter_map(|entry| Some((entry.name.clone(), entry.value.clone()?)))
-        .collect_map()
+        .collect()
 }

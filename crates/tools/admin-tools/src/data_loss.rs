@@ -11,7 +11,6 @@ use ottla_cli::session::Session;
 use ottla_client::admin::{
     Admin, AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType,
 };
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 
 /// Returns whether a config change may delete currently retained records. `old` is `None` if
@@ -137,7 +136,7 @@ pub(crate) async fn warn_of_changes(
         .iter()
         .filter(|change| change.type_ == AlterConfigOpType::Set)
         .filter_map(|change| Some((change.name.as_str(), change.value.as_deref()?)))
-        .collect_map();
+        .collect::<BTreeMap<_, _>>();
 
     let mut at_risk = Vec::new();
 

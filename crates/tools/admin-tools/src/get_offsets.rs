@@ -18,7 +18,6 @@ use ottla_cli::{connect, java_exception, time};
 use ottla_client::admin::{Admin, IsolationLevel, ListedOffset, OffsetSpec};
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::{Collect, SharedSort};
 use serde_json::{Value, json};
 
 use crate::topic_partitions::{self, Partitions};
@@ -129,7 +128,7 @@ fn execute(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         let specs: BTreeMap<TopicPartition, OffsetSpec> = partitions
             .into_iter()
             .map(|partition| (partition, spec))
-            .collect_map();
+            .collect();
         let results = session
             .with_progress(
                 "Reading offsets",
@@ -343,7 +342,7 @@ async fn select_partitions(
         }
     }
 
-    found.shared_sort();
+    found.sort();
     found.dedup();
 
     if session.compat() && found.is_empty() {
@@ -373,7 +372,7 @@ fn print(
     match session.format() {
         Format::Plain => {
             // Kafka sorts partitions as strings, so 10 comes before 2.
-            offsets.shared_sort_by_key(|(partition, _)| partition.to_string());
+            offsets.sort_by_key(|(partition, _)| partition.to_string());
             for (TopicPartition { topic, partition }, listed) in
                 offsets.iter().filter(|(_, listed)| listed.offset >= 0)
             {

@@ -19,7 +19,6 @@ use ottla_client::ClientError;
 use ottla_client::admin::{Admin, ElectionType, TopicPartitionInfo};
 use ottla_wire::common::suggest;
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::json;
 
@@ -460,7 +459,7 @@ async fn find_offline_preferred(
     let topics: BTreeSet<String> = partitions
         .filter(|_| !down.is_empty())
         .map(|partition| partition.topic.clone())
-        .collect_set();
+        .collect();
     let mut found = Vec::new();
     for (topic, described) in admin
         .describe_topics(&topics.into_iter().collect::<Vec<_>>())
@@ -544,7 +543,7 @@ async fn preview(
     let mut exit = Exit::SUCCESS;
     let mut candidates = Vec::new();
     // Starts with all named partitions, and loses each one that the cluster describes.
-    let mut unknown: BTreeSet<TopicPartition> = partitions.iter().flatten().cloned().collect_set();
+    let mut unknown: BTreeSet<TopicPartition> = partitions.iter().flatten().cloned().collect();
     for (topic, described) in admin
         .describe_topics(&topics.into_iter().collect::<Vec<_>>())
         .await

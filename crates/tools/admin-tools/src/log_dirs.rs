@@ -19,7 +19,6 @@ use ottla_cli::session::{Session, runtime};
 use ottla_cli::tool::{Parser, Tool};
 use ottla_cli::{connect, java_exception, java_json};
 use ottla_client::admin::{LogDirDescription, Results};
-use ottla_wire::internal::{Collect, SharedSort};
 use serde_json::{Value, json};
 
 pub const TOOL: Tool = Tool {
@@ -72,7 +71,7 @@ fn split_commas(list: Option<&str>) -> impl Iterator<Item = &str> {
 }
 
 fn execute(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
-    let topics: BTreeSet<&str> = split_commas(options.value("topic-list")?).collect_set();
+    let topics: BTreeSet<&str> = split_commas(options.value("topic-list")?).collect();
     let parse_id = |text: &str| {
         let kafkas = format!("For input string: \"{text}\"");
         text.parse::<i32>().map_err(|_| {
@@ -92,7 +91,7 @@ fn execute(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         let _printing = session.report_lost_brokers(admin.cluster());
         let registered = RegisteredBrokers::fetch(&admin).await?;
         let running = registered.running();
-        let not_running: BTreeSet<i32> = wanted.difference(&running).copied().collect_set();
+        let not_running: BTreeSet<i32> = wanted.difference(&running).copied().collect();
 
         if !not_running.is_empty() && session.compat() {
             let not_running = join_ids(&not_running);
@@ -357,7 +356,7 @@ fn print_tables(
         number("SIZE"),
     ]);
     let mut by_size: Vec<(&str, ReplicaTotals)> = by_topic.into_iter().collect();
-    by_size.shared_sort_by_key(|(_, total)| -total.bytes);
+    by_size.sort_by_key(|(_, total)| -total.bytes);
 
     for (topic, total) in by_size {
         table.row([

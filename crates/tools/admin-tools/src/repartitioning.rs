@@ -9,7 +9,6 @@ use std::time::Duration;
 use ottla_client::TopicPartition;
 use ottla_client::admin::{Admin, ConfigResource, IsolationLevel, OffsetSpec, TopicDescription};
 use ottla_client::internal::with_latency_allowance;
-use ottla_wire::internal::Collect;
 use tokio::time::Instant;
 
 use crate::config_values::values;
@@ -57,7 +56,7 @@ pub async fn repartition_warnings(
         .await
         .into_iter()
         .map(|name| (name.to_owned(), warning(name)))
-        .collect_map()
+        .collect()
 }
 
 /// Returns the topics whose `cleanup.policy` includes `compact`. The policy is fetched for

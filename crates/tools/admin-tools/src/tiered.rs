@@ -6,7 +6,6 @@ use ottla_client::TopicPartition;
 use ottla_client::admin::{Admin, IsolationLevel, OffsetSpec};
 use ottla_tiered_storage::report::{self, TierReport, TierSizes};
 use ottla_wire::common::topic_partition::by_topic;
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::messages::DescribeLogDirsRequest;
 use ottla_wire::protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 
@@ -68,7 +67,7 @@ pub async fn partition_sizes(
     admin: &Admin,
     leaders: &[(TopicPartition, i32)],
 ) -> BTreeMap<TopicPartition, i64> {
-    let brokers: BTreeSet<i32> = leaders.iter().map(|(_, leader)| *leader).collect_set();
+    let brokers: BTreeSet<i32> = leaders.iter().map(|(_, leader)| *leader).collect();
     let partitions: Vec<TopicPartition> = leaders
         .iter()
         .map(|(partition, _)| partition.clone())
@@ -89,7 +88,7 @@ pub async fn partition_sizes(
             replicas.find(|replica| !replica.is_future)?.size,
         ))
     };
-    let mut sizes = leaders.iter().filter_map(size).collect_map();
+    let mut sizes = leaders.iter().filter_map(size).collect::<BTreeMap<_, _>>();
     add_remote_bytes(admin, &mut sizes).await;
     sizes
 }
@@ -100,7 +99,7 @@ pub async fn add_remote_bytes(admin: &Admin, sizes: &mut BTreeMap<TopicPartition
         sizes
             .keys()
             .map(|partition| (partition.clone(), spec))
-            .collect_map()
+            .collect::<BTreeMap<_, _>>()
     };
 
     // Querying in this order ensures that retention cannot make a local partition look tiered.

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_client::ClientError;
 use ottla_client::admin::{Admin, DescribedBroker};
-use ottla_wire::internal::Collect;
 
 use crate::exit::Failure;
 use crate::session::Session;
@@ -24,7 +23,7 @@ impl RegisteredBrokers {
                 .brokers
                 .into_iter()
                 .map(|broker| (broker.id, broker))
-                .collect_map(),
+                .collect::<BTreeMap<_, _>>(),
         ))
     }
 
@@ -36,14 +35,14 @@ impl RegisteredBrokers {
         self.all()
             .filter(|broker| !broker.is_fenced)
             .map(|broker| broker.id)
-            .collect_set()
+            .collect()
     }
 
     pub fn down(&self) -> BTreeSet<i32> {
         self.all()
             .filter(|broker| broker.is_fenced)
             .map(|broker| broker.id)
-            .collect_set()
+            .collect()
     }
 
     pub fn is_down(&self, id: i32) -> bool {

@@ -11,7 +11,6 @@ use comfy_table::{
     Attribute, Cell, CellAlignment, Color, ContentArrangement, Table as Drawing, presets,
 };
 use ottla_wire::common::escape;
-use ottla_wire::internal::Collect;
 use serde::Serialize;
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
@@ -301,11 +300,11 @@ impl Table {
             .iter()
             .map(|row| row[at].text.as_str())
             .filter(|text| text.width() > width)
-            .collect_set();
+            .collect();
 
         let column = &self.columns[at];
         let truncated = texts.iter().map(|text| cut(text, width, column.cut));
-        column.whole || truncated.collect_set().len() < texts.len()
+        column.whole || truncated.collect::<BTreeSet<_>>().len() < texts.len()
     }
 
     /// Renders the table, with a newline after each line. Without `width` nothing is truncated.

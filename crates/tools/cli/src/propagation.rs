@@ -5,7 +5,7 @@
 //!
 //! Invariant: the change is already committed, so nothing here fails a command.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,7 +17,6 @@ use ottla_client::internal::{prefer_broker, with_latency_allowance};
 use ottla_client::pool::Use;
 use ottla_client::{ClientError, ErrorCode};
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::Collect;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -87,7 +86,7 @@ impl CommittedChanges {
                 self.spawn_checks(admin).join_all(),
             )
             .await;
-        let late = results.into_iter().flatten().collect_set();
+        let late = results.into_iter().flatten().collect::<BTreeSet<_>>();
         if !late.is_empty() {
             let (noun, verb) = if late.len() == 1 {
                 ("broker", "does")
@@ -169,7 +168,7 @@ impl CommittedChanges {
                 .values()
                 .flatten()
                 .map(|op| op.name.clone())
-                .collect_set(),
+                .collect::<BTreeSet<_>>(),
         );
 
         let described = admin
@@ -230,7 +229,7 @@ pub async fn delete_topics(
         .filter_map(|(name, _)| before.topic(name));
     let topics = deleted
         .map(|topic| (topic.name.clone(), ExpectedTopic::Deleted(topic.id)))
-        .collect_map();
+        .collect::<BTreeMap<_, _>>();
     CommittedChanges {
         topics,
         ..Default::default()

@@ -9,7 +9,6 @@
 use ottla_client::Admin;
 use ottla_wire::common::pattern::Pattern;
 use ottla_wire::common::{suggest, topic_name};
-use ottla_wire::internal::SharedSort;
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use crate::exit::Failure;
@@ -100,7 +99,7 @@ fn select_by(
             .extend(names.into_iter().map(|candidate| candidate.name.clone()));
     }
 
-    selection.names.shared_sort();
+    selection.names.sort();
     selection.names.dedup();
     Ok(selection)
 }

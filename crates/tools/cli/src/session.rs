@@ -24,8 +24,8 @@ use ottla_client::internal::{
 use ottla_client::{ClientError, Cluster};
 use ottla_security::internal::READABLE_KEY_WARNING;
 use ottla_wire::common::{escape, loggers};
+use ottla_wire::internal::retries;
 use ottla_wire::internal::sync::Mutex;
-use ottla_wire::internal::{Collect, SharedSort, retries};
 use tracing_subscriber::filter::{EnvFilter, Targets};
 use tracing_subscriber::layer::{Layer, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
@@ -112,7 +112,7 @@ impl Session {
         };
         let environment = std::env::vars_os()
             .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
-            .collect_map();
+            .collect::<BTreeMap<_, _>>();
 
         let out = BufWriter::new(io::stdout());
         let out: Box<dyn Write + Send> = if terminals.stdout {
@@ -449,7 +449,7 @@ impl Session {
 
         // The longest come first, because one secret may contain another.
         self.secrets
-            .shared_sort_by_key(|(secret, _)| std::cmp::Reverse(secret.len()));
+            .sort_by_key(|(secret, _)| std::cmp::Reverse(secret.len()));
     }
 
     /// Warns once if the arguments contain secrets.

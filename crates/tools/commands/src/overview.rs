@@ -7,7 +7,6 @@ use ottla_cli::exit::{Exit, Usage};
 use ottla_cli::output::{Tone, max_width, paint, wrap_words};
 use ottla_cli::session::Session;
 use ottla_wire::common::suggest;
-use ottla_wire::internal::SharedSort;
 
 use crate::short::SHORT_COMMANDS;
 use crate::{OwnCommand, TOOLS};
@@ -269,7 +268,7 @@ pub(super) fn all_commands(others: &[OwnCommand]) -> Vec<(String, String)> {
         .map(|short| (short.name(), short.about.to_owned()));
 
     let mut commands: Vec<(String, String)> = tools.chain(others).chain(shorts).collect();
-    commands.shared_sort();
+    commands.sort();
     commands
 }
 

@@ -19,7 +19,6 @@ use ottla_client::{Admin, ClientConfig, ClientKind};
 use ottla_security::internal::{
     PASSWORD_COMMAND, TOKEN_COMMAND, service_url_property, split_command,
 };
-use ottla_wire::internal::Collect;
 use serde_json::json;
 
 /// How long `create` and `use` wait for the cluster of a read-only or confirm-first profile.
@@ -453,7 +452,7 @@ fn redact_properties(properties: &BTreeMap<String, String>) -> BTreeMap<&str, St
     properties
         .iter()
         .map(|(key, value)| (key.as_str(), redacted_value(key, value)))
-        .collect_map()
+        .collect()
 }
 
 /// Returns the label and color for a profile's access mode.

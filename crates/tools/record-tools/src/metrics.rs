@@ -5,7 +5,6 @@
 
 use std::io::{self, Write};
 
-use ottla_wire::internal::SharedSort;
 use ottla_wire::internal::java::number::fixed;
 
 /// A metric's value and its name, which contains the group and the tags as Kafka prints them.
@@ -29,7 +28,7 @@ impl Metric {
 
 /// Prints the metrics sorted by name.
 pub(crate) fn print(out: &mut dyn Write, mut metrics: Vec<Metric>) -> io::Result<()> {
-    metrics.shared_sort_by(|a, b| a.name.cmp(&b.name));
+    metrics.sort_by(|a, b| a.name.cmp(&b.name));
     let width = metrics
         .iter()
         .map(|metric| metric.name.len())

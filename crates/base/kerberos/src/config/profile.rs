@@ -3,7 +3,6 @@
 use std::path::{Path, PathBuf};
 
 use ottla_wire::common::text;
-use ottla_wire::internal::SharedSort;
 
 use crate::binary::read_file;
 use crate::error::Error;
@@ -75,7 +74,7 @@ impl Profile {
             .filter(|entry| is_included(&entry.file_name().to_string_lossy()))
             .map(|entry| entry.path())
             .collect();
-        files.shared_sort();
+        files.sort();
         files
             .iter()
             .filter(|file| file.is_file())

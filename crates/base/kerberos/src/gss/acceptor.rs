@@ -7,7 +7,6 @@ use std::fmt;
 use std::sync::{Arc, LazyLock};
 
 use ottla_wire::common::clock::{Clock, SystemClock};
-use ottla_wire::internal::SharedSort;
 use ottla_wire::internal::sync::Mutex;
 
 use super::context::Context;
@@ -180,7 +179,7 @@ impl Acceptor {
         keys.retain(|entry| entry.key.enctype() == enctype);
 
         // Like Java, try other key versions too, because ktpass often writes a wrong one.
-        keys.shared_sort_by_key(|entry| Some(entry.version) != version);
+        keys.sort_by_key(|entry| Some(entry.version) != version);
 
         for entry in keys.iter().take(MAX_KEYS_TRIED) {
             if let Some(plain) = request.ticket.open(&entry.key, Usage::Ticket) {

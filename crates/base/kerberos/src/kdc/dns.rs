@@ -8,8 +8,6 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
-use ottla_wire::internal::SharedSort;
-
 use super::net;
 use crate::binary::{Cursor, read_file};
 use crate::crypto::random;
@@ -125,7 +123,7 @@ pub(crate) fn parse(message: &[u8]) -> Option<Vec<(String, u16)>> {
         }
     }
 
-    found.shared_sort_by_key(|(rank, ..)| *rank);
+    found.sort_by_key(|(rank, ..)| *rank);
     Some(
         found
             .into_iter()

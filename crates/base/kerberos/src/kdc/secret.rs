@@ -1,7 +1,5 @@
 //! The long-term secret (password or keytab keys) that authenticates a client to its KDC.
 
-use ottla_wire::internal::SharedSort;
-
 use crate::crypto::{Enctype, Key};
 use crate::error::{Error, Kind};
 use crate::keytab::Entry;
@@ -27,7 +25,7 @@ impl Secret<'_> {
                 .map(|entry| entry.version)
         };
         allowed.retain(|enctype| newest(*enctype).is_some());
-        allowed.shared_sort_by_key(|enctype| std::cmp::Reverse(newest(*enctype)));
+        allowed.sort_by_key(|enctype| std::cmp::Reverse(newest(*enctype)));
         if allowed.is_empty() {
             return Err(Error::new(format!(
                 "{keytab} has no key of a type that krb5.conf allows; widen default_tkt_enctypes"

@@ -27,7 +27,6 @@ use object_store::list::{PaginatedListOptions, PaginatedListResult, PaginatedLis
 use object_store::multipart::MultipartStore;
 use object_store::path::Path;
 use object_store::{GetOptions, ObjectMeta, ObjectStore, PutMode, UpdateVersion};
-use ottla_wire::internal::Collect;
 
 use self::recent_writes::RecentWrites;
 use self::transport::{ExpectedResponse, Transport};
@@ -287,7 +286,7 @@ impl Store for Cloud {
                 .collect::<BTreeSet<&str>>()
                 .into_iter()
                 .map(str::to_owned)
-                .collect_set();
+                .collect();
             objects.retain(|object| object.size > 0 || !folders.contains(&object.key));
         }
 

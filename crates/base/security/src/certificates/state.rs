@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use ottla_wire::internal::Collect;
 use serde_json::{Value, json};
 
 use super::authority::{Authority, CertificatesError, Issued, Validity};
@@ -120,7 +119,7 @@ impl State {
                 .passwords
                 .iter()
                 .map(|(user, password)| (user, password.expose()))
-                .collect_map(),
+                .collect::<BTreeMap<_, _>>(),
             "nodePassword": self.node_password.expose(),
             "certificate": self.authority.certificate(),
             "key": self.authority.0.key.expose(),

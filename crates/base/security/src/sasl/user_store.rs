@@ -11,7 +11,7 @@ use bytes::Bytes;
 use ottla_wire::common::properties;
 use ottla_wire::common::scram::Mechanism;
 use ottla_wire::internal::sync::Mutex;
-use ottla_wire::internal::{Collect, user_store};
+use ottla_wire::internal::user_store;
 use subtle::ConstantTimeEq;
 
 use super::scram::keys::{Keys, derive_salt};
@@ -98,7 +98,7 @@ impl UserStore {
         let mut passwords = module
             .below("user_")
             .map(|(user, password)| (user.to_owned(), Secret::new(password)))
-            .collect_map();
+            .collect::<BTreeMap<_, _>>();
         let revocations = file.iter().filter_map(|(key, id)| {
             Some((
                 key.strip_prefix(REVOKED_PREFIX)?.to_owned(),
@@ -109,7 +109,7 @@ impl UserStore {
             has_file: true,
             node_password: passwords.remove(NODE_USER).ok_or_else(invalid)?,
             passwords,
-            revocations: revocations.collect_map(),
+            revocations: revocations.collect(),
             ..store
         }))
     }

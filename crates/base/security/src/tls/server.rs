@@ -9,7 +9,6 @@
 
 use std::sync::Arc;
 
-use ottla_wire::internal::SharedSort;
 use ottla_wire::internal::sync::{Mutex, RwLock};
 use rustls::pki_types::CertificateDer;
 use rustls::server::NoServerSessionStorage;
@@ -173,7 +172,7 @@ impl ServerTls {
             .map(|(store, certificate)| (store, certificate.subject.text(), certificate.not_after))
             .chain(lists)
             .collect();
-        all.shared_sort_by_key(|(store, subject, end)| (*store == "crl", *store, *subject, -end));
+        all.sort_by_key(|(store, subject, end)| (*store == "crl", *store, *subject, -end));
 
         all.dedup_by_key(|(store, subject, _)| (*store, *subject));
         all.into_iter()

@@ -11,7 +11,6 @@ use std::path::Path;
 
 use ottla_wire::common::java_options::SystemProperty;
 use ottla_wire::common::text;
-use ottla_wire::internal::SharedSort;
 use ring::digest::{Context, SHA256};
 
 use crate::java_properties;
@@ -458,7 +457,7 @@ fn read_directory(path: &Path) -> io::Result<Vec<u8>> {
         ));
     }
 
-    files.shared_sort();
+    files.sort();
     files
         .iter()
         .map(|file| Ok(text::decode(&read_file(file)?).into_owned()))

@@ -6,8 +6,6 @@
 
 use std::fmt;
 
-use ottla_wire::internal::SharedSort;
-
 use crate::ber::Value;
 
 const COMMON_NAME: &str = "2.5.4.3";
@@ -138,7 +136,7 @@ pub(super) fn parse_rdns(der: &[u8]) -> Option<Vec<Rdn>> {
             .into_iter()
             .map(attribute)
             .collect::<Option<_>>()?;
-        part.shared_sort();
+        part.sort();
         parts.push(part);
     }
 

@@ -3,8 +3,6 @@
 
 use std::collections::BTreeSet;
 
-use ottla_wire::internal::Collect;
-
 use super::certificate::Certificate;
 
 /// The object identifier 2.5.29.32.0.
@@ -32,7 +30,7 @@ pub(super) fn satisfies_policies(path: &[&Certificate]) -> bool {
             .iter()
             .map(Vec::as_slice)
             .filter(|own| *own != ANY_POLICY_OID && is_expected(own))
-            .collect_set();
+            .collect();
 
         if policies.own.iter().any(|own| own == ANY_POLICY_OID) && (until_no_any > 0 || is_renewal)
         {

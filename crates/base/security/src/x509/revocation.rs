@@ -5,7 +5,6 @@
 
 use std::sync::OnceLock;
 
-use ottla_wire::internal::SharedSort;
 use x509_parser::prelude::{CertificateRevocationList, FromDer};
 
 use super::certificate::{Certificate, Signature, expired_on};
@@ -100,7 +99,7 @@ impl RevocationList {
             .iter_revoked_certificates()
             .map(|entry| entry.serial().to_bytes_be())
             .collect();
-        serials.shared_sort();
+        serials.sort();
 
         Ok(RevocationList {
             issuer: Name::from_der(parsed.issuer().as_raw()).ok_or(DAMAGED)?,

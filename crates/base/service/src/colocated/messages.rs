@@ -5,7 +5,6 @@
 use std::collections::BTreeMap;
 
 use ottla_security::secret::Secret;
-use ottla_wire::internal::Collect;
 use serde_json::{Value, json};
 
 use super::{ReadyInfo, Security, ServiceContext};
@@ -48,7 +47,7 @@ fn map<T>(value: &Value, read: fn(&Value) -> T) -> BTreeMap<String, T> {
         .into_iter()
         .flatten()
         .map(|(key, value)| (key.clone(), read(value)))
-        .collect_map()
+        .collect()
 }
 
 fn encode_line(kind: &str, content: &Value) -> String {

@@ -14,7 +14,6 @@ use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
 use tracing_subscriber::registry::LookupSpan;
 
 use super::escape;
-use super::sort::SharedSort;
 
 /// The crates of the workspace, and the names that programs use for them. The modules of
 /// `ottla_cli` and `ottla_record_tools` count among the tools.
@@ -303,7 +302,7 @@ pub fn levels_by_module_path<'a, L: Copy>(
     let mut loggers: Vec<_> = loggers
         .map(|(name, level)| (original_path(name), level))
         .collect();
-    loggers.shared_sort_by_key(|(path, _)| path.len());
+    loggers.sort_by_key(|(path, _)| path.len());
 
     let mut levels = Vec::new();
     for (path, level) in loggers {

@@ -8,7 +8,6 @@
 pub(crate) mod address;
 pub(crate) mod backoff;
 pub mod clock;
-pub(crate) mod collect;
 #[doc(hidden)]
 pub mod config_providers;
 #[doc(hidden)]
@@ -31,7 +30,6 @@ pub mod properties;
 pub mod random;
 pub(crate) mod retries;
 pub mod scram;
-pub(crate) mod sort;
 #[doc(hidden)]
 pub mod suggest;
 pub(crate) mod sync;

@@ -4,7 +4,6 @@
 //! Source: Kafka's `StripedReplicaPlacer`.
 
 use super::random::Random;
-use crate::common::sort::SharedSort;
 
 /// A broker that may take replicas.
 #[derive(Debug, Clone)]
@@ -106,7 +105,7 @@ pub fn place(
         ));
     }
 
-    racks.shared_sort_by(|a, b| a.name.cmp(&b.name));
+    racks.sort_by(|a, b| a.name.cmp(&b.name));
     for rack in &mut racks {
         rack.unfenced.start(random);
         rack.fenced.start(random);

@@ -14,7 +14,6 @@ use bytes::{Buf, BufMut, Bytes};
 
 use super::records::Records;
 use crate::common::file_slice::FileSlice;
-use crate::common::sort::SharedSort;
 use crate::common::uuid::Uuid;
 
 /// An error from decoding a message.
@@ -667,7 +666,7 @@ impl Writer {
             return self.uvarint(0);
         }
         let mut fields: Vec<&TaggedField> = known.iter().chain(unknown.as_slice()).collect();
-        fields.shared_sort_by_key(|field| field.tag);
+        fields.sort_by_key(|field| field.tag);
         self.uvarint(fields.len() as u32);
         for field in fields {
             self.uvarint(field.tag);

@@ -12,7 +12,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::Collect;
 use ottla_wire::internal::java::hash::sort_as_map;
 
 /// A built-in assignor.
@@ -96,7 +95,7 @@ impl Assignor {
             .iter()
             .filter(|(topic, racks)| !racks.is_empty() && wanted(topic))
             .map(clone_entry)
-            .collect_map();
+            .collect::<BTreeMap<_, _>>();
         if members.is_empty() {
             return Assignment::new();
         }
@@ -147,7 +146,7 @@ fn is_rack_aware<'a>(
         .clone()
         .flatten()
         .map(String::as_str)
-        .collect_set();
+        .collect();
     if member_racks.is_disjoint(&all) {
         return false;
     }

@@ -6,7 +6,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::{Collect, SharedSort};
 
 use super::{Assignment, Member, TopicRacks, empty_assignment, is_rack_aware};
 
@@ -31,11 +30,11 @@ impl<'a> Topic<'a> {
             .iter()
             .filter(|member| member.topics.iter().any(|topic| topic == name))
             .collect();
-        members.shared_sort_by_key(|member| member.order());
+        members.sort_by_key(|member| member.order());
         let member_racks: BTreeSet<&str> = members
             .iter()
             .filter_map(|member| member.rack.as_deref())
-            .collect_set();
+            .collect();
 
         Topic {
             name,
@@ -140,7 +139,7 @@ pub(super) fn assign(topics: &TopicRacks, members: &[Member]) -> Assignment {
         topic.take_ranges(false, &mut assignment);
     }
     if rack_aware {
-        assignment.values_mut().for_each(|list| list.shared_sort());
+        assignment.values_mut().for_each(|list| list.sort());
     }
     assignment
 }

@@ -3,14 +3,13 @@
 //! Source: `RoundRobinAssignor`.
 
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::SharedSort;
 
 use super::{Assignment, Member, TopicRacks, empty_assignment};
 
 pub(super) fn assign(topics: &TopicRacks, members: &[Member]) -> Assignment {
     let mut assignment = empty_assignment(members);
     let mut order: Vec<&Member> = members.iter().collect();
-    order.shared_sort_by_key(|member| member.order());
+    order.sort_by_key(|member| member.order());
 
     let mut next = 0;
     for (topic, racks) in topics {

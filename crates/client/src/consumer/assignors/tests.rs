@@ -1,6 +1,5 @@
 //! Cases from Kafka's assignors: random groups, with repeated rebalances for the sticky ones.
 
-use ottla_wire::internal::SharedSort;
 use serde_json::Value;
 
 use super::*;
@@ -68,7 +67,7 @@ fn assignments_are_those_of_kafka() {
             .map(|entry| member(entry, assignor))
             .collect();
         let mut assignment = assignor.assign(&topics.collect(), &members);
-        assignment.values_mut().for_each(|list| list.shared_sort());
+        assignment.values_mut().for_each(|list| list.sort());
 
         let expected: Assignment = case["assignment"]
             .as_object()

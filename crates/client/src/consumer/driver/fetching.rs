@@ -10,7 +10,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::fetch_response::PartitionData;
 use ottla_wire::protocol::messages::{FetchRequest, FetchResponse};
@@ -304,7 +303,7 @@ pub(super) async fn fetch(
         };
         (asked.partition.clone(), wanted)
     });
-    let wanted: BTreeMap<TopicPartition, FetchParams> = wanted.collect_map();
+    let wanted: BTreeMap<TopicPartition, FetchParams> = wanted.collect();
     let by_name = wanted.values().any(|wanted| wanted.topic_id.is_zero());
     let max_version = if by_name {
         MAX_TOPIC_NAME_VERSION

@@ -19,7 +19,6 @@ use std::sync::Arc;
 use ottla_wire::common::random::Random;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::messages::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
 };
@@ -329,10 +328,17 @@ impl Membership {
                 return;
             }
 
-            let owned: BTreeSet<TopicPartition> =
-                self.shared.state().assigned().keys().cloned().collect_set();
-            let revoked: BTreeSet<TopicPartition> =
-                owned.difference(&assigned).cloned().collect_set();
+            let owned: BTreeSet<TopicPartition> = self
+                .shared
+                .state()
+                .assigned()
+                .keys()
+                .cloned()
+                .collect::<BTreeSet<_>>();
+            let revoked: BTreeSet<TopicPartition> = owned
+                .difference(&assigned)
+                .cloned()
+                .collect::<BTreeSet<_>>();
             // A poll is only needed to revoke partitions or to commit positions.
             let stage = if revoked.is_empty() && self.shared.settings.auto_commit_interval.is_none()
             {

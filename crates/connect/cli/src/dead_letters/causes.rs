@@ -8,7 +8,6 @@ use ottla_cli::output::{self, Format, MISSING, print_json};
 use ottla_cli::session::Session;
 use ottla_client::ConsumerRecord;
 use ottla_wire::common::escape::shell_word;
-use ottla_wire::internal::SharedSort;
 use serde_json::{Value, json};
 
 use super::queue::{HEADERS_KEY, Queue, header, is_pointer_only};
@@ -113,7 +112,7 @@ pub async fn count_by_cause(queue: &mut Queue, skips_resent: bool) -> anyhow::Re
     }
 
     let mut causes: Vec<Cause> = causes.into_values().collect();
-    causes.shared_sort_by_key(|cause| std::cmp::Reverse(cause.count));
+    causes.sort_by_key(|cause| std::cmp::Reverse(cause.count));
     Ok(causes)
 }
 

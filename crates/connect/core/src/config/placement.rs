@@ -6,7 +6,6 @@ use ottla_connect_api::internal::Factory;
 use ottla_connect_api::{Properties, Result};
 use ottla_connect_rest::ConfigCompat;
 use ottla_connect_rest::secrets::{HIDDEN, is_reference};
-use ottla_wire::internal::{Collect, SharedSort};
 use serde_json::Value;
 
 use super::adaptation::AdaptedConfig;
@@ -106,7 +105,7 @@ fn validate_config_offline(
         .problems(&adapted)
         .into_iter()
         .map(|problem| problem.key)
-        .collect_set();
+        .collect();
     adapted.retain(|key, value| !(invalid.contains(key) && has_reference(value)));
     let problems = match (&plugin.factory, definition.parse(&adapted)) {
         (Factory::Source(make), Ok(config)) => make().problems(&config),
@@ -149,7 +148,7 @@ pub fn providers_in(config: &Properties) -> BTreeSet<&str> {
     config
         .values()
         .flat_map(|value| providers_of(value))
-        .collect_set()
+        .collect()
 }
 
 fn providers_of(value: &str) -> impl Iterator<Item = &str> {
@@ -188,7 +187,7 @@ pub fn check_compatibility(
         .into_iter()
         .map(|(_, class)| class)
         .collect();
-    lacking.shared_sort();
+    lacking.sort();
     lacking.dedup();
 
     if !lacking.is_empty() {

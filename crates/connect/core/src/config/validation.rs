@@ -4,6 +4,7 @@
 //!
 //! Differs: a key without effect gets a warning, and a likely typo rejects a new config.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use ottla_connect_api::internal::{Factory, PluginSpec};
@@ -14,7 +15,6 @@ use ottla_connect_rest::secrets::HIDDEN;
 use ottla_resource_limits::poll_blocking;
 use ottla_wire::common::pattern::Pattern;
 use ottla_wire::common::topic_name;
-use ottla_wire::internal::Collect;
 
 use super::adaptation::AdaptedConfig;
 use super::clients::{Clients, is_override};
@@ -291,7 +291,7 @@ impl<'a> Validation<'a> {
                     key,
                     format!("{key} has {count} aliases, and may have {MAX_ALIASES}."),
                 );
-            } else if list_values(self.config, key).collect_set().len() < count {
+            } else if list_values(self.config, key).collect::<BTreeSet<_>>().len() < count {
                 self.add_error(
                     key,
                     format!(

@@ -2,11 +2,12 @@
 //!
 //! Source: `KafkaConfigBackingStore`.
 
+use std::collections::BTreeMap;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ottla_connect_api::Properties;
 use ottla_connect_rest::bodies::TargetState;
-use ottla_wire::internal::Collect;
 use serde_json::{Value, json};
 
 use super::job::Job;
@@ -198,7 +199,7 @@ pub fn properties(object: &Value) -> Option<Properties> {
                         .map_or_else(|| value.to_string(), str::to_owned),
                 )
             })
-            .collect_map(),
+            .collect::<BTreeMap<_, _>>(),
     )
 }
 

@@ -2,6 +2,7 @@
 //!
 //! Source: `KafkaBasedLog`.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,7 +17,6 @@ use ottla_client::{ErrorCode, Producer, ProducerRecord, TopicPartition};
 use ottla_connect_api::{ConnectError, ErrorKind, Properties, Result};
 use ottla_wire::common::clock::SystemClock;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::Collect;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
@@ -321,7 +321,7 @@ async fn list_offsets(
     let wanted = partitions
         .iter()
         .map(|partition| (partition.clone(), spec))
-        .collect_map();
+        .collect::<BTreeMap<_, _>>();
     let mut listed = admin
         .list_offsets(&wanted, IsolationLevel::ReadUncommitted)
         .await;

@@ -12,7 +12,6 @@ use std::time::Duration;
 
 use ottla_client::ConsumerRecord;
 use ottla_connect_api::{ErrorKind, Result};
-use ottla_wire::internal::SharedSort;
 use tokio::sync::watch;
 use tokio::time::sleep;
 use tracing::warn;
@@ -128,7 +127,7 @@ impl Statuses {
             .or_insert_with(|| entry.clone());
         }
         let mut entries = Vec::from_iter(sums);
-        entries.shared_sort_by_key(|(_, entry)| Reverse(entry.first.timestamp));
+        entries.sort_by_key(|(_, entry)| Reverse(entry.first.timestamp));
         entries
     }
 

@@ -11,7 +11,6 @@ use ottla_connect_api::Properties;
 use ottla_connect_core::storage::{ConfigState, ConfigStore, properties};
 use ottla_connect_rest::bodies::TargetState;
 use ottla_connect_rest::encode_segment;
-use ottla_wire::internal::Collect;
 use ottla_wire::internal::sync::Mutex;
 use serde_json::Value;
 use tokio::sync::{Mutex as TurnLock, OwnedMutexGuard, watch};
@@ -420,7 +419,7 @@ impl JavaWorkers {
             .iter()
             .filter(|key| key["type"] == "PASSWORD")
             .filter_map(|key| key["name"].as_str());
-        let passwords: BTreeSet<String> = passwords.map(str::to_owned).collect_set();
+        let passwords: BTreeSet<String> = passwords.map(str::to_owned).collect();
         self.memory
             .lock()
             .passwords

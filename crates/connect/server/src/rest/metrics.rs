@@ -9,7 +9,6 @@ use ottla_connect_core::storage::State;
 use ottla_connect_worker::{Count, Counts, ProgressSnapshot, TaskId};
 use ottla_service::exposition::{Exposition, Format, Labels};
 use ottla_wire::common::clock::{Clock, SystemClock};
-use ottla_wire::internal::SharedSort;
 
 use super::gauges::PluginGauges;
 use crate::herder::{Health, Herder};
@@ -219,7 +218,7 @@ impl Samples {
                 let Some(counts) = own_counts else { continue };
                 let snapshot = counts.progress.snapshot();
                 let mut lags: Vec<_> = snapshot.lags().collect();
-                lags.shared_sort_by_key(|(_, lag)| Reverse(*lag));
+                lags.sort_by_key(|(_, lag)| Reverse(*lag));
 
                 for (partition, lag) in lags.into_iter().take(MAX_PARTITIONS) {
                     let labels = labels(&[

@@ -10,7 +10,6 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use hyper::Response;
 use ottla_connect_core::storage::State;
-use ottla_wire::internal::Collect;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
@@ -40,7 +39,7 @@ pub(super) async fn cluster_progress(
         let workers: BTreeSet<String> = tasks
             .filter(|(_, status)| status.state != State::Unassigned)
             .map(|(_, status)| status.worker_id)
-            .collect_set();
+            .collect();
         let answers = join_all(
             workers
                 .iter()

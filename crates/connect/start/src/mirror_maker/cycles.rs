@@ -1,9 +1,10 @@
 //! Rejects MirrorMaker flows that would replicate records in an endless cycle.
 
+use std::collections::BTreeSet;
+
 use anyhow::ensure;
 use ottla_connect_api::Properties;
 use ottla_connector_mirror::flow::Flow;
-use ottla_wire::internal::Collect;
 
 /// An enabled flow, with the file's cluster names, which may differ from the flow's aliases.
 pub(super) struct FlowEdge<'a> {
@@ -22,7 +23,10 @@ pub(super) fn reject_flow_cycles(edges: &[FlowEdge<'_>], file: &Properties) -> a
 /// Keeps only the flows that are part of a cycle or lead into one.
 fn cyclic_flows<'e, 'a>(mut edges: Vec<&'e FlowEdge<'a>>) -> Vec<&'e FlowEdge<'a>> {
     loop {
-        let sources = edges.iter().map(|edge| edge.source).collect_set();
+        let sources = edges
+            .iter()
+            .map(|edge| edge.source)
+            .collect::<BTreeSet<_>>();
         let count = edges.len();
         edges.retain(|edge| sources.contains(edge.target));
         if edges.len() == count {
@@ -91,7 +95,7 @@ fn reject_hidden_origins(edges: &[FlowEdge<'_>]) -> anyhow::Result<()> {
     for topic in edges
         .iter()
         .flat_map(|edge| edge.flow.config.list("topics"))
-        .collect_set()
+        .collect::<BTreeSet<_>>()
     {
         let has = |flow: &Flow, key| flow.config.list(key).contains(topic);
         let carries = |flow: &Flow| {

@@ -17,7 +17,6 @@ use ottla_connector_mirror::keys::{
 };
 use ottla_wire::common::config_providers::resolve_strictly;
 use ottla_wire::common::suggest::closest;
-use ottla_wire::internal::Collect;
 
 use super::cycles::{self, FlowEdge};
 use super::old_keys;
@@ -112,7 +111,7 @@ impl<'a> Mm2Properties<'a> {
             .split(',')
             .map(str::trim)
             .filter(|alias| !alias.is_empty())
-            .collect_set();
+            .collect();
         ensure!(
             (2..=MAX_CLUSTERS).contains(&clusters.len()),
             "clusters must list from 2 to {MAX_CLUSTERS} aliases, as in clusters=A,B"

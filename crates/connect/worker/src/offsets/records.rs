@@ -9,7 +9,6 @@ use std::collections::BTreeMap;
 
 use ottla_connect_api::{ConnectError, JsonMap, Offsets, Result};
 use ottla_connect_core::storage::{Entries, fuzz_map};
-use ottla_wire::internal::SharedSort;
 use ottla_wire::internal::java::hash::sort_as_map;
 use serde_json::{Value, json};
 
@@ -28,7 +27,7 @@ pub(super) fn parse_key(key: &[u8]) -> Option<(String, JsonMap)> {
 fn to_java_map_order(map: &JsonMap) -> Value {
     let mut fields: Vec<(&String, &Value)> = map.iter().collect();
     // Sort first, so that the order within a hash bucket does not depend on the order of `map`.
-    fields.shared_sort_by_key(|(name, _)| *name);
+    fields.sort_by_key(|(name, _)| *name);
     sort_as_map(&mut fields, |(name, _)| name.as_str());
     Value::Object(
         fields

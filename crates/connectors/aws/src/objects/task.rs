@@ -15,7 +15,6 @@ use ottla_connect_api::{
 };
 use ottla_connector_kit::bad_records::{OnBadRecord, null_value_error, record_skipped_tombstone};
 use ottla_connector_kit::time_slice;
-use ottla_wire::internal::SharedSort;
 
 use super::format::{Format, is_same_schema};
 use super::layout::Layout;
@@ -315,7 +314,7 @@ impl SinkTask for ObjectTask {
             .filter(|(_, open)| open.due_ms <= now_ms)
             .map(|(key, open)| (open.due_ms, key.clone()))
             .collect();
-        due.shared_sort();
+        due.sort();
 
         for (_, partition) in &due {
             self.rotate(partition).await?;

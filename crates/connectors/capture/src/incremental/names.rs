@@ -4,7 +4,6 @@ use std::collections::HashSet;
 
 use ottla_connect_api::internal::SnapshotRequest;
 use ottla_wire::common::pattern::Pattern;
-use ottla_wire::internal::SharedSort;
 
 use super::queue::{Condition, Job, SnapshotCommand};
 use crate::filter::{TableId, strip_quotes};
@@ -192,7 +191,7 @@ fn find<'a, 'b>(
     let bare = plain.rsplit('.').next().unwrap_or_default().to_lowercase();
     let mut others = matching(&|_| true);
     // List similar names first.
-    others.shared_sort_by_key(|(name, _)| !name.to_lowercase().contains(&bare));
+    others.sort_by_key(|(name, _)| !name.to_lowercase().contains(&bare));
     Err(match others.is_empty() {
         true => "the connector captures no table: check table.include.list".to_owned(),
         false => format!(

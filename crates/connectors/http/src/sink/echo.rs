@@ -6,7 +6,6 @@ use std::cmp::Reverse;
 
 use hyper::HeaderMap;
 use hyper::header::{ACCEPT, CONTENT_TYPE};
-use ottla_wire::internal::SharedSort;
 use percent_encoding::percent_decode_str;
 
 /// A shorter string is unlikely to be a token, and could match inside any word.
@@ -52,7 +51,7 @@ pub(super) fn redact_request(body: String, url: &str, headers: &HeaderMap) -> St
     secrets.retain(|secret| secret.len() >= MIN_SECRET_BYTES);
     let mut secrets: Vec<String> = secrets.into_iter().flat_map(encoded_variants).collect();
     // Replace long secrets first, because they may contain shorter ones.
-    secrets.shared_sort_by_key(|secret| Reverse(secret.len()));
+    secrets.sort_by_key(|secret| Reverse(secret.len()));
     secrets
         .into_iter()
         .fold(body, |body, secret| body.replace(&secret, "[hidden]"))

@@ -7,7 +7,6 @@
 
 use ottla_connect_api::{Config, ConfigProblem, ConnectError, Result};
 use ottla_wire::common::pattern::Pattern;
-use ottla_wire::internal::SharedSort;
 
 use crate::database::table_kinds;
 use crate::dialect::{Dialect, TableId};
@@ -87,7 +86,7 @@ impl TableFilter {
                 }
             })
             .collect();
-        ids.shared_sort_by(|one, other| (one.name(), one).cmp(&(other.name(), other)));
+        ids.sort_by(|one, other| (one.name(), one).cmp(&(other.name(), other)));
         ids.dedup();
 
         match ids.windows(2).find(|pair| pair[0].name() == pair[1].name()) {

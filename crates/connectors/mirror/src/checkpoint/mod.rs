@@ -20,7 +20,6 @@ use ottla_connect_api::{
     Config, ConfigProblem, ConnectError, Connector, Context, JsonMap, Offsets, Properties, Result,
     SourceBatch, SourceConnector, SourceTask, TopicPartition, Written,
 };
-use ottla_wire::internal::Collect;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
@@ -104,7 +103,7 @@ impl Connector for MirrorCheckpoint {
             .into_iter()
             .filter(is_chosen)
             .map(|group| group.group_id)
-            .collect_set();
+            .collect();
         let mut groups = Vec::new();
 
         for group in names {
@@ -157,7 +156,7 @@ impl SourceConnector for MirrorCheckpoint {
             .iter()
             .flat_map(|all| all.split(','))
             .map(str::to_owned)
-            .collect_set();
+            .collect();
 
         let topic = flow.checkpoints_topic();
         let (sender, checkpoints) = mpsc::channel(1);

@@ -13,7 +13,6 @@ use std::time::Duration;
 use ottla_client::admin::OffsetAndMetadata;
 use ottla_client::{Admin, ConsumerRecord};
 use ottla_connect_api::{Context, Result, TopicPartition};
-use ottla_wire::internal::Collect;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -246,14 +245,12 @@ impl CheckpointLoop {
         let committed = || positions.iter().flat_map(|(_, offsets)| offsets);
         let of_target: BTreeSet<_> = committed()
             .map(|(partition, _)| self.flow.remote_partition(partition))
-            .collect_set();
+            .collect();
 
         // Query as few source partitions as possible: a leaderless one would stall the round.
         let uncovered = committed()
             .filter(|(partition, committed)| !self.has_sync_before(partition, committed.offset));
-        let of_source: BTreeSet<_> = uncovered
-            .map(|(partition, _)| partition.clone())
-            .collect_set();
+        let of_source: BTreeSet<_> = uncovered.map(|(partition, _)| partition.clone()).collect();
         let target_ranges = fetch_offset_ranges(&self.target, of_target).await;
         let source_ranges = fetch_offset_ranges(&self.source, of_source).await;
         self.searches = [HashMap::new(), std::mem::take(&mut self.searches[0])];

@@ -13,7 +13,6 @@ use ottla_client::admin::{IsolationLevel, OffsetSpec};
 use ottla_client::{Admin, ClientConfig, ClientKind};
 use ottla_connect_api::internal::{Gauge, Gauges, SampleCallback};
 use ottla_connect_api::{Context, Result, TopicPartition};
-use ottla_wire::internal::Collect;
 use ottla_wire::internal::sync::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
@@ -221,7 +220,7 @@ async fn poll_end_offsets(
     let latest: BTreeMap<_, _> = partitions
         .iter()
         .map(|partition| (partition.clone(), OffsetSpec::Latest))
-        .collect_map();
+        .collect();
 
     loop {
         let asked_at = Instant::now();

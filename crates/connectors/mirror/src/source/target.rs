@@ -10,7 +10,6 @@ use ottla_client::admin::{
 };
 use ottla_client::{Admin, ClientConfig, ClientKind, ErrorCode};
 use ottla_connect_api::{ConnectError, Context, Result};
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::acls::{AclOperation, AclPermissionType, PatternType, ResourceType};
 use tracing::{info, warn};
 
@@ -97,7 +96,7 @@ impl<'a> Clusters<'a> {
             .await?
             .into_iter()
             .map(|topic| (topic.name, topic.topic_id))
-            .collect_map();
+            .collect();
 
         let is_same_cluster = all
             .iter()
@@ -406,7 +405,7 @@ impl<'a> Clusters<'a> {
         let copies: BTreeSet<_> = bindings
             .into_iter()
             .filter_map(|binding| translate_acl(self.flow, binding))
-            .collect_set();
+            .collect();
         if copies.is_empty() {
             return Ok(());
         }

@@ -19,7 +19,6 @@ use ottla_connect_api::{
     SchemaRef, SourceBatch, SourceTask, TopicPartition, Type, Value, Written,
 };
 use ottla_wire::common::clock::{Clock, SystemClock};
-use ottla_wire::internal::Collect;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::progress::Progress;
@@ -481,7 +480,7 @@ impl Task {
             .iter()
             .flatten()
             .map(|span| span.index)
-            .collect_set();
+            .collect();
 
         for index in 0..self.partitions.len() {
             let partition = &mut self.partitions[index];

@@ -8,7 +8,6 @@ use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, Row, Value};
 use ottla_connect_api::{ConnectError, Result};
 use ottla_connector_capture::TableId;
-use ottla_wire::internal::SharedSort;
 
 use super::config::Settings;
 use super::ddl::{Sql, fold_case};
@@ -293,7 +292,7 @@ impl Server {
             .iter()
             .map(|(database, table)| facts.id(database, table))
             .collect();
-        tables.shared_sort();
+        tables.sort();
         Ok(tables)
     }
 

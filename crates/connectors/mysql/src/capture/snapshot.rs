@@ -12,7 +12,6 @@ use ottla_connect_api::{ConnectError, Result, Value};
 use ottla_connector_capture::types::{DAY_MICROS, epoch_days};
 use ottla_connector_capture::{Change, ChangePosition, Snapshot as Mark, TableId, now_nanos};
 use ottla_wire::common::escape;
-use ottla_wire::internal::SharedSort;
 
 use super::binlog::{Cell, Moment, micros};
 use super::catalog::Catalog;
@@ -195,7 +194,7 @@ impl Snapshot {
             }
         }
 
-        captured.shared_sort_by_cached_key(|(table, _)| settings.filter.rank(table).unwrap_or(0));
+        captured.sort_by_cached_key(|(table, _)| settings.filter.rank(table).unwrap_or(0));
         if captured.is_empty() {
             settings.context.warn(
                 "no table is captured: check the lists of databases and tables, and the user's \

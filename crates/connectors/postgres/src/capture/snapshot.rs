@@ -12,7 +12,6 @@ use ottla_connect_api::internal::Discrepancy;
 use ottla_connect_api::{ConnectError, Record, Result, Value};
 use ottla_connector_capture::{Change, ChangePosition, Events, Snapshot, now_nanos};
 use ottla_wire::common::escape;
-use ottla_wire::internal::SharedSort;
 
 use super::catalog::{self, PgTable, sql_name};
 use super::changes::Changes;
@@ -58,7 +57,7 @@ pub(super) async fn take(
         }
     }
 
-    tables.shared_sort_by_key(|(rank, _)| *rank);
+    tables.sort_by_key(|(rank, _)| *rank);
     let timeout = settings.config.integer("snapshot.lock.timeout.ms");
 
     // Older servers accept only one statement per query on a replication connection.

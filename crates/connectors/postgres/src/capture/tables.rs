@@ -8,7 +8,6 @@ use ottla_connector_capture::{
     is_placeholder_default,
 };
 use ottla_wire::common::escape;
-use ottla_wire::internal::SharedSort;
 
 use super::catalog::{Attribute, Types, sql_name};
 use super::kinds::{self, Kind, ValueModes};
@@ -310,7 +309,7 @@ impl TableVersion {
         let mut key: Vec<usize> = (0..attributes.len())
             .filter(|&index| attributes[index].key_position.is_some())
             .collect();
-        key.shared_sort_by_key(|&index| attributes[index].key_position);
+        key.sort_by_key(|&index| attributes[index].key_position);
 
         let table = events.table(id, &columns, &key)?;
         if !table.has_chosen_key && key.iter().any(|&index| !attributes[index].is_required) {

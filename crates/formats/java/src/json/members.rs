@@ -4,8 +4,6 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 use std::ops::Deref;
 
-use ottla_wire::internal::SharedSort;
-
 use super::tree::Json;
 
 /// Up to this many members, a linear search is faster than hashing.
@@ -84,7 +82,7 @@ impl<'a> Members<'a> {
     /// Sorts by name as Java does, which compares UTF-16 units.
     pub fn sort(&mut self) {
         self.edit(|list| {
-            list.shared_sort_by(|(one, _), (other, _)| crate::string::compare_text(one, other))
+            list.sort_by(|(one, _), (other, _)| crate::string::compare_text(one, other))
         });
     }
 }

@@ -2,8 +2,6 @@
 //!
 //! Findings are shared and formatted lazily, as most are discarded once a union branch matches.
 
-use ottla_wire::internal::SharedSort;
-
 use super::printer::{self, PrintStyle};
 use super::text::join_first_names;
 use super::types::{Enum, Id, Kind, Node, Types};
@@ -282,7 +280,7 @@ fn missing_symbols<'a>(reader: &'a Enum, writer: &'a Enum) -> Vec<&'a str> {
         .difference(&reader.symbols)
         .map(String::as_str)
         .collect();
-    symbols.shared_sort_by(|one, other| ottla_java::string::compare_text(one, other));
+    symbols.sort_by(|one, other| ottla_java::string::compare_text(one, other));
     symbols
 }
 

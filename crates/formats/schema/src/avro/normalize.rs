@@ -1,7 +1,6 @@
 //! Implements `normalize=true`: sorts property keys and converts defaults to their field's type.
 
 use ottla_java::string::compare_text;
-use ottla_wire::internal::SharedSort;
 
 use super::logical::Logical;
 use super::syntax::{Json, Members};
@@ -35,7 +34,7 @@ pub(super) fn sort_properties(
             .position(|leader| *leader == key)
             .unwrap_or(leading.len())
     };
-    result.shared_sort_by(|(one, _), (other, _)| {
+    result.sort_by(|(one, _), (other, _)| {
         rank(one)
             .cmp(&rank(other))
             .then_with(|| compare_text(one, other))

@@ -5,7 +5,6 @@
 use std::collections::{HashMap, HashSet};
 
 use indexmap::{IndexMap, IndexSet};
-use ottla_wire::internal::SharedSort;
 use ottla_wire::internal::java::number::parse_double;
 
 use super::defaults::DefaultValidator;
@@ -265,8 +264,7 @@ impl Parser {
             }
 
             if node.logical.is_some() {
-                node.properties
-                    .shared_sort_by_key(|(key, _)| key != "logicalType");
+                node.properties.sort_by_key(|(key, _)| key != "logicalType");
             }
         }
 

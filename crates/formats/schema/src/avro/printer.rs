@@ -2,8 +2,6 @@
 
 use std::collections::HashSet;
 
-use ottla_wire::internal::SharedSort;
-
 use super::normalize;
 use super::syntax::Json;
 use super::text::{self, quote_excerpt};
@@ -217,7 +215,7 @@ impl<'a> Printer<'a> {
 
     fn aliases(&mut self, mut aliases: Vec<String>) {
         if self.style == PrintStyle::Sorted {
-            aliases.shared_sort_by(|one, other| ottla_java::string::compare_text(one, other));
+            aliases.sort_by(|one, other| ottla_java::string::compare_text(one, other));
         }
         if !aliases.is_empty() {
             self.strings("aliases", aliases.iter().map(String::as_str));

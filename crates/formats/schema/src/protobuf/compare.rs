@@ -4,11 +4,10 @@
 //! declaration order are ignored. Features are checked only if a schema declares an edition.
 //! Confluent rejects such schemas, and results for all other schemas must match Confluent's.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use indexmap::IndexMap;
 use ottla_wire::internal::java::hash::sort_as_map;
-use ottla_wire::internal::{Collect, SharedSort};
 
 use super::features::{Features, Presence};
 use super::names::{Definition, Scope, SymbolTable};
@@ -339,7 +338,7 @@ impl<'a> Comparison<'a> {
             message
                 .all_fields()
                 .map(|member| (member.0.number, member))
-                .collect_map()
+                .collect::<BTreeMap<_, _>>()
         });
         self.steps += new_fields.len() + old_fields.len();
         new.oneofs
@@ -347,7 +346,11 @@ impl<'a> Comparison<'a> {
             .for_each(|oneof| self.oneof(place, oneof, &old_fields));
 
         let kept = kept_oneofs(new, &new_fields, &old_fields);
-        for number in new_fields.keys().chain(old_fields.keys()).collect_set() {
+        for number in new_fields
+            .keys()
+            .chain(old_fields.keys())
+            .collect::<BTreeSet<_>>()
+        {
             match (new_fields.get(number), old_fields.get(number)) {
                 (Some(&new), Some(&(old, _))) => self.types(
                     &place.at_field(new),
@@ -440,7 +443,7 @@ impl<'a> Comparison<'a> {
             .chain(one_per_oneof.values())
             .copied()
             .collect();
-        independent.shared_sort_by_key(|field| field.number);
+        independent.sort_by_key(|field| field.number);
 
         if let [first, second, ..] = independent[..] {
             let change = if outside_oneofs.len() > 1 {

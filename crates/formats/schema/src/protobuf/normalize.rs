@@ -7,7 +7,6 @@ use std::collections::{HashMap, HashSet};
 use std::mem::take;
 
 use indexmap::IndexMap;
-use ottla_wire::internal::SharedSort;
 
 use super::names::{Scope, SymbolTable};
 use super::number;
@@ -35,7 +34,7 @@ pub(super) fn normalize(file: &File, names: &SymbolTable<'_>) -> NormalizeResult
         &mut file.public_imports,
         &mut file.option_imports,
     ] {
-        imports.shared_sort();
+        imports.sort();
         imports.dedup();
     }
 
@@ -127,7 +126,7 @@ impl<'a> Normalizer<'a> {
             self.options(scope, &mut enumeration.options)?;
             enumeration
                 .constants
-                .shared_sort_by(|a, b| (a.number, &a.name).cmp(&(b.number, &b.name)));
+                .sort_by(|a, b| (a.number, &a.name).cmp(&(b.number, &b.name)));
             enumeration
                 .constants
                 .iter_mut()
@@ -149,9 +148,7 @@ impl<'a> Normalizer<'a> {
             self.groups(scope, &mut oneof.groups)?;
         }
 
-        message
-            .oneofs
-            .shared_sort_by_key(|oneof| oneof.fields[0].number);
+        message.oneofs.sort_by_key(|oneof| oneof.fields[0].number);
 
         for Extensions { spans, mut options } in take(&mut message.extensions) {
             self.options(scope, &mut options)?;
@@ -167,12 +164,12 @@ impl<'a> Normalizer<'a> {
 
         message
             .extensions
-            .shared_sort_by_key(|extensions| extensions.spans[0].bounds().map(|bounds| bounds.0));
+            .sort_by_key(|extensions| extensions.spans[0].bounds().map(|bounds| bounds.0));
         self.extends(scope, &mut message.extends)
     }
 
     fn groups(&mut self, scope: Scope, groups: &mut [Group]) -> NormalizeResult {
-        groups.shared_sort_by_key(|group| group.number);
+        groups.sort_by_key(|group| group.number);
         groups
             .iter_mut()
             .try_for_each(|group| self.fields(scope, &mut group.fields))
@@ -201,7 +198,7 @@ impl<'a> Normalizer<'a> {
     }
 
     fn fields(&mut self, scope: Scope, fields: &mut [Field]) -> NormalizeResult {
-        fields.shared_sort_by_key(|field| field.number);
+        fields.sort_by_key(|field| field.number);
         for field in fields {
             if let Some(name) = field
                 .kind
@@ -412,7 +409,7 @@ pub(super) fn distinct_items(values: Vec<Value>) -> Vec<Value> {
 /// Splits `reserved` statements into one per item, with numbers sorted before names.
 fn sort_reserved(statements: &mut Vec<Vec<Span>>) {
     let mut spans: Vec<Span> = take(statements).into_iter().flatten().collect();
-    spans.shared_sort_by_cached_key(|span| match span {
+    spans.sort_by_cached_key(|span| match span {
         Span::Number(number) => (*number, number.to_string()),
         Span::Range(first, last) => (*first, format!("{first}..{last}")),
         Span::Name(name) => (i32::MAX, name.clone()),

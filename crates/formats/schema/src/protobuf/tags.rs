@@ -5,7 +5,6 @@ use std::collections::HashSet;
 use std::mem::take;
 
 use indexmap::{IndexMap, IndexSet};
-use ottla_wire::internal::SharedSort;
 use ottla_wire::internal::java::hash::sort_as_map;
 
 use super::ProtobufSchema;
@@ -171,7 +170,7 @@ impl<'a> PendingEdits<'a> {
 /// Applies a field's edits in request order. A oneof member is reachable by two paths.
 fn edit_field<const N: usize>(field: &mut Field, scopes: [&mut PendingEdits<'_>; N]) {
     let mut edits = scopes.map(|scope| scope.fields.swap_remove(field.name.as_str()));
-    edits.shared_sort_by_key(|edit| edit.map(std::ptr::from_ref));
+    edits.sort_by_key(|edit| edit.map(std::ptr::from_ref));
     edits
         .into_iter()
         .flatten()

@@ -8,7 +8,6 @@ use std::path::{Path, PathBuf};
 
 use ottla_schema::limits;
 use ottla_wire::common::text;
-use ottla_wire::internal::SharedSort;
 
 use crate::error::{Result, SerdesError};
 
@@ -165,8 +164,8 @@ impl ImportFolders {
                 }
             }
 
-            own_files.shared_sort();
-            subfolders.shared_sort();
+            own_files.sort();
+            subfolders.sort();
             files.extend(own_files.into_iter().map(|path| (path, found_in)));
             waiting.extend(
                 subfolders

@@ -21,7 +21,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use ottla_schema::SchemaType;
-use ottla_wire::internal::SharedSort;
 use serde_json::Value;
 
 use self::folders::{ImportFolders, canonicalize_folder, parent_folder, read_text};
@@ -233,7 +232,7 @@ impl SchemaFile {
             .into_iter()
             .map(|document| document.path)
             .collect();
-        files.shared_sort();
+        files.sort();
         files.dedup();
         let schema =
             LocalSchema::with_imports(self.schema_type, text, needs, loader.imports, registered);

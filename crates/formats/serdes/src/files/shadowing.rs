@@ -9,7 +9,6 @@ use std::path::{Path, PathBuf};
 
 use ottla_schema::json::links::{self, ExternalRef};
 use ottla_schema::limits;
-use ottla_wire::internal::SharedSort;
 
 use crate::local::{Import, UnversionedRef, transitive_imports};
 
@@ -48,7 +47,7 @@ impl<'a> ShadowingCheck<'a> {
         let mut all = self.references_from_root()?;
         let hidden = self.shadowed_names(&all)?;
         // Imports have lower indexes than their dependents, so their names are listed first.
-        all.shared_sort_by_key(|need| (!hidden.contains(&need.name), need.import));
+        all.sort_by_key(|need| (!hidden.contains(&need.name), need.import));
         all.extend(needs.into_iter().filter(|need| need.import.is_none()));
         match self.shadowed_file(&all)? {
             None => Ok(all),

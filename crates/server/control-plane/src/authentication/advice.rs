@@ -5,7 +5,6 @@ use std::net::IpAddr;
 
 use ottla_log::metadata::image::ScramImage;
 use ottla_wire::common::scram::Mechanism;
-use ottla_wire::internal::Collect;
 
 use super::listener_security::ListenerSecurity;
 use crate::config::{BrokerConfig, Endpoint};
@@ -84,7 +83,7 @@ pub(super) fn restart_warnings(old: &BrokerConfig, new: &BrokerConfig) -> BTreeS
         .map(|name| {
             format!("the listeners that are open keep their old {name} until the next start")
         })
-        .collect_set()
+        .collect()
 }
 
 /// Returns a warning for each certificate that expires soon. Its text changes once a day.

@@ -14,7 +14,6 @@ use ottla_security::internal::{check_gssapi, check_mechanisms};
 use ottla_security::settings::SettingError;
 use ottla_security::tls::{Link, ServerTls};
 use ottla_wire::common::clock::Clock;
-use ottla_wire::internal::Collect;
 use ottla_wire::internal::address::{BracketMode, split_host_port};
 use tracing::{info, warn};
 
@@ -117,7 +116,7 @@ impl Authentication {
             .iter()
             .filter(|security| security.tls.is_some())
             .map(|security| &security.listener);
-        for listener in open.chain(outgoing.keys()).collect_set() {
+        for listener in open.chain(outgoing.keys()).collect::<BTreeSet<_>>() {
             let link = Link {
                 settings: settings.of_listener(listener),
                 protocol: config.security_protocol(listener),

@@ -9,7 +9,6 @@ use std::sync::Arc;
 use ottla_client::conn::Credentials;
 use ottla_client::nodes::NodeCredentials;
 use ottla_security::settings::SettingError;
-use ottla_wire::internal::Collect;
 use ottla_wire::internal::sync::Mutex;
 use tokio::sync::watch;
 
@@ -72,7 +71,7 @@ impl InterNodeCredentials {
         });
         loaded
             .filter(|(_, credentials)| credentials.tls().is_some())
-            .collect_map()
+            .collect()
     }
 
     /// Loads the credentials and certificates from the startup config.

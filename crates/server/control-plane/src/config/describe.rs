@@ -382,7 +382,6 @@ mod tests {
     use ottla_log::metadata::image::Provenance;
     use ottla_log::metadata::record::MetadataRecord;
     use ottla_wire::common::uuid::Uuid;
-    use ottla_wire::internal::SharedSort;
     use ottla_wire::protocol::messages::{ConfigRecord, TopicRecord};
 
     use super::super::BrokerConfig;
@@ -477,7 +476,7 @@ mod tests {
         let mut result = describe(&config, &image, &resource, true, false);
         assert_eq!(result.error_code, 0, "{:?}", result.error_message);
 
-        result.configs.shared_sort_by(|a, b| a.name.cmp(&b.name));
+        result.configs.sort_by(|a, b| a.name.cmp(&b.name));
         let sources = [
             "",
             "DYNAMIC_TOPIC_CONFIG",

@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use ottla_log::internal::settings::TypedValues;
 use ottla_log::metadata::config::{ConfigError, ConfigValues};
-use ottla_wire::internal::Collect;
 
 use super::endpoint::split;
 use super::{BrokerConfig, Endpoint, Properties, SecurityProtocol};
@@ -118,7 +117,7 @@ pub(super) fn parse_endpoints(
     let names: BTreeSet<_> = endpoints
         .iter()
         .map(|endpoint| &endpoint.listener)
-        .collect_set();
+        .collect();
     let all = texts.join(", ");
 
     if names.len() != endpoints.len() {
@@ -237,7 +236,7 @@ pub(super) fn validate(config: &BrokerConfig) -> Result<(), ConfigError> {
 
 /// Checks that the node is a voter and has controller listeners exactly if it is a controller.
 fn validate_quorum(config: &BrokerConfig) -> Result<(), ConfigError> {
-    let voter_ids: BTreeSet<i32> = config.quorum_voters().map(|(id, _)| id).collect_set();
+    let voter_ids: BTreeSet<i32> = config.quorum_voters().map(|(id, _)| id).collect();
     if voter_ids.is_empty()
         && config
             .values

@@ -48,7 +48,6 @@ use ottla_log::metadata::config::{self, ConfigValue, ConfigValues};
 use ottla_log::storage::config::LogConfig;
 use ottla_security::acl::Authorizer;
 use ottla_security::settings::Settings;
-use ottla_wire::internal::Collect;
 
 pub(crate) use backup::BackupConfig;
 pub use describe::describe;
@@ -405,7 +404,7 @@ impl BrokerConfig {
                 let default = text(definition.name, definition.synonym?)?;
                 Some((definition.name.to_owned(), default))
             })
-            .collect_map()
+            .collect()
     }
 
     /// Returns the default of a topic's duration, which several broker configs can supply, each in
@@ -423,7 +422,7 @@ fn with_prefix(properties: &Properties, prefix: &str) -> Properties {
     properties
         .iter()
         .filter_map(|(name, value)| Some((name.strip_prefix(prefix)?.to_owned(), value.clone())))
-        .collect_map()
+        .collect()
 }
 
 #[cfg(test)]

@@ -9,7 +9,6 @@ use std::collections::BTreeSet;
 use ottla_log::internal::settings::is_known;
 use ottla_log::metadata::config::{self, ConfigError, variables};
 use ottla_wire::common::suggest;
-use ottla_wire::internal::Collect;
 
 use super::{BrokerConfig, Endpoint, FIRST_MESSAGE_TIMEOUT, SecurityProtocol};
 
@@ -177,7 +176,7 @@ fn detect_wrong_prefix(config: &BrokerConfig, name: &str) -> Option<UnusedSettin
     let own: BTreeSet<String> = config
         .listener_names()
         .map(|name| name.to_lowercase())
-        .collect_set();
+        .collect();
     if !own.contains(listener) {
         let hint = suggest::closest(listener, own.iter().map(String::as_str))
             .map(|near| format!(" (did you mean {near}?)"))

@@ -13,7 +13,6 @@ use ottla_log::internal::settings::{is_secret, kafka_definition};
 use ottla_log::internal::unapplied::PROVIDERS;
 use ottla_log::metadata::config::{ConfigError, ConfigType};
 use ottla_wire::common::config_providers;
-use ottla_wire::internal::Collect;
 
 use super::{BrokerConfig, Properties, with_prefix};
 
@@ -33,7 +32,7 @@ pub(super) fn resolve_all(
         .filter(|(name, _)| !name.starts_with(PROVIDERS));
     values
         .map(|(name, text)| Ok((name.clone(), resolve(name, text, configs, node)?)))
-        .try_collect_map()
+        .collect()
 }
 
 /// Resolves the provider references in one config value.
@@ -211,7 +210,7 @@ fn providers_of(configs: &Properties) -> Providers {
     names
         .map(|name| (name.to_owned(), settings(name)))
         .filter(|(_, provider)| provider.contains_key("class"))
-        .collect_map()
+        .collect()
 }
 
 fn as_properties(providers: &Providers) -> Properties {

@@ -15,7 +15,6 @@ use ottla_log::metadata::config::{
 use ottla_log::metadata::image::{ConfigResource, ConfigResourceType};
 use ottla_log::metadata::schema::{ConfigSchema, EffectiveConfig, InvalidConfig};
 use ottla_wire::common::topic_name;
-use ottla_wire::internal::{Collect, SharedSort};
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::{DynamicConfig, Properties};
@@ -161,7 +160,7 @@ impl ConfigSchema for NodeConfigSchema {
                 }
             })
             .collect();
-        configs.shared_sort_by(|a, b| a.name.cmp(&b.name));
+        configs.sort_by(|a, b| a.name.cmp(&b.name));
         configs
     }
 
@@ -197,7 +196,7 @@ fn reject_nulls(
     Ok(configs
         .iter()
         .filter_map(|(name, value)| Some((name.clone(), value.clone()?)))
-        .collect_map())
+        .collect::<BTreeMap<_, _>>())
 }
 
 fn validate_name(resource: &ConfigResource) -> Result<(), InvalidConfig> {

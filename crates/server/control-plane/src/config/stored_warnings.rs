@@ -6,7 +6,6 @@ use ottla_controller::validation_backup;
 use ottla_log::internal::{settings, unapplied};
 use ottla_log::metadata::config;
 use ottla_log::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
-use ottla_wire::internal::Collect;
 use ottla_wire::internal::notices::MIN_ISR_IGNORED;
 use ottla_wire::internal::sync::Mutex;
 
@@ -52,7 +51,7 @@ impl LoggedWarnings {
                     .filter(|[kind, ..]| kind == MIN_ISR_IGNORED && resource.name.is_empty())
                     .map(|[_, message, advice]| format!("{message}; {advice}"));
                 let all = of_values.chain(of_secrets).chain(of_file);
-                self.warn_new(&resource.name, all.collect_set());
+                self.warn_new(&resource.name, all.collect::<BTreeSet<_>>());
             }
         }
     }

@@ -1,12 +1,12 @@
 //! Static tiered storage configs, for the remote store and the remote log metadata topic. Sources:
 //! `RemoteLogManagerConfig`, `TopicBasedRemoteLogMetadataManagerConfig`.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ottla_client::conn::Credentials;
 use ottla_log::internal::settings;
 use ottla_tiered_storage::RemoteStorage;
-use ottla_wire::internal::Collect;
 
 use super::{BrokerConfig, Properties, SecurityProtocol, with_prefix};
 
@@ -126,7 +126,7 @@ fn metadata_client_config(
     let properties: Properties = CLIENT_CONFIG_PREFIXES
         .iter()
         .flat_map(|prefix| with_prefix(settings, prefix))
-        .collect_map();
+        .collect::<BTreeMap<_, _>>();
 
     let servers = properties
         .get("bootstrap.servers")

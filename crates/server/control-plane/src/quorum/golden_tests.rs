@@ -12,7 +12,6 @@ use ottla_log::metadata::record::{MetadataRecord, VersionedRecord};
 use ottla_log::metadata::snapshot;
 use ottla_log::raft::control::{BatchContent, data_batch, read_batches};
 use ottla_log::raft::snapshot::Snapshot;
-use ottla_wire::internal::SharedSort;
 
 const LOG: &[u8] = include_bytes!("../../../../../tests/golden/metadata/kafka-4.3.log");
 const SNAPSHOT: &[u8] = include_bytes!(
@@ -51,14 +50,10 @@ fn replay(end_offset: i64) -> Arc<MetadataImage> {
 fn to_canonical_string(record: &MetadataRecord) -> String {
     let mut record = record.clone();
     if let MetadataRecord::RegisterBroker(registration) = &mut record {
-        registration
-            .features
-            .shared_sort_by(|a, b| a.name.cmp(&b.name));
+        registration.features.sort_by(|a, b| a.name.cmp(&b.name));
     }
     if let MetadataRecord::RegisterController(registration) = &mut record {
-        registration
-            .features
-            .shared_sort_by(|a, b| a.name.cmp(&b.name));
+        registration.features.sort_by(|a, b| a.name.cmp(&b.name));
     }
     format!("{record:?}")
 }
@@ -152,8 +147,8 @@ fn our_snapshot_has_the_same_records_as_kafkas() {
         .into_iter()
         .map(|value| to_canonical_string(&MetadataRecord::from_value(value).expect("a record").0))
         .collect();
-    ours.shared_sort();
-    theirs.shared_sort();
+    ours.sort();
+    theirs.sort();
     assert_eq!(ours, theirs);
 }
 

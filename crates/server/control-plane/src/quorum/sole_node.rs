@@ -11,7 +11,6 @@ use ottla_log::metadata::image::MetadataImage;
 use ottla_log::raft::quorum_state::QuorumState;
 use ottla_log::storage::fs;
 use ottla_log::storage::log::parse_topic_partition_name;
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::messages::LeaderChangeMessage;
 
 use super::metadata_log::METADATA_DIR;
@@ -130,7 +129,7 @@ pub(super) fn check_last_election(
         .iter()
         .map(|voter| voter.voter_id)
         .chain([election.leader_id])
-        .collect_set();
+        .collect();
     check_voters(dir, &voters, node_id)
 }
 
@@ -203,7 +202,7 @@ pub(super) fn check_brokers(
         .keys()
         .copied()
         .filter(|&id| id != node_id)
-        .collect_set();
+        .collect();
     if registered.is_empty() {
         return Ok(());
     }
@@ -225,7 +224,7 @@ pub(super) fn check_brokers(
             || has_replicas(id)
     };
 
-    let others: BTreeSet<i32> = registered.into_iter().filter(is_in_use).collect_set();
+    let others: BTreeSet<i32> = registered.into_iter().filter(is_in_use).collect();
     if others.is_empty() {
         return Ok(());
     }

@@ -15,7 +15,6 @@ use ottla_log::raft::voters::{KRAFT_VERSIONS, ReplicaKey, Voter, VoterSet};
 use ottla_log::storage::fs;
 use ottla_log::storage::meta_properties::MetaProperties;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::Collect;
 
 use super::committed_offset::{COMMITTED_OFFSET, CommittedOffset};
 use super::metadata_log::METADATA_DIR;
@@ -269,7 +268,7 @@ fn check_voters(
         .into_iter()
         .flat_map(VoterSet::iter)
         .map(|voter| voter.key.id)
-        .collect_set();
+        .collect();
 
     if !options.joins_others {
         sole_node::check_voters(&options.metadata_log_dir, &ids, local.id)?;

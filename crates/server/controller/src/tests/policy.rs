@@ -1,5 +1,7 @@
 //! The topic policy on a separate controller with several brokers.
 
+use std::collections::BTreeMap;
+
 use ottla_wire::protocol::messages::alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
@@ -95,7 +97,7 @@ fn restart_with(cluster: &mut Cluster, properties: &[(&str, &str)]) {
     let properties = properties
         .iter()
         .map(|&(name, value)| (name.to_owned(), value.to_owned()))
-        .collect_map();
+        .collect::<BTreeMap<_, _>>();
     cluster.controller.set_topic_policy(Arc::new(
         topic_policy::TopicPolicy::of(&properties).expect("valid"),
     ));

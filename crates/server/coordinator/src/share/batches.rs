@@ -7,7 +7,6 @@
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;
 
-use ottla_wire::internal::SharedSort;
 use ottla_wire::protocol::messages::{
     read_share_group_state_response, share_snapshot_value, share_update_value,
     write_share_group_state_request,
@@ -127,7 +126,7 @@ pub fn combine(old: &[StateBatch], new: &[StateBatch], start_offset: i64) -> Vec
         }
     }
 
-    batches.shared_sort_by_key(|batch| batch.first_offset);
+    batches.sort_by_key(|batch| batch.first_offset);
 
     // Sweep through the offsets. Each round emits one range in which the same batch wins.
     let mut combined: Vec<StateBatch> = Vec::with_capacity(batches.len());

@@ -14,7 +14,8 @@
 //! Differs: the previous epoch counts as a retry only if the current one came from ending a
 //! transaction with an epoch bump. In Kafka, a zombie producer on the new protocol can obtain the
 //! id and epoch of a successor on the old protocol.
-use ottla_wire::internal::Collect;
+use std::collections::BTreeMap;
+
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::add_partitions::check_producer;
@@ -170,7 +171,7 @@ impl TransactionShard {
             };
             (id.clone(), start)
         });
-        self.start_times = open.collect_map();
+        self.start_times = open.collect::<BTreeMap<_, _>>();
         self.last_check_ms = Some(now_ms);
     }
 

@@ -10,7 +10,6 @@ use std::sync::atomic::Ordering;
 
 use ottla_wire::common::histories;
 use ottla_wire::common::random::Random;
-use ottla_wire::internal::SharedSort;
 
 use super::tests::{AppendResult, Harness};
 use super::*;
@@ -234,7 +233,7 @@ impl Reader {
             .iter()
             .filter(|aborted| aborted.marker_offset >= self.position && aborted.first_offset < end)
             .collect();
-        aborted.shared_sort_by_key(|aborted| std::cmp::Reverse(aborted.first_offset));
+        aborted.sort_by_key(|aborted| std::cmp::Reverse(aborted.first_offset));
 
         let mut aborting = BTreeSet::new();
         for offset in self.position..end {

@@ -8,7 +8,6 @@ use ottla_log::storage::log::LATEST_TIMESTAMP;
 use ottla_replication::replicas::Replicas;
 use ottla_server_common::tasks::boxed;
 use ottla_wire::common::topic_partition::{TopicPartition, by_topic};
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::list_offsets_request::{
     ListOffsetsPartition, ListOffsetsTopic,
@@ -97,7 +96,7 @@ fn extract_end_offsets(
     let mut ends: EndOffsets = partitions
         .into_iter()
         .map(|partition| (partition, Err(missing_error)))
-        .collect_map();
+        .collect::<BTreeMap<_, _>>();
 
     for topic in response.into_iter().flat_map(|response| response.topics) {
         for result in topic.partitions {

@@ -16,7 +16,6 @@ use ottla_replication::replicas::Replicas;
 use ottla_wire::common::clock::Clock;
 use ottla_wire::common::topic_name;
 use ottla_wire::common::topic_partition::{TopicPartition, by_topic, with_each};
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::write_txn_markers_request::{
     WritableTxnMarker, WritableTxnMarkerTopic,
@@ -253,7 +252,7 @@ impl BatchedCall for SentMarker {
                 };
                 topic.partitions.iter().map(result).collect::<Vec<_>>()
             });
-            partitions.collect_map()
+            partitions.collect::<BTreeMap<_, _>>()
         };
 
         match response.map(errors_by_partition) {

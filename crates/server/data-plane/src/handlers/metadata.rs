@@ -19,7 +19,6 @@ use ottla_log::metadata::image::{MetadataImage, PartitionRegistration, TopicImag
 use ottla_server_common::request_context::RequestContext;
 use ottla_wire::common::topic_name;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::acls::AclOperation::Describe;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::metadata_response::{
@@ -86,7 +85,7 @@ async fn handle(
                 .iter()
                 .map(|topic| topic.topic_id)
                 .filter(|id| !id.is_zero())
-                .collect_set();
+                .collect();
 
             topics.extend(
                 ids.into_iter()
@@ -103,7 +102,7 @@ async fn handle(
             let names: BTreeSet<&str> = requested
                 .iter()
                 .filter_map(|topic| topic.name.as_deref())
-                .collect_set();
+                .collect();
             let mut names = Vec::from_iter(names);
             let hidden = access.take_denied(Describe, &mut names, |name| Resource::topic(name));
 

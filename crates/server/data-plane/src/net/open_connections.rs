@@ -6,7 +6,6 @@ use std::sync::{Arc, Weak};
 use std::time::Instant;
 
 use ottla_server_common::request_context::ConnectionFacts;
-use ottla_wire::internal::SharedSort;
 use ottla_wire::internal::sync::Mutex;
 use tokio::task::AbortHandle;
 use tracing::info;
@@ -65,7 +64,7 @@ impl OpenConnections {
             .filter_map(|connection| Some((connection.last_used()?, connection)))
             .collect();
         drop(entries);
-        open.shared_sort_by_key(|&(last_used, _)| last_used);
+        open.sort_by_key(|&(last_used, _)| last_used);
 
         let closed = open
             .iter()

@@ -25,7 +25,6 @@ use ottla_log::metadata::delta::MetadataDelta;
 use ottla_log::metadata::image::{ConfigResourceType, MetadataImage};
 use ottla_log::metadata::publisher::Publisher;
 use ottla_service::exposition::{Exposition, Labels};
-use ottla_wire::internal::Collect;
 use ottla_wire::internal::sync::RwLock;
 use tracing::{error, info, warn};
 
@@ -250,7 +249,7 @@ impl Publisher for SchemaValidation {
         let changed: BTreeSet<&String> = configured
             .map(|resource| &resource.name)
             .chain(others)
-            .collect_set();
+            .collect();
         for topic in changed {
             self.update(image, topic);
         }

@@ -13,7 +13,6 @@ use ottla_log::storage::fs;
 use ottla_log::storage::log::{AbortedTransaction, FetchIsolation, Log};
 use ottla_tiered_storage::is_abort_marker;
 use ottla_wire::common::file_slice::FileSlice;
-use ottla_wire::internal::SharedSort;
 use ottla_wire::protocol::batch::{BATCH_OVERHEAD, BatchHeader, BatchView, DecompressionLimits};
 use ottla_wire::protocol::compression::Compression;
 use ottla_wire::protocol::records::Records;
@@ -81,7 +80,7 @@ pub(super) fn read(
 ) -> Result<LocatedBatches, StorageError> {
     let mut pending: Vec<&AbortedTransaction> = aborted.unwrap_or_default().iter().collect();
     // Sort in descending order, so that `pop` returns the earliest transaction.
-    pending.shared_sort_by_key(|transaction| std::cmp::Reverse(transaction.first_offset));
+    pending.sort_by_key(|transaction| std::cmp::Reverse(transaction.first_offset));
     let mut aborted_producers = HashSet::new();
     let mut window = ReadBuffer {
         records,

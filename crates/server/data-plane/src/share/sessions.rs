@@ -11,7 +11,6 @@ use std::collections::{HashMap, HashSet};
 use std::net::SocketAddr;
 
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::SharedSort;
 use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::error_code::ErrorCode;
 
@@ -240,7 +239,7 @@ impl ShareSessions {
         // Move partitions that had records to the back. The stable sort preserves relative order.
         session
             .partitions
-            .shared_sort_by_key(|cached| had_records.contains(&cached.partition));
+            .sort_by_key(|cached| had_records.contains(&cached.partition));
         Ok(selected)
     }
 

@@ -9,7 +9,6 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::Collect;
 
 use super::image::{ConfigResource, ConfigResourceType, MetadataImage, Provenance, TopicImage};
 
@@ -215,5 +214,5 @@ fn changed_keys<K: Ord + Clone, V: PartialEq + Clone>(
         .chain(new.keys())
         .filter(|&key| old.get(key) != new.get(key))
         .cloned()
-        .collect_set()
+        .collect()
 }

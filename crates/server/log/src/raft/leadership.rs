@@ -7,7 +7,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::SharedSort;
 
 use super::voters::{ReplicaKey, Voter, VoterSet};
 
@@ -212,7 +211,7 @@ impl Leadership {
             .map(|voter| voter.key)
             .filter(|key| key.id != local.id)
             .collect();
-        others.shared_sort_by_key(|&key| std::cmp::Reverse(self.progress(key).end_offset));
+        others.sort_by_key(|&key| std::cmp::Reverse(self.progress(key).end_offset));
         others
     }
 

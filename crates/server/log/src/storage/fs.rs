@@ -417,8 +417,6 @@ fn list_with(
     use std::ffi::OsStr;
     use std::os::unix::ffi::OsStrExt;
 
-    use ottla_wire::internal::SharedSort;
-
     faults::check(dir)?;
     let _call = Call::begin_fast(dir)?;
     let opened = retry_on_fd_exhaustion(|| File::open(dir)).map_err(to_storage_error(dir))?;
@@ -438,7 +436,7 @@ fn list_with(
         }
     }
 
-    paths.shared_sort();
+    paths.sort();
     Ok(paths)
 }
 

@@ -19,7 +19,6 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::{Path, PathBuf};
 
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::Collect;
 
 use super::errors::{StorageError, ignore_disk_full};
 use super::fs;
@@ -466,7 +465,7 @@ impl ProducerState {
         self.producers
             .iter()
             .map(|(&id, entry)| (id, (entry.producer_epoch, entry.last_data_offset())))
-            .collect_map()
+            .collect()
     }
 
     /// Loads the newest snapshot in `(log_start_offset, log_end_offset]`, unless the state already

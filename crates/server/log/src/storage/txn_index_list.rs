@@ -11,8 +11,6 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use ottla_wire::internal::Collect;
-
 use super::errors::{StorageError, ignore_disk_full};
 use super::fs;
 
@@ -55,7 +53,7 @@ impl TxnIndexList {
         dir: &Path,
         lens: impl Iterator<Item = (i64, usize)>,
     ) -> Result<(), StorageError> {
-        let lens: BTreeMap<i64, usize> = lens.filter(|(_, len)| *len > 0).collect_map();
+        let lens: BTreeMap<i64, usize> = lens.filter(|(_, len)| *len > 0).collect();
         if lens == self.0 {
             return Ok(());
         }

@@ -26,7 +26,6 @@ use ottla_tiering::Tiering;
 use ottla_wire::common::topic_name;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::Collect;
 use ottla_wire::internal::notices::{Notice, USERS_NOT_BACKED_UP};
 use ottla_wire::protocol::messages::ConfigRecord;
 use tokio::sync::Semaphore;
@@ -449,11 +448,11 @@ impl BackupLoop {
                     (partition, fingerprint),
                 )
             })
-            .collect_map();
+            .collect();
         let fingerprints: BTreeMap<Key, _> = led
             .iter()
             .map(|(name, (_, fingerprint))| ((fingerprint.topic_id, name.partition), *fingerprint))
-            .collect_map();
+            .collect();
         let schemas_key = led
             .get(&TopicPartition::new(SCHEMAS_TOPIC, 0))
             .map(|(_, fingerprint)| (fingerprint.topic_id, 0));

@@ -10,7 +10,6 @@ use ottla_control_plane::balancing::status::{
     needs_operator,
 };
 use ottla_data_plane::context::Node;
-use ottla_wire::internal::Collect;
 use tracing::{info, warn};
 
 pub(super) struct Journal {
@@ -184,7 +183,7 @@ impl Journal {
             .iter()
             .filter(|_| !rules.allows_moves())
             .map(|movement| movement.reason)
-            .collect_set();
+            .collect();
 
         if let Some(reason) = reasons.difference(&self.advised).next() {
             let advice = if rules.is_paused {

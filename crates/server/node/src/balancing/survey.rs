@@ -13,7 +13,6 @@ use ottla_control_plane::config::balancer::BalancerConfig;
 use ottla_controller::balancer::original_and_target_replicas;
 use ottla_controller::directories::is_cordoned;
 use ottla_log::metadata::image::{ConfigResource, MetadataImage};
-use ottla_wire::internal::Collect;
 
 /// For each partition, the brokers that are moving it between log directories.
 type DirMoves<'a> = BTreeMap<(&'a str, i32), Vec<i32>>;
@@ -94,8 +93,9 @@ fn partitions(
         };
         let own = throttle_markers::entries(value(FOLLOWER.replicas))
             .filter(|entry| throttle_markers::has_marker(CONTROLLER_MARK, entry));
-        let marked: BTreeSet<(i32, i32)> =
-            own.filter_map(throttle_markers::parse_entry).collect_set();
+        let marked: BTreeSet<(i32, i32)> = own
+            .filter_map(throttle_markers::parse_entry)
+            .collect::<BTreeSet<_>>();
         let unthrottled = REPLICA_LIST_CONFIGS
             .into_iter()
             .any(|list| throttle_markers::is_wildcard(value(list)))

@@ -12,7 +12,6 @@ use ottla_balance::throttle_markers::{
 use ottla_control_plane::balancing::poll::BrokerReport;
 use ottla_controller::balancer::Throttles;
 use ottla_log::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
-use ottla_wire::internal::Collect;
 
 /// The prefix of the broker id in a throttle entry that marks a move between log directories.
 const DIR_MOVE_PREFIX: &str = "0";
@@ -145,7 +144,7 @@ pub(super) fn changes(
         let own: BTreeSet<String> = throttle_markers::entries(list)
             .filter(|entry| throttle_markers::has_marker(CONTROLLER_MARK, entry))
             .map(str::to_owned)
-            .collect_set();
+            .collect();
         let key = (topic.to_owned(), name);
         let wanted = changes.lists.entry(key.clone()).or_default();
 

@@ -8,7 +8,6 @@ use std::net::IpAddr;
 use ottla_controller::quotas::IP;
 use ottla_data_plane::context::Node;
 use ottla_server_common::request_context::RequestContext;
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse};
 
 /// The maximum DNS lookups per request, which bounds the work that a malicious one can cause.
@@ -27,7 +26,7 @@ pub(crate) async fn handle(
     let names: BTreeSet<&String> = addresses
         .filter_map(|part| part.entity_name.as_ref())
         .filter(|name| !name.is_empty())
-        .collect_set();
+        .collect();
     let mut unresolvable = BTreeSet::new();
     let mut lookups = 0;
 

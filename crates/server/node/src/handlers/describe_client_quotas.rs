@@ -13,7 +13,6 @@ use ottla_controller::quotas::{
 use ottla_data_plane::context::Broker;
 use ottla_log::metadata::image::{ClientQuotaEntity, ClientQuotasImage};
 use ottla_server_common::request_context::RequestContext;
-use ottla_wire::internal::SharedSort;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::describe_client_quotas_response::{
     EntityData, EntryData, ValueData,
@@ -157,7 +156,7 @@ fn describe(
                 ..Default::default()
             })
             .collect();
-        values.shared_sort_by_key(|value| position(&value.key));
+        values.sort_by_key(|value| position(&value.key));
         values
     };
 

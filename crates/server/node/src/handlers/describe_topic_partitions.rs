@@ -15,7 +15,6 @@ use ottla_log::metadata::image::{
 };
 use ottla_server_common::request_context::RequestContext;
 use ottla_wire::common::topic_name;
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::acls::AclOperation::Describe;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::describe_topic_partitions_response::{
@@ -65,7 +64,7 @@ fn describe(
         .iter()
         .map(|topic| topic.name.as_str())
         .filter(|name| *name >= first_topic)
-        .collect_set();
+        .collect();
 
     let cursor_is_wrong = cursor.is_some_and(|cursor| {
         cursor.partition_index < 0 || (!wants_all && !named.contains(first_topic))

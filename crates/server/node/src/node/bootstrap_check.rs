@@ -7,7 +7,6 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, ToSocketAddrs, UdpSocket};
 use ottla_control_plane::config::{BrokerConfig, Endpoint};
 use ottla_log::storage::errors::StorageError;
 use ottla_log::storage::fs;
-use ottla_wire::internal::Collect;
 
 use super::parts::server_address;
 use crate::net::host_name;
@@ -116,7 +115,7 @@ pub(super) fn other_controllers(config: &BrokerConfig) -> Option<String> {
 }
 
 fn other_voters(config: &BrokerConfig) -> Option<String> {
-    let ids: BTreeSet<i32> = config.quorum_voters().map(|(id, _)| id).collect_set();
+    let ids: BTreeSet<i32> = config.quorum_voters().map(|(id, _)| id).collect();
     let names: Vec<String> = ids.iter().map(i32::to_string).collect();
     let nodes = if ids.len() == 1 { "node" } else { "nodes" };
     ids.iter().any(|&id| id != config.node_id).then(|| {

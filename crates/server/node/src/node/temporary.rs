@@ -7,7 +7,6 @@ use std::{fmt, io};
 
 use ottla_control_plane::config::BrokerConfig;
 use ottla_wire::common::clock::SystemClock;
-use ottla_wire::internal::Collect;
 use tempfile::TempDir;
 use tokio::sync::oneshot;
 use tracing::error;
@@ -64,7 +63,7 @@ impl TemporaryBroker {
             .iter()
             .chain(properties)
             .map(|&(name, value)| (name.to_owned(), value.to_owned()))
-            .collect_map();
+            .collect();
 
         let mut broker = TemporaryBroker {
             address: String::new(),

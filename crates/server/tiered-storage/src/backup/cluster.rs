@@ -9,7 +9,6 @@ use ottla_log::metadata::image::{ConfigResource, MetadataImage, PartitionRegistr
 use ottla_log::metadata::record::{MetadataRecord, VersionedRecord};
 use ottla_log::metadata::snapshot;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::Collect;
 use ottla_wire::internal::user_store::{is_marker, marker_name};
 use ottla_wire::protocol::messages::ConfigRecord;
 
@@ -419,7 +418,7 @@ impl Checkpoint {
             .present
             .iter()
             .map(|position| (position.topic_id, position.partition))
-            .collect_set();
+            .collect();
         let now_ms = self.time_ms;
         self.gone.extend(
             previous.gone.into_iter().chain(

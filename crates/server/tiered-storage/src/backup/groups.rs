@@ -7,7 +7,6 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use ottla_wire::common::topic_name::{CONSUMER_OFFSETS, SHARE_GROUP_STATE};
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::SharedSort;
 use ottla_wire::protocol::batch::BatchBuilder;
 use ottla_wire::protocol::codec::{Message, Reader};
 use ottla_wire::protocol::compression::Compression;
@@ -269,7 +268,7 @@ pub(super) async fn adjust_group_state(
     now_ms: i64,
 ) -> Result<Vec<(String, Vec<String>)>> {
     // Adjust `__share_group_state` first, because the group entries are checked against it.
-    logs.shared_sort_by_key(|log| log.topic != SHARE_GROUP_STATE);
+    logs.sort_by_key(|log| log.topic != SHARE_GROUP_STATE);
     let entries = read_entries(store, logs, i64::MAX, i64::MAX).await?;
 
     let mut adjuster = GroupAdjuster {

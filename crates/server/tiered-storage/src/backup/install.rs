@@ -18,7 +18,6 @@ use ottla_log::storage::meta_properties::MetaProperties;
 use ottla_wire::common::clock::SystemClock;
 use ottla_wire::common::random::Random;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::SharedSort;
 
 use super::cluster::{Backup, encode_records};
 use super::plan::{BROKER_EPOCH, INITIAL_SNAPSHOT_ID, RestorePlan, has_cluster_run};
@@ -190,7 +189,7 @@ pub async fn restore(
     });
 
     // Read source offsets first, because a newer backup of them would be unusable.
-    partitions.shared_sort_by_key(|partition| !partition.has_source_offsets);
+    partitions.sort_by_key(|partition| !partition.has_source_offsets);
 
     for partition in partitions {
         let Some(placed) = image

@@ -4,7 +4,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::FutureExt;
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::messages::{TransactionLogKey, TransactionLogValue};
 
 use super::format::stored;
@@ -86,7 +85,7 @@ pub(super) async fn find_partial_txns(
         .iter()
         .enumerate()
         .map(|(at, partition)| ((partition.topic.as_str(), partition.partition), at))
-        .collect_map();
+        .collect();
 
     // Each producer's state in each partition, by the position in `partitions`.
     let mut producers: BTreeMap<i64, BTreeMap<usize, TxnProducerState>> = BTreeMap::new();

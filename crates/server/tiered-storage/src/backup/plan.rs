@@ -21,7 +21,6 @@ use ottla_wire::common::random::Random;
 use ottla_wire::common::topic_name::{self, TRANSACTION_STATE};
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::Collect;
 
 use super::cluster::{
     self, Backup, Checkpoint, Configs, MetadataBackup, NO_BROKER, ReplicaOffsets, brokers_of,
@@ -369,7 +368,7 @@ impl RestorePlan {
             .partitions
             .iter()
             .map(|partition| (partition.topic.as_str(), partition.topic_id))
-            .collect_map();
+            .collect();
         let mut records = snapshot::records(&image);
 
         // Keep only the restored topics, under their planned ids. Their partitions are added below.
@@ -770,7 +769,7 @@ fn initial_offsets(
         .deleted
         .iter()
         .map(|topic| topic.id)
-        .collect_set();
+        .collect();
     let gone = backup
         .positions
         .values()

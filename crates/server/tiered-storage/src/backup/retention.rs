@@ -11,7 +11,6 @@ use ottla_log::metadata::image::{ConfigResource, MetadataImage};
 use ottla_log::metadata::record::VersionedRecord;
 use ottla_wire::common::topic_name;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::Collect;
 
 use super::cluster::{Backup, Configs, NO_BROKER, brokers_of, config_record, topic_configs};
 use super::format::stored;
@@ -278,7 +277,7 @@ pub(super) fn restore_configs(
         let dynamic: BTreeSet<_> = new_brokers
             .iter()
             .map(|&id| setting.dynamic_value(image, id))
-            .collect_set();
+            .collect();
         for (resource, value) in dynamic
             .iter()
             .flatten()
@@ -390,13 +389,13 @@ fn protective_configs(
     });
     let with_records: BTreeSet<(&str, bool)> = with_records
         .map(|partition| (partition.topic.as_str(), partition.index.is_some()))
-        .collect_set();
+        .collect();
     let compacted: BTreeSet<Uuid> = backup
         .positions
         .values()
         .filter(|(_, position)| position.is_compacted)
         .map(|(_, position)| position.topic_id)
-        .collect_set();
+        .collect();
     let deleted = backup
         .metadata
         .deleted

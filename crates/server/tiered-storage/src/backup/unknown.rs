@@ -11,7 +11,6 @@ use ottla_log::metadata::image::{ConfigResourceType, MetadataImage, NO_LEADER};
 use ottla_log::metadata::record::MetadataRecord;
 use ottla_wire::common::topic_name;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::messages::{
     ConfigRecord, PartitionRecord, RemoveTopicRecord, TopicRecord,
 };
@@ -179,7 +178,7 @@ pub(super) async fn complete_image(
         .positions
         .values()
         .filter(|(time_ms, _)| *time_ms >= backup.metadata.time_ms);
-    let recent: BTreeSet<Uuid> = recent.map(|(_, position)| position.topic_id).collect_set();
+    let recent: BTreeSet<Uuid> = recent.map(|(_, position)| position.topic_id).collect();
     let mut records = Vec::new();
     let mut unknown = Vec::new();
 

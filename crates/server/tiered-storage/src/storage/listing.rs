@@ -6,7 +6,6 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesOrdered, StreamExt};
 use ottla_log::storage::inspect::snapshot_producers;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::SharedSort;
 use ottla_wire::protocol::batch::Batches;
 
 use super::RemoteStorage;
@@ -375,7 +374,7 @@ impl RemoteStorage {
             });
         }
 
-        open.shared_sort_by_key(|txn| txn.first_offset);
+        open.sort_by_key(|txn| txn.first_offset);
         Ok(open)
     }
 
@@ -428,7 +427,7 @@ impl RemoteStorage {
         }
 
         found.retain(|txn| txn.first_offset < wanted.end && txn.last_offset >= wanted.start);
-        found.shared_sort();
+        found.sort();
         found.dedup();
         Ok(found)
     }

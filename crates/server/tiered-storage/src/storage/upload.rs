@@ -8,7 +8,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use ottla_log::storage::fs;
 use ottla_object_storage::Buffer;
-use ottla_wire::internal::SharedSort;
 use ottla_wire::protocol::batch::{BATCH_OVERHEAD, BatchHeader};
 use ottla_wire::protocol::compression::Compression;
 use tokio::time::Instant;
@@ -222,7 +221,7 @@ impl Encoder {
             txn.first_offset <= segment.end_offset && txn.last_offset > segment.end_offset
         });
         data.aborted.extend_from_slice(&txn_index);
-        data.aborted.shared_sort_by_key(|txn| txn.last_offset);
+        data.aborted.sort_by_key(|txn| txn.last_offset);
 
         let mut key = None;
         if let Some(keys) = config.keys.as_ref().filter(|_| config.encrypts) {

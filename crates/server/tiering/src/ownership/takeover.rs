@@ -12,7 +12,6 @@ use ottla_tiered_storage::records::OWNER_TOPIC;
 use ottla_tiered_storage::{LogStartBatches, LogStarts, RemoteError};
 use ottla_wire::common::topic_name;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::SharedSort;
 
 use super::Tiering;
 use crate::TieringError;
@@ -64,7 +63,7 @@ impl Tiering {
         if has_lost_notes {
             // The segment list may be lost too. Check only the last segments; leaders read the rest
             // themselves.
-            segments.shared_sort_by_key(|listed| {
+            segments.sort_by_key(|listed| {
                 (
                     listed.topic_id,
                     listed.partition,

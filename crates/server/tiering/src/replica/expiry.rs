@@ -9,7 +9,6 @@ use ottla_tiered_storage::backup::plan::is_restored;
 use ottla_tiered_storage::list::{DeletableSegment, Retention};
 use ottla_tiered_storage::records::SegmentState;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::SharedSort;
 
 use super::{MAX_SEARCHES, Step, TieringRound};
 use crate::{MAX_SEGMENTS_PER_BATCH, TieringError};
@@ -147,7 +146,7 @@ impl TieringRound<'_> {
                 .filter_map(|id| view.list.segment(*id))
                 .collect()
         })?;
-        segments.shared_sort_by_key(|segment| (segment.end_offset, segment.id));
+        segments.sort_by_key(|segment| (segment.end_offset, segment.id));
         segments.dedup_by_key(|segment| segment.id);
         if segments.is_empty() {
             return Ok(());

@@ -6,13 +6,13 @@ mod proto_text;
 mod responses;
 mod server;
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 use ottla_sql::Engine;
 use ottla_sql_formats::HttpRegistry;
 use ottla_sql_language::ast::Statement;
-use ottla_wire::internal::Collect;
 use serde_json::json;
 
 use self::cluster::Cluster;
@@ -245,7 +245,7 @@ impl RestCaseRun<'_> {
             .outputs
             .iter()
             .map(|record| &record.topic)
-            .collect_set()
+            .collect::<BTreeSet<_>>()
             .into_iter()
             .try_for_each(|topic| self.check_outputs(topic))?)
     }

@@ -2,7 +2,6 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use ottla_wire::internal::SharedSort;
 
 use super::proto_text;
 use crate::compare::is_same_decimal;
@@ -99,7 +98,7 @@ pub(super) fn check_query(
 
     // Match the most specific expected rows first.
     let mut pairs: Vec<(&Json, &Json)> = wanted.iter().zip(&entries).collect();
-    pairs.shared_sort_by_key(|(wanted, _)| {
+    pairs.sort_by_key(|(wanted, _)| {
         std::cmp::Reverse(wanted["row"].members().map_or(0, |members| members.len()))
     });
 

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use ottla_sql_language::aliases::{SYNTHETIC_KEY, join_column_name};
 use ottla_sql_language::ast::{Expr, ExprKind, Query};
 use ottla_sql_language::{Name, SqlError, SqlResult, is_pseudo_column, is_window_bound};
-use ottla_wire::internal::SharedSort;
 
 use crate::metastore::Metastore;
 use crate::source::Source;
@@ -169,7 +168,7 @@ impl Scope {
                 .collect();
 
             if owners.len() > 1 {
-                owners.shared_sort();
+                owners.sort();
                 let choices = join_with_conjunction(
                     owners.iter().map(|owner| format!("{owner}.{name}")),
                     "or",

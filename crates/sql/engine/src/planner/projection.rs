@@ -9,7 +9,6 @@ use ottla_sql_language::{
     Column, LogicalSchema, Name, Namespace, Span, SqlError, SqlResult, SqlType, Value,
     is_pseudo_column, is_window_bound, quoted,
 };
-use ottla_wire::internal::SharedSort;
 
 use crate::analysis::scope::column_name;
 use crate::analysis::{Analysis, SelectEntry};
@@ -134,7 +133,7 @@ pub(crate) fn take_key(
                 column_name(expression) == Some(&column.name)
             })
             .collect();
-        uses.shared_sort_by(|a, b| a.0.cmp(&b.0));
+        uses.sort_by(|a, b| a.0.cmp(&b.0));
 
         // The uses are sorted by alias, so the first and last differ if any two do.
         if let Some((_, last)) = uses.last().filter(|(alias, _)| *alias != uses[0].0) {

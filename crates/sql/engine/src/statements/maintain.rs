@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use ottla_sql_language::ast::{Identifier, SourceKind};
 use ottla_sql_language::{Column, SqlResult, SqlType, is_system_column, quoted};
-use ottla_wire::internal::SharedSort;
 
 use super::change::{CatalogChange, StatementEnv};
 use crate::catalog::Catalog;
@@ -87,7 +86,7 @@ pub(crate) fn drop_source(
             .filter(|query| query.is_insert && test(query))
             .map(|query| &query.id)
             .collect();
-        ids.shared_sort();
+        ids.sort();
         join_commas(ids)
     };
 

@@ -9,7 +9,6 @@ use ottla_sql_formats::{
 use ottla_sql_language::SqlResult;
 use ottla_sql_language::ast::{Query, SourceKind, Statement};
 use ottla_streams::{Bytes, RawRecord, TestDriver};
-use ottla_wire::internal::SharedSort;
 use ottla_wire::internal::sync::Mutex;
 
 use crate::processing_log::row_text;
@@ -306,7 +305,7 @@ impl QueryRun {
             .filter_map(Result::unwrap)
             .map(|row| row_text(&row))
             .collect();
-        rows.shared_sort();
+        rows.sort();
         rows
     }
 

@@ -3,7 +3,6 @@
 use ottla_java::json::{self, Dialect, Json};
 use ottla_schema::Dependency;
 use ottla_sql_language::SqlType;
-use ottla_wire::internal::SharedSort;
 
 use super::node::{Expansion, Field, Form, Node, connect_type};
 use crate::inferred_type::InferredType;
@@ -128,7 +127,7 @@ impl<'a> Mapper<'a> {
                 .map_or(Node::Open, |values| Node::Map(values.into()));
         }
 
-        properties.shared_sort_by_key(|(place, (_, property))| {
+        properties.sort_by_key(|(place, (_, property))| {
             property["connect.index"].as_long().unwrap_or(*place)
         });
         let title = Vec::from_iter(

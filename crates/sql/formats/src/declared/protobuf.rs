@@ -3,7 +3,6 @@
 use ottla_java::json::Json;
 use ottla_schema::protobuf::codec::{Kind, Member, Presence, Scalar, Types};
 use ottla_sql_language::SqlType;
-use ottla_wire::internal::SharedSort;
 
 use super::node::{Expansion, Field, Form, Node, decimal};
 
@@ -50,9 +49,7 @@ fn item(types: &Types, kind: Kind, params: &[(String, String)], expansion: &mut 
                 // As in ksqlDB, the oneofs come first, and each is a struct that is named with its
                 // number.
                 let mut members: Vec<&Member> = members.iter().collect();
-                members.shared_sort_by_key(|member| {
-                    (member.oneof.unwrap_or(usize::MAX), member.position)
-                });
+                members.sort_by_key(|member| (member.oneof.unwrap_or(usize::MAX), member.position));
 
                 let groups = members
                     .chunk_by(|one, next| one.oneof == next.oneof)

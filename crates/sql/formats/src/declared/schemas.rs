@@ -13,7 +13,6 @@ use ottla_schema::{CodecOptions, Schema, SchemaType};
 use ottla_serdes::internal::{
     Decoded, Framed, Notices, Part, RecordReader, SchemaId, unknown_fields_notice,
 };
-use ottla_wire::internal::SharedSort;
 use ottla_wire::protocol::batch::RecordHeader;
 
 use super::node::Node;
@@ -215,8 +214,7 @@ impl TopicSchemas {
     /// Resolves all writers. Returns the newest one's format, and a type that holds all records.
     pub(crate) fn resolve(&mut self) -> Option<(SchemaType, InferredType)> {
         let mut newest_first = Vec::from_iter(0..self.writers.len());
-        newest_first
-            .shared_sort_by_key(|index| Reverse(self.writers[*index].written.schema.stored.id));
+        newest_first.sort_by_key(|index| Reverse(self.writers[*index].written.schema.stored.id));
         let latest = self.latest_types();
         self.readers = latest
             .iter()

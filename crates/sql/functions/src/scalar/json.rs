@@ -2,7 +2,6 @@
 
 use ottla_java::json::{Json, Members, is_integer};
 use ottla_sql_language::{SqlType, Value};
-use ottla_wire::internal::SharedSort;
 
 use super::json_text::{parse, quoted, to_compact_string, unquoted};
 use crate::arguments::{Arguments, int_from_usize};
@@ -222,7 +221,7 @@ fn write(value: &Value, sql_type: &SqlType, out: &mut String) -> Outcome<()> {
         _ => return push_bounded(out, &scalar(value, sql_type)?),
     }
 
-    members.shared_sort_by(|left, right| java::compare_text(&left.0, &right.0));
+    members.sort_by(|left, right| java::compare_text(&left.0, &right.0));
     push_list(
         out,
         ["{", ",", "}"],

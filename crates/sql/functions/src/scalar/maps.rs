@@ -1,7 +1,6 @@
 //! The functions on maps.
 
 use ottla_sql_language::Value;
-use ottla_wire::internal::SharedSort;
 
 use crate::arguments::Arguments;
 use crate::failure::Outcome;
@@ -28,7 +27,7 @@ pub(crate) const FUNCTIONS: &[Function] = functions! { "MAP":
 fn entries(arguments: Arguments) -> Outcome {
     let mut entries = to_hash_map_order(arguments.map(0)?);
     if arguments.get(1).as_bool() == Some(true) {
-        entries.shared_sort_by(|(left, _), (right, _)| {
+        entries.sort_by(|(left, _), (right, _)| {
             compare(left, right).unwrap_or_else(|_| left.is_null().cmp(&right.is_null()))
         });
     }

@@ -1,7 +1,5 @@
 //! Generates the function reference in docs/sql/functions.md from the descriptions.
 
-use ottla_wire::internal::SharedSort;
-
 use crate::{Function, functions};
 
 const GENERATED_MARKER: &str = "<!-- A test writes the rest of this page: UPDATE_DOCS=1 cargo test \
@@ -29,7 +27,7 @@ fn format_overloads(function: &Function) -> String {
 fn the_manual_lists_every_function() {
     let mut all: Vec<&Function> = functions().iter().collect();
     assert!(all.windows(2).all(|pair| pair[0].name < pair[1].name));
-    all.shared_sort_by_key(|function| function.category);
+    all.sort_by_key(|function| function.category);
 
     let mut listed = String::new();
     for group in all.chunk_by(|left, right| left.category == right.category) {

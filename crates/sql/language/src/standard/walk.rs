@@ -2,8 +2,6 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
-use ottla_wire::internal::SharedSort;
-
 use super::ast::{
     Body, Call, Distinct, Expr, ExprKind, FrameBound, GroupBy, JoinCondition, OrderItem, Query,
     Relation, Select, SelectItem,
@@ -16,7 +14,7 @@ impl Query {
     pub fn tables(&self) -> Vec<Identifier> {
         let mut tables = NameCollector::from_query(self).tables;
         let mut seen = HashSet::new();
-        tables.shared_sort_by_key(|table| table.place.start);
+        tables.sort_by_key(|table| table.place.start);
         tables.retain(|table| seen.insert(table.name.clone()));
         tables
     }

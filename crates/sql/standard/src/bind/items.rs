@@ -4,7 +4,6 @@ use ottla_sql_language::aliases::{Aliases, join_column_name};
 use ottla_sql_language::ast::Identifier;
 use ottla_sql_language::standard::{self as syntax, ExprKind, SelectItem};
 use ottla_sql_language::{Name, Span, SqlResult, is_pseudo_column};
-use ottla_wire::internal::SharedSort;
 
 use super::scope::{
     ScopeColumn, Visibility, dotted_source_columns, equals_ignoring_case, source_columns,
@@ -254,7 +253,7 @@ impl Binder<'_> {
                 .any(|column| column.role == Role::Key && Some(column.id) == item.value.as_column())
         };
         if !self.is_join() {
-            all.shared_sort_by_key(is_old_key);
+            all.sort_by_key(is_old_key);
         }
 
         first.append(&mut all);

@@ -3,7 +3,6 @@
 use ottla_sql_language::ast::Identifier;
 use ottla_sql_language::{Name, SqlError, SqlResult, quoted_if_needed};
 use ottla_wire::common::suggest::closest;
-use ottla_wire::internal::SharedSort;
 
 use super::pending::PendingCalls;
 use super::{Binder, reject_at, with_span};
@@ -173,7 +172,7 @@ fn require_unambiguous<'a>(
     };
 
     let mut choices: Vec<String> = found.iter().map(text).collect();
-    choices.shared_sort();
+    choices.sort();
     choices.dedup();
     let advice = if choices.len() > 1 {
         format!("Could be {}.", choices.join(" or "))

@@ -4,7 +4,6 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 
 use ottla_sql_language::{Entries, SqlResult, Value};
-use ottla_wire::internal::SharedSort;
 
 use super::binding::Param::{Any, Integer, List, Text};
 use super::binding::{Call, Definition};
@@ -274,7 +273,7 @@ fn sort(call: Call) -> SqlResult<Expr> {
             .iter()
             .map(|element| Ok((key_of(element, &item)?, element)))
             .collect::<Outcome<Vec<_>>>()?;
-        keyed.shared_sort_by(|(left, _), (right, _)| {
+        keyed.sort_by(|(left, _), (right, _)| {
             let is_reversed = is_descending && !left.is_null() && !right.is_null();
             if is_reversed {
                 compare(right, left)

@@ -3,7 +3,6 @@
 use ottla_sql_language::ast::ComparisonOperator;
 use ottla_sql_language::times::{parse_instant, time_of_day};
 use ottla_sql_language::{SqlError, SqlResult, Value};
-use ottla_wire::internal::SharedSort;
 
 use super::cast::{DecimalRounding, cast_to, conversion};
 use super::common_type::{coerce, common_type, conversion_hint, unify};
@@ -256,7 +255,7 @@ fn normalize_number(value: &Value) -> Value {
 
 /// Binds `wanted IN (members)` for constant members of type `ty`, as a binary search.
 fn in_set(wanted: Expr, ty: Type, mut members: Vec<Value>) -> Expr {
-    members.shared_sort_by(ordering::compare);
+    members.sort_by(ordering::compare);
     Expr::strict_call(
         "IN",
         Type::Boolean,

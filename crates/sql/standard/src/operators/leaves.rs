@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use ottla_sql_language::Value;
-use ottla_wire::internal::SharedSort;
 
 use crate::function::Outcome;
 use crate::ordering::compare;
@@ -54,7 +53,7 @@ pub(super) fn map_leaves(
                 .map(|(key, value)| Ok((inner(key, key_type)?, inner(value, value_type)?)));
             let mut entries = entries.collect::<Outcome<Vec<_>>>()?;
             if sorts_maps {
-                entries.shared_sort_by(|left, right| compare(&left.0, &right.0));
+                entries.sort_by(|left, right| compare(&left.0, &right.0));
             }
             Value::map(entries)
         }

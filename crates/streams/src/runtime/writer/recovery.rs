@@ -9,7 +9,6 @@
 use std::ops::Range;
 
 use ottla_client::ClientError;
-use ottla_wire::internal::SharedSort;
 
 use super::journal::SendState;
 use super::{ProducerResult, Tasks, Writer};
@@ -118,7 +117,7 @@ impl Writer {
         }
 
         self.mark_failed_unsent(|_| true);
-        rejections.shared_sort_by_key(|(at, _)| *at);
+        rejections.sort_by_key(|(at, _)| *at);
         self.reload_topic_rules(&rejections).await?;
 
         for (at, rejection) in rejections {

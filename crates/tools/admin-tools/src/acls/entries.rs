@@ -9,7 +9,6 @@ use ottla_cli::exit::{Failure, Usage};
 use ottla_client::admin::{AccessControlEntry, AclBindingFilter, ResourcePattern};
 use ottla_security::acl::Resource;
 use ottla_wire::common::suggest;
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::acls::{AclOperation, AclPermissionType, PatternType, ResourceType};
 
 use super::options::{pattern_type, to_pascal_case};
@@ -86,7 +85,7 @@ pub(super) fn entries(options: &Options) -> anyhow::Result<AclsByResource> {
         let entries = required_resources(options)?
             .into_iter()
             .map(|resource| (resource, per_resource.clone()))
-            .collect_map();
+            .collect::<BTreeMap<_, _>>();
         validate(options, &entries)?;
         return Ok(entries);
     }

@@ -21,7 +21,6 @@ use ottla_security::principal::Principal;
 use ottla_wire::common::escape::shell_word;
 use ottla_wire::common::suggest;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::SharedSort;
 use ottla_wire::protocol::acls::AclPermissionType::{Allow, Deny};
 use ottla_wire::protocol::acls::{AclOperation, PatternType};
 use serde_json::{Value, json};
@@ -362,7 +361,7 @@ pub(super) async fn explain(
 
 fn build_authorizer(bindings: Vec<AclBinding>, has_networks: bool) -> (Vec<Acl>, Authorizer) {
     let mut acls: Vec<Acl> = bindings.into_iter().map(binding_to_acl).collect();
-    acls.shared_sort();
+    acls.sort();
     let mut authorizer = Authorizer::default();
     authorizer.set_matches_networks(has_networks);
     for (id, acl) in (0..).zip(&acls) {

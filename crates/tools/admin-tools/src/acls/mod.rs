@@ -24,7 +24,6 @@ use ottla_client::admin::{
 };
 use ottla_client::internal::matches_networks;
 use ottla_security::internal::why_cidr_never_matches;
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::acls::{AclPermissionType, PatternType};
 use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::Value;
@@ -151,7 +150,7 @@ fn warn_principal_case(session: &mut Session, entries: &AclsByResource) {
         .values()
         .flatten()
         .map(|entry| entry.principal.as_str())
-        .collect_set();
+        .collect();
 
     for principal in principals
         .into_iter()
@@ -196,7 +195,7 @@ async fn check_networks(
     for reason in acls
         .iter()
         .filter_map(|acl| why_cidr_never_matches(&acl.entry.host, has_networks))
-        .collect_set()
+        .collect::<BTreeSet<_>>()
     {
         if refuses {
             return Err(Usage(reason).into());
@@ -501,7 +500,7 @@ fn removal_filters(entries: &AclsByResource) -> BTreeMap<&ResourcePattern, Vec<A
     entries
         .iter()
         .map(|(resource, entries)| (resource, filters_of(resource, entries)))
-        .collect_map()
+        .collect()
 }
 
 /// Removes the matching entries after a single confirmation, which `force` skips.

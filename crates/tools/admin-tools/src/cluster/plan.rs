@@ -10,7 +10,6 @@ use ottla_cli::exit::Failure;
 use ottla_cli::session::Session;
 use ottla_client::admin::{Admin, ConfigSource, PartitionReassignment};
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::{Collect, SharedSort};
 
 use super::throttles::{self, Throttles};
 use crate::moves::disks::Disks;
@@ -60,7 +59,7 @@ pub(super) async fn plan(
     let topics: BTreeSet<&str> = placements
         .iter()
         .map(|placement| placement.partition.topic.as_str())
-        .collect_set();
+        .collect();
     guard::check_brokers_listed(&registered, &placements, &[])?;
 
     if request.goal == ResizeKind::Decommission
@@ -98,7 +97,7 @@ pub(super) async fn plan(
     // Ongoing moves come first.
     summary
         .moves
-        .shared_sort_by_key(|planned| !under_way.contains_key(&planned.partition));
+        .sort_by_key(|planned| !under_way.contains_key(&planned.partition));
     summary.warn(session, &disks);
     stalls::warn(session, admin, &summary.moves).await;
 

@@ -19,6 +19,7 @@ mod collector;
 mod rounds;
 mod show;
 
+use std::collections::BTreeSet;
 use std::io::Write;
 use std::time::Duration;
 
@@ -31,7 +32,6 @@ use ottla_cli::signals::Signals;
 use ottla_cli::time;
 use ottla_client::admin::{Admin, ElectionType};
 use ottla_wire::common::pattern::Pattern;
-use ottla_wire::internal::Collect;
 
 use super::resize::RESUME_HINT;
 use super::throttles::Throttles;
@@ -123,7 +123,10 @@ pub(super) async fn run(
     if !request.is_leaders_only {
         throttles = Throttles::load_for_rebalance(
             admin,
-            topics.iter().map(|topic| topic.name.as_str()).collect_set(),
+            topics
+                .iter()
+                .map(|topic| topic.name.as_str())
+                .collect::<BTreeSet<_>>(),
             request.throttle,
         )
         .await?;

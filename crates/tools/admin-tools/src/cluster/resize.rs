@@ -6,7 +6,7 @@
 //!
 //! Invariant: all state is in the cluster, so rerunning the command resumes an interrupted run.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
 use ottla_cli::brokers::RegisteredBrokers;
@@ -17,7 +17,6 @@ use ottla_cli::signals::Signals;
 use ottla_client::ClientError;
 use ottla_client::admin::{Admin, AlterConfigOp, AlterConfigOpType, ElectionType};
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
@@ -217,7 +216,7 @@ async fn execute(
             moves
                 .iter()
                 .map(|planned| (planned.partition.clone(), planned.to.clone()))
-                .collect_map(),
+                .collect::<BTreeMap<_, _>>(),
         )
         .await?;
 
@@ -261,7 +260,7 @@ async fn cordon(
     let changes = brokers
         .iter()
         .map(|id| (throttles::broker_resource(*id), vec![change.clone()]))
-        .collect_map();
+        .collect::<BTreeMap<_, _>>();
 
     for (broker, result) in admin.incremental_alter_configs(&changes, false).await {
         match result {
@@ -285,7 +284,7 @@ async fn finish_moves(session: &mut Session, admin: &Admin, moves: &[Move]) -> a
     let topics: BTreeSet<String> = moves
         .iter()
         .map(|planned| planned.partition.topic.clone())
-        .collect_set();
+        .collect();
     let topics: Vec<String> = topics.into_iter().collect();
     let deadline = Instant::now() + PROPAGATION_TIMEOUT;
 

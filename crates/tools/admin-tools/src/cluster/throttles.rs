@@ -21,7 +21,6 @@ use ottla_client::admin::{
     TopicPartitionReplica,
 };
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use tokio::time::Instant;
 
@@ -186,7 +185,7 @@ impl Throttles {
                     running
                         .into_iter()
                         .flat_map(|id| [(id, LEADER), (id, FOLLOWER)])
-                        .collect_set(),
+                        .collect::<BTreeSet<_>>(),
                 )
                 .await?;
         }
@@ -227,7 +226,7 @@ impl Throttles {
         let brokers: Vec<ConfigResource> = rates
             .iter()
             .map(|(id, _)| *id)
-            .collect_set()
+            .collect::<BTreeSet<_>>()
             .into_iter()
             .map(broker_resource)
             .collect();
@@ -297,7 +296,7 @@ impl Throttles {
             .flatten()
             .filter_map(|entry| parse_entry(entry))
             .map(|(_, id)| id)
-            .collect_set()
+            .collect()
     }
 
     /// Returns whether this command throttled the move of a partition to a broker.
@@ -317,7 +316,7 @@ impl Throttles {
                     .iter()
                     .filter_map(move |entry| parse_rate_marker(list, entry))
             })
-            .collect_set()
+            .collect()
     }
 
     /// Like [`Throttles::set`], for long runs: first checks for rates that operators set meanwhile.
@@ -503,7 +502,7 @@ impl Throttles {
             .iter()
             .copied()
             .filter(|(id, _)| registered.is_down(*id))
-            .collect_set();
+            .collect();
         rates.retain(|(id, _)| running.contains(id));
         self.read_rates(session, admin, rates.clone()).await?;
 
@@ -558,7 +557,7 @@ impl Throttles {
             changed
                 .iter()
                 .map(|((topic, _), _)| topic.as_str())
-                .collect_set(),
+                .collect::<BTreeSet<_>>(),
         )
         .await?;
 

@@ -2,7 +2,7 @@
 //!
 //! Invariant: with `--dry-run`, every mutating request is validate-only.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 
 use ottla_cli::exit::{Exit, Failure};
@@ -16,7 +16,6 @@ use ottla_client::admin::{
 };
 use ottla_log::internal::unapplied;
 use ottla_wire::common::suggest;
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::{Map, Value, json};
 
@@ -115,7 +114,7 @@ pub(super) async fn alter(
     let alterations = resources
         .iter()
         .map(|resource| (resource.clone(), ops.clone()))
-        .collect_map();
+        .collect::<BTreeMap<_, _>>();
     let mut results =
         propagation::alter_configs(session, admin, alterations, request.dry_run).await;
 
@@ -138,7 +137,7 @@ pub(super) async fn alter(
             let written = changes.set.iter().chain(&changes.appended);
             for warning in written
                 .flat_map(|(config, value)| unapplied::warnings(name, config, value))
-                .collect_set()
+                .collect::<BTreeSet<_>>()
             {
                 session.warn(warning);
             }

@@ -14,7 +14,6 @@ use ottla_client::admin::{
 };
 use ottla_log::metadata::config::{documentation, synonyms};
 use ottla_wire::common::{suggest, topic_name};
-use ottla_wire::internal::{Collect, SharedSort};
 use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::{Map, Value, json};
 
@@ -74,7 +73,7 @@ async fn list_entity_names(
                 .groups
                 .into_iter()
                 .map(|group| group.group_id)
-                .collect_set();
+                .collect();
 
             match admin.list_config_resources(ConfigResourceType::Group).await {
                 Ok(resources) => names.extend(resources.into_iter().map(|resource| resource.name)),
@@ -173,7 +172,7 @@ async fn selected_entities(
         };
 
         if is_of_brokers {
-            chosen.shared_sort_by_key(|id| id.parse::<i32>().ok());
+            chosen.sort_by_key(|id| id.parse::<i32>().ok());
             // The empty name stands for the default entity.
             chosen.push(String::new());
         }
@@ -284,7 +283,7 @@ pub(super) async fn describe(
 
         let wanted_source = override_source(type_, name).filter(|_| !request.all);
         entries.retain(|entry| wanted_source.is_none_or(|source| entry.source == source));
-        entries.shared_sort_by(|a, b| a.name.cmp(&b.name));
+        entries.sort_by(|a, b| a.name.cmp(&b.name));
 
         match session.format() {
             Format::Plain => entries

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use ottla_cli::exit::Failure;
 use ottla_cli::secret_text::secrets;
-use ottla_wire::internal::Collect;
 
 /// Parses the pairs as Kafka's tool does, which removes every bracket from a value, wherever it is.
 pub(super) fn parse_as_kafka(text: &str) -> Result<BTreeMap<String, String>, Failure> {
@@ -26,7 +25,7 @@ pub(super) fn parse_as_kafka(text: &str) -> Result<BTreeMap<String, String>, Fai
              format \"key=val\" or  \"key=[val1,val2]\" to group values which contain commas.",
         )),
     };
-    configs.into_iter().map(pair).try_collect_map()
+    configs.into_iter().map(pair).collect()
 }
 
 /// Splits the text at each separator outside brackets. A separator is outside if the next bracket

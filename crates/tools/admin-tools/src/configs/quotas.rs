@@ -18,7 +18,6 @@ use ottla_client::{ApiError, ClientError};
 use ottla_wire::common::scram::Mechanism;
 use ottla_wire::common::{java_hash, suggest};
 use ottla_wire::internal::java::number as java_number;
-use ottla_wire::internal::{Collect, SharedSort};
 use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::{Map, Value, json};
 
@@ -44,7 +43,7 @@ fn entity(types: &[EntityType], names: &[String]) -> ClientQuotaEntity {
                 Some(name.clone()).filter(|name| !name.is_empty()),
             )
         })
-        .collect_map()
+        .collect()
 }
 
 /// Returns the quotas of a target. A type without a name means all entities of that type.
@@ -279,7 +278,7 @@ fn scala_set<'a>(names: impl Iterator<Item = &'a str>) -> String {
         .map(|at| names[at])
         .collect();
     // Kafka's tool adds the SCRAM mechanisms after the other names.
-    order.shared_sort_by_key(|name| is_scram(name));
+    order.sort_by_key(|name| is_scram(name));
     // Scala uses a `HashSet` for more than four elements.
     format!(
         "{}({})",
@@ -349,7 +348,7 @@ fn check_names(session: &Session, types: &[EntityType], changes: &Changes) -> Re
     }
 
     let mut unknown: Vec<&str> = deleted().filter(is_unknown).collect();
-    unknown.shared_sort_by_key(|name| is_scram(name));
+    unknown.sort_by_key(|name| is_scram(name));
 
     if unknown.is_empty() {
         Ok(())

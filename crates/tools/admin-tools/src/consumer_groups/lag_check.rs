@@ -17,7 +17,6 @@ use ottla_cli::time;
 use ottla_client::admin::Admin;
 use ottla_client::internal::with_latency_allowance;
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::SharedSort;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::report::print_offsets;
@@ -214,7 +213,7 @@ impl LagLimits {
         let mut violations: Vec<_> = checked
             .filter_map(|group| self.violation(group, is_final))
             .collect();
-        violations.shared_sort_by_key(|violation| violation.exit.0);
+        violations.sort_by_key(|violation| violation.exit.0);
         violations
     }
 }

@@ -12,7 +12,6 @@ use ottla_cli::java_exception;
 use ottla_cli::session::Session;
 use ottla_client::ClientError;
 use ottla_client::admin::{Admin, ConsumerGroupDescription, GroupState, Results};
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use crate::group_status::reset_warnings;
@@ -106,7 +105,11 @@ impl Reset<'_> {
             for (done, (id, offsets)) in new_offsets.iter().enumerate() {
                 if let Err(error) = commit(self.admin, id, offsets).await {
                     // Report the groups that were already reset before this failure.
-                    let committed = new_offsets.clone().into_iter().take(done).collect_map();
+                    let committed = new_offsets
+                        .clone()
+                        .into_iter()
+                        .take(done)
+                        .collect::<BTreeMap<_, _>>();
                     old_offsets.explain(session, options, &committed, true);
                     return Err(error);
                 }
@@ -248,7 +251,7 @@ impl Reset<'_> {
             return Ok(offsets
                 .into_iter()
                 .map(|(partition, committed)| (partition, committed.offset))
-                .collect_map());
+                .collect::<BTreeMap<_, _>>());
         }
 
         let partitions = if options.has("all-topics") {

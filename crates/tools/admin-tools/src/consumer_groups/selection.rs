@@ -13,7 +13,6 @@ use ottla_cli::output::Format;
 use ottla_cli::session::Session;
 use ottla_client::ClientError;
 use ottla_client::admin::{Admin, ConsumerGroupDescription};
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use crate::group_status::{DetailLevel, GroupSampler, GroupStatus, load};
@@ -129,7 +128,7 @@ impl<'a> GroupSelection<'a> {
         };
         loaded.context("cannot describe the groups")?;
 
-        let topics: BTreeSet<&str> = options.values("topic").into_iter().collect_set();
+        let topics: BTreeSet<&str> = options.values("topic").into_iter().collect();
         if !topics.is_empty() {
             groups.retain_mut(|group| group.retain_topics(&topics) || are_named);
         }

@@ -22,7 +22,6 @@ use ottla_client::ClientError;
 use ottla_client::admin::{Admin, Results};
 use ottla_client::conn::RequestError;
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::{Value, json};
 
@@ -138,7 +137,7 @@ fn execute(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
                         .offsets()
                         .into_keys()
                         .map(|partition| (partition, Err(error.clone())))
-                        .collect_map(),
+                        .collect::<BTreeMap<_, _>>(),
                 )?;
                 return Ok(Exit::SUCCESS);
             }
@@ -230,7 +229,7 @@ async fn delete(
     let offsets: BTreeMap<TopicPartition, i64> = rows
         .iter()
         .map(|row| (row.partition.clone(), row.before))
-        .collect_map();
+        .collect();
     if session.format() == Format::Plain {
         writeln!(session.out, "Executing records delete operation")?;
     }

@@ -9,7 +9,6 @@ use ottla_client::ClientError;
 use ottla_client::admin::{Admin, ConfigEntry, ConfigResource, IsolationLevel, OffsetSpec};
 use ottla_wire::common::escape::shell_word;
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::request::{Cutoff, END_OFFSET, Request};
@@ -50,7 +49,7 @@ pub(super) async fn build_plan(
         let specs = wanted
             .keys()
             .map(|partition| (partition.clone(), spec))
-            .collect_map();
+            .collect::<BTreeMap<_, _>>();
         async move {
             admin
                 .list_offsets(&specs, IsolationLevel::ReadUncommitted)
@@ -201,7 +200,7 @@ async fn partitions(
 /// Returns an error for each compact-only topic, because brokers do not delete its records. Topics
 /// with unreadable configs are skipped, because the broker will reject the deletion.
 async fn compacted_topic_errors(admin: &Admin, rows: &[PlannedDeletion]) -> Vec<Failure> {
-    let topics: BTreeSet<&String> = rows.iter().map(|row| &row.partition.topic).collect_set();
+    let topics: BTreeSet<&String> = rows.iter().map(|row| &row.partition.topic).collect();
     let resources: Vec<ConfigResource> = topics.into_iter().map(ConfigResource::topic).collect();
     if resources.is_empty() {
         return Vec::new();

@@ -1,9 +1,10 @@
 //! Formats a group's status as text, for both the terminal and the console.
 
+use std::collections::BTreeSet;
+
 use ottla_cli::output::{Tone, or_dash};
 use ottla_client::admin::GroupState;
 use ottla_client::internal::lag::{NextRecord, Position};
-use ottla_wire::internal::Collect;
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -105,7 +106,7 @@ impl GroupStatus {
             .iter()
             .flat_map(|member| &member.assignment)
             .map(|partition| &partition.topic)
-            .collect_set();
+            .collect::<BTreeSet<_>>();
         // During a rebalance, members lack topics that they subscribe to.
         if assigned.is_empty() || self.state != GroupState::Stable {
             return None;

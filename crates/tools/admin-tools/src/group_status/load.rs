@@ -11,7 +11,6 @@ use ottla_client::admin::{
 use ottla_client::internal::lag::{LogOffsets, Position};
 use ottla_client::internal::offsets_of_groups;
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::{Collect, SharedSort};
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::group::{GroupStatus, Member, PartitionStatus};
@@ -53,7 +52,7 @@ pub async fn list(admin: &Admin) -> (Vec<GroupStatus>, Option<ClientError>) {
     let first_error = listed.errors.into_iter().next().map(|(_, error)| error);
 
     let mut listings = listed.groups;
-    listings.shared_sort_by(|one, other| one.group_id.cmp(&other.group_id));
+    listings.sort_by(|one, other| one.group_id.cmp(&other.group_id));
     listings.dedup_by(|one, other| one.group_id == other.group_id);
 
     let groups = listings.into_iter().map(|listing| {
@@ -237,7 +236,10 @@ pub async fn offsets(admin: &Admin, groups: &mut [GroupStatus]) -> Result<(), Cl
     let share = names(groups, |group| {
         group.members.is_some() && group.kind == GroupType::Share
     });
-    let all_partitions = share.into_iter().map(|name| (name, None)).collect_map();
+    let all_partitions = share
+        .into_iter()
+        .map(|name| (name, None))
+        .collect::<BTreeMap<_, _>>();
     let mut share_offsets = admin.list_share_group_offsets(&all_partitions).await;
 
     let mut result = Ok(());
@@ -380,6 +382,6 @@ async fn run_query(
     let specs = partitions
         .iter()
         .map(|partition| (partition.clone(), spec))
-        .collect_map();
+        .collect::<BTreeMap<_, _>>();
     admin.list_offsets(&specs, isolation).await
 }

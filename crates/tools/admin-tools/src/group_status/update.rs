@@ -11,7 +11,6 @@ use ottla_client::internal::with_latency_allowance;
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::topic_name::CONSUMER_OFFSETS;
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::acls::AclOperation;
 use ottla_wire::protocol::messages::MetadataRequest;
 use ottla_wire::protocol::messages::metadata_request::MetadataRequestTopic;
@@ -48,13 +47,13 @@ pub async fn update(
         .iter()
         .filter(|group| group.members.is_some())
         .map(|group| (group.name.as_str(), *group))
-        .collect_map();
+        .collect::<BTreeMap<_, _>>();
     let now_ms = SystemClock::new().now_ms();
     let count_non_empty = |logs: &[LogOffsets]| logs.iter().filter(|log| !log.is_empty()).count();
     let non_empty = logs
         .iter()
         .map(|(topic, logs)| (topic.as_str(), count_non_empty(logs)))
-        .collect_map();
+        .collect::<BTreeMap<_, _>>();
 
     for group in groups.iter_mut() {
         group.is_inspected = lookups.is_some();
@@ -69,7 +68,7 @@ pub async fn update(
             .flat_map(|group| &group.partitions)
             .filter(|(_, state)| state.position.unread() > Some(0))
             .map(|(partition, _)| partition.topic.as_str())
-            .collect_set();
+            .collect::<BTreeSet<_>>();
         let _ = timeout(limit, lookups.check_read_access(admin, to_fetch)).await;
 
         lookups.next_records(admin, groups).await;
@@ -433,13 +432,16 @@ impl GroupSampler {
         admin: &Admin,
         groups: &mut [GroupStatus],
     ) -> Option<ClientError> {
-        let topics = groups.iter().flat_map(GroupStatus::topics).collect_set();
+        let topics = groups
+            .iter()
+            .flat_map(GroupStatus::topics)
+            .collect::<BTreeSet<_>>();
         let topics: Vec<String> = topics.into_iter().map(str::to_owned).collect();
         let partitions = groups
             .iter()
             .flat_map(|group| &group.partitions)
             .map(|(partition, _)| partition)
-            .collect_set();
+            .collect::<BTreeSet<_>>();
 
         let is_full = self.detail == DetailLevel::Status;
         let queries = match self.detail {

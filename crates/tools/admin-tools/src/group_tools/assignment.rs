@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use ottla_cli::output::MISSING;
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::SharedSort;
 use serde::Serialize;
 
 /// Serializes the partitions as a map from topic name to partition numbers.
@@ -31,7 +30,7 @@ pub(crate) fn assignment_text(partitions: &[TopicPartition]) -> String {
         .collect();
 
     // Kafka sorts the formatted strings, including the colon after the topic name.
-    texts.shared_sort();
+    texts.sort();
     texts.join(";")
 }
 

@@ -8,7 +8,6 @@ use ottla_cli::java_exception;
 use ottla_cli::output::{Elide, Format, Table, TableCell, Tone, max_width, pad, print_json, text};
 use ottla_cli::session::Session;
 use ottla_client::admin::{Admin, GroupState, GroupType, ListGroupsFilter};
-use ottla_wire::internal::SharedSort;
 use serde::Serialize;
 
 use super::Kind;
@@ -63,7 +62,7 @@ pub(crate) async fn groups(
             state: group.state.unwrap_or(GroupState::Unknown).to_string(),
         })
         .collect();
-    groups.shared_sort_by(|a, b| a.group.cmp(&b.group));
+    groups.sort_by(|a, b| a.group.cmp(&b.group));
     Ok((groups, exit))
 }
 

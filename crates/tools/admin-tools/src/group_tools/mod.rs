@@ -31,7 +31,6 @@ use ottla_client::admin::{
 };
 use ottla_wire::common::pattern::Pattern;
 use ottla_wire::common::suggest;
-use ottla_wire::internal::SharedSort;
 use ottla_wire::protocol::api_key::ApiKey;
 use ottla_wire::protocol::error_code::ErrorCode;
 
@@ -241,7 +240,7 @@ pub(crate) async fn selected_group_ids(
             .into_iter()
             .map(str::to_owned)
             .collect();
-        ids.shared_sort();
+        ids.sort();
         ids.dedup();
         return Ok(ids);
     }
@@ -256,7 +255,7 @@ pub(crate) async fn selected_group_ids(
 
     let groups = listed.groups.into_iter().map(|group| group.group_id);
     let mut ids = require_included(options, groups.collect(), |id| id)?;
-    ids.shared_sort();
+    ids.sort();
     Ok(ids)
 }
 

@@ -11,7 +11,6 @@ use ottla_client::admin::Admin;
 use ottla_client::{ApiError, ClientError};
 use ottla_wire::common::suggest;
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::behavior::Behavior;
@@ -97,7 +96,7 @@ fn topic_names(partitions: &BTreeSet<TopicPartition>) -> Vec<String> {
     let topics: BTreeSet<&str> = partitions
         .iter()
         .map(|partition| partition.topic.as_str())
-        .collect_set();
+        .collect();
     topics.into_iter().map(str::to_owned).collect()
 }
 

@@ -7,7 +7,6 @@ use ottla_cli::args::Options;
 use ottla_cli::output::{Elide, Format, Table, TableCell, number, or_dash, print_json, text};
 use ottla_cli::session::Session;
 use ottla_wire::common::escape::shell_word;
-use ottla_wire::internal::Collect;
 
 use super::behavior::Behavior;
 use super::resets::{self, NewOffsets};
@@ -36,7 +35,8 @@ impl OldOffsets {
             .into_iter()
             .filter(|(partition, _)| new.contains_key(partition))
             .filter_map(|(partition, committed)| Some((partition, committed?.offset)));
-        self.0.insert(group.to_owned(), old.collect_map());
+        self.0
+            .insert(group.to_owned(), old.collect::<BTreeMap<_, _>>());
     }
 
     /// Prints the new offsets. `plain` formats them like Kafka's tool.

@@ -14,7 +14,6 @@ use ottla_client::admin::{Admin, IsolationLevel, ListGroupsFilter, OffsetAndMeta
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::suggest;
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::behavior::Behavior;
@@ -34,7 +33,7 @@ pub async fn fetch_committed(admin: &Admin, group: &str) -> anyhow::Result<Commi
     Ok(results
         .into_iter()
         .filter_map(|(partition, result)| Some((partition, result.ok()?)))
-        .collect_map())
+        .collect::<BTreeMap<_, _>>())
 }
 
 /// Commits a group's new offsets.
@@ -42,7 +41,7 @@ pub(crate) async fn commit(admin: &Admin, group: &str, offsets: &NewOffsets) -> 
     let offsets = offsets
         .iter()
         .map(|(partition, &offset)| (partition.clone(), offset.into()))
-        .collect_map();
+        .collect::<BTreeMap<_, _>>();
     java_exception::check_offsets_altered(admin.alter_group_offsets(group, &offsets).await)
 }
 
@@ -305,7 +304,7 @@ pub async fn new_offsets(
         ResetTarget::Offset(offset) => partitions
             .iter()
             .map(|partition| (partition.clone(), *offset))
-            .collect_map(),
+            .collect::<BTreeMap<_, _>>(),
         ResetTarget::ShiftBy(by) => {
             let mut shifted = NewOffsets::new();
             for partition in partitions {
@@ -376,7 +375,7 @@ async fn list_offsets(
     let specs: BTreeMap<TopicPartition, OffsetSpec> = partitions
         .into_iter()
         .map(|partition| (partition.clone(), spec))
-        .collect_map();
+        .collect();
 
     let results = admin
         .list_offsets(&specs, IsolationLevel::ReadUncommitted)

@@ -13,7 +13,6 @@ use ottla_log::raft::snapshot::{Snapshot, SnapshotId};
 use ottla_log::storage::fs;
 use ottla_log::storage::inspect::LogFile;
 use ottla_log::storage::log_dirs::CLUSTER_METADATA_DIR;
-use ottla_wire::internal::SharedSort;
 use ottla_wire::protocol::batch::BatchView;
 
 pub(super) fn image(session: &mut Session, path: &Path) -> anyhow::Result<Arc<MetadataImage>> {
@@ -39,7 +38,7 @@ fn load_directory(
         dir
     };
     let mut paths = fs::list(dir)?;
-    paths.shared_sort();
+    paths.sort();
 
     let name = |path: &Path| {
         path.file_name()

@@ -13,7 +13,6 @@ use ottla_log::metadata::image::{
     PartitionRegistration, Provenance, ScramCredential, TopicImage,
 };
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::SharedSort;
 use ottla_wire::internal::java::number as java_number;
 
 const FINALIZED: &str = "finalized_";
@@ -154,7 +153,7 @@ impl Tree {
                 .collect(),
             Node::DelegationTokens => image.delegation_tokens.tokens.keys().cloned().collect(),
         };
-        names.shared_sort();
+        names.sort();
         names
     }
 
@@ -316,7 +315,7 @@ fn format_provenance(provenance: &Provenance) -> String {
 
 fn format_endpoints(listeners: &[Endpoint]) -> String {
     let mut sorted: Vec<&Endpoint> = listeners.iter().collect();
-    sorted.shared_sort_by(|a, b| a.name.cmp(&b.name));
+    sorted.sort_by(|a, b| a.name.cmp(&b.name));
     let text = |endpoint: &Endpoint| {
         let protocol = ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"]
             .get(usize::try_from(endpoint.security_protocol).unwrap_or(usize::MAX));

@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_cli::session::Session;
 use ottla_client::admin::{Admin, ConfigResource};
-use ottla_wire::internal::Collect;
 
 use super::summary::Move;
 
@@ -27,7 +26,7 @@ pub async fn warn(session: &mut Session, admin: &Admin, moves: &[Move]) {
     let topics: BTreeSet<&str> = copied
         .iter()
         .map(|planned| planned.partition.topic.as_str())
-        .collect_set();
+        .collect();
     let topics: Vec<ConfigResource> = topics.into_iter().map(ConfigResource::topic).collect();
     let names = [MIN_ISR.to_owned()];
     let mut min_isrs: BTreeMap<String, usize> = BTreeMap::new();

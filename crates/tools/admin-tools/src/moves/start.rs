@@ -6,7 +6,6 @@ use std::time::Duration;
 use ottla_client::ClientError;
 use ottla_client::admin::Admin;
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use tokio::time::{Instant, sleep};
 
@@ -22,7 +21,7 @@ pub(crate) async fn start(admin: &Admin, moves: &[Move]) -> BTreeMap<TopicPartit
     let mut targets: BTreeMap<TopicPartition, Option<Vec<i32>>> = moves
         .iter()
         .map(|planned| (planned.partition.clone(), Some(planned.to.clone())))
-        .collect_map();
+        .collect();
     let deadline = Instant::now() + PROPAGATION_TIMEOUT;
 
     // A plan based on stale metadata must not change a replication factor by accident.
@@ -34,7 +33,7 @@ pub(crate) async fn start(admin: &Admin, moves: &[Move]) -> BTreeMap<TopicPartit
         let mut refusals = results
             .into_iter()
             .filter_map(|(partition, result)| Some((partition, result.err()?)))
-            .collect_map();
+            .collect::<BTreeMap<_, _>>();
         refusals.retain(|_, error| !error.is(ErrorCode::UnknownTopicOrPartition));
         targets.retain(|partition, _| refusals.contains_key(partition));
 

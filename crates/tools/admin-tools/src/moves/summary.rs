@@ -1,6 +1,6 @@
 //! Estimates the cost of a plan: bytes to copy, duration, and the load of each broker.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 use std::time::Duration;
 
@@ -8,7 +8,6 @@ use indicatif::{HumanBytes, HumanDuration};
 use ottla_cli::output::{Elide, Table, TableCell, number, text};
 use ottla_cli::session::Session;
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::Collect;
 use serde_json::{Value, json};
 
 use super::disks::Disks;
@@ -285,7 +284,7 @@ impl Summary {
             replicas
                 .iter()
                 .filter_map(|id| disks.brokers.get(id)?.rack.as_deref())
-                .collect_set()
+                .collect::<BTreeSet<_>>()
                 .len()
         };
 

@@ -14,7 +14,6 @@ use ottla_cli::session::Session;
 use ottla_client::admin::{Admin, TopicPartitionReplica};
 use ottla_client::{ApiError, ClientError};
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::{Collect, SharedSort};
 use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::{Value, json};
 use tokio::time::Instant;
@@ -59,7 +58,7 @@ pub(super) async fn current_assignment(
     let topics: BTreeSet<&String> = partitions
         .iter()
         .map(|partition| &partition.topic)
-        .collect_set();
+        .collect();
     let topics: Vec<String> = topics.into_iter().cloned().collect();
     let described = fetch_assignment(session, admin, &topics).await?;
     let missing: Vec<String> = partitions
@@ -78,7 +77,7 @@ pub(super) async fn current_assignment(
     Ok(described
         .into_iter()
         .filter(|(partition, _)| partitions.contains(partition))
-        .collect_map())
+        .collect::<BTreeMap<_, _>>())
 }
 
 /// Returns the current replicas of all partitions of these topics.
@@ -252,7 +251,7 @@ pub(super) async fn run(
     let targets = proposed
         .iter()
         .map(|(partition, replicas)| (partition.clone(), Some(replicas.clone())))
-        .collect_map();
+        .collect::<BTreeMap<_, _>>();
     let results = admin
         .alter_partition_reassignments_with(&targets, execution.allows_factor_change)
         .await;
@@ -444,7 +443,7 @@ async fn check(
         .log_dirs
         .keys()
         .map(|replica| replica.broker_id)
-        .collect_set();
+        .collect();
     if brokers.is_empty() {
         return Ok(());
     }
@@ -498,7 +497,7 @@ pub(super) async fn move_log_dirs(
             }
         }
 
-        begun.shared_sort_by(|a, b| {
+        begun.sort_by(|a, b| {
             (a.broker_id, &a.topic_partition).cmp(&(b.broker_id, &b.topic_partition))
         });
 

@@ -3,6 +3,7 @@
 //! Source: `ReassignPartitionsCommand.generateAssignment`, `calculateAssignment`,
 //! `getBrokerMetadata`.
 
+use std::collections::BTreeMap;
 use std::io::Write;
 
 use ottla_cli::args::Options;
@@ -16,7 +17,6 @@ use ottla_client::admin::Admin;
 use ottla_wire::common::placement::{UsableBroker, place};
 use ottla_wire::common::random::Random;
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::Collect;
 use serde_json::json;
 
 use super::execute::{fetch_assignment, log_dirs};
@@ -125,13 +125,13 @@ impl Request {
             partitions
                 .into_iter()
                 .map(|info| (TopicPartition::new(name, info.partition), info.replicas))
-                .collect_map()
+                .collect::<BTreeMap<_, _>>()
         };
 
         let everything: Assignment = all
             .iter()
             .flat_map(|topic| of_topic(&topic.name))
-            .collect_map();
+            .collect::<BTreeMap<_, _>>();
 
         let mut chosen = Assignment::new();
         for (topic, partitions) in &self.topics {

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_cli::exit::Failure;
 use ottla_client::admin::TopicPartitionReplica;
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::Collect;
 use serde_json::{Value, json};
 
 use crate::json_file::{self, Node};
@@ -37,7 +36,7 @@ fn duplicates<T: Ord + Clone>(items: impl IntoIterator<Item = T>) -> Vec<T> {
     let twice: BTreeSet<T> = items
         .into_iter()
         .filter(|item| !seen.insert(item.clone()))
-        .collect_set();
+        .collect();
     twice.into_iter().collect()
 }
 

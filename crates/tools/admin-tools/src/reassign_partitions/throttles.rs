@@ -14,7 +14,6 @@ use ottla_client::admin::{
     PartitionReassignment,
 };
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::Collect;
 
 use super::print_status;
 use crate::moves::Assignment;
@@ -43,8 +42,11 @@ fn merge_moves(
 ) -> Moves {
     let mut moves = Moves::new();
     for (partition, reassignment) in under_way {
-        let destinations: BTreeSet<i32> =
-            reassignment.adding_replicas.iter().copied().collect_set();
+        let destinations: BTreeSet<i32> = reassignment
+            .adding_replicas
+            .iter()
+            .copied()
+            .collect::<BTreeSet<_>>();
         let sources = reassignment
             .replicas
             .iter()
@@ -101,7 +103,7 @@ fn throttled_replicas(
                 .iter()
                 .map(move |broker| format!("{partition}:{broker}"))
         })
-        .collect_set();
+        .collect();
     texts.into_iter().collect::<Vec<_>>().join(",")
 }
 
@@ -164,7 +166,7 @@ pub(super) async fn set_inter_broker(
         .flat_map(BTreeMap::values)
         .flat_map(|planned| planned.sources.union(&planned.destinations))
         .copied()
-        .collect_set();
+        .collect();
 
     if !session.compat() {
         // An offline broker's configs cannot be changed, but moves away from it must proceed.
@@ -175,14 +177,14 @@ pub(super) async fn set_inter_broker(
         brokers.retain(|id| running.contains(id));
     }
 
-    alter(admin, moves.iter().map(topic).collect_map()).await?;
+    alter(admin, moves.iter().map(topic).collect::<BTreeMap<_, _>>()).await?;
     let rates = |id: &i32| {
         (
             broker(id),
             vec![set(LEADER_RATE, rate), set(FOLLOWER_RATE, rate)],
         )
     };
-    alter(admin, brokers.iter().map(rates).collect_map()).await?;
+    alter(admin, brokers.iter().map(rates).collect::<BTreeMap<_, _>>()).await?;
     print_status(
         session,
         &format!("The inter-broker throttle limit was set to {rate} B/s"),
@@ -201,7 +203,7 @@ pub(super) async fn set_between_log_dirs(
         brokers
             .iter()
             .map(|id| (broker(id), vec![set(LOG_DIRS_RATE, rate)]))
-            .collect_map(),
+            .collect::<BTreeMap<_, _>>(),
     )
     .await?;
     print_status(
@@ -246,14 +248,14 @@ pub(super) async fn clear(
         brokers
             .iter()
             .map(|id| (broker(id), rates.map(delete).into()))
-            .collect_map(),
+            .collect::<BTreeMap<_, _>>(),
     )
     .await?;
 
     let topics: BTreeSet<&str> = targets
         .iter()
         .map(|(partition, _)| partition.topic.as_str())
-        .collect_set();
+        .collect();
     let names: Vec<&str> = topics.iter().copied().collect();
 
     print_status(
@@ -275,7 +277,7 @@ pub(super) async fn clear(
                     [LEADER_REPLICAS, FOLLOWER_REPLICAS].map(delete).into(),
                 )
             })
-            .collect_map(),
+            .collect::<BTreeMap<_, _>>(),
     )
     .await
 }

@@ -13,7 +13,6 @@ use ottla_cli::output::{Elide, Format, Table, TableCell, Tone, number, print_jso
 use ottla_cli::session::Session;
 use ottla_client::admin::{Admin, TopicPartitionReplica};
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::{Collect, SharedSort};
 use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::{Value, json};
 
@@ -131,7 +130,7 @@ async fn states(
         .iter()
         .filter(|(partition, _)| !under_way.contains_key(partition))
         .map(|(partition, _)| partition.topic.clone())
-        .collect_set();
+        .collect();
     let topics: Vec<String> = topics.into_iter().collect();
     let mut described = BTreeMap::new();
 
@@ -263,7 +262,7 @@ pub(super) async fn run(
         !is_any_moving && exit == Exit::SUCCESS && log_dirs.values().all(LogDirState::is_done);
     let by_broker = || {
         let mut states: Vec<_> = log_dirs.iter().collect();
-        states.shared_sort_by(|(a, _), (b, _)| {
+        states.sort_by(|(a, _), (b, _)| {
             (a.broker_id, &a.topic_partition).cmp(&(b.broker_id, &b.topic_partition))
         });
         states
@@ -436,7 +435,7 @@ pub(super) async fn cancel(
                 &moving
                     .iter()
                     .map(|partition| (partition.clone(), None))
-                    .collect_map(),
+                    .collect::<BTreeMap<_, _>>(),
             )
             .await;
 
@@ -478,7 +477,7 @@ pub(super) async fn cancel(
         .await?
         .into_iter()
         .filter_map(active)
-        .collect_map();
+        .collect::<BTreeMap<_, _>>();
 
     if !moving.is_empty() {
         super::execute::move_log_dirs(session, admin, moving, options.timeout_ms).await?;

@@ -30,7 +30,6 @@ use ottla_client::admin::{
 use ottla_client::{ClientConfig, ClientKind};
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::batch::{BatchError, Batches};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
@@ -266,7 +265,7 @@ async fn replicas(
             )
         })
     });
-    Ok(partitions.collect_map())
+    Ok(partitions.collect::<BTreeMap<_, _>>())
 }
 
 /// Lists the offsets of all partitions, using the log end if no record follows a timestamp.
@@ -279,7 +278,7 @@ async fn offsets(
         let specs = replicas
             .keys()
             .map(|partition| (partition.clone(), spec))
-            .collect_map();
+            .collect::<BTreeMap<_, _>>();
         async move {
             admin
                 .list_offsets(&specs, IsolationLevel::ReadUncommitted)
@@ -357,7 +356,7 @@ impl OfflineBrokers {
             .flatten()
             .copied()
             .filter(|id| registered.is_down(*id))
-            .collect_set();
+            .collect();
 
         for id in down.difference(&self.brokers) {
             session.report(
@@ -579,7 +578,7 @@ async fn fetch(
         fetching.spawn(async move { (broker, fetch_from(&admin, broker, fetch).await) });
     }
 
-    fetching.join_all().await.into_iter().collect_map()
+    fetching.join_all().await.into_iter().collect()
 }
 
 /// Fetches at least one batch from each partition with data. Brokers exceed the fetch size only for

@@ -2,6 +2,7 @@
 //!
 //! Source: `ShareGroupService.describeGroups`.
 
+use std::collections::BTreeMap;
 use std::io::Write;
 
 use ottla_cli::args::Options;
@@ -10,7 +11,6 @@ use ottla_cli::java_exception;
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
 use ottla_client::admin::{Admin, GroupState, ShareGroupDescription};
-use ottla_wire::internal::Collect;
 
 use super::rows::{self, Group, GroupOffsets, Member, PartitionOffset};
 use crate::group_tools::behavior::Behavior;
@@ -69,7 +69,7 @@ async fn offsets(
     let wanted = groups
         .iter()
         .map(|group| (group.group_id.clone(), None))
-        .collect_map();
+        .collect::<BTreeMap<_, _>>();
     let mut listed = admin.list_share_group_offsets(&wanted).await;
     let mut all = Vec::new();
 

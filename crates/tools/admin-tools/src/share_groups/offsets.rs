@@ -14,7 +14,6 @@ use ottla_cli::session::Session;
 use ottla_client::ClientError;
 use ottla_client::admin::{Admin, GroupState, Results};
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::json;
 
@@ -201,7 +200,7 @@ pub(super) async fn delete(
         .values("topic")
         .into_iter()
         .map(str::to_owned)
-        .collect_set();
+        .collect();
     if options.has("dry-run") {
         return preview(session, admin, &group, &topics).await;
     }
@@ -312,7 +311,7 @@ async fn preview(
     let known: BTreeSet<String> = offsets
         .into_keys()
         .map(|partition| partition.topic)
-        .collect_set();
+        .collect();
     let mut exit = Exit::SUCCESS;
 
     for topic in topics.difference(&known) {

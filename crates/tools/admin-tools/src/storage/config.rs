@@ -12,7 +12,6 @@ use ottla_log::internal::settings::TypedValues;
 use ottla_log::metadata::config::{self, ConfigValues, formatting};
 use ottla_security::secret::Secret;
 use ottla_wire::common::{config_providers, properties};
-use ottla_wire::internal::SharedSort;
 use ottla_wire::internal::address::{BracketMode, split_host_port};
 
 #[derive(Clone, Debug)]
@@ -92,7 +91,7 @@ impl NodeConfig {
             .unwrap_or_default();
         let mut directories = log_dirs.clone();
         directories.push(metadata_log_dir.clone());
-        directories.shared_sort();
+        directories.sort();
         directories.dedup();
 
         let has_static_voters = !list("controller.quorum.voters").is_empty();

@@ -17,7 +17,6 @@ use ottla_log::raft::voters::{KRAFT_VERSIONS, ReplicaKey, Voter, VoterEndpoint, 
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::random::Random;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::Collect;
 use ottla_wire::internal::java::hash::sort_as_map;
 use ottla_wire::protocol::messages::FeatureLevelRecord;
 use serde_json::json;
@@ -207,7 +206,7 @@ fn parse_feature_levels(arguments: &[&str]) -> Result<BTreeMap<String, i16>, Fai
             )),
         }
     };
-    arguments.iter().map(parse).try_collect_map()
+    arguments.iter().map(parse).collect()
 }
 
 /// Returns the initial KRaft voter set from the flags, or else from the properties.

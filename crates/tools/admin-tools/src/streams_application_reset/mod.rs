@@ -26,7 +26,6 @@ use ottla_client::admin::{Admin, ListGroupsFilter, MemberToRemove, OffsetAndMeta
 use ottla_client::{ClientConfig, ClientKind};
 use ottla_wire::common::suggest;
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::json;
 
@@ -157,7 +156,7 @@ async fn reset(
         .into_iter()
         .filter(|topic| !topic.is_internal)
         .map(|topic| topic.name)
-        .collect_set();
+        .collect();
 
     if request.dry_run && is_plain(session) {
         writeln!(
@@ -604,7 +603,7 @@ async fn commit(admin: &Admin, request: &Request, plan: &Plan) -> anyhow::Result
         .iter()
         .chain(&plan.intermediates)
         .map(|(partition, offset)| (partition.clone(), (*offset).into()))
-        .collect_map();
+        .collect();
     java_exception::check_offsets_altered(
         admin
             .alter_group_offsets(&request.application, &offsets)
@@ -618,7 +617,7 @@ fn print_table(session: &mut Session, request: &Request, plan: &Plan) -> anyhow:
         .iter()
         .chain(&plan.intermediates)
         .map(|(partition, offset)| (partition.clone(), *offset))
-        .collect_map();
+        .collect::<BTreeMap<_, _>>();
     if !offsets.is_empty() {
         resets::reset_table(&[(request.application.clone(), offsets)].into()).print(session)?;
     }

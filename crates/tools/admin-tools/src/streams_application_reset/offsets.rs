@@ -9,7 +9,6 @@ use ottla_cli::exit::Failure;
 use ottla_cli::session::Session;
 use ottla_client::admin::{Admin, IsolationLevel, OffsetSpec};
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::Collect;
 
 use crate::group_tools::resets::NewOffsets;
 use crate::group_tools::target::{ResetTarget, fetch_committed};
@@ -22,14 +21,14 @@ async fn list(
     let specs = partitions
         .iter()
         .map(|partition| (partition.clone(), spec))
-        .collect_map();
+        .collect::<BTreeMap<_, _>>();
     let listed = admin
         .list_offsets(&specs, IsolationLevel::ReadUncommitted)
         .await;
     listed
         .into_iter()
         .map(|(partition, listed)| Ok((partition, listed?.offset)))
-        .try_collect_map()
+        .collect()
 }
 
 pub(super) async fn end_offsets(
@@ -55,7 +54,7 @@ pub(super) async fn new_offsets(
         ResetTarget::Offset(offset) => partitions
             .iter()
             .map(|partition| (partition.clone(), *offset))
-            .collect_map(),
+            .collect::<BTreeMap<_, _>>(),
         ResetTarget::Current | ResetTarget::ShiftBy(_) => {
             let by = if let ResetTarget::ShiftBy(by) = target {
                 *by
@@ -73,7 +72,7 @@ pub(super) async fn new_offsets(
                     .map_or(end, |offset| offset.offset);
                 (partition, offset.saturating_add(by))
             };
-            ends.into_iter().map(position).collect_map()
+            ends.into_iter().map(position).collect::<BTreeMap<_, _>>()
         }
         ResetTarget::Plan(plan) => {
             let plan = plan.get(application).cloned().unwrap_or_default();
@@ -117,7 +116,7 @@ async fn offsets_for_time(
         .iter()
         .filter(|(_, offset)| **offset < 0)
         .map(|(partition, _)| partition.clone())
-        .collect_set();
+        .collect();
     for TopicPartition { topic, partition } in &without_record {
         let text = format!(
             "Partition {partition} from topic {topic} is empty, without a committed record. \

@@ -12,7 +12,6 @@ use ottla_cli::output::Format;
 use ottla_cli::session::Session;
 use ottla_client::ClientError;
 use ottla_client::admin::{Admin, StreamsGroupDescription};
-use ottla_wire::internal::SharedSort;
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::offsets::{committed_in_inputs, input_topics, subtopologies};
@@ -59,7 +58,7 @@ pub(super) fn internal_topics(
     }
 
     let mut internal: Vec<String> = internal.into_iter().map(str::to_owned).collect();
-    internal.shared_sort();
+    internal.sort();
     internal.dedup();
     Ok(internal)
 }

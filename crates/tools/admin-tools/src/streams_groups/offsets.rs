@@ -10,7 +10,6 @@ use ottla_client::admin::{
     StreamsSubtopology,
 };
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::Collect;
 
 use super::rows::PartitionOffset;
 use crate::group_tools::target::{CommittedOffsets, fetch_committed};
@@ -29,7 +28,7 @@ pub(super) fn input_topics(group: &StreamsGroupDescription) -> BTreeSet<&str> {
         .iter()
         .flat_map(|part| &part.source_topics)
         .map(String::as_str)
-        .collect_set()
+        .collect()
 }
 
 fn source_topics(part: &StreamsSubtopology) -> impl Iterator<Item = &str> {
@@ -48,7 +47,7 @@ pub(super) async fn committed_in_sources(
     let sources: BTreeSet<&str> = subtopologies(group)
         .iter()
         .flat_map(source_topics)
-        .collect_set();
+        .collect();
     let mut committed = fetch_committed(admin, &group.group_id).await?;
     committed.retain(|partition, _| sources.contains(partition.topic.as_str()));
     Ok(committed)
@@ -71,7 +70,7 @@ fn assigned_partitions(group: &StreamsGroupDescription) -> BTreeSet<TopicPartiti
         .members
         .iter()
         .flat_map(|member| member_partitions(group, member))
-        .collect_set()
+        .collect()
 }
 
 /// Returns the partitions that one member's active tasks read.
@@ -141,7 +140,7 @@ async fn list_offsets(
     let specs = partitions
         .iter()
         .map(|partition| (partition.clone(), spec))
-        .collect_map();
+        .collect::<BTreeMap<_, _>>();
     let listed = admin
         .list_offsets(&specs, IsolationLevel::ReadUncommitted)
         .await;
@@ -153,5 +152,5 @@ async fn list_offsets(
                 listed.map_err(java_exception::wrap_future_error)?.offset,
             ))
         })
-        .try_collect_map()
+        .collect()
 }

@@ -10,7 +10,6 @@ use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
 use ottla_client::admin::Admin;
 use ottla_client::internal::{StreamsGroupDetails, streams_group_details};
-use ottla_wire::internal::SharedSort;
 use ottla_wire::protocol::messages::streams_group_describe_response::{
     TopologyDescription, TopologyDescriptionNode,
 };
@@ -174,7 +173,7 @@ fn nodes(described: &[TopologyDescriptionNode]) -> anyhow::Result<Vec<Node>> {
 
     let sorted = |names: &[String]| {
         let mut names = names.to_vec();
-        names.shared_sort();
+        names.sort();
         names
     };
     let mut nodes = Vec::new();

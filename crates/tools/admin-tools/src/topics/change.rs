@@ -2,6 +2,7 @@
 //!
 //! Invariant: `--dry-run` never modifies the cluster.
 
+use std::collections::BTreeMap;
 use std::io::Write;
 
 use ottla_cli::exit::{Exit, Failure};
@@ -12,7 +13,6 @@ use ottla_cli::select::Selection;
 use ottla_cli::session::Session;
 use ottla_client::admin::{Admin, ConfigResource, CreatedTopic, NewPartitions, NewTopic, Results};
 use ottla_client::{ApiError, ClientError};
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::json;
 
@@ -55,7 +55,7 @@ async fn create_topics(
         name: name.clone(),
         num_partitions: request.partitions,
         replication_factor: request.replication_factor,
-        replicas_assignments: (0..).zip(replicas_by_partition.clone()).collect_map(),
+        replicas_assignments: (0..).zip(replicas_by_partition.clone()).collect(),
         configs: request.configs.clone(),
     };
     let new_topics: Vec<NewTopic> = request.topics.iter().map(new_topic).collect();
@@ -75,7 +75,7 @@ async fn create_topics(
         Err(_) => None,
     });
     let changes = CommittedChanges {
-        topics: existing.collect_map(),
+        topics: existing.collect(),
         ..Default::default()
     };
     changes.wait_for_brokers(session, admin).await;
@@ -226,7 +226,7 @@ async fn add_partitions(
     let by_topic = names
         .iter()
         .map(|name| (name.clone(), new_partitions(name)))
-        .collect_map();
+        .collect::<BTreeMap<_, _>>();
 
     let adding = admin.create_partitions(&by_topic, request.dry_run);
     let results = session.with_progress("Adding partitions", adding).await;
@@ -236,7 +236,7 @@ async fn add_partitions(
         .filter(|(_, result)| result.is_ok() && !request.dry_run)
         .map(|(name, _)| (name.clone(), ExpectedTopic::MinPartitions(total_count)));
     let changes = CommittedChanges {
-        topics: altered.collect_map(),
+        topics: altered.collect(),
         ..Default::default()
     };
     changes.wait_for_brokers(session, admin).await;

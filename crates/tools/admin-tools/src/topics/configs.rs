@@ -10,7 +10,6 @@ use ottla_cli::session::Session;
 use ottla_client::admin::{
     Admin, AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigSource, Results,
 };
-use ottla_wire::internal::Collect;
 use serde_json::{Value, json};
 
 use super::Request;
@@ -48,7 +47,7 @@ pub(super) async fn alter(
     let by_topic: BTreeMap<ConfigResource, Vec<AlterConfigOp>> = names
         .iter()
         .map(|name| (ConfigResource::topic(name), changes.clone()))
-        .collect_map();
+        .collect();
 
     Ok(propagation::alter_configs(session, admin, by_topic, request.dry_run).await)
 }

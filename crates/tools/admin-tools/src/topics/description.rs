@@ -8,7 +8,6 @@ use std::fmt::Write;
 use ottla_cli::output::{Table, TableCell, Tone, number, paint, printable, text};
 use ottla_client::admin::{self, Admin, ConfigEntry};
 use ottla_client::{ClientError, TopicPartition};
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use serde::Serialize;
 
@@ -65,7 +64,12 @@ fn as_map<S: serde::Serializer>(
 ) -> Result<S::Ok, S::Error> {
     pairs
         .as_ref()
-        .map(|pairs| pairs.iter().map(|(key, value)| (key, value)).collect_map())
+        .map(|pairs| {
+            pairs
+                .iter()
+                .map(|(key, value)| (key, value))
+                .collect::<BTreeMap<_, _>>()
+        })
         .serialize(serializer)
 }
 
@@ -231,7 +235,7 @@ pub(super) async fn reassignments(
         };
         (partition, reassignment)
     });
-    Ok(reassignments.collect_map())
+    Ok(reassignments.collect::<BTreeMap<_, _>>())
 }
 
 /// Formats the topics as Kafka's tool does. A partition filter omits the topic summary lines.

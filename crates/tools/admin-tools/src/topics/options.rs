@@ -12,7 +12,6 @@ use ottla_cli::exit::{Failure, Usage};
 use ottla_cli::session::Session;
 use ottla_log::metadata::config::{self, ConfigError};
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::{Filters, Mode, Request};
@@ -391,7 +390,7 @@ fn parse_replica_assignment(text: &str) -> Result<Vec<Vec<i32>>, Failure> {
             .iter()
             .copied()
             .filter(|&id| !seen.insert(id))
-            .collect_set();
+            .collect();
         if !duplicates.is_empty() {
             let duplicates: Vec<String> = duplicates.iter().map(ToString::to_string).collect();
             return Err(Failure::new(format!(
@@ -420,7 +419,7 @@ fn parse_configs(texts: &[&str], mode: Mode) -> Result<BTreeMap<String, String>,
     let mut configs = texts
         .iter()
         .map(|text| parse_pair(text, mode))
-        .try_collect_map()?;
+        .collect::<Result<BTreeMap<_, _>, _>>()?;
 
     match mode {
         Mode::Native => {

@@ -12,7 +12,6 @@ use ottla_client::TopicPartition;
 use ottla_client::admin::{Admin, IsolationLevel, OffsetSpec, TopicDescription};
 use ottla_client::internal::with_latency_allowance;
 use ottla_wire::common::clock::{Clock, SystemClock};
-use ottla_wire::internal::Collect;
 use tokio::time::Instant;
 
 use crate::counts::pluralize_with_commas;
@@ -68,14 +67,14 @@ pub(super) async fn fetch(
         let specs = online
             .iter()
             .map(|(partition, _)| (partition.clone(), spec))
-            .collect_map();
+            .collect::<BTreeMap<_, _>>();
         let results = admin
             .list_offsets(&specs, IsolationLevel::ReadUncommitted)
             .await;
         results
             .into_iter()
             .filter_map(|(partition, result)| Some((partition, result.ok()?)))
-            .collect_map()
+            .collect::<BTreeMap<_, _>>()
     };
     let names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
     let (firsts, ends, newest, sizes, groups) = tokio::join!(
@@ -108,7 +107,7 @@ pub(super) async fn fetch(
             .partitions
             .iter()
             .map(|info| of_partition(TopicPartition::new(&topic.name, info.partition)))
-            .collect_map();
+            .collect::<BTreeMap<_, _>>();
         let groups = groups.as_ref().ok().map(|groups| {
             groups
                 .iter()
@@ -120,7 +119,7 @@ pub(super) async fn fetch(
         (topic.name.clone(), TopicStats { partitions, groups })
     };
 
-    topics.iter().map(of_topic).collect_map()
+    topics.iter().map(of_topic).collect()
 }
 
 fn format_size(bytes: i64) -> String {

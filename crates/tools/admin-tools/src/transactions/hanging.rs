@@ -9,7 +9,6 @@ use ottla_cli::session::Session;
 use ottla_client::admin::{Admin, ListTransactionsFilter, ProducerState, TransactionDescription};
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::json;
 
@@ -191,7 +190,7 @@ pub async fn retain_hanging(
     let producer_ids: BTreeSet<i64> = candidates
         .iter()
         .map(|(_, state)| state.producer_id)
-        .collect_set();
+        .collect();
     let filter = ListTransactionsFilter {
         producer_ids: producer_ids.iter().copied().collect(),
         ..Default::default()

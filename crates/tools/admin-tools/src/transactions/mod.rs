@@ -27,7 +27,6 @@ use ottla_client::admin::{
 use ottla_client::{ApiError, ClientError};
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::SharedSort;
 use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::{Value, json};
 
@@ -420,7 +419,7 @@ async fn list(
     for (broker, result) in listed {
         match result {
             Ok(mut listings) => {
-                listings.shared_sort_by(|a, b| a.transactional_id.cmp(&b.transactional_id));
+                listings.sort_by(|a, b| a.transactional_id.cmp(&b.transactional_id));
                 let row = |transaction: TransactionListing| {
                     vec![
                         json!(transaction.transactional_id),

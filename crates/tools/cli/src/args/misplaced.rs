@@ -4,7 +4,6 @@ use std::cmp::Reverse;
 
 use clap::{Arg, Command};
 use ottla_wire::common::suggest;
-use ottla_wire::internal::SharedSort;
 
 use super::OtherTools;
 
@@ -22,7 +21,7 @@ pub(super) fn other_tools_hint(command: &Command, name: &str, other_tools: Other
             .filter(|word| command.get_name().contains(word))
             .count()
     };
-    others.shared_sort_by_key(|other| Reverse(common_words(other)));
+    others.sort_by_key(|other| Reverse(common_words(other)));
 
     let Some(meant) = suggest::closest(name, others.iter().flat_map(shown_options)) else {
         return String::new();

@@ -16,7 +16,7 @@ use ottla_client::consumer::{Consumer, ConsumerError};
 use ottla_client::producer::Producer;
 use ottla_client::share_consumer::{ShareConsumer, ShareConsumerError};
 use ottla_client::{ClientConfig, ClientError, ClientKind, Cluster};
-use ottla_wire::internal::{Backoff, Collect};
+use ottla_wire::internal::Backoff;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::connect_error::has_no_address;
@@ -299,7 +299,7 @@ fn is_transient(session: &Session, error: &ClientError) -> bool {
                 .iter()
                 .filter(|failure| is_permanent(&failure.error))
                 .map(|failure| &*failure.server)
-                .collect_set();
+                .collect();
             failures
                 .failures
                 .iter()

@@ -18,7 +18,6 @@ use std::sync::{Arc, OnceLock};
 use ottla_client::internal::{CONNECT_TO, CONNECT_TO_OVERRIDES};
 use ottla_client::{ChangeGuard, Profile, ProfileChooser};
 use ottla_serdes::internal::{self as serdes, RegistryUrl};
-use ottla_wire::internal::SharedSort;
 use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::api_key::Api;
 
@@ -286,7 +285,7 @@ impl ProfileSelection {
             .filter(|(_, entry)| entry.read_only || entry.ask_first);
         let mut guarded: Vec<KnownProfile> =
             guarded.map(|(name, entry)| lenient(name, entry)).collect();
-        guarded.shared_sort_by_key(|profile| !profile.read_only);
+        guarded.sort_by_key(|profile| !profile.read_only);
 
         let consent = Arc::clone(session.consent());
         let local_broker = session.local_broker().cloned();
@@ -715,7 +714,7 @@ fn cluster_cache_key(properties: &BTreeMap<String, String>) -> String {
 }
 
 fn cluster_info(id: Option<&str>, mut nodes: Vec<String>) -> ClusterInfo {
-    nodes.shared_sort();
+    nodes.sort();
     ClusterInfo {
         id: id.filter(|id| !id.is_empty()).map(str::to_owned),
         nodes,

@@ -15,7 +15,6 @@ use ottla_cli::session::{Session, runtime};
 use ottla_record_tools::remote_options::{RemoteOptions, no_segments_error, to_user_error};
 use ottla_tiered_storage::{History, ListedSegment, RemoteError, RemoteStorage, SegmentMetadata};
 use ottla_wire::common::escape;
-use ottla_wire::internal::Collect;
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 
@@ -153,7 +152,7 @@ async fn check_partition<'a>(
             .iter()
             .filter(|segment| segment.is_whole)
             .map(|segment| segment.id)
-            .collect_set();
+            .collect();
         failures.retain(|(id, _)| still_listed.contains(id));
         described.retain(|segment: &SegmentMetadata| still_listed.contains(&segment.id));
     }

@@ -3,7 +3,7 @@
 //! Invariant: only read requests are sent. If the line's address or credentials cannot be resolved,
 //! nothing is queried, in particular not the default cluster.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use clap::ValueHint;
@@ -16,7 +16,6 @@ use ottla_client::admin::{
     AclBindingFilter, Admin, ClientQuotaFilter, ClientQuotaMatch, ConfigResource,
     ConfigResourceType, ListTransactionsFilter,
 };
-use ottla_wire::internal::Collect;
 
 use super::cache::{self, UNCACHED_TIMEOUT, run_with_timeout};
 use super::line::UNRESOLVED_CHAR;
@@ -309,7 +308,7 @@ async fn fetch_names(admin: &Admin, names: NameKind, owner: String) -> Option<Ve
             if matches!(names, NameKind::AclHosts) {
                 return Some(
                     acls.map(|entry| entry.host)
-                        .collect_set()
+                        .collect::<BTreeSet<_>>()
                         .into_iter()
                         .collect(),
                 );
@@ -363,7 +362,13 @@ async fn fetch_names(admin: &Admin, names: NameKind, owner: String) -> Option<Ve
         }
     };
 
-    Some(found.into_iter().collect_set().into_iter().collect())
+    Some(
+        found
+            .into_iter()
+            .collect::<BTreeSet<_>>()
+            .into_iter()
+            .collect(),
+    )
 }
 
 async fn quota_entity_names(admin: &Admin, type_: &str) -> Option<Vec<String>> {

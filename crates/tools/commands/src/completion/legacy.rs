@@ -6,7 +6,6 @@ use std::io::Write;
 use ottla_admin_tools::configs;
 use ottla_cli::exit::Exit;
 use ottla_cli::session::Session;
-use ottla_wire::internal::SharedSort;
 
 use super::answer::{Candidates, Completion};
 use super::cache::is_safe_completion;
@@ -98,6 +97,6 @@ fn schema_files(typed: &str) -> Vec<String> {
         let contents: Vec<String> = entries(folder).collect();
         paths.extend(contents);
     }
-    paths.shared_sort();
+    paths.sort();
     paths
 }

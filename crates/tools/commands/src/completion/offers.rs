@@ -1,5 +1,6 @@
 //! Produces the completion candidates for each [`Kind`].
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
@@ -9,7 +10,6 @@ use ottla_cli::profile::{self, Profiles};
 use ottla_cli::session::Session;
 use ottla_log::metadata::features::MetadataVersion;
 use ottla_record_tools::console_consumer::{deserializer, formatter};
-use ottla_wire::internal::{Collect, SharedSort};
 
 use super::answer::{Candidate, Candidates, Completion};
 use super::call::Invocation;
@@ -49,7 +49,7 @@ pub(super) fn complete_list_item<'a>(
         let listed = earlier
             .split_terminator(',')
             .filter_map(|item| item.split('=').next())
-            .collect_set();
+            .collect::<BTreeSet<_>>();
         offers.retain(|offer| !listed.contains(offer.text.trim_end_matches('=')));
     }
 
@@ -311,7 +311,7 @@ fn to_strings<'a>(names: impl IntoIterator<Item = &'a str>) -> Vec<String> {
 }
 
 fn distinct(mut names: Vec<String>) -> Vec<String> {
-    names.shared_sort();
+    names.sort();
     names.dedup();
     names
 }

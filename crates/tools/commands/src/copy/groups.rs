@@ -11,7 +11,6 @@ use ottla_cli::exit::{Failure, one_line};
 use ottla_client::admin::{Admin, GroupType, ListGroupsFilter, OffsetAndMetadata};
 use ottla_client::internal::offsets_of_groups;
 use ottla_record_tools::relay::{GroupOffset, GroupOffsets, JournalMeta, Topic, TopicSink};
-use ottla_wire::internal::Collect;
 
 /// The groups whose offsets are not copied, each with the reason.
 pub(super) type SkippedGroups = BTreeMap<String, String>;
@@ -52,7 +51,7 @@ pub(super) struct SourceGroups {
 impl SourceGroups {
     pub(super) fn new(topics: &[String]) -> SourceGroups {
         SourceGroups {
-            topics: topics.iter().cloned().collect_set(),
+            topics: topics.iter().cloned().collect(),
             read: None,
         }
     }
@@ -129,7 +128,7 @@ pub(super) async fn find_active(admin: &Admin, groups: &[String]) -> SkippedGrou
                 ),
             )
         })
-        .collect_map()
+        .collect()
 }
 
 /// Returns the groups whose offsets for topic `name` must not be copied.
@@ -232,7 +231,7 @@ pub(super) async fn commit(
         match set_offsets(
             &topic.admin,
             group,
-            &offsets.iter().map(entry).collect_map(),
+            &offsets.iter().map(entry).collect::<BTreeMap<_, _>>(),
         )
         .await
         {

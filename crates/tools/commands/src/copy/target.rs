@@ -10,7 +10,6 @@ use ottla_client::admin::{
 };
 use ottla_client::{ApiError, ClientError};
 use ottla_record_tools::relay::{Description, JournalMeta, RetryBackoff, Topic, TopicSink};
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::describe_configs_request::DescribeConfigsResource;
 use ottla_wire::protocol::messages::{DescribeConfigsRequest, InitProducerIdRequest};
@@ -240,7 +239,7 @@ async fn check_leaders(topic: &Topic, wanted: &Configs) -> anyhow::Result<()> {
     let leaders: Vec<(i32, i32)> = (0..topic.partitions)
         .map(|partition| topic.leader(partition))
         .collect::<anyhow::Result<_>>()?;
-    let leaders: BTreeSet<i32> = leaders.into_iter().map(|(leader, _)| leader).collect_set();
+    let leaders: BTreeSet<i32> = leaders.into_iter().map(|(leader, _)| leader).collect();
     let resource = DescribeConfigsResource {
         resource_type: ConfigResourceType::Topic as i8,
         resource_name: topic.name.clone(),

@@ -25,7 +25,6 @@ use ottla_cli::session::Session;
 use ottla_log::metadata::config::container::ContainerEnv;
 use ottla_log::metadata::config::variables;
 use ottla_wire::common::{config_providers, properties};
-use ottla_wire::internal::Collect;
 
 type Properties = BTreeMap<String, String>;
 
@@ -161,7 +160,7 @@ fn property_variables(environment: &Properties, mounted: &Properties) -> Propert
         .iter()
         .filter(|(variable, _)| is_property(variable))
         .map(|(variable, value)| (variable.clone(), value.clone()))
-        .collect_map()
+        .collect()
 }
 
 fn read_file(path: &str) -> anyhow::Result<String> {

@@ -3,7 +3,6 @@
 //! named `sasl`.
 
 use ottla_log::metadata::config::variables;
-use ottla_wire::internal::SharedSort;
 
 use super::{Properties, read_file, set_from_file};
 
@@ -42,7 +41,7 @@ pub(super) fn listeners(properties: &Properties) -> Vec<Listener> {
         .filter_map(|listener| Some(listener.split_once("://")?.0.to_owned()))
         .collect();
     names.extend(controllers.iter().cloned());
-    names.shared_sort();
+    names.sort();
     names.dedup();
 
     let listener = |name: String| {

@@ -8,7 +8,6 @@ use ottla_admin_tools::counts::pluralize;
 use ottla_cli::exit::excerpt;
 use ottla_cli::time::utc_text;
 use ottla_log::internal::quarantine::QuarantineEntry;
-use ottla_wire::internal::Collect;
 use ottla_wire::internal::notices::{
     CONFIG_OVERRIDDEN, COPY_FAILED, MIN_ISR_IGNORED, UNCLEAN_ELECTION,
 };
@@ -281,7 +280,7 @@ fn check_connectors(facts: &Snapshot) -> Option<Check> {
     let by_name = running
         .flat_map(|service| &service.failed)
         .map(|text| (text.split(NEXT_ATTEMPT).next(), text))
-        .collect_map();
+        .collect::<BTreeMap<_, _>>();
     for text in by_name.values() {
         failed.add(format_args!("{text}"));
     }

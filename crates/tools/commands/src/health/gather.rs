@@ -23,7 +23,6 @@ use ottla_tiered_storage::report::TierReport;
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::topic_name::CLUSTER_METADATA;
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::Collect;
 use ottla_wire::internal::notices::{self, Notice};
 use ottla_wire::internal::service_report::{self, ServiceReport};
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -101,7 +100,7 @@ pub(super) async fn collect_snapshot(
         .brokers
         .iter()
         .map(|broker| broker.node_id)
-        .collect_set();
+        .collect();
     probes.brokers.retain(|id, _| running.contains(id));
     probes.connections.retain(|id, _| running.contains(id));
     let unvisited = metadata
@@ -181,7 +180,7 @@ pub(super) async fn collect_snapshot(
             .brokers
             .into_iter()
             .filter_map(|broker| Some((broker.node_id, broker.rack?)))
-            .collect_map(),
+            .collect(),
         unlisted_brokers: fenced.err(),
         damage,
         quarantine,
@@ -812,7 +811,7 @@ async fn adding_replicas(controller: &Connection) -> Fetched<AddingReplicas> {
                 .partitions
                 .into_iter()
                 .map(|partition| (partition.partition_index, partition.adding_replicas))
-                .collect_map(),
+                .collect::<BTreeMap<_, _>>(),
         );
     }
     Ok(adding)

@@ -11,7 +11,6 @@ use ottla_client::admin::IsolationLevel;
 use ottla_client::conn::Connection;
 use ottla_wire::common::topic_name::TRANSACTION_STATE;
 use ottla_wire::common::topic_partition::{TopicPartition, by_topic};
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::describe_producers_request::TopicRequest;
 use ottla_wire::protocol::messages::list_offsets_request::{
@@ -306,7 +305,7 @@ async fn find_coordinated(
         ));
     }
 
-    let producer_ids: BTreeSet<i64> = suspects.iter().map(|open| open.producer_id).collect_set();
+    let producer_ids: BTreeSet<i64> = suspects.iter().map(|open| open.producer_id).collect();
     let list = ListTransactionsRequest {
         producer_id_filters: producer_ids.into_iter().collect(),
         ..Default::default()

@@ -6,7 +6,6 @@
 use std::collections::BTreeSet;
 
 use ottla_admin_tools::counts::pluralize;
-use ottla_wire::internal::Collect;
 use ottla_wire::internal::topic_owner::TopicOwner;
 
 use super::can_stop::outage;
@@ -24,7 +23,7 @@ pub(super) fn evaluate(facts: &Snapshot) -> (Check, Option<Check>) {
         .topics
         .iter()
         .map(|topic| topic.name.as_str())
-        .collect_set();
+        .collect();
     let is_internal =
         |topic: &str| TopicOwner::from_name(topic, &|name| names.contains(name)).is_some();
 
@@ -52,7 +51,7 @@ pub(super) fn evaluate(facts: &Snapshot) -> (Check, Option<Check>) {
         internal.summary = "see redundancy".to_owned();
     }
     check.summary = "any one node can fail".to_owned();
-    let mut nodes: BTreeSet<i32> = facts.brokers.keys().copied().collect_set();
+    let mut nodes: BTreeSet<i32> = facts.brokers.keys().copied().collect();
     if let Quorum::Led(leader) = &facts.quorum {
         let voters = &leader.log.current_voters;
         nodes.extend(voters.iter().map(|voter| voter.replica_id));

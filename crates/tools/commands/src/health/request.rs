@@ -1,8 +1,9 @@
 //! Sends single requests without retries, and converts failures to not-checked reasons. The admin
 //! client would retry until its timeout and hide the cause.
 
+use std::collections::BTreeMap;
+
 use ottla_client::conn::Connection;
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::codec::Request;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::DescribeConfigsRequest;
@@ -80,7 +81,7 @@ pub(super) async fn topic_configs(
                 .results
                 .into_iter()
                 .map(|result| (result.resource_name, (result.error_code, result.configs)))
-                .collect_map(),
+                .collect::<BTreeMap<_, _>>(),
             Err(gap) => {
                 values.resize(names.len(), Err(gap));
                 break;

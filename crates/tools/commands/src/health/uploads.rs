@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use ottla_client::conn::Connection;
 use ottla_wire::common::topic_partition::{TopicPartition, by_topic};
-use ottla_wire::internal::SharedSort;
 use ottla_wire::protocol::messages::ListOffsetsRequest;
 use ottla_wire::protocol::messages::list_offsets_request::{
     ListOffsetsPartition, ListOffsetsTopic,
@@ -105,7 +104,7 @@ pub(super) async fn find(
         }
     }
 
-    uploads.shared_sort_by(|a, b| a.partition.cmp(&b.partition));
+    uploads.sort_by(|a, b| a.partition.cmp(&b.partition));
     (uploads, gap)
 }
 

@@ -16,7 +16,6 @@ use ottla_tiered_storage::backup::sources::{AffectedConnector, SourceOffset};
 use ottla_tiered_storage::backup::topic::TopicPlan;
 use ottla_tiered_storage::backup::unknown::UnknownTopic;
 use ottla_wire::common::topic_name;
-use ottla_wire::internal::Collect;
 use serde_json::{Value, json};
 
 const UNKNOWN_TOPICS_NOTICE: &str = "the unknown topics are left out, and stay in the bucket; they \
@@ -118,7 +117,7 @@ impl<'a> Report<'a> {
             .iter()
             .filter(|partition| partition.is_only_local)
             .map(|partition| partition.topic.as_str())
-            .collect_set()
+            .collect()
     }
 
     pub(super) fn print(&self, session: &mut Session) -> anyhow::Result<Exit> {

@@ -20,7 +20,6 @@ use ottla_wire::common::clock::SystemClock;
 use ottla_wire::common::placement::{UsableBroker, place};
 use ottla_wire::common::random::Random;
 use ottla_wire::common::topic_name;
-use ottla_wire::internal::{Collect, SharedSort};
 use ottla_wire::protocol::messages::AlterReplicaLogDirsRequest;
 
 use super::report::Report;
@@ -88,7 +87,7 @@ pub(super) async fn run(
     }
 
     // Sort, so that a rerun picks the same replicas and reuses the logs already built.
-    cluster.brokers.shared_sort_by_key(|broker| broker.id);
+    cluster.brokers.sort_by_key(|broker| broker.id);
     let brokers = cluster.brokers.iter().map(|broker| UsableBroker {
         id: broker.id,
         rack: broker.rack.clone(),
@@ -317,7 +316,7 @@ async fn commit_offsets(admin: &Admin, plan: &TopicPlan) -> Vec<String> {
                     },
                 )
             })
-            .collect_map();
+            .collect();
 
         if let Some(error) = admin
             .alter_group_offsets(group, &offsets)

@@ -11,7 +11,6 @@ use ottla_cli::output::{
 use ottla_cli::session::Session;
 use ottla_serdes::SerdesError;
 use ottla_serdes::internal::{RegisteredSchema, Registry, Version};
-use ottla_wire::internal::Collect;
 use serde_json::{Value, json};
 
 use super::registry::{
@@ -58,7 +57,7 @@ pub(super) async fn run(
                 .subjects(prefix, false)
                 .await?
                 .into_iter()
-                .collect_set();
+                .collect();
             let all = if deleted {
                 registry.subjects(prefix, true).await?.into_iter().collect()
             } else {

@@ -4,7 +4,6 @@ use clap::builder::StyledStr;
 use clap::{Arg, Command};
 use ottla_cli::exit::Usage;
 use ottla_cli::tool::Tool;
-use ottla_wire::internal::SharedSort;
 
 use super::short_args::ShortArgs;
 
@@ -136,9 +135,8 @@ impl ShortCommand {
             .map(|arg| arg.clone().hide(arg.is_hide_set() || !self.takes(arg)))
             .collect();
         // List the command-specific flags first in the help.
-        inherited.shared_sort_by_key(|arg| {
-            matches!(arg.get_help_heading(), Some("Connection" | "General"))
-        });
+        inherited
+            .sort_by_key(|arg| matches!(arg.get_help_heading(), Some("Connection" | "General")));
 
         // Give each flag its one-letter form, and a help text that fits the short command.
         let flags = own_flags.into_iter().chain(inherited).map(|arg| {

@@ -13,7 +13,6 @@ use ottla_client::ClientError;
 use ottla_client::admin::{Admin, GroupState};
 use ottla_client::consumer::{Consumer, RebalanceEvent};
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::Collect;
 use tokio::time::Instant;
 
 /// The shortest time between two descriptions of the group.
@@ -105,7 +104,7 @@ impl<'a> AssignmentWatcher<'a> {
             .members
             .into_iter()
             .flat_map(|member| member.assignment)
-            .collect_set();
+            .collect::<BTreeSet<_>>();
 
         // The age counts from when this generation was first seen to be stable.
         self.stable_since

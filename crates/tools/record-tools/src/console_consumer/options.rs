@@ -17,7 +17,6 @@ use ottla_client::{ClientConfig, ClientKind};
 use ottla_schema::SchemaType;
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::Collect;
 
 use super::decoding::RecordDecoder;
 use super::filter::{self, Filter};
@@ -496,10 +495,12 @@ impl ConsumerArgs {
 
 fn parse_topic_source(options: &Options, mode: Mode) -> Result<Source, Usage> {
     let topics: BTreeSet<&str> = if mode.kafka_syntax {
-        options.value("topic")?.into_iter().collect_set()
+        options.value("topic")?.into_iter().collect::<BTreeSet<_>>()
     } else {
         let lists = options.values("topic").into_iter();
-        lists.flat_map(|list| list.split(',')).collect_set()
+        lists
+            .flat_map(|list| list.split(','))
+            .collect::<BTreeSet<_>>()
     };
 
     match (topics.first(), options.value("include")?) {
@@ -591,7 +592,7 @@ pub(crate) fn resolve_group_id(
     ]
     .into_iter()
     .flatten()
-    .collect_set();
+    .collect::<BTreeSet<_>>();
 
     if groups.len() > 1 {
         let found: Vec<String> = groups.iter().map(|group| format!("'{group}'")).collect();

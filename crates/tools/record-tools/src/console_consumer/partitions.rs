@@ -13,7 +13,6 @@ use ottla_client::{ApiError, ClientError};
 use ottla_wire::common::pattern::Pattern;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::{suggest, topic_name};
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::MetadataRequest;
 use tokio::time::{Instant, timeout};
@@ -256,7 +255,7 @@ pub(super) async fn list_offsets<'a>(
     let limit = with_latency_allowance(consumer.cluster(), LEADER_TIMEOUT);
     let mut offsets = Offsets {
         known: BTreeMap::new(),
-        unknown: partitions.into_iter().cloned().collect_set(),
+        unknown: partitions.into_iter().cloned().collect(),
     };
 
     loop {
@@ -264,7 +263,7 @@ pub(super) async fn list_offsets<'a>(
             .unknown
             .iter()
             .map(|partition| (partition.clone(), spec))
-            .collect_map();
+            .collect::<BTreeMap<_, _>>();
 
         let mut timed_out = None;
         for (partition, listed) in consumer.available_offsets(&specs, limit).await {
@@ -342,7 +341,7 @@ pub(super) async fn offsets_known_before_time(
         .filter_map(|(partition, end)| {
             Some((partition.clone(), bound(*found.get(partition)?, *end)))
         })
-        .collect_map())
+        .collect::<BTreeMap<_, _>>())
 }
 
 /// Formats a partition list, such as `t-0, t-1 and 14 others`.

@@ -9,7 +9,6 @@ use ottla_cli::exit::Usage;
 use ottla_cli::output::Format;
 use ottla_cli::session::Session;
 use ottla_schema::SchemaType;
-use ottla_wire::internal::Collect;
 
 use super::decoding::RecordDecoder;
 use super::formatter::{self, Formatter};
@@ -53,7 +52,7 @@ pub(crate) fn parse_properties(texts: &[&str]) -> BTreeMap<String, String> {
         .iter()
         .map(|text| text.split_once('=').unwrap_or((text, "")))
         .map(|(key, value)| (key.to_owned(), value.to_owned()))
-        .collect_map()
+        .collect()
 }
 
 /// Returns the formatter and decoder that the options select, and configures the search to match.

@@ -16,7 +16,6 @@ use ottla_cli::session::Session;
 use ottla_client::consumer::ConsumerRecord;
 use ottla_tiered_storage::backup::Store;
 use ottla_tiered_storage::{History, RemoteError, RemoteStorage};
-use ottla_wire::internal::SharedSort;
 
 use super::options::{ConsumerArgs, StartPosition};
 use super::outcome::{EndReason, report_outcome};
@@ -154,7 +153,7 @@ fn merge_tail(last: VecDeque<ConsumerRecord>, count: usize, newest: &mut Vec<Tim
         newest.push((time, record));
     }
 
-    newest.shared_sort_by_key(|(time, record)| (*time, record.partition, record.offset));
+    newest.sort_by_key(|(time, record)| (*time, record.partition, record.offset));
     newest.drain(..newest.len().saturating_sub(count));
 }
 

@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use ottla_client::consumer::{Consumer, ConsumerRecord};
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::Collect;
 
 use super::decoding::RecordDecoder;
 use super::filter::Filter;
@@ -78,7 +77,7 @@ pub(super) async fn last_records(
             (partition.clone(), ScanRange::new(start, bounds.end))
         });
         let mut pass = ScanPass {
-            ranges: ranges.collect_map(),
+            ranges: ranges.collect(),
             newest: BinaryHeap::new(),
             count,
         };

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::codec::{DecodeError, Message, Reader};
 use ottla_wire::protocol::messages::*;
 
@@ -146,7 +145,7 @@ fn segment_state(number: i8) -> Result<&'static str, String> {
 
 /// Formats the leader epochs with their offsets as Java prints a map.
 fn format_epochs(entries: impl Iterator<Item = (i32, i64)>) -> String {
-    let sorted: BTreeMap<i32, i64> = entries.collect_map();
+    let sorted: BTreeMap<i32, i64> = entries.collect();
     let entries: Vec<String> = sorted
         .iter()
         .map(|(epoch, offset)| format!("{epoch}={offset}"))

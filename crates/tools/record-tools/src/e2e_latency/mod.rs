@@ -26,7 +26,6 @@ use ottla_client::admin::{Admin, NewTopic};
 use ottla_client::consumer::{Consumer, ConsumerError, ConsumerRecord, RecordHeader};
 use ottla_client::producer::{Producer, ProducerRecord};
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::Collect;
 use ottla_wire::internal::java::number::{double, fixed};
 use serde_json::json;
 
@@ -72,7 +71,7 @@ async fn run_benchmark(session: &mut Session, request: &LatencyArgs) -> anyhow::
         .warnings()
         .iter()
         .chain(request.consumer.warnings())
-        .collect_set();
+        .collect();
     session.print_config_warnings(warnings);
 
     let consumer = connect::connect_with_retry::<Consumer>(session, &request.consumer)

@@ -13,7 +13,6 @@ use ottla_client::pool::Use;
 use ottla_client::{ApiError, ClientError};
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::FetchRequest;
 use ottla_wire::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -134,7 +133,7 @@ impl Topic {
     ) -> anyhow::Result<Vec<ListedOffset>> {
         let specs = (0..self.partitions)
             .map(|partition| (self.partition(partition), spec))
-            .collect_map();
+            .collect::<BTreeMap<_, _>>();
         let listed = self.admin.list_offsets(&specs, isolation).await;
         listed
             .into_iter()

@@ -25,7 +25,6 @@ use ottla_client::admin::{IsolationLevel, OffsetSpec};
 use ottla_client::pool::Use;
 use ottla_client::{ApiError, ClientError};
 use ottla_serdes::internal::validation;
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::batch::{
     BatchError, BatchHeader, BatchViewMut, Batches, NO_PARTITION_LEADER_EPOCH, NO_TIMESTAMP,
     TimestampType,
@@ -525,7 +524,7 @@ impl TopicSink {
                 .into_iter()
                 .flat_map(|topic| topic.partition_responses)
                 .map(|answer| (answer.index, answer))
-                .collect_map();
+                .collect::<BTreeMap<_, _>>();
 
             for (partition, header) in headers {
                 self.handle_response(

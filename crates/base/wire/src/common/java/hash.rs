@@ -1,7 +1,6 @@
 //! Java's `hashCode`, and the order in which a `HashMap` or `HashSet` lists its keys. Kafka's
 //! responses, its tools and the results of its assignors depend on both.
 
-use crate::common::sort::SharedSort;
 use crate::common::topic_partition::TopicPartition;
 
 /// The number of buckets of a map that was created without a size.
@@ -58,7 +57,7 @@ pub fn bucket<K: JavaHash + ?Sized>(key: &K, capacity: usize) -> usize {
 /// Sorts keys from insertion order into `HashMap` iteration order.
 pub fn sort_as_map<T, K: JavaHash + ?Sized>(items: &mut [T], key: impl Fn(&T) -> &K) {
     let capacity = capacity(items.len());
-    items.shared_sort_by_key(|item| bucket(key(item), capacity));
+    items.sort_by_key(|item| bucket(key(item), capacity));
 }
 
 /// Returns the keys' indexes in the iteration order of a map with this initial `capacity`.

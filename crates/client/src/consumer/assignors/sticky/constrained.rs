@@ -5,7 +5,6 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::{Collect, SharedSort};
 
 use super::{OwnershipClaims, Racks};
 use crate::consumer::assignors::{Assignment, TopicRacks};
@@ -50,7 +49,7 @@ pub(super) fn assign(
             .owned
             .iter()
             .map(|(member, _)| ((*member).to_owned(), Vec::new()))
-            .collect_map(),
+            .collect(),
         moving: BTreeMap::new(),
     };
 
@@ -68,8 +67,7 @@ pub(super) fn assign(
 
     builder.under_min.sort_unstable();
     builder.at_min.sort_unstable();
-    unassigned
-        .shared_sort_by_key(|partition| racks.members_in_rack.get(partition).copied().unwrap_or(0));
+    unassigned.sort_by_key(|partition| racks.members_in_rack.get(partition).copied().unwrap_or(0));
     if racks.matter() {
         let mut next = 0;
         unassigned.retain(|partition| !builder.assign_in_rack(partition, &mut next));
@@ -91,7 +89,7 @@ impl<'a> Builder<'a> {
             .partition(|partition| self.racks.is_off_rack(member, partition));
         self.maybe_revoked
             .extend(off_rack.into_iter().map(|partition| (partition, member)));
-        kept.shared_sort_by(|a, b| (a.partition, &a.topic).cmp(&(b.partition, &b.topic)));
+        kept.sort_by(|a, b| (a.partition, &a.topic).cmp(&(b.partition, &b.topic)));
         kept.retain(|partition| !self.disputed.contains(partition));
 
         let quota = if kept.len() < self.min {

@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::java::hash::{bucket, capacity};
-use ottla_wire::internal::{Collect, SharedSort};
 
 use super::{NO_GENERATION, OwnershipClaims, PreviousAssignment, Racks};
 use crate::consumer::assignors::{Assignment, Member, TopicRacks};
@@ -137,7 +136,7 @@ pub(super) fn assign(
     let mut members_of: BTreeMap<&str, Vec<&str>> = topics
         .keys()
         .map(|topic| (topic.as_str(), Vec::new()))
-        .collect_map();
+        .collect();
     let mut topics_of: HashMap<&str, Vec<&str>> = HashMap::new();
     for member in members {
         let list = topics_of.entry(&member.id).or_default();
@@ -160,7 +159,7 @@ pub(super) fn assign(
         members_of,
         topics_of,
         total: topics.values().map(Vec::len).sum(),
-        current: claims.owned.into_iter().collect_map(),
+        current: claims.owned.into_iter().collect(),
         owner,
         order: BTreeSet::new(),
         movements: Movements::default(),
@@ -168,8 +167,7 @@ pub(super) fn assign(
 
     // Partitions of topics with fewer subscribers come first.
     let mut by_demand: Vec<&str> = topics.keys().map(String::as_str).collect();
-    by_demand
-        .shared_sort_by_key(|topic| (builder.members_of.get(topic).map_or(0, Vec::len), *topic));
+    by_demand.sort_by_key(|topic| (builder.members_of.get(topic).map_or(0, Vec::len), *topic));
     let all: Vec<TopicPartition> = by_demand
         .into_iter()
         .flat_map(|topic| builder.partitions(topic))
@@ -207,7 +205,7 @@ pub(super) fn assign(
         .current
         .into_iter()
         .map(|(member, list)| (member.to_owned(), list))
-        .collect_map()
+        .collect()
 }
 
 impl<'a> Builder<'a> {

@@ -15,7 +15,6 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::Collect;
 use ottla_wire::internal::java::hash::sort_as_map;
 use ottla_wire::protocol::codec::{DecodeError, Reader};
 
@@ -213,12 +212,9 @@ fn transferring_partitions(
     let mut added = BTreeMap::new();
     let mut revoked = BTreeSet::new();
     for member in members {
-        let owned: BTreeSet<&TopicPartition> = member.owned_partitions.iter().collect_set();
-        let assigned: BTreeSet<&TopicPartition> = assignment
-            .get(&member.id)
-            .into_iter()
-            .flatten()
-            .collect_set();
+        let owned: BTreeSet<&TopicPartition> = member.owned_partitions.iter().collect();
+        let assigned: BTreeSet<&TopicPartition> =
+            assignment.get(&member.id).into_iter().flatten().collect();
         added.extend(
             assigned
                 .difference(&owned)

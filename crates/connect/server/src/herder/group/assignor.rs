@@ -13,7 +13,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use ottla_connect_core::storage::{Job, Jobs};
-use ottla_wire::internal::{Collect, SharedSort};
 
 use super::protocol::{Assignment, Protocol, WorkerState};
 
@@ -216,7 +215,7 @@ impl Assignor {
             }
         }
 
-        self.members = members.keys().cloned().collect_set();
+        self.members = members.keys().cloned().collect::<BTreeSet<_>>();
         self.owners = waiting;
         for load in &loads {
             let owner = Owner {
@@ -241,7 +240,7 @@ impl Assignor {
                     },
                 )
             })
-            .collect_map()
+            .collect()
     }
 }
 
@@ -255,13 +254,13 @@ fn revoke_excess<'a>(
     free: &mut Vec<&'a Job>,
 ) {
     let members = loads.len();
-    loads.shared_sort_by_cached_key(|load| Reverse(load.count(of_tasks)));
+    loads.sort_by_cached_key(|load| Reverse(load.count(of_tasks)));
     for (rank, load) in loads.iter_mut().enumerate() {
         let share = total / members + usize::from(rank < total % members);
         let excess = load.count(of_tasks).saturating_sub(share);
         // Revoke the highest task ids first, which spreads each connector's tasks across workers.
         load.kept
-            .shared_sort_by_key(|job| (job.task.is_some() == of_tasks, job.task));
+            .sort_by_key(|job| (job.task.is_some() == of_tasks, job.task));
         for job in load.kept.split_off(load.kept.len() - excess) {
             match load.result.assigned.remove(job) {
                 true => free.push(job),
@@ -430,7 +429,7 @@ mod tests {
             let eager = assignor.assign(Protocol::Eager, &jobs, &members, SECOND).into_values().map(|assignment| assignment.assigned).collect();
             for shares in [members.into_values().map(|state| state.held).collect::<Vec<_>>(), eager] {
                 let mut all: Vec<&Job> = shares.iter().flatten().collect();
-                all.shared_sort();
+                all.sort();
                 prop_assert!(all.into_iter().eq(&jobs));
                 for of_tasks in [false, true] {
                     let counts = || shares.iter().map(|share| share.iter().filter(|job| job.task.is_some() == of_tasks).count());

@@ -13,7 +13,6 @@ use bytes::Bytes;
 use ottla_client::internal::{BoxFuture, Group, GroupProtocol, JoinInterruption, NextStep};
 use ottla_client::{ClientError, ErrorCode};
 use ottla_connect_core::storage::Job;
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::codec::EncodeError;
 use ottla_wire::protocol::messages::JoinGroupResponse;
 use tokio::sync::Notify;
@@ -110,10 +109,7 @@ impl<'a> Member<'a> {
             }
         }
 
-        let urls: BTreeSet<&str> = members
-            .values()
-            .map(|state| state.url.as_str())
-            .collect_set();
+        let urls: BTreeSet<&str> = members.values().map(|state| state.url.as_str()).collect();
         if urls.len() < members.len() && self.core.context.leader_client.is_some() {
             warn!(
                 "two workers advertise the same URL, so they cannot reach each other; give each \

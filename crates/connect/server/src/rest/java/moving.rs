@@ -16,7 +16,6 @@ use ottla_connect_rest::bodies::{NewConnector, TargetState};
 use ottla_connect_rest::encode_segment;
 use ottla_connect_worker::OffsetChanges;
 use ottla_wire::common::escape::shell_word;
-use ottla_wire::internal::Collect;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout_at};
 use tracing::info;
@@ -594,11 +593,11 @@ impl ConnectorMove<'_> {
 /// Returns the changes that turn `present` into `wanted`. A `None` offset deletes a partition's.
 fn diff_offsets(wanted: Offsets, present: Offsets) -> OffsetChanges {
     // Sort the fields, so that equal partitions have equal keys.
-    let key = |partition: &JsonMap| json!(partition.iter().collect_map()).to_string();
+    let key = |partition: &JsonMap| json!(partition.iter().collect::<BTreeMap<_, _>>()).to_string();
     let mut present: BTreeMap<String, _> = present
         .into_iter()
         .map(|entry| (key(&entry.0), entry))
-        .collect_map();
+        .collect();
     // This also removes each wanted partition, so that only those to delete remain in `present`.
     let is_changed = |(partition, offset): &(JsonMap, JsonMap)| {
         present

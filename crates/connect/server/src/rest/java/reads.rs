@@ -9,7 +9,6 @@ use bytes::Bytes;
 use hyper::{Method, Response, StatusCode};
 use ottla_connect_core::config::JavaSecrets;
 use ottla_connect_rest::encode_segment;
-use ottla_wire::internal::Collect;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
@@ -35,7 +34,7 @@ impl HybridRequest<'_> {
                 .iter()
                 .filter_map(Value::as_str)
                 .chain(connectors.keys().map(String::as_str))
-                .collect_set();
+                .collect();
             return Ok(ok(&json!(names)));
         }
 

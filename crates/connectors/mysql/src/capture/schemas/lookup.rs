@@ -9,7 +9,6 @@ use ottla_connect_api::internal::Discrepancy;
 use ottla_connect_api::{ConnectError, Result};
 use ottla_connector_capture::{Events, TableId};
 use ottla_wire::common::escape;
-use ottla_wire::internal::Collect;
 
 use super::{Schemas, parse_show_create, replay};
 use crate::capture::cascades::Cascades;
@@ -150,7 +149,7 @@ impl Schemas {
                 .parents()
                 .filter(|table| self.catalog.table(table).is_err())
                 .cloned()
-                .collect_set();
+                .collect();
 
             for (table, known) in self.catalog.tables() {
                 if known.is_err() && settings.captures(table)? {

@@ -13,7 +13,6 @@ use ottla_connector_capture::TableId;
 use ottla_connector_capture::incremental::{
     CapturedTable, ChunkRows, Definition, Key, Reader, Scan, SortColumn,
 };
-use ottla_wire::internal::SharedSort;
 use postgres_protocol::message::frontend;
 use tokio::time::{Instant, sleep};
 
@@ -301,7 +300,7 @@ impl Reader for ChunkReader {
         let mut key: Vec<usize> = (0..attributes.len())
             .filter(|&place| attributes[place].key_position.is_some())
             .collect();
-        key.shared_sort_by_key(|&place| attributes[place].key_position);
+        key.sort_by_key(|&place| attributes[place].key_position);
         let identity_index: Vec<usize> = (0..details.len())
             .filter(|&place| is_index_published && details[place].flag(3))
             .collect();

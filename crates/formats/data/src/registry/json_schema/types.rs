@@ -2,7 +2,6 @@
 
 use indexmap::IndexMap;
 use ottla_schema::Dependency;
-use ottla_wire::internal::SharedSort;
 use serde_json::Value as Json;
 
 use super::{ENUM, NULL_SYMBOL, ONE_OF, values};
@@ -277,7 +276,7 @@ impl<'a> Reader<'a> {
                 Field::new(*name, schema),
             ));
         }
-        fields.shared_sort_by_key(|(index, _)| *index);
+        fields.sort_by_key(|(index, _)| *index);
         Ok(Schema::structure(
             fields.into_iter().map(|(_, field)| field).collect(),
         ))

@@ -8,7 +8,6 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use indexmap::IndexMap;
 use ottla_java::json::list;
-use ottla_wire::internal::SharedSort;
 use serde_json::value::RawValue;
 
 use crate::registry::model::{
@@ -214,9 +213,8 @@ impl Reader {
                 .filter(|field| members.contains_key(&field.name))
                 .count(),
         };
-        branches.shared_sort_by_cached_key(|(_, branch)| {
-            std::cmp::Reverse(covered_members(&branch.schema))
-        });
+        branches
+            .sort_by_cached_key(|(_, branch)| std::cmp::Reverse(covered_members(&branch.schema)));
 
         let dropped_before = self.dropped;
         // The best match so far: how much it drops, its branch index and its value.

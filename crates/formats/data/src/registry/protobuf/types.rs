@@ -5,7 +5,6 @@ use std::sync::Once;
 use indexmap::IndexMap;
 use ottla_schema::limits::DEPTH;
 use ottla_schema::protobuf::codec::{EnumType, Kind, Member, MessageType, Presence, Scalar, Types};
-use ottla_wire::internal::SharedSort;
 
 use super::{DATE, DECIMAL, ENUM, PRECISION, TAG, TIME, TIMESTAMP, TYPE, UNION, WRAPPERS};
 use crate::registry::model::ExpansionBudget;
@@ -135,9 +134,7 @@ impl TypeMapper<'_> {
     fn slots(&mut self, message: &MessageType) -> Result<(Vec<Field>, Message)> {
         // Oneofs come before the other fields in the Connect struct.
         let mut members: Vec<(usize, &Member)> = message.members.iter().enumerate().collect();
-        members.shared_sort_by_key(|(_, member)| {
-            (member.oneof.unwrap_or(usize::MAX), member.position)
-        });
+        members.sort_by_key(|(_, member)| (member.oneof.unwrap_or(usize::MAX), member.position));
 
         let mut mappings = Vec::new();
         let mut slots = IndexMap::new();
@@ -184,7 +181,7 @@ impl TypeMapper<'_> {
             fields.push(field);
         }
 
-        mappings.shared_sort_by_key(|(index, _)| *index);
+        mappings.sort_by_key(|(index, _)| *index);
         Ok((
             fields,
             Message {

@@ -9,7 +9,6 @@ use std::collections::{HashMap, VecDeque};
 use std::mem::discriminant;
 
 use fancy_regex::Regex;
-use ottla_wire::internal::SharedSort;
 
 use crate::compatibility::Policy;
 use crate::json::assertions;
@@ -402,7 +401,7 @@ impl<'a> Comparison<'a> {
             .map(|key| new.members.get_index_of(key))
             .collect();
         let mut order: Vec<usize> = (0..old.members.len()).collect();
-        order.shared_sort_by_key(|row| unchanged[*row].is_none());
+        order.sort_by_key(|row| unchanged[*row].is_none());
 
         for start in order {
             // Search breadth-first for an augmenting path.

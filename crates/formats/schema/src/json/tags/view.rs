@@ -4,8 +4,6 @@
 use std::borrow::Cow;
 use std::cell::Cell;
 
-use ottla_wire::internal::SharedSort;
-
 use crate::json::documents::{Documents, RefTarget};
 use crate::json::graph::Type;
 use crate::json::load::{self, Part, TypedKeywords};
@@ -161,7 +159,7 @@ impl<'a> ViewBuilder<'a> {
             .into_iter()
             .map(|member| Ok((self.rank(member.clone(), MAX_REF_DEPTH)?, member)))
             .collect::<ViewResult<Vec<_>>>()?;
-        ranked.shared_sort_by(|one, other| one.0.cmp(&other.0));
+        ranked.sort_by(|one, other| one.0.cmp(&other.0));
         Ok(ranked.into_iter().map(|(_, member)| member).collect())
     }
 
@@ -243,7 +241,7 @@ impl<'a> ViewBuilder<'a> {
         }
 
         if rank.kind == "combined" {
-            rank.inner.shared_sort();
+            rank.inner.sort();
         }
 
         rank.inner_count = rank.inner.len();

@@ -7,7 +7,6 @@ use std::collections::{HashMap, HashSet, VecDeque};
 use std::mem::take;
 
 use indexmap::{IndexMap, IndexSet};
-use ottla_wire::internal::SharedSort;
 
 use super::scalar::Scalar;
 use super::types::{EnumType, GroupLikelihood, Kind, Member, MessageType, Types, WellKnown};
@@ -487,7 +486,7 @@ fn check_members(
         oneofs,
         ..
     } = message;
-    members.shared_sort_by_key(|member| member.number);
+    members.sort_by_key(|member| member.number);
 
     if let Some([first, second]) = members
         .windows(2)
@@ -547,7 +546,7 @@ fn disambiguate_json_names(members: &mut [Member]) {
 /// whether they are printed when unset.
 fn index_members(message: &mut MessageType) {
     let mut members = take(&mut message.members);
-    members.shared_sort_by_key(|member| member.number);
+    members.sort_by_key(|member| member.number);
     // A JSON name takes precedence over another field's declared name.
     message
         .by_key

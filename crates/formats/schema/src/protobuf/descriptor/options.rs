@@ -2,7 +2,6 @@
 //! other options are dropped. Each table is in canonical order.
 
 use indexmap::IndexMap;
-use ottla_wire::internal::SharedSort;
 
 use super::fields::{EncodedMessage, RawFields};
 use crate::model::SchemaError;
@@ -395,7 +394,7 @@ fn write_message(mut by_name: IndexMap<String, Vec<Value>>, table: &[OptionDef])
         .iter()
         .filter_map(|known| Some((known, by_name.swap_remove(known.0)?)))
         .collect();
-    present.shared_sort_by_key(|(known, _)| known.1);
+    present.sort_by_key(|(known, _)| known.1);
     let mut out = EncodedMessage::default();
     present
         .into_iter()

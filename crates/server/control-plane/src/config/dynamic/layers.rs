@@ -6,7 +6,6 @@ use std::sync::Arc;
 use ottla_log::internal::unapplied::{DROPPED_CONFIGS_WARNING, PROVIDERS, is_provider_reference};
 use ottla_log::metadata::config::ConfigError;
 use ottla_log::metadata::image::{ConfigResource, MetadataImage};
-use ottla_wire::internal::Collect;
 
 use super::DynamicConfig;
 use crate::config::{BrokerConfig, Properties, fallbacks};
@@ -205,7 +204,11 @@ fn steps<'a>(applied: &'a ConfigLayers, wanted: &'a ConfigLayers) -> Vec<Vec<&'a
 
     let mut steps = Vec::new();
     let mut of_listeners = Vec::new();
-    for name in names.filter(has_changed).map(String::as_str).collect_set() {
+    for name in names
+        .filter(has_changed)
+        .map(String::as_str)
+        .collect::<BTreeSet<_>>()
+    {
         if LISTENER_PREFIXES
             .iter()
             .any(|prefix| name.starts_with(prefix))
@@ -225,6 +228,6 @@ pub(super) fn to_properties(layers: &ConfigLayers) -> [Properties; 2] {
         layer
             .iter()
             .map(|(name, entry)| (name.clone(), entry.text.clone()))
-            .collect_map()
+            .collect::<BTreeMap<_, _>>()
     })
 }

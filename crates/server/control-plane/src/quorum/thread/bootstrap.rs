@@ -11,7 +11,6 @@ use std::sync::atomic::Ordering;
 
 use ottla_log::raft::election::VoteAsked;
 use ottla_log::raft::engine::LogEnd;
-use ottla_wire::internal::Collect;
 
 use super::QuorumThread;
 use crate::config::BOOTSTRAP_TIMEOUT;
@@ -140,7 +139,7 @@ impl QuorumThread {
             .iter()
             .map(|voter| voter.id)
             .filter(|id| wait.is_empty.get(id) != Some(&true))
-            .collect_set();
+            .collect();
         if log_end.end_offset > 0 || awaited.is_empty() {
             return self.end_bootstrap_wait();
         }

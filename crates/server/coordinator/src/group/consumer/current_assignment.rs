@@ -9,7 +9,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::{ConsumerGroup, ConsumerGroupMember, PartitionEpochs};
@@ -116,7 +115,7 @@ impl Reconciliation<'_> {
             .keys()
             .chain(member.assigned_partitions.keys())
             .copied()
-            .collect_set();
+            .collect();
         for topic in topics {
             let target = self
                 .target

@@ -15,7 +15,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ottla_log::metadata::image::MetadataImage;
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::{ConsumerGroup, ConsumerGroupMember, SubscribedTopics, records};
@@ -121,7 +120,7 @@ pub fn resolve_regexes(resolution: &RegexResolution) -> BTreeMap<String, Resolve
         (regex.clone(), resolved)
     };
 
-    resolution.regexes.iter().map(resolve).collect_map()
+    resolution.regexes.iter().map(resolve).collect()
 }
 
 impl GroupShard {
@@ -180,7 +179,7 @@ impl GroupShard {
         let regexes: BTreeSet<String> = group
             .subscribed_regexes_after(old, new)
             .into_keys()
-            .collect_set();
+            .collect();
         let refresh_interval_ms = self.config.consumer_regex_refresh_interval_ms;
         let has_unresolved = has_new_regex || regexes.len() != group.resolved_regexes.len();
         let has_new_topics =

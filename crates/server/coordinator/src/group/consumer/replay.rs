@@ -6,8 +6,6 @@
 
 use std::collections::BTreeSet;
 
-use ottla_wire::internal::Collect;
-
 use super::{ConsumerGroup, LEAVE_GROUP_MEMBER_EPOCH, PartitionEpochs, ResolvedRegex};
 use crate::group::modern::TopicPartitions;
 use crate::group::records::GroupRecord;
@@ -81,7 +79,7 @@ fn topic_names(group: &ConsumerGroup) -> BTreeSet<String> {
         .subscribed_topics()
         .names()
         .map(str::to_owned)
-        .collect_set()
+        .collect()
 }
 
 impl ConsumerGroup {

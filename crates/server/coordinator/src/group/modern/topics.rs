@@ -9,7 +9,6 @@ use std::sync::Arc;
 
 use ottla_log::metadata::image::{MetadataImage, TopicImage};
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::Collect;
 use twox_hash::XxHash3_64;
 
 /// The hash format version, included in the hash input.
@@ -111,13 +110,13 @@ impl Topics {
         names
             .into_iter()
             .filter_map(|name| Some(self.image.topics.topic(name)?.id))
-            .collect_set()
+            .collect()
     }
 
     /// Returns the metadata hash of a group that reads these topics, or 0 if none of them exists.
     pub fn group_hash<'a>(&mut self, names: impl IntoIterator<Item = &'a str>) -> i64 {
         // Topics must be hashed in name order.
-        let names: BTreeSet<&str> = names.into_iter().collect_set();
+        let names: BTreeSet<&str> = names.into_iter().collect();
         let mut bytes = Vec::with_capacity(names.len() * 8);
         for name in names {
             let Some(topic) = self.image.topics.topic(name) else {
@@ -200,7 +199,7 @@ pub fn names_by_id<'a>(
 ) -> BTreeMap<Uuid, String> {
     ids.into_iter()
         .filter_map(|&id| Some((id, image.topics.topic_by_id(id)?.name.clone())))
-        .collect_map()
+        .collect()
 }
 
 #[cfg(test)]

@@ -6,7 +6,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::messages::share_group_state_partition_metadata_value::TopicPartitionsInfo;
 
 use super::{InitTopic, ShareGroup, ShareGroupMember, StatePartitions};
@@ -85,7 +84,7 @@ fn topic_names(group: &ShareGroup) -> BTreeSet<String> {
         .subscribed_topics()
         .names()
         .map(str::to_owned)
-        .collect_set()
+        .collect()
 }
 
 impl ShareGroup {

@@ -9,7 +9,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::{ShareGroup, records};
@@ -203,7 +202,7 @@ impl GroupShard {
                 .keys()
                 .copied()
                 .filter(|partition| !is_known(partition))
-                .collect_set();
+                .collect();
 
             if !partitions.is_empty() {
                 added.insert(
@@ -289,7 +288,7 @@ impl GroupShard {
                 };
                 (id, topic)
             })
-            .collect_map();
+            .collect::<BTreeMap<_, _>>();
 
         let mut state = group.state_partitions.clone().unwrap_or_default();
         state.initialized = merge_partitions(state.initialized, &added);

@@ -11,8 +11,6 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
-use ottla_wire::internal::{Collect, SharedSort};
-
 use super::internal_topics::ConfiguredSubtopology;
 use super::task_offsets::OffsetSums;
 use super::tasks::{TaskId, TaskSets, Tasks, contains, ids, insert};
@@ -271,7 +269,7 @@ impl Assignor {
         }
 
         for copies in assignor.copies.values_mut() {
-            copies.shared_sort();
+            copies.sort();
         }
         assignor
     }
@@ -395,7 +393,7 @@ impl Assignor {
     /// Assigns the active tasks. Returns `None` if there are tasks but no members.
     fn assign_active(&mut self, mut tasks: Vec<TaskId>) -> Option<()> {
         // Sort by partition so that each member keeps part of its previously assigned range.
-        tasks.shared_sort_by_cached_key(partition_sort_key);
+        tasks.sort_by_cached_key(partition_sort_key);
 
         // A task stays with its previous owner, or else moves to a member that has its state.
         tasks.retain(|task| {
@@ -408,7 +406,7 @@ impl Assignor {
         });
 
         // The remaining tasks go to the least loaded processes.
-        tasks.shared_sort();
+        tasks.sort();
         let mut queue = self.load_queue();
         for task in tasks {
             let &(_, process) = queue.processes.first()?;
@@ -431,7 +429,7 @@ impl Assignor {
 
     /// Assigns standby tasks. Returns how many could not be placed.
     fn assign_standby(&mut self, mut tasks: Vec<TaskId>) -> usize {
-        tasks.shared_sort_by_cached_key(partition_sort_key);
+        tasks.sort_by_cached_key(partition_sort_key);
 
         // Prefer members that have the task's state, and count the copies that are still missing.
         let mut remaining: Vec<(TaskId, usize)> = Vec::new();
@@ -446,7 +444,7 @@ impl Assignor {
         }
 
         // The missing copies go to the least loaded processes.
-        remaining.shared_sort();
+        remaining.sort();
         let mut queue = self.load_queue();
         let mut unplaced = 0;
         for (task, copies) in remaining.into_iter().rev() {
@@ -536,7 +534,7 @@ impl Assignor {
             };
             (member.id, tasks)
         });
-        assignments.collect_map()
+        assignments.collect()
     }
 }
 
@@ -706,7 +704,7 @@ mod tests {
             .values()
             .flat_map(|tasks| ids(&tasks.active))
             .collect();
-        placed.shared_sort();
+        placed.sort();
         assert_eq!(placed, task_ids(topology, |_| true));
     }
 

@@ -4,7 +4,6 @@
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::StreamsGroupMetadataValue;
 
@@ -235,7 +234,7 @@ impl StreamsGroup {
         self.last_assignment_configs = configs
             .into_iter()
             .map(|config| (config.key, config.value))
-            .collect_map();
+            .collect::<BTreeMap<_, _>>();
     }
 
     pub(super) fn update_member(&mut self, member: StreamsGroupMember) {
@@ -335,7 +334,7 @@ impl StreamsGroup {
             .filter_map(|(topic, subtopology)| {
                 Some((topic.to_owned(), tasks.get(subtopology)?.clone()))
             })
-            .collect_map()
+            .collect()
     }
 
     /// Validates the member id and epoch of an OffsetFetch. Admin clients send neither and pass.

@@ -7,7 +7,6 @@
 
 use std::collections::BTreeMap;
 
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::create_topics_request::CreatableTopic;
 use ottla_wire::protocol::messages::streams_group_heartbeat_request::{TaskIds, Topology};
@@ -873,7 +872,7 @@ fn updated_member(
         updated.client_tags = tags
             .iter()
             .map(|tag| (tag.key.clone(), tag.value.clone()))
-            .collect_map();
+            .collect::<BTreeMap<_, _>>();
     }
     if request.member_epoch == 0 || request.user_endpoint.is_some() {
         updated.user_endpoint = request.user_endpoint.as_ref().map(|endpoint| UserEndpoint {
@@ -1057,7 +1056,7 @@ fn compute_target(
 
     let Some(subtopologies) = input.configured.ready() else {
         let without_tasks = members.into_keys().map(|id| (id, Tasks::default()));
-        return Some(without_tasks.collect_map());
+        return Some(without_tasks.collect::<BTreeMap<_, _>>());
     };
 
     let standby_replicas = input

@@ -7,7 +7,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use ottla_wire::protocol::messages::streams_group_describe_response as describe_response;
 use ottla_wire::protocol::messages::streams_group_heartbeat_response::Status;
@@ -192,7 +191,7 @@ fn subtopologies_and_missing_topics(
     let missing: BTreeSet<&str> = external
         .map(String::as_str)
         .filter(|topic| partitions(topic).is_none())
-        .collect_set();
+        .collect();
     if !missing.is_empty() {
         let detail = format!(
             "Source topics {} are missing.",
@@ -281,7 +280,7 @@ fn repartition_counts(
     let mut counts: BTreeMap<String, i32> = repartition_source_topics(topology)
         .filter(|topic| topic.partitions != 0)
         .map(|topic| (topic.name.clone(), topic.partitions))
-        .collect_map();
+        .collect();
 
     // A sink may depend on another sink, so repeat until all are resolved.
     loop {
@@ -344,10 +343,10 @@ fn enforce_copartitioning(
     let fixed: BTreeSet<&str> = repartition_source_topics(topology)
         .filter(|topic| topic.partitions != 0)
         .map(|topic| topic.name.as_str())
-        .collect_set();
+        .collect();
     let repartition: BTreeSet<&str> = repartition_source_topics(topology)
         .map(|topic| topic.name.as_str())
-        .collect_set();
+        .collect();
 
     for group in groups.iter().filter(|group| !group.is_empty()) {
         let mut internal = BTreeMap::new();
@@ -450,7 +449,7 @@ fn configured_subtopology(
             let configured = configured_topic(topic, &counts.decided)?;
             Ok((topic.name.clone(), configured))
         });
-        configured.try_collect_map()
+        configured.collect::<Result<BTreeMap<_, _>, _>>()
     };
 
     let number_of_tasks = number_of_tasks(subtopology, counts)?
@@ -490,7 +489,7 @@ fn configured_topic(
             .topic_configs
             .iter()
             .map(|config| (config.key.clone(), config.value.clone()))
-            .collect_map(),
+            .collect(),
     })
 }
 
@@ -505,9 +504,8 @@ fn missing_topics(
             .values()
             .chain(subtopology.state_changelog_topics.values())
     });
-    let internal: BTreeMap<&str, &ConfiguredInternalTopic> = internal
-        .map(|topic| (topic.name.as_str(), topic))
-        .collect_map();
+    let internal: BTreeMap<&str, &ConfiguredInternalTopic> =
+        internal.map(|topic| (topic.name.as_str(), topic)).collect();
 
     let mut missing = Vec::new();
     for topic in internal.into_values() {

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::messages::streams_group_describe_response as describe_response;
 use ottla_wire::protocol::messages::streams_group_member_metadata_value::{Endpoint, KeyValue};
 use ottla_wire::protocol::messages::{
@@ -161,7 +160,7 @@ impl StreamsGroupMember {
                 .client_tags
                 .into_iter()
                 .map(|tag| (tag.key, tag.value))
-                .collect_map(),
+                .collect(),
             ..self
         }
     }

@@ -10,8 +10,6 @@
 
 use std::collections::BTreeSet;
 
-use ottla_wire::internal::Collect;
-
 use super::StreamsError;
 use super::member::{MemberState, StreamsGroupMember};
 use super::tasks::{AssignedTasks, TaskSets, Tasks, TasksByEpoch, contains, ids, insert, take};
@@ -239,7 +237,7 @@ fn difference(
 ) -> TaskDiff {
     let mut difference = TaskDiff::default();
     let empty = BTreeSet::new();
-    let subtopologies: BTreeSet<&String> = current.keys().chain(target.keys()).collect_set();
+    let subtopologies: BTreeSet<&String> = current.keys().chain(target.keys()).collect();
     for subtopology in subtopologies {
         let owned = current.get(subtopology).unwrap_or(&empty);
         let wanted = target.get(subtopology).unwrap_or(&empty);

@@ -6,8 +6,6 @@
 
 use std::collections::BTreeSet;
 
-use ottla_wire::internal::Collect;
-
 use super::StreamsGroup;
 use super::member::StreamsGroupMember;
 use super::tasks::Tasks;
@@ -74,7 +72,7 @@ fn required_topics(group: &StreamsGroup) -> BTreeSet<String> {
         .into_iter()
         .flat_map(StreamsTopology::required_topics)
         .map(str::to_owned)
-        .collect_set()
+        .collect()
 }
 
 impl StreamsGroup {

@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_wire::common::histories;
 use ottla_wire::common::random::Random;
-use ottla_wire::internal::SharedSort;
 use ottla_wire::protocol::messages::streams_group_heartbeat_request::TaskOffset;
 
 use super::tasks::{AssignedTasks, TaskId, ids, take};
@@ -381,7 +380,7 @@ fn assert_converges(sim: &mut Sim) {
         .iter()
         .flat_map(|client| ids(&client.owned.active))
         .collect();
-    active.shared_sort();
+    active.sort();
 
     let all: Vec<TaskId> = (0..TASKS)
         .map(|partition| TaskId {

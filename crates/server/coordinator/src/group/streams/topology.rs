@@ -4,7 +4,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_wire::internal::{Collect, SharedSort};
 use ottla_wire::protocol::messages::streams_group_describe_response as describe_response;
 use ottla_wire::protocol::messages::streams_group_heartbeat_request as heartbeat_request;
 use ottla_wire::protocol::messages::streams_group_topology_value::{
@@ -55,7 +54,7 @@ impl StreamsTopology {
         let topics = self.subtopologies.values().flat_map(|subtopology| {
             source_topics(subtopology).chain(names(&subtopology.state_changelog_topics))
         });
-        topics.collect_set()
+        topics.collect()
     }
 
     /// Returns the subtopology that reads `topic`.
@@ -130,7 +129,7 @@ fn described_topics(topics: &[TopicInfo]) -> Vec<describe_response::TopicInfo> {
             ..Default::default()
         })
         .collect();
-    described.shared_sort_by(|left, right| left.name.cmp(&right.name));
+    described.sort_by(|left, right| left.name.cmp(&right.name));
     described
 }
 

@@ -14,7 +14,6 @@ use ottla_log::metadata::delta::MetadataDelta;
 use ottla_log::metadata::image::Provenance;
 use ottla_log::metadata::record::MetadataRecord;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::SharedSort;
 use ottla_wire::protocol::codec::{Message, Writer};
 use ottla_wire::protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use ottla_wire::protocol::messages::leave_group_request::MemberIdentity;
@@ -370,7 +369,7 @@ impl Harness {
             .iter()
             .map(|response| response.member_id.clone())
             .collect();
-        ids.shared_sort_by_key(|id| *id != leader);
+        ids.sort_by_key(|id| *id != leader);
 
         let assignments: Vec<(String, String)> = ids
             .iter()

@@ -24,8 +24,6 @@ mod tests;
 
 use std::cmp::Reverse;
 
-use ottla_wire::internal::SharedSort;
-
 use super::CheckedLog;
 use crate::storage::errors::StorageError;
 use crate::storage::log_dirs::CLUSTER_METADATA_DIR;
@@ -106,7 +104,7 @@ impl ReplicaComparison<'_> {
 
         // Prefer the newest epoch, then the majority: an outlier is more likely to be corrupt.
         let mut groups = self.groups(last)?;
-        groups.shared_sort_by_key(|group| Reverse((self.agreeing[group[0]].epoch(), group.len())));
+        groups.sort_by_key(|group| Reverse((self.agreeing[group[0]].epoch(), group.len())));
         let winners = groups.remove(0);
 
         let mut differing = Vec::new();

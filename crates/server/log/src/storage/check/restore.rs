@@ -186,7 +186,6 @@ mod tests {
 
     use ottla_wire::common::topic_partition::TopicPartition;
     use ottla_wire::common::uuid::Uuid;
-    use ottla_wire::internal::SharedSort;
 
     use super::*;
     use crate::storage::check::Checker;
@@ -247,8 +246,7 @@ mod tests {
         let mut checker = Checker::new(&mut found, &|_| {});
         checker.check_dir(dir).expect("checked");
         let logs = checker.logs;
-        strays
-            .shared_sort_by_key(|stray| TruncatedRecords::read(stray).expect("read").first_offset);
+        strays.sort_by_key(|stray| TruncatedRecords::read(stray).expect("read").first_offset);
         (logs, strays)
     }
 

@@ -4,7 +4,6 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-use ottla_wire::internal::SharedSort;
 use rustix::fs::FileType;
 
 use super::{
@@ -67,7 +66,7 @@ pub(super) fn list_with(
             paths.push(path);
         }
     }
-    paths.shared_sort();
+    paths.sort();
     Ok(paths)
 }
 

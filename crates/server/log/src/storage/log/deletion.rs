@@ -8,8 +8,6 @@
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 
-use ottla_wire::internal::SharedSort;
-
 use super::{Log, WriterState};
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
@@ -85,7 +83,7 @@ impl Log {
         mut paths: Vec<PathBuf>,
     ) -> Result<(), StorageError> {
         paths.extend(segment.mark_indexes_deleted()?);
-        paths.shared_sort();
+        paths.sort();
         paths.dedup();
         self.schedule_unlink(
             writer,

@@ -20,7 +20,6 @@ use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::Collect;
 
 use super::LogDirs;
 use crate::storage::errors::StorageError;
@@ -143,7 +142,7 @@ impl Scrub {
             .logs_in(self.dir)
             .into_iter()
             .map(|(topic_partition, _)| topic_partition)
-            .collect_set()
+            .collect()
     }
 
     /// Returns how long ago the last scrub began.

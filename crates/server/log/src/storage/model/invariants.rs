@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::batch::{BatchHeader, BatchView, Batches, ControlRecordType, Record};
 
 use super::written::{FoundRecord, RecordKind, Transactions};
@@ -213,7 +212,7 @@ fn removed_records_stay_removed(model: &mut Model, log: &Log, found: &LogContent
         .range(start, end)
         .map(|(offset, _)| offset)
         .filter(|offset| !found.has(*offset))
-        .collect_set();
+        .collect();
     let back: Vec<&i64> = model
         .gone
         .range(start..end)
@@ -317,7 +316,7 @@ fn producers_are_remembered(model: &Model, log: &Log, found: &LogContent) {
         .active_producers()
         .iter()
         .map(|producer| (producer.producer_id, producer.last_sequence))
-        .collect_map();
+        .collect();
 
     let mut last: BTreeMap<i64, (i64, i32)> = BTreeMap::new();
     for (offset, record) in model
@@ -361,7 +360,7 @@ fn producers_are_remembered(model: &Model, log: &Log, found: &LogContent) {
         .filter(|header| !header.is_control() && header.base_offset >= model.began_at);
     let last_batches: BTreeMap<i64, i32> = data
         .map(|header| (header.producer_id, header.last_sequence()))
-        .collect_map();
+        .collect();
 
     for (producer_id, sequence) in last_batches {
         assert_eq!(

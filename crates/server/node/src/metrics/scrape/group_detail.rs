@@ -5,7 +5,6 @@
 use std::cmp::Reverse;
 
 use ottla_data_plane::coordinators::group::GroupSummary;
-use ottla_wire::internal::SharedSort;
 
 /// A group without members is active for this long after a commit. The alerts look back as far.
 const ACTIVE_MS: i64 = 24 * 3600 * 1000;
@@ -46,7 +45,7 @@ pub(super) fn choose(
 
     // The id keeps the choice among groups with members the same from scrape to scrape.
     let mut chosen: Vec<_> = groups.iter().map(|group| (group, Detail::Summed)).collect();
-    chosen.shared_sort_by_key(|&(group, _)| (Reverse(last_used_ms(group)), &group.group_id));
+    chosen.sort_by_key(|&(group, _)| (Reverse(last_used_ms(group)), &group.group_id));
     let active = chosen.partition_point(|(group, _)| last_used_ms(group) > now_ms - ACTIVE_MS);
 
     let (active, idle) = chosen.split_at_mut(active);

@@ -8,7 +8,6 @@ use ottla_client::admin::IsolationLevel;
 use ottla_client::internal::lag::LogOffsets;
 use ottla_data_plane::context::Broker;
 use ottla_data_plane::inter_broker::LeaderLocation;
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::ListOffsetsRequest;
 use ottla_wire::protocol::messages::list_offsets_request::{
@@ -66,7 +65,7 @@ pub(super) async fn fetch_log_offsets<'a>(
         let offsets = listed.or_else(|| local(topic, partition))?;
         Some(((topic, partition), offsets))
     };
-    wanted.iter().filter_map(offsets).collect_map()
+    wanted.iter().filter_map(offsets).collect()
 }
 
 /// Returns the results of [`LOOKUPS`] by topic and partition.

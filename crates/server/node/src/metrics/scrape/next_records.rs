@@ -17,7 +17,6 @@ use ottla_log::storage::log::FetchIsolation;
 use ottla_replication::leader_session::DEBUGGING_REPLICA;
 use ottla_replication::replicas::Replicas;
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::{Collect, SharedSort};
 use ottla_wire::protocol::messages::fetch_request::FetchPartition;
 use ottla_wire::protocol::messages::fetch_response::{
     AbortedTransaction, FetchableTopicResponse, PartitionData,
@@ -47,7 +46,7 @@ pub(super) async fn look_up(broker: &Broker, readers: Vec<&mut Vec<(TopicPartiti
     let mut largest = Vec::new();
     let mut others = Vec::new();
     for positions in readers {
-        positions.shared_sort_by_key(|(_, position)| std::cmp::Reverse(position.unread()));
+        positions.sort_by_key(|(_, position)| std::cmp::Reverse(position.unread()));
         for (rank, (partition, position)) in positions.iter_mut().enumerate() {
             let key = (partition.clone(), position.committed);
             position.set_log(position.log, cache.positions.get(&key));
@@ -66,7 +65,7 @@ pub(super) async fn look_up(broker: &Broker, readers: Vec<&mut Vec<(TopicPartiti
         .filter(|(_, position)| position.offset_lag() > Some(0));
     cache.positions = behind
         .map(|(partition, position)| ((partition.clone(), position.committed), *position))
-        .collect_map();
+        .collect::<BTreeMap<_, _>>();
 }
 
 /// Fetches from this broker's logs, and from the other leaders.

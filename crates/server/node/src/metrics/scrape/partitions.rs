@@ -9,7 +9,6 @@ use ottla_log::metadata::image::{MetadataImage, PartitionRegistration};
 use ottla_log::storage::log::{ActiveProducer, Log};
 use ottla_service::exposition::{Distribution, Exposition, Labels};
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::SharedSort;
 
 use super::bool_to_gauge;
 
@@ -73,7 +72,7 @@ fn labels(topic: &str, partition: i32) -> Labels {
 fn replicas(broker: &Broker, per_partition: bool) -> Vec<Replica> {
     let mut partitions = broker.replicas.partitions();
     if per_partition {
-        partitions.shared_sort_by(|a, b| a.topic_partition().cmp(b.topic_partition()));
+        partitions.sort_by(|a, b| a.topic_partition().cmp(b.topic_partition()));
     }
 
     let replica = |partition: &Arc<ottla_replication::partition::Partition>| {

@@ -12,7 +12,6 @@ use ottla_log::metadata::config::directory_names;
 use ottla_log::metadata::config::variables::CLUSTER_ID;
 use ottla_log::storage::meta_properties::META_PROPERTIES;
 use ottla_wire::common::config_providers;
-use ottla_wire::internal::Collect;
 
 use super::print_notice;
 use crate::node::{bootstrap_check, memory_file, missing_disk, self_format};
@@ -146,7 +145,7 @@ fn resolved_password(config: &BrokerConfig, user: &str, text: &str) -> anyhow::R
         .filter(|(name, _)| name.starts_with("config.providers"));
     let mut values: BTreeMap<String, String> = providers
         .map(|(name, value)| (name.clone(), value.clone()))
-        .collect_map();
+        .collect();
     let key = format!("user_{user}.password");
     values.insert(key.clone(), text.to_owned());
     config_providers::resolve_strictly(&mut values, |_| true)?;

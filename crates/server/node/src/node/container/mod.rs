@@ -25,7 +25,6 @@ use ottla_log::metadata::config::container::{
 use ottla_wire::common::errors::one_line;
 use ottla_wire::common::loggers::checked_filter;
 use ottla_wire::common::properties;
-use ottla_wire::internal::Collect;
 use ottla_wire::internal::process::executable_path;
 
 use self::image::Image;
@@ -194,7 +193,7 @@ fn read(file: &Path) -> anyhow::Result<BTreeMap<String, String>> {
 fn launch(file: &Path, addresses_files: &[PathBuf; 2]) -> anyhow::Result<()> {
     let environment: BTreeMap<String, String> = std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
-        .collect_map();
+        .collect();
     let variables = ContainerEnv(&environment);
     let filter = log_filter(variables).map_err(anyhow::Error::msg)?;
     let written = read(file)?;

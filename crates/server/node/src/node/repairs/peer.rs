@@ -11,7 +11,6 @@ use ottla_replication::partition::Partition;
 use ottla_replication::peer_offsets::PeerOffsets;
 use ottla_replication::replicas::peers::fetched;
 use ottla_server_common::tasks::is_stopping;
-use ottla_wire::internal::SharedSort;
 use ottla_wire::protocol::error_code::ErrorCode;
 use tokio::runtime::Handle;
 
@@ -47,7 +46,7 @@ impl<'a> Peer<'a> {
                 last_answer: Cell::new(None),
             })
             .collect();
-        peers.shared_sort_by_key(|peer| !peer.is_in_sync());
+        peers.sort_by_key(|peer| !peer.is_in_sync());
         peers
     }
 

@@ -14,7 +14,6 @@ use ottla_log::internal::settings::is_secret;
 use ottla_service::colocated::ColocatedService;
 use ottla_service::rest_config::listeners::default_host;
 use ottla_wire::common::properties::{self, PropertiesFile};
-use ottla_wire::internal::Collect;
 use ottla_wire::internal::address::{BracketMode, split_host_port};
 
 use super::remote;
@@ -359,7 +358,7 @@ impl Options {
     }
 
     pub(super) fn overridden(&self) -> BTreeMap<String, String> {
-        self.overrides.iter().cloned().collect_map()
+        self.overrides.iter().cloned().collect()
     }
 
     /// Returns whether `--override` sets `key`, for the node or for a listener.

@@ -6,7 +6,6 @@
 
 use ottla_log::metadata::config::container::IN_CONTAINER_ENV;
 use ottla_log::metadata::config::variables;
-use ottla_wire::internal::SharedSort;
 
 /// Returns a warning for ignored `KAFKA_*` variables, except in ottla's image, which applies them.
 pub(super) fn warning(names: impl IntoIterator<Item = String>) -> Option<String> {
@@ -22,7 +21,7 @@ pub(super) fn warning(names: impl IntoIterator<Item = String>) -> Option<String>
             _ => property(&name).map(|property| (name, Some(property))),
         })
         .collect();
-    unread.shared_sort();
+    unread.sort();
 
     let names: Vec<&str> = unread.iter().map(|(name, _)| name.as_str()).collect();
     let instead = match unread.iter().find_map(|(_, property)| property.as_ref()) {

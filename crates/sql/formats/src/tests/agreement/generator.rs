@@ -2,7 +2,6 @@
 
 use std::ops::RangeInclusive;
 
-use ottla_wire::internal::SharedSort;
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;
@@ -309,7 +308,7 @@ impl Generator {
                 let mut entries = self.several(0..=3, |generator| {
                     (generator.datum(keys), generator.datum(values))
                 });
-                entries.shared_sort_by_key(|(key, _)| format!("{key:?}"));
+                entries.sort_by_key(|(key, _)| format!("{key:?}"));
                 entries.dedup_by(|one, other| one.0 == other.0);
                 Datum::Map(entries)
             }

@@ -16,7 +16,6 @@ use ottla_client::ClientError;
 use ottla_client::admin::{Admin, ConfigResource, IsolationLevel, LogDirDescription, OffsetSpec};
 use ottla_wire::common::pattern::Pattern;
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
@@ -158,7 +157,7 @@ impl StateCollector {
         let topics = placements
             .iter()
             .map(|placement| placement.partition.topic.as_str())
-            .collect_set();
+            .collect::<BTreeSet<_>>();
         self.read_rules(admin, topics, is_refresh_due).await?;
 
         // For each partition, the brokers that are moving it between their own log directories.
@@ -293,7 +292,7 @@ impl StateCollector {
             .into_iter()
             .flatten()
             .filter(|(_, directories)| !directories.is_empty())
-            .collect_map()
+            .collect()
     }
 
     /// Fetches the configs of new topics, or of all topics if `is_due`.
@@ -373,11 +372,11 @@ impl StateCollector {
         };
         let starts = written()
             .map(|partition| (topic_partition(&partition.name), start(partition)))
-            .collect_map();
+            .collect::<BTreeMap<_, _>>();
 
         let ends = written()
             .map(|partition| (topic_partition(&partition.name), OffsetSpec::Latest))
-            .collect_map();
+            .collect::<BTreeMap<_, _>>();
         let level = IsolationLevel::ReadUncommitted;
         let both = async {
             (

@@ -18,7 +18,6 @@ use ottla_client::ClientError;
 use ottla_client::admin::{Admin, ElectionType, TopicPartitionReplica};
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
@@ -249,7 +248,7 @@ impl BalancerLoop {
             .balancer
             .running()
             .map(|(running, _)| topic_partition(&running.name))
-            .collect_set();
+            .collect();
 
         // The balancer repeats a cancellation or an election that had no effect.
         if !cancel.is_empty() {
@@ -258,7 +257,7 @@ impl BalancerLoop {
                     &cancel
                         .iter()
                         .map(|name| (topic_partition(name), None))
-                        .collect_map(),
+                        .collect::<BTreeMap<_, _>>(),
                 )
                 .await;
         }
@@ -274,7 +273,9 @@ impl BalancerLoop {
                 )
             };
             admin
-                .alter_replica_log_dirs(&take_back.into_iter().map(order).collect_map())
+                .alter_replica_log_dirs(
+                    &take_back.into_iter().map(order).collect::<BTreeMap<_, _>>(),
+                )
                 .await;
         }
 
@@ -521,7 +522,7 @@ impl BalancerLoop {
             &moves
                 .iter()
                 .map(|planned| topic_partition(&planned.name))
-                .collect_set(),
+                .collect::<BTreeSet<_>>(),
         );
 
         let others = if moves.len() > 1 {

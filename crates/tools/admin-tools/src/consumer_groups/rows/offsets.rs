@@ -9,7 +9,6 @@ use ottla_cli::output::{
     split_by_width, text, wrap_words,
 };
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::SharedSort;
 use serde::Serialize;
 use serde_json::Value;
 
@@ -87,7 +86,7 @@ pub(crate) fn partitions(
 ) -> Vec<&(TopicPartition, PartitionStatus)> {
     let mut partitions: Vec<_> = group.partitions.iter().collect();
     if kafkas_order {
-        partitions.shared_sort_by_key(|(_, status)| {
+        partitions.sort_by_key(|(_, status)| {
             let assigned = group
                 .member_of(status)
                 .map(|member| member.assignment.len());

@@ -1,12 +1,12 @@
 //! Formats `--watch` output: a terminal screen, or one text block or JSON line per refresh.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ottla_cli::output::{
     Elide, MISSING, Table, TableCell, Tone, cut, number, or_dash, paint, text,
 };
-use ottla_wire::internal::{Collect, SharedSort};
 use serde::Serialize;
 
 use crate::consumer_groups::rows::{self, GroupOffsets};
@@ -47,7 +47,8 @@ impl View {
             .iter()
             .flat_map(|group| &group.partitions)
             .filter_map(|(partition, status)| Some((partition.clone(), status.position.log.end?)));
-        self.produced.add(at_ms, end_offsets.collect_map());
+        self.produced
+            .add(at_ms, end_offsets.collect::<BTreeMap<_, _>>());
 
         self.time = time;
         self.groups = groups;
@@ -135,7 +136,7 @@ impl View {
             .iter()
             .filter(|group| is_single || group.status() != Status::CaughtUp || group.deleted() > 0)
             .collect();
-        shown.shared_sort_by_cached_key(|group| (Reverse(group.lag().total), &group.name));
+        shown.sort_by_cached_key(|group| (Reverse(group.lag().total), &group.name));
 
         if !shown.is_empty() {
             let totals = self.totals(&shown).render(width, color);
@@ -150,7 +151,7 @@ impl View {
         for group in shown {
             let mut partitions = rows::partitions(group, self.kafkas_order);
             partitions.retain(|(_, status)| is_single || group.lag_in(&status.position) != Some(0));
-            partitions.shared_sort_by_key(|(_, status)| Reverse(group.lag_in(&status.position)));
+            partitions.sort_by_key(|(_, status)| Reverse(group.lag_in(&status.position)));
 
             let table = rows::offsets_table(group, &partitions, width, color);
             lines.push(String::new());

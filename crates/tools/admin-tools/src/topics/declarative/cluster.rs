@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use anyhow::Context;
 use ottla_client::admin::{Admin, ConfigResource, ConfigResourceType};
 use ottla_log::metadata::config::{self, synonyms};
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use serde::Serialize;
 
@@ -105,7 +104,7 @@ pub(super) async fn defaults(admin: &Admin) -> Configs {
             .all(|broker| inherited_value(broker, definition.name).as_ref() == Some(&first));
         is_agreed.then(|| (definition.name.to_owned(), first))
     });
-    agreed.collect_map()
+    agreed.collect()
 }
 
 /// Returns the value that a topic config inherits from a broker, in the topic config's unit.

@@ -6,7 +6,6 @@ use std::fmt::Display;
 use ottla_cli::exit::Failure;
 use ottla_cli::output::{Tone, paint, printable};
 use ottla_log::metadata::config;
-use ottla_wire::internal::Collect;
 use serde::Serialize;
 
 use super::cluster::{TopicState, is_throttle};
@@ -93,7 +92,7 @@ fn planned_values<'a>(
         });
         Some((name.as_str(), value?))
     });
-    planned.collect_map()
+    planned.collect()
 }
 
 /// Returns the config overrides to set, change or remove. `state` is `None` for a new topic.

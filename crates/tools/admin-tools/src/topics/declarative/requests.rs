@@ -7,7 +7,6 @@ use ottla_client::ClientError;
 use ottla_client::admin::{
     Admin, AlterConfigOp, AlterConfigOpType, ConfigResource, NewPartitions, NewTopic, Results,
 };
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::file::TopicSpec;
@@ -85,18 +84,18 @@ impl Step {
                     .await
                     .into_iter()
                     .map(|(name, result)| (name, result.map(drop)))
-                    .collect_map()
+                    .collect::<BTreeMap<_, _>>()
             }
             Step::AlterConfigs => {
                 let ops = batch
                     .iter()
                     .map(|change| (ConfigResource::topic(change.topic), config_ops(change)))
-                    .collect_map();
+                    .collect::<BTreeMap<_, _>>();
                 let results = admin.incremental_alter_configs(&ops, validate_only).await;
                 results
                     .into_iter()
                     .map(|(topic, result)| (topic.name, result))
-                    .collect_map()
+                    .collect::<BTreeMap<_, _>>()
             }
             Step::CreatePartitions => {
                 let counts = batch.iter().filter_map(|change| {
@@ -107,7 +106,7 @@ impl Step {
                     Some((change.topic.to_owned(), partitions))
                 });
                 admin
-                    .create_partitions(&counts.collect_map(), validate_only)
+                    .create_partitions(&counts.collect::<BTreeMap<_, _>>(), validate_only)
                     .await
             }
         }
@@ -122,7 +121,7 @@ fn new_topic(spec: &TopicSpec) -> NewTopic {
         configs: spec
             .configs()
             .map(|(name, config)| (name.clone(), config.value.clone()))
-            .collect_map(),
+            .collect(),
         ..NewTopic::default()
     }
 }

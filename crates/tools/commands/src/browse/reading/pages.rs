@@ -1,8 +1,8 @@
 //! The jobs that read a page of rows, follow a topic, and read one whole record.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ottla_wire::internal::Collect;
 use tokio::time::{Instant, sleep};
 
 use super::row::Row;
@@ -175,7 +175,7 @@ async fn start_scan(
     });
 
     Ok((
-        Scan::new(direction, ranges.collect_map()),
+        Scan::new(direction, ranges.collect::<BTreeMap<_, _>>()),
         extent(topic_id, &bounds),
     ))
 }
@@ -233,7 +233,10 @@ pub(in crate::browse) async fn follow(
                 .ends
                 .iter()
                 .map(|(partition, end)| (TopicPartition::new("", *partition), *end));
-            meter.add((now - began).as_millis() as u64, ends.collect_map());
+            meter.add(
+                (now - began).as_millis() as u64,
+                ends.collect::<BTreeMap<_, _>>(),
+            );
             next_sample_at = now + IDLE_POLL_INTERVAL;
         }
 

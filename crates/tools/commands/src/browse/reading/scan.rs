@@ -11,7 +11,6 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use ottla_client::internal::{PeekRequest, PeekedBatches};
-use ottla_wire::internal::{Collect, SharedSort};
 
 use super::row::Row;
 use super::source::{FETCH_BYTES, Offsets, Ranges, Source};
@@ -124,7 +123,7 @@ impl Scan {
         self.lanes
             .iter()
             .map(|lane| (lane.partition, boundary_offsets(lane)))
-            .collect_map()
+            .collect()
     }
 
     /// Returns the next row in merge order, or `None` if a partition needs a fetch first.
@@ -159,7 +158,7 @@ impl Scan {
             .iter_mut()
             .filter(|lane| lane.rows.is_empty() && !lane.unread.is_empty())
             .collect();
-        drained.shared_sort_by_key(|lane| Reverse(lane.frontier));
+        drained.sort_by_key(|lane| Reverse(lane.frontier));
 
         let mut wanted = Vec::new();
         let mut requested_bytes = 0;

@@ -9,7 +9,6 @@ use ottla_client::internal::{PeekRequest, PeekedBatches, peek};
 use ottla_client::{ClientError, ConsumerRecord, TopicPartition};
 use ottla_record_tools::lens::{RecordInspector, Search};
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use crate::browse::job::Context;
@@ -141,7 +140,7 @@ impl Source {
                     starts.get(partition).map_or(end, |start| end.min(*start))..end,
                 )
             })
-            .collect_map())
+            .collect::<BTreeMap<_, _>>())
     }
 
     /// Fetches from the leader of the first partition, as [`peek`] does.

@@ -1,12 +1,11 @@
 //! Lists topics, and loads statistics for the visible topics.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use ottla_admin_tools::rate_meter::Meter;
 use ottla_client::admin::{Admin, IsolationLevel, OffsetSpec};
 use ottla_client::{ClientError, TopicPartition};
-use ottla_wire::internal::{Collect, SharedSort};
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::MetadataRequest;
 use tokio::sync::watch;
@@ -141,7 +140,7 @@ async fn list(admin: &Admin) -> Result<(Vec<String>, HashMap<String, ListedTopic
         );
     }
 
-    names.shared_sort();
+    names.sort();
     let (internal, mut names): (Vec<String>, Vec<String>) =
         names.into_iter().partition(|name| is_internal(name));
     names.extend(internal);
@@ -180,7 +179,7 @@ async fn measure(
     let specs = |spec| {
         led.iter()
             .map(|(partition, _)| (partition.clone(), spec))
-            .collect_map()
+            .collect::<BTreeMap<_, _>>()
     };
     let starts = admin
         .list_offsets(
@@ -220,7 +219,7 @@ async fn measure(
                 partitions
                     .iter()
                     .filter_map(|partition| Some((partition.clone(), end(partition)?)))
-                    .collect_map(),
+                    .collect::<BTreeMap<_, _>>(),
             );
             measured.metered = Some(now);
         }

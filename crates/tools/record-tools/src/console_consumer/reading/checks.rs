@@ -7,7 +7,6 @@ use ottla_cli::exit::Failure;
 use ottla_cli::session::Session;
 use ottla_client::internal::with_latency_allowance;
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::Collect;
 use tokio::time::{Instant, timeout};
 
 use super::{EndReason, ReadLoop, leaderless_error, notices, now_ms};
@@ -112,7 +111,7 @@ impl ReadLoop<'_> {
             .iter()
             .filter(|partition| assigned.contains(partition))
             .cloned()
-            .collect_set();
+            .collect();
 
         if !assigned_without_end.is_empty() {
             let limit = with_latency_allowance(self.consumer.cluster(), ELECTION_TIMEOUT);
@@ -130,7 +129,7 @@ impl ReadLoop<'_> {
             .chain(&self.unknown_ends)
             .filter(|partition| !self.reached.contains(partition))
             .cloned()
-            .collect_set();
+            .collect::<BTreeSet<_>>();
         self.check_other_members(session, unread).await
     }
 
@@ -184,7 +183,7 @@ impl ReadLoop<'_> {
             .difference(&group.of_others)
             .filter(|partition| !group.own.contains(partition))
             .cloned()
-            .collect_set();
+            .collect::<BTreeSet<_>>();
         if !unassigned.is_empty() && group.age >= self.consumer.cluster().call_timeout() {
             let names = format_partitions(&unassigned);
             let failure = Failure::new(format!("group '{name}' has assigned {names} to no member"))

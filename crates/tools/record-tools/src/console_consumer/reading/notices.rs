@@ -12,7 +12,6 @@ use ottla_cli::session::Session;
 use ottla_client::admin::OffsetSpec;
 use ottla_client::internal::{observe_fetches, with_latency_allowance};
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 use tokio::time::timeout;
 
@@ -196,7 +195,13 @@ impl ReadLoop<'_> {
         if is_complete && let Some(key) = &mut self.printer.search.key {
             let is_chosen_by_key = matches!(self.request.partitions, PartitionChoice::OfKey(..));
             let searched = is_chosen_by_key.then(|| {
-                partitions::format_partitions(&self.consumer.assignment().into_iter().collect_set())
+                partitions::format_partitions(
+                    &self
+                        .consumer
+                        .assignment()
+                        .into_iter()
+                        .collect::<BTreeSet<_>>(),
+                )
             });
             if let Some(notice) = key.not_found(searched.as_deref(), began_at_end) {
                 session.warn(notice);
@@ -281,7 +286,7 @@ impl ReadLoop<'_> {
             .out_of_range
             .iter()
             .flat_map(mpsc::Receiver::try_iter)
-            .collect_map();
+            .collect();
         if positions.is_empty() {
             return;
         }

@@ -8,7 +8,6 @@ use ottla_client::admin::OffsetSpec;
 use ottla_client::cluster::CoordinatorKind;
 use ottla_client::pool::Use;
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::Collect;
 use tokio::time::Instant;
 
 use super::{EndReason, ReadLoop, leaderless_error, now_ms};
@@ -91,7 +90,7 @@ impl ReadLoop<'_> {
             .iter()
             .filter_map(|partition| metadata.leader(partition))
             .map(|(leader, _)| leader)
-            .collect_set();
+            .collect::<BTreeSet<_>>();
 
         for leader in leaders {
             let cluster = self.consumer.cluster().clone();
@@ -131,7 +130,7 @@ impl ReadLoop<'_> {
                     .iter()
                     .filter(|(_, log_start)| **log_start > offset)
                     .map(|(partition, _)| partition.clone())
-                    .collect_set();
+                    .collect::<BTreeSet<_>>();
                 if !truncated.is_empty() {
                     session.warn(format_args!(
                         "offset {offset} is deleted in {}; starting at the oldest remaining record",
@@ -291,7 +290,11 @@ impl ReadLoop<'_> {
             let end = ends.known.get(&partition).copied().unwrap_or(beginning);
             (partition, OffsetBounds { beginning, end })
         };
-        let bounds = beginnings.known.into_iter().map(with_end).collect_map();
+        let bounds = beginnings
+            .known
+            .into_iter()
+            .map(with_end)
+            .collect::<BTreeMap<_, _>>();
 
         let count = usize::try_from(count).unwrap_or_default();
         let filter = self.printer.tail_filter();
@@ -307,7 +310,7 @@ impl ReadLoop<'_> {
             .iter()
             .filter(|partition| !bounds.contains_key(partition))
             .cloned()
-            .collect_set();
+            .collect();
         if self.request.has_fixed_end() {
             return Err(if missing.is_empty() {
                 EndReason::Done

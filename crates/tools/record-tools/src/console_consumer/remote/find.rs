@@ -11,7 +11,6 @@ use ottla_tiered_storage::backup::topic::find_compacted;
 use ottla_tiered_storage::{History, ListedSegment, RemoteStorage};
 use ottla_wire::common::topic_name;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::{Collect, SharedSort};
 
 use crate::console_consumer::options::ConsumerArgs;
 use crate::console_consumer::partitions::{PartitionChoice, PartitionFinder, Source};
@@ -48,7 +47,7 @@ pub(super) async fn load_partitions(
             .iter()
             .filter(|segment| segment.is_whole)
             .map(|segment| segment.topic.as_str())
-            .collect_set();
+            .collect();
 
         // Compacted topics have no tiered segments, so look for them in the backup.
         let count_before = backups.len();
@@ -121,7 +120,7 @@ pub(super) async fn load_partitions(
     // Even `--tail` needs every manifest, because only their leader epochs show which segments are
     // last.
     let mut histories = load_histories(session, storage, &chosen).await?;
-    histories.shared_sort_by_cached_key(|history| (history.topic.clone(), history.partition));
+    histories.sort_by_cached_key(|history| (history.topic.clone(), history.partition));
     Ok((histories, backups))
 }
 
@@ -186,7 +185,7 @@ fn choose_partitions(
         .iter()
         .filter(|segment| segment.is_whole)
         .map(|segment| segment.partition)
-        .collect_set();
+        .collect();
     // The partition count is unknown here, so search all partitions for the key.
     let wanted = match choice {
         PartitionChoice::Listed(ranges) => ranges.clone(),

@@ -7,7 +7,6 @@ use std::sync::Arc;
 
 use anyhow::bail;
 use csv::{ByteRecord, Reader, ReaderBuilder};
-use ottla_wire::internal::SharedSort;
 use ottla_wire::internal::sync::Mutex;
 
 use super::stream::Stream;
@@ -100,7 +99,7 @@ pub(super) fn detect(
         .iter()
         .filter_map(|separator| score_separator(sample, *separator, settings, key_field))
         .collect();
-    layouts.shared_sort_by_key(|(score, _)| Reverse(*score));
+    layouts.sort_by_key(|(score, _)| Reverse(*score));
 
     match layouts[..] {
         // Two separators give equally many matching rows.

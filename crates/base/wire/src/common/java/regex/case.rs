@@ -4,8 +4,6 @@
 use std::ops::RangeInclusive;
 use std::sync::LazyLock;
 
-use crate::common::sort::SharedSort;
-
 /// The scope of case-insensitive matching.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Case {
@@ -76,7 +74,7 @@ fn cased_letters_up_to(last: char) -> Vec<CasedLetter> {
         folded: lower(upper(itself)),
     };
     let mut letters: Vec<CasedLetter> = ('A'..=last).filter(has_case).map(letter).collect();
-    letters.shared_sort_by_key(|letter| letter.folded);
+    letters.sort_by_key(|letter| letter.folded);
     letters
 }
 

@@ -5,7 +5,6 @@
 use std::collections::BTreeMap;
 
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::SharedSort;
 
 use super::{GroupSpec, PartitionAssignor, PartitionAssignorError, TopicPartitions};
 
@@ -67,7 +66,7 @@ impl PartitionAssignor for RangeAssignor {
 
         // Sort static members first, by instance id, so they keep their partitions across restarts.
         let mut members: Vec<_> = group.members.iter().collect();
-        members.shared_sort_by_key(|(id, member)| {
+        members.sort_by_key(|(id, member)| {
             (
                 member.instance_id.is_none(),
                 member.instance_id.as_ref().unwrap_or(id),

@@ -11,7 +11,6 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::{Collect, SharedSort};
 
 use super::{GroupSpec, PartitionAssignorError, TopicPartitions};
 
@@ -74,7 +73,7 @@ pub(super) fn assign(
     }
 
     let mut topics: Vec<Topic> = topics.into_values().collect();
-    topics.shared_sort_by(assignment_order);
+    topics.sort_by(assignment_order);
     for topic in &mut topics {
         place_unassigned(topic, &mut loads);
     }
@@ -100,7 +99,7 @@ fn subscribers_by_load(topic: &Topic, loads: &[usize]) -> BTreeSet<(usize, usize
         .subscribers
         .iter()
         .map(|&member| (loads[member], member))
-        .collect_set()
+        .collect()
 }
 
 /// Gives each partition without an owner to the least loaded subscriber.
@@ -149,7 +148,7 @@ fn balance_topic(topic: &mut Topic, loads: &mut [usize]) -> usize {
         .iter()
         .filter(|member| partitions_of.contains_key(member))
         .map(|&member| (loads[member], member))
-        .collect_set();
+        .collect();
 
     let mut moved = 0;
     while let (Some(&(from_load, from)), Some(&(to_load, to))) = (donors.last(), receivers.first())
@@ -185,7 +184,7 @@ fn build_assignment(group: &GroupSpec<'_>, topics: &[Topic]) -> BTreeMap<String,
     let mut assignment: BTreeMap<String, TopicPartitions> = ids
         .iter()
         .map(|&id| (id.clone(), TopicPartitions::new()))
-        .collect_map();
+        .collect();
     for topic in topics {
         for (partition, owner) in topic.owners.iter().enumerate() {
             let Some(partitions) = owner.and_then(|owner| assignment.get_mut(ids[owner])) else {

@@ -8,7 +8,6 @@ mod swap;
 use std::collections::BTreeMap;
 
 use ottla_wire::common::clock::ManualClock;
-use ottla_wire::internal::SharedSort;
 use ottla_wire::protocol::batch::{
     BatchBuilder, ControlRecord, ControlRecordType, Record, TimestampType,
 };
@@ -206,7 +205,7 @@ pub(in crate::storage) fn committed(log: &Log, max_bytes: usize) -> Content {
 
         let bytes = bytes_of(&read.records);
         let mut aborted = read.aborted_transactions.expect("asked for");
-        aborted.shared_sort_by_key(|txn| std::cmp::Reverse(txn.first_offset));
+        aborted.sort_by_key(|txn| std::cmp::Reverse(txn.first_offset));
         let mut producers = std::collections::BTreeSet::new();
         let before = offset;
 
