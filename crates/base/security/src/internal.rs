@@ -105,12 +105,12 @@ pub fn jaas_section(name: &str) -> Result<Vec<LoginModule>, SettingError> {
     crate::jaas::read_section(name)
 }
 
-/// Returns why a CIDR host in an ACL can never match, if so. `has_networks` is whether the
+/// Returns why a CIDR host in an ACL can never match, if so. `supports_cidr_hosts` is whether the
 /// cluster's metadata.version supports CIDR hosts.
-pub fn why_cidr_never_matches(host: &str, has_networks: bool) -> Option<String> {
+pub fn why_cidr_never_matches(host: &str, supports_cidr_hosts: bool) -> Option<String> {
     match host.contains('/').then(|| Network::parse(host))? {
         Err(_) => Some(format!("'{host}' is not a network such as 10.0.0.0/8")),
-        Ok(_) if has_networks => None,
+        Ok(_) if supports_cidr_hosts => None,
         Ok(_) => Some(format!(
             "the network {host} matches no client until 'kafka-features upgrade --feature \
              metadata.version=32'"

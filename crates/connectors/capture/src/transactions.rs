@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use indexmap::IndexMap;
 use ottla_connect_api::{Data, Field, Record, Schema, SchemaRef, Struct, Type, Value};
-use ottla_wire::internal::java::hash::sort_as_map;
+use ottla_wire::internal::java::hash::sort_in_java_hash_map_order;
 
 pub(crate) fn field(name: &str, ty: Type, optional: bool) -> Field {
     Field::new(name, Schema::shared(ty, optional))
@@ -123,7 +123,7 @@ impl Transactions {
     pub(crate) fn end(&mut self, millis: i64) -> Option<Record> {
         let id = self.id.take()?;
         let mut counts: Vec<(String, i64)> = self.counts.drain(..).collect();
-        sort_as_map(&mut counts, |(name, _)| name.as_str());
+        sort_in_java_hash_map_order(&mut counts, |(name, _)| name.as_str());
         let counts = counts.into_iter().map(|(name, count)| {
             Struct::new(self.collection.clone(), vec![name.into(), count.into()]).into()
         });

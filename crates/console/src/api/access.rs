@@ -222,7 +222,7 @@ fn summarize_acls(acls: &[AclBinding]) -> String {
 /// Returns a warning if a valid ACL probably does not match what its author intended.
 fn acl_typo_warning(
     AclBinding { pattern, entry }: &AclBinding,
-    has_networks: bool,
+    supports_cidr_hosts: bool,
 ) -> Option<String> {
     let normalized_host = entry.host.parse().ok().map(host_text);
     let (kind, user) = entry.principal.split_once(':').unwrap_or_default();
@@ -232,7 +232,7 @@ fn acl_typo_warning(
             "'{}' will match nobody: the type is written User",
             entry.principal
         ))
-    } else if let Some(reason) = why_cidr_never_matches(&entry.host, has_networks) {
+    } else if let Some(reason) = why_cidr_never_matches(&entry.host, supports_cidr_hosts) {
         Some(format!("The ACL has no effect: {reason}"))
     } else if entry.host != "*"
         && !entry.host.contains('/')
@@ -281,10 +281,10 @@ pub(crate) async fn create_acls(call: &ApiCall) -> Result<ChangePlan<'_>> {
             .then_some("DENY wins over every ALLOW"),
     ];
 
-    let has_networks = matches_networks(admin, &acls).await?;
+    let supports_cidr_hosts = matches_networks(admin, &acls).await?;
     let typo_warnings: Vec<String> = acls
         .iter()
-        .filter_map(|acl| acl_typo_warning(acl, has_networks))
+        .filter_map(|acl| acl_typo_warning(acl, supports_cidr_hosts))
         .collect();
     let count = pluralize(acls.len(), "ACL");
     let effect = format!("{count} will be added: {}.", summarize_acls(&acls));
@@ -343,8 +343,13 @@ pub(crate) async fn check_access(call: &ApiCall) -> Result<Value> {
     let [principal, _, resource_type, name, _, operation, _] = acl_cells(&asked);
     let acls = fetch_acls(call).await?;
     let admin = call.admin().await?;
-    let has_networks = matches_networks(admin, &acls).await?;
-    let answer = explain_access(acls, has_networks, asked.clone(), &call.tool("kafka-acls"))?;
+    let supports_cidr_hosts = matches_networks(admin, &acls).await?;
+    let answer = explain_access(
+        acls,
+        supports_cidr_hosts,
+        asked.clone(),
+        &call.tool("kafka-acls"),
+    )?;
     let is_allowed = answer["allowed"] == true;
     let rule = &answer["decidedBy"];
 

@@ -478,7 +478,10 @@ pub(crate) async fn first_record(
     first_record_before(cluster, topic, wanted, wanted.offset).await
 }
 
-/// Like [`first_record`], but skips control batches and empty batches until `end`.
+/// Returns the first record at or after `wanted.offset`, if one is found, and the bytes fetched.
+///
+/// Control batches and empty batches have no record to return, so this fetches again until it
+/// reaches `end` or `MAX_FETCHES_PER_RECORD`. `end` limits the fetches, not the record's offset.
 pub(crate) async fn first_record_before(
     cluster: &Cluster,
     topic: &str,
@@ -505,6 +508,7 @@ pub(crate) async fn first_record_before(
         if wanted.offset >= end {
             break;
         }
+        // Grow the fetch, to get past a long run of batches without records in few requests.
         wanted.max_bytes *= 4;
     }
 

@@ -37,7 +37,7 @@ impl Controller {
         &mut self,
         request: &CreateAclsRequest,
     ) -> ControllerResult<CreateAclsResponse> {
-        let has_networks = self.metadata_version().has_cidr_acls();
+        let supports_cidr_hosts = self.metadata_version().has_cidr_acls();
 
         // Two ACLs are the same if all their fields but the id are.
         let existing = self.image.acls.entries.values();
@@ -58,7 +58,7 @@ impl Controller {
         let mut records = Vec::new();
         let mut results = Vec::new();
         for creation in &request.creations {
-            if let Err(text) = validate(creation, has_networks) {
+            if let Err(text) = validate(creation, supports_cidr_hosts) {
                 let error = ApiError::new(ErrorCode::InvalidRequest, text);
                 results.push(creation_error_result(error));
                 continue;
@@ -215,7 +215,7 @@ pub fn to_acl(entry: &AccessControlEntry) -> Acl {
     }
 }
 
-fn validate(acl: &AclCreation, has_networks: bool) -> Result<(), String> {
+fn validate(acl: &AclCreation, supports_cidr_hosts: bool) -> Result<(), String> {
     let resource_type = ResourceType::from_code(acl.resource_type);
     let pattern_type = PatternType::from_code(acl.resource_pattern_type);
     let operation = AclOperation::from_code(acl.operation);
@@ -245,9 +245,9 @@ fn validate(acl: &AclCreation, has_networks: bool) -> Result<(), String> {
             "Could not parse principal from `{}` ({reason})",
             acl.principal
         ))
-    } else if has_networks && acl.host.is_empty() {
+    } else if supports_cidr_hosts && acl.host.is_empty() {
         Err("Host pattern cannot be null or empty".to_owned())
-    } else if has_networks && acl.host.contains('/') {
+    } else if supports_cidr_hosts && acl.host.contains('/') {
         Network::parse(&acl.host)
             .map(drop)
             .map_err(|reason| format!("Invalid CIDR notation '{}': {reason}", acl.host))

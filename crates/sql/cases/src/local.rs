@@ -7,7 +7,7 @@ use indexmap::{IndexMap, IndexSet};
 use ottla_sql::PersistentQuery;
 use ottla_sql_language::ast::Statement;
 use ottla_sql_language::{Grammar, SqlResult, split};
-use ottla_wire::internal::java::hash::sort_as_map;
+use ottla_wire::internal::java::hash::sort_in_java_hash_map_order;
 
 use crate::case::Case;
 use crate::compare::{Checks, check_topic};
@@ -192,7 +192,7 @@ impl LocalCaseRun<'_> {
                 .copied()
                 .filter(|topic| inputs.iter().all(|(own, _)| own != topic))
                 .collect();
-            sort_as_map(&mut others, |topic| *topic);
+            sort_in_java_hash_map_order(&mut others, |topic| *topic);
 
             let earlier = others.into_iter().flat_map(|topic| {
                 self.written

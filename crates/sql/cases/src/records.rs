@@ -254,12 +254,15 @@ impl Codec<'_> {
         ))
     }
 
+    /// Deserializes a record's key or value, as `part` says, in the topic's format for that part.
     fn value(self, part: Part, bytes: &[u8]) -> Result<Value, String> {
         let (spec, columns) = self.format(part);
         let size = |_| format!("it has {} bytes", bytes.len());
-        let read = |stored: &StoredSchema, path: &[i32], data| {
-            SchemaCodec::from_message_indexes(stored, path, options(spec))?.read(data)
+        // Message indexes select a message type in a Protobuf schema. Other formats have none.
+        let read = |stored: &StoredSchema, message_indexes: &[i32], data| {
+            SchemaCodec::from_message_indexes(stored, message_indexes, options(spec))?.read(data)
         };
+        let first_message = [0];
 
         Ok(
             match (spec.format, columns.first().map(|column| &column.sql_type)) {
@@ -274,6 +277,8 @@ impl Codec<'_> {
                     Value::Int64(i64::from_be_bytes(bytes.try_into().map_err(size)?))
                 }
                 (Format::Kafka, Some(SqlType::Double)) => {
+                    // Use the decimal that Java prints, since cases write doubles as JSON numbers.
+                    // NaN and the infinities have no decimal, and stay text.
                     let digits = double_text(f64::from_be_bytes(bytes.try_into().map_err(size)?));
                     decimal::parse(&digits).map_or(Value::String(digits), Value::from)
                 }
@@ -282,7 +287,7 @@ impl Codec<'_> {
                 }
                 (Format::ProtobufNoSr, _) => read(
                     &unregistered_schema(spec, &columns).map_err(text_of)?,
-                    &[0],
+                    &first_message,
                     bytes,
                 )
                 .map_err(text_of)?,
@@ -297,12 +302,12 @@ impl Codec<'_> {
                         .ok_or("it names a wrong schema")?;
                     let mut buffer = [0; _];
                     let is_protobuf = stored.schema.schema_type == SchemaType::Protobuf;
-                    let (path, data) = if is_protobuf {
+                    let (message_indexes, data) = if is_protobuf {
                         frame.message(&mut buffer).map_err(text_of)?
                     } else {
                         (&[][..], frame.data())
                     };
-                    read(&stored, path, data).map_err(text_of)?
+                    read(&stored, message_indexes, data).map_err(text_of)?
                 }
             },
         )

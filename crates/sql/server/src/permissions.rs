@@ -106,6 +106,7 @@ pub(crate) fn check_statement(
         Statement::InsertValues(insert) => on_source(Write, &insert.target.name),
         Statement::Explain { statement, .. } => check_statement(caller, engine, statement),
         Statement::Print(print) => authorize_topic(caller, Read, &print.topic),
+        // To drop or alter a source, `check_plan` also requires Write.
         Statement::Describe { name, .. }
         | Statement::DropSource { name, .. }
         | Statement::AlterSource { name, .. } => on_source(Describe, &name.name),
@@ -134,6 +135,10 @@ pub(crate) fn check_statement(
         Statement::CreateType { .. } | Statement::DropType { .. } => {
             authorize_cluster(caller, Alter)
         }
+        // TERMINATE, PAUSE and RESUME are authorized by `check_plan` or `check_owner`. Listings of
+        // topics, sources and queries are filtered for the caller, and ASSERT SCHEMA by id is left
+        // to `assert_schema`. The rest only affect the session, describe functions, types or
+        // connector plugins, or are statements that the server rejects.
         _ => Ok(()),
     }
 }

@@ -72,7 +72,7 @@ pub(crate) fn follow(run: &QueryContext<'_>, text: &str, explains: bool) -> anyh
         .select
         .iter()
         .any(|item| !matches!(item, SelectItem::Single { .. }));
-    let interest = UsedFields {
+    let used_fields = UsedFields {
         names: names_in(text),
         has_star,
         ..UsedFields::default()
@@ -85,7 +85,7 @@ pub(crate) fn follow(run: &QueryContext<'_>, text: &str, explains: bool) -> anyh
     }
 
     if plan(run, &query, &tables).is_err() {
-        add_aliases(&mut tables, &interest, run)?;
+        add_aliases(&mut tables, &used_fields, run)?;
     }
 
     let lacks_name = |error: SqlError| {
@@ -97,18 +97,18 @@ pub(crate) fn follow(run: &QueryContext<'_>, text: &str, explains: bool) -> anyh
     // Sample further while the query names a column or field that has not been seen yet.
     for index in 0..tables.len() {
         while plan(run, &query, &tables).is_err_and(lacks_name)
-            && tables[index].search(&interest, run)?
+            && tables[index].search(&used_fields, run)?
         {}
         let table = &mut tables[index];
         while table
             .inferred_topic()
-            .is_some_and(|inferred| inferred.uses_unseen_field(&interest))
-            && table.search(&interest, run)?
+            .is_some_and(|inferred| inferred.uses_unseen_field(&used_fields))
+            && table.search(&used_fields, run)?
         {}
     }
 
     loop {
-        let mut following = LiveQuery::new(run, &query, &interest, &mut tables)?;
+        let mut following = LiveQuery::new(run, &query, &used_fields, &mut tables)?;
         if explains {
             return show_plan(
                 run,
@@ -181,7 +181,7 @@ struct TableState {
 struct LiveQuery<'a> {
     run: &'a QueryContext<'a>,
     tables: &'a mut [Table],
-    watches: Vec<TableState>,
+    table_states: Vec<TableState>,
     query: TransientQuery,
     task: Batch,
     rows: mpsc::Receiver<OutputRow>,
@@ -197,12 +197,12 @@ impl<'a> LiveQuery<'a> {
     fn new(
         run: &'a QueryContext<'a>,
         parsed: &Query,
-        interest: &UsedFields,
+        used_fields: &UsedFields,
         tables: &'a mut [Table],
     ) -> anyhow::Result<LiveQuery<'a>> {
         let query = plan(run, parsed, tables)?;
-        let watch = |layout: Layout| {
-            let input = StreamInput::new(&layout, interest, run)?;
+        let new_table_state = |layout: Layout| {
+            let input = StreamInput::new(&layout, used_fields, run)?;
             anyhow::Ok(TableState {
                 blanks: BlankValuePolicy::from_layout(&layout),
                 layout,
@@ -222,13 +222,16 @@ impl<'a> LiveQuery<'a> {
         let max_bytes = run.max_bytes();
         let waiting = Arc::clone(&waiting_bytes);
 
-        // Cap the buffer, since a join's fan-out is unbounded. Overflow fails the query.
-        let take = move |row: OutputRow| {
+        // Cap the buffer, since a join's fan-out is unbounded. Rows over the cap are dropped here,
+        // but still counted in `waiting_bytes`, so `collect` then fails the query.
+        let buffer_row = move |row: OutputRow| {
             if waiting.fetch_add(row.bytes(), Ordering::Relaxed) <= max_bytes {
                 let _ = row_sender.send(row);
             }
         };
-        let task = Batch::new(properties, |app| query.build(app, &log, Arc::new(take)))?;
+        let task = Batch::new(properties, |app| {
+            query.build(app, &log, Arc::new(buffer_row))
+        })?;
         let mut output = Output::new(run, query.schema.clone(), query.limit.map(u64::from));
         query
             .warnings
@@ -238,10 +241,10 @@ impl<'a> LiveQuery<'a> {
         let finals = (query.kind == SourceKind::Table).then(FinalRows::default);
         Ok(LiveQuery {
             run,
-            watches: tables
+            table_states: tables
                 .iter()
                 .map(Table::layout)
-                .map(watch)
+                .map(new_table_state)
                 .collect::<anyhow::Result<_>>()?,
             tables,
             query,
@@ -325,13 +328,13 @@ impl<'a> LiveQuery<'a> {
     /// Runs one record through the task, and handles its errors and results.
     fn take(&mut self, record: &ConsumerRecord) -> anyhow::Result<()> {
         let readers = || {
-            self.watches
+            self.table_states
                 .iter()
-                .filter(|watch| watch.layout.source.topic == *record.topic)
+                .filter(|state| state.layout.source.topic == *record.topic)
         };
-        let is_of = |kind| readers().any(|watch| watch.layout.source.kind == kind);
+        let is_of = |kind| readers().any(|state| state.layout.source.kind == kind);
         let is_blank =
-            readers().all(|watch| watch.blanks.skips(&Record::from_consumer_record(record)));
+            readers().all(|state| state.blanks.skips(&Record::from_consumer_record(record)));
 
         if is_blank
             || record.value.is_none() && is_of(SourceKind::Stream)
@@ -384,10 +387,10 @@ impl<'a> LiveQuery<'a> {
         let mut converted = record.clone();
         let record = Record::from_consumer_record(record);
         let reader = self
-            .watches
+            .table_states
             .iter_mut()
             .zip(&mut *self.tables)
-            .find(|(watch, _)| watch.layout.source.topic == **record.topic);
+            .find(|(state, _)| state.layout.source.topic == **record.topic);
 
         let Some((
             TableState {

@@ -741,8 +741,11 @@ impl Member {
     /// brokers, unless the previous job is still running.
     fn start_maintenance(&mut self) -> Result<(), StreamsError> {
         let app = Arc::clone(&self.app);
+        // The state shared with the heartbeat task, or `None` if this member is not in a group.
         let link = self.works.link.clone();
         self.next_maintenance_at = Instant::now() + self.maintenance_interval();
+
+        // Save the tasks' state and committed offsets to the local disk.
         self.works
             .all
             .values()
@@ -753,6 +756,7 @@ impl Member {
             .for_each(|work| work.back_up_offsets(&app.offset_file));
         app.offset_file.save();
 
+        // Clean up unused state. The application's members share it, so only the first does this.
         if self.number == 0 {
             app.close_parked(REVOKED_STATE_TTL.min(app.config.state_cleanup_delay))?;
             app.directory.remove_unused(app.config.state_cleanup_delay);
@@ -764,6 +768,7 @@ impl Member {
             return Ok(());
         }
 
+        // Find the committed records of internal topics, which the job deletes.
         let mut purge_offsets = BTreeMap::new();
         if self.purged_at.elapsed() >= app.config.purge_interval {
             self.purged_at = Instant::now();
@@ -787,6 +792,7 @@ impl Member {
             }
         }
 
+        // List the standby tasks' inputs, whose committed offsets the job fetches.
         let standbys = self
             .works
             .all
@@ -823,11 +829,15 @@ impl Member {
             .flat_map(|work| &work.inputs)
             .map(|input| input.partition.clone())
             .collect();
+
+        // The backup group is a second group that holds a copy of the offsets during a topology
+        // change. It is deleted once the main group has them all.
         let must_delete_backup_group = self.may_have_backup_group;
         let is_global = self.is_global;
+        // The members share the local offset file, so only the first copies the group's offsets.
         let backs_up_group_offsets = self.number == 0 && lost_offsets::uses_offset_backup(&app);
 
-        // Failures are retried in the next maintenance run.
+        // Make the broker requests in the background. Failures are retried in the next run.
         let maintenance = async move {
             if !purge_offsets.is_empty()
                 && let Some((partition, Err(error))) = app

@@ -63,6 +63,8 @@ pub(crate) fn advice(
                 name_in(original_message, kind).or(typed).unwrap_or("NAME"),
             )
         }
+        // A denied cluster operation may name no resource:
+        // "Request Request(processor=1) needs ALTER permission."
         None if is_refused("cluster") || message.contains("request(") => " --cluster".to_owned(),
         None => " ...".to_owned(),
     };

@@ -290,13 +290,13 @@ pub async fn check_moves(
 /// Returns the `kafka-acls --explain` JSON for the access described by `asked`.
 pub fn explain_access(
     acls: Vec<AclBinding>,
-    has_networks: bool,
+    supports_cidr_hosts: bool,
     asked: AclBinding,
     program: &str,
 ) -> anyhow::Result<Value> {
     Ok(explain::explain_as_json(
         acls,
-        has_networks,
+        supports_cidr_hosts,
         asked,
         program,
     )?)

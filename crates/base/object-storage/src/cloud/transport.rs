@@ -245,14 +245,16 @@ impl Shared {
         let began = Instant::now();
         let pauses = Backoff::new(first_pause, MAX_BACKOFF.max(first_pause));
         let mut failures = 0;
-        let mut with_crc = self.part_crcs.add_to(&request).await?;
+        // For a part of an S3 multipart upload, a copy of the request with a CRC-32 checksum, which
+        // is cheaper than SHA-256. `None` for other requests, or if part CRCs are off.
+        let mut request_with_crc = self.part_crcs.add_to(&request).await?;
         let mut timeouts = 0;
 
         loop {
             let left = call_timeout.saturating_sub(began.elapsed());
             let attempt = async {
                 // Retries use SHA-256, which every server supports.
-                match with_crc.take() {
+                match request_with_crc.take() {
                     Some(with_crc) => self.attempt_with_crc(&with_crc, &request).await,
                     None => self.attempt(&request).await,
                 }
@@ -285,7 +287,10 @@ impl Shared {
             let is_throttled = error.answer().is_some_and(|answer| {
                 answer.status == 429 || (answer.status == 503 && failures as usize + 1 == retries)
             });
-            if is_throttled && !request.method().is_safe() && pause < KEY_WRITE_INTERVAL {
+            // HTTP calls the read-only methods "safe". GCS and R2 allow one write to a key per
+            // `KEY_WRITE_INTERVAL`, so a throttled write waits at least that long.
+            let is_write = !request.method().is_safe();
+            if is_throttled && is_write && pause < KEY_WRITE_INTERVAL {
                 pause += KEY_WRITE_INTERVAL;
             }
 

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::java::hash::sort_as_map;
+use ottla_wire::internal::java::hash::sort_in_java_hash_map_order;
 
 /// A built-in assignor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -102,7 +102,7 @@ impl Assignor {
 
         // Kafka breaks ties by the members' hash map order, so reproduce that order.
         let mut members = members.to_vec();
-        sort_as_map(&mut members, |member| member.id.as_str());
+        sort_in_java_hash_map_order(&mut members, |member| member.id.as_str());
 
         match self {
             Assignor::Range => range::assign(&topics, &members),

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use ottla_connect_api::{ConnectError, JsonMap, Offsets, Result};
 use ottla_connect_core::storage::{Entries, fuzz_map};
-use ottla_wire::internal::java::hash::sort_as_map;
+use ottla_wire::internal::java::hash::sort_in_java_hash_map_order;
 use serde_json::{Value, json};
 
 /// Source partitions, or a sink's `{"kafka_topic":T,"kafka_partition":P}`, each with its offset.
@@ -28,7 +28,7 @@ fn to_java_map_order(map: &JsonMap) -> Value {
     let mut fields: Vec<(&String, &Value)> = map.iter().collect();
     // Sort first, so that the order within a hash bucket does not depend on the order of `map`.
     fields.sort_by_key(|(name, _)| *name);
-    sort_as_map(&mut fields, |(name, _)| name.as_str());
+    sort_in_java_hash_map_order(&mut fields, |(name, _)| name.as_str());
     Value::Object(
         fields
             .into_iter()

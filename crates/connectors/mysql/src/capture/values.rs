@@ -345,6 +345,8 @@ impl Converter {
                     .into(),
                 }
             }
+            // Outside strict mode, the server stores an invalid ENUM value as index 0, whose text
+            // is empty. Unless a label is empty too, convert it as that index to report the loss.
             Kind::Enum if bytes.is_empty() && !self.column.labels.iter().any(String::is_empty) => {
                 self.integer(0, loss)?
             }

@@ -12,7 +12,7 @@ use ottla_connector_capture::types::{
     self, BinaryMode, ConversionResult, DAY_MICROS, DecimalMode, TimeMode,
 };
 use ottla_connector_datum::hex;
-use ottla_wire::internal::java::hash::sort_as_map;
+use ottla_wire::internal::java::hash::sort_in_java_hash_map_order;
 use ottla_wire::internal::java::number::double;
 
 use super::kinds::{Kind, ValueModes};
@@ -206,7 +206,7 @@ fn interval(text: &str, forms: &ValueModes) -> ConversionResult {
 }
 
 fn hstore(mut entries: Vec<(String, Option<String>)>, forms: &ValueModes) -> Value {
-    sort_as_map(&mut entries, |(key, _)| key.as_str());
+    sort_in_java_hash_map_order(&mut entries, |(key, _)| key.as_str());
     if forms.hstore_as_map {
         return Value::Map(
             entries

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use indexmap::IndexMap;
-use ottla_wire::internal::java::hash::sort_as_map;
+use ottla_wire::internal::java::hash::sort_in_java_hash_map_order;
 
 use super::features::{Features, Presence};
 use super::names::{Definition, Scope, SymbolTable};
@@ -299,7 +299,7 @@ impl<'a> Comparison<'a> {
         let mut pairs: Vec<_> = pairs.into_iter().collect();
 
         // The registry lists its findings in this order.
-        sort_as_map(&mut pairs, |pair| pair.0);
+        sort_in_java_hash_map_order(&mut pairs, |pair| pair.0);
         self.steps += pairs.len();
 
         for (name, pair) in pairs {

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use std::mem::take;
 
 use indexmap::{IndexMap, IndexSet};
-use ottla_wire::internal::java::hash::sort_as_map;
+use ottla_wire::internal::java::hash::sort_in_java_hash_map_order;
 
 use super::ProtobufSchema;
 use super::normalize::{distinct_items, group_by_key};
@@ -205,7 +205,7 @@ fn edit_options(options: &mut Vec<ProtoOption>, edit: &Edit<'_>) {
 
     // `HashMap.merge` puts a new key before the others in its bucket.
     let mut groups: Vec<_> = by_name.into_iter().rev().collect();
-    sort_as_map(&mut groups, |(name, _)| name.as_str());
+    sort_in_java_hash_map_order(&mut groups, |(name, _)| name.as_str());
 
     for (name, same) in groups {
         let mut joined = merge_options(same, name == meta);

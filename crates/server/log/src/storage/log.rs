@@ -420,8 +420,9 @@ impl Log {
         }
     }
 
-    /// Like [`Log::note`], but tolerates a full disk, which must have left the log unchanged.
-    fn note_unless_full<T>(&self, result: Result<T, StorageError>) -> Result<T, StorageError> {
+    /// Returns `result`. An error takes the directory offline, unless the log is closed or the disk
+    /// is full. A full disk must have left the log unchanged.
+    fn fail_dir_unless_full<T>(&self, result: Result<T, StorageError>) -> Result<T, StorageError> {
         if self.closed.load(Ordering::Acquire) {
             result
         } else {
@@ -549,7 +550,7 @@ impl Log {
             let written = partition_metadata::write(&self.dir(), topic_id);
             // An empty log is retried like a new one, and a partial file does not harm it.
             if is_empty {
-                self.note_unless_full(written)?;
+                self.fail_dir_unless_full(written)?;
             } else {
                 self.note(written)?;
             }

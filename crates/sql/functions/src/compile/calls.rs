@@ -239,6 +239,8 @@ impl Builder<'_> {
 impl ResolvedCall {
     /// Builds the implementation of an aggregate call for its argument types.
     pub(super) fn folding(&self, builder: &Builder) -> SqlResult<AggregateImpl> {
+        // `None` is an untyped NULL. COUNT ignores its argument's type, so any type can stand in.
+        // For other aggregates, an untyped NULL leaves `types` empty, which is rejected below.
         let types = self.types.iter().map(|sql_type| {
             sql_type
                 .clone()

@@ -328,8 +328,8 @@ pub(super) async fn explain(
     let bindings = session
         .with_progress("Listing ACLs", admin.describe_acls(&AclBindingFilter::ANY))
         .await?;
-    let has_networks = matches_networks(admin, &bindings).await?;
-    let (acls, authorizer) = build_authorizer(bindings, has_networks);
+    let supports_cidr_hosts = matches_networks(admin, &bindings).await?;
+    let (acls, authorizer) = build_authorizer(bindings, supports_cidr_hosts);
     let program = session.program().to_owned() + &session.connection_flags();
     let answers: Vec<Explanation<'_>> = questions
         .iter()
@@ -359,11 +359,14 @@ pub(super) async fn explain(
     Ok(Exit::SUCCESS)
 }
 
-fn build_authorizer(bindings: Vec<AclBinding>, has_networks: bool) -> (Vec<Acl>, Authorizer) {
+fn build_authorizer(
+    bindings: Vec<AclBinding>,
+    supports_cidr_hosts: bool,
+) -> (Vec<Acl>, Authorizer) {
     let mut acls: Vec<Acl> = bindings.into_iter().map(binding_to_acl).collect();
     acls.sort();
     let mut authorizer = Authorizer::default();
-    authorizer.set_matches_networks(has_networks);
+    authorizer.set_matches_networks(supports_cidr_hosts);
     for (id, acl) in (0..).zip(&acls) {
         authorizer.insert(Uuid::from_u128(id), acl.clone());
     }
@@ -373,7 +376,7 @@ fn build_authorizer(bindings: Vec<AclBinding>, has_networks: bool) -> (Vec<Acl>,
 /// Explains in JSON whether `asked` is allowed. Suggested commands start with `program`.
 pub fn explain_as_json(
     bindings: Vec<AclBinding>,
-    has_networks: bool,
+    supports_cidr_hosts: bool,
     asked: AclBinding,
     program: &str,
 ) -> Result<Value, Usage> {
@@ -398,7 +401,7 @@ pub fn explain_as_json(
         ),
     };
 
-    let (acls, authorizer) = build_authorizer(bindings, has_networks);
+    let (acls, authorizer) = build_authorizer(bindings, supports_cidr_hosts);
     Ok(Explanation::new(
         &AccessQuery {
             principal,

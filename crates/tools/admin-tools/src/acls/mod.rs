@@ -191,10 +191,10 @@ async fn check_networks(
         }));
     }
 
-    let has_networks = matches_networks(admin, &acls).await?;
+    let supports_cidr_hosts = matches_networks(admin, &acls).await?;
     for reason in acls
         .iter()
-        .filter_map(|acl| why_cidr_never_matches(&acl.entry.host, has_networks))
+        .filter_map(|acl| why_cidr_never_matches(&acl.entry.host, supports_cidr_hosts))
         .collect::<BTreeSet<_>>()
     {
         if refuses {

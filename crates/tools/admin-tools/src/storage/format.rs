@@ -17,7 +17,7 @@ use ottla_log::raft::voters::{KRAFT_VERSIONS, ReplicaKey, Voter, VoterEndpoint, 
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::random::Random;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::java::hash::sort_as_map;
+use ottla_wire::internal::java::hash::sort_in_java_hash_map_order;
 use ottla_wire::protocol::messages::FeatureLevelRecord;
 use serde_json::json;
 
@@ -593,7 +593,7 @@ impl Directories {
 }
 
 fn sort_like_java_hashmap(mut directories: Vec<String>) -> Vec<String> {
-    sort_as_map(&mut directories, String::as_str);
+    sort_in_java_hash_map_order(&mut directories, String::as_str);
     directories
 }
 

@@ -55,7 +55,10 @@ pub fn bucket<K: JavaHash + ?Sized>(key: &K, capacity: usize) -> usize {
 }
 
 /// Sorts keys from insertion order into `HashMap` iteration order.
-pub fn sort_as_map<T, K: JavaHash + ?Sized>(items: &mut [T], key: impl Fn(&T) -> &K) {
+pub fn sort_in_java_hash_map_order<T, K: JavaHash + ?Sized>(
+    items: &mut [T],
+    key: impl Fn(&T) -> &K,
+) {
     let capacity = capacity(items.len());
     items.sort_by_key(|item| bucket(key(item), capacity));
 }
@@ -113,7 +116,7 @@ mod tests {
                 order
             );
 
-            sort_as_map(&mut keys, String::as_str);
+            sort_in_java_hash_map_order(&mut keys, String::as_str);
             assert_eq!(
                 keys,
                 order

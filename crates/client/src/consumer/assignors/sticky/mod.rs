@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::java::hash::sort_as_map;
+use ottla_wire::internal::java::hash::sort_in_java_hash_map_order;
 use ottla_wire::protocol::codec::{DecodeError, Reader};
 
 use super::{Assignment, Member, TopicRacks, is_rack_aware};
@@ -200,7 +200,7 @@ fn claims<'a>(
     }
 
     // Java keeps the claims in a separate hash map, filled in member order.
-    sort_as_map(&mut claims.owned, |(member, _)| *member);
+    sort_in_java_hash_map_order(&mut claims.owned, |(member, _)| *member);
     claims
 }
 

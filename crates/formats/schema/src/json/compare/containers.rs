@@ -2,7 +2,7 @@
 
 use fancy_regex::{Expr, RegexBuilder};
 use indexmap::IndexMap;
-use ottla_wire::internal::java::hash::sort_as_map;
+use ottla_wire::internal::java::hash::sort_in_java_hash_map_order;
 
 use super::Comparison;
 use crate::excerpt::excerpt;
@@ -139,7 +139,7 @@ impl<'a> Comparison<'a> {
             .filter(|name| !old.contains_key(*name));
         let mut names: Vec<&str> = old.keys().chain(added).map(String::as_str).collect();
         self.spend(names.iter().map(|name| 32 + name.len()).sum::<usize>() / 128)?;
-        sort_as_map(&mut names, |name| *name);
+        sort_in_java_hash_map_order(&mut names, |name| *name);
         Ok(names)
     }
 

@@ -7,7 +7,7 @@ mod rules;
 use std::collections::HashMap;
 
 use indexmap::IndexMap;
-use ottla_wire::internal::java::hash::sort_as_map;
+use ottla_wire::internal::java::hash::sort_in_java_hash_map_order;
 
 use crate::excerpt::excerpt;
 use crate::json::documents::{Documents, Draft, RefTarget};
@@ -476,7 +476,7 @@ impl<'a> Loader<'a> {
 
         let mut names: Vec<&str> = members.keys().collect();
         if !self.documents.is_in_dependency(schema) {
-            sort_as_map(&mut names, |name| *name);
+            sort_in_java_hash_map_order(&mut names, |name| *name);
         }
 
         names.retain(|name| !LAST.contains(name));

@@ -382,7 +382,7 @@ impl Log {
 
         self.claim_disk_space(size_bytes as u64)?;
         let written = self.write(writer, config, batches, &info, updates, &completed_txns);
-        self.note_unless_full(written)?;
+        self.fail_dir_unless_full(written)?;
         if self.dir_health.space.is_left() {
             self.dir_health.has_space();
         }
@@ -407,7 +407,7 @@ impl Log {
         }
 
         let error = StorageError::new(self.dir(), std::io::ErrorKind::StorageFull.into());
-        self.note_unless_full(Err(error))
+        self.fail_dir_unless_full(Err(error))
     }
 
     /// Writes accepted batches to the active segment, after rolling it if necessary. Then

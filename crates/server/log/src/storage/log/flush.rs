@@ -54,7 +54,7 @@ impl Log {
     pub(super) fn flush_below(&self, limit: i64) -> Result<(), StorageError> {
         let snapshots = std::mem::take(&mut self.writer().producers.unsynced_snapshots);
         let flushed = self.sync(limit, &snapshots);
-        self.note_unless_full(flushed)
+        self.fail_dir_unless_full(flushed)
     }
 
     pub(super) fn flush_segments(&self, writer: &mut WriterState) -> Result<(), StorageError> {
@@ -208,7 +208,7 @@ impl Log {
 
     fn close_files(&self, sync: bool) -> Result<(), StorageError> {
         let (_files, mut writer) = self.lock_exclusively()?;
-        self.note_unless_full(self.sync_topic_id_and_epochs())?;
+        self.fail_dir_unless_full(self.sync_topic_id_and_epochs())?;
         self.closed.store(true, Ordering::Release);
 
         let closed = self.write_final_state(&mut writer, sync);

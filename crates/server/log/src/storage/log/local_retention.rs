@@ -75,7 +75,7 @@ impl Log {
             .skip(1)
             .take_while(|next| self.is_tiered() && next.base_offset() <= offset)
             .count();
-        self.note_unless_full(self.delete_locally(&segments, count))
+        self.fail_dir_unless_full(self.delete_locally(&segments, count))
     }
 
     /// Counts the oldest segments due for local deletion. May include the first non-uploaded one.

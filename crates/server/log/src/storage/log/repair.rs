@@ -211,7 +211,7 @@ impl Log {
         if let Some(damage) = replayed_damage {
             return Err(StorageError::from(damage).into());
         }
-        Ok(self.note_unless_full(segment.replace_aborted(count, aborted))?)
+        Ok(self.fail_dir_unless_full(segment.replace_aborted(count, aborted))?)
     }
 
     pub(in crate::storage) fn retry_bad_blocks_of(&self, segment: &Segment) {
@@ -238,7 +238,7 @@ impl Log {
         }
         // A quota does not show in the free space, so only a write can tell.
         let path = self.dir().join(WRITE_TEST_FILE);
-        self.note_unless_full(
+        self.fail_dir_unless_full(
             fs::write(&path, &vec![1; RESET_SPACE_BYTES]).and(fs::remove_file(&path)),
         )
     }
@@ -268,7 +268,7 @@ impl Log {
             let batches = self.fetch_replacement(damage, sources)?;
             self.quarantine_damage(damage)?;
             let locks = self.lock_exclusively()?;
-            if !self.note_unless_full(segment.overwrite(damage, &batches))? {
+            if !self.fail_dir_unless_full(segment.overwrite(damage, &batches))? {
                 return Err(log_changed_error());
             }
             drop(locks);
@@ -348,7 +348,7 @@ impl Log {
             fs::sync(&file, path)?;
         }
 
-        self.note_unless_full(segment.replace_file(path))?;
+        self.fail_dir_unless_full(segment.replace_file(path))?;
         self.note(fs::sync_dir(&self.dir()))?;
         Ok(damage)
     }

@@ -17,7 +17,7 @@ impl Log {
         let _files = self.files.lock();
         self.check_open()?;
         let deleted = self.delete_past_retention();
-        self.note_unless_full(deleted)
+        self.fail_dir_unless_full(deleted)
     }
 
     /// Deletes segments by log start offset, then by size and by age. Returns how many.

@@ -19,7 +19,7 @@ impl Log {
     pub fn roll(&self) -> Result<(), StorageError> {
         let mut writer = self.lock_writer_if_open()?;
         let rolled = self.roll_at(&mut writer, &self.config(), self.log_end_offset());
-        self.note_unless_full(rolled)
+        self.fail_dir_unless_full(rolled)
     }
 
     /// Begins a new segment that can hold the offsets from `first_offset` to `last_offset`.

@@ -34,7 +34,7 @@ impl Log {
         }
 
         let moved = self.increment_log_start_offset(&mut writer, offset);
-        self.note_unless_full(moved)?;
+        self.fail_dir_unless_full(moved)?;
         Ok(self.log_start_offset())
     }
 
@@ -44,7 +44,7 @@ impl Log {
         let mut writer = self.lock_writer_if_open()?;
         let offset = offset.min(self.high_watermark());
         let moved = self.increment_log_start_offset(&mut writer, offset);
-        self.note_unless_full(moved)
+        self.fail_dir_unless_full(moved)
     }
 
     /// Makes the log start offset durable.
@@ -100,7 +100,7 @@ impl Log {
             .filter(|_| offset < self.log_end_offset() && !self.records_count_when_flushed)
         {
             // The truncation syncs these indexes. A full disk must fail it before any change.
-            self.note_unless_full(segment.write_indexes())?;
+            self.fail_dir_unless_full(segment.write_indexes())?;
         }
 
         let truncated = self.truncate(&mut writer, offset);
