@@ -363,7 +363,7 @@ impl Admin {
         &self,
         groups: &[String],
     ) -> Results<String, ConsumerGroupDescription> {
-        // Tries ConsumerGroupDescribe first, and falls back to DescribeGroups for the groups that it
+        // Try ConsumerGroupDescribe first, and fall back to DescribeGroups for the groups that it
         // does not find and for brokers that lack it.
         let call = &self.call();
         let known_classic = &NonConsumerGroups::default();

@@ -737,7 +737,7 @@ impl Member {
         }
     }
 
-    /// Does the periodic local upkeep, and starts a background job for the part that needs the
+    /// Does the periodic local maintenance, and starts a background job for the part that needs the
     /// brokers, unless the previous job is still running.
     fn start_maintenance(&mut self) -> Result<(), StreamsError> {
         let app = Arc::clone(&self.app);
