@@ -354,7 +354,6 @@ pub(crate) static BROKER_SETTINGS: &[Setting] = table! {
     define("remote.list.offsets.request.timeout.ms", Long, "30000").at_least(1).cluster_wide(),
     /// Whether new topics are tiered by default, except compacted ones.
     define("log.remote.storage.enable", Boolean, "false").cluster_wide().not_in_kafka(),
-    /// The age at which a tiered partition rolls and uploads its active segment; -1 is no limit.
     define("log.remote.upload.interval.ms", Long, "-1").at_least(-1).cluster_wide().not_in_kafka(),
     /// How long an expired segment stays in the bucket.
     define("remote.log.delete.delay.ms", Long, "300000").at_least(0).cluster_wide().not_in_kafka(),

@@ -55,7 +55,7 @@ impl Setting {
         }
 
         match self.definition.effect {
-            Effect::Harmless(_) => format!("No effect in ottla. {text}"),
+            Effect::Harmless(_) | Effect::Ignored(_) => format!("No effect in ottla. {text}"),
             _ => text,
         }
     }

@@ -231,7 +231,7 @@ impl Setting {
         self
     }
 
-    /// Accepts -1, for no limit, besides the values that the validator accepts.
+    /// Accepts -1, for never, besides the values that the validator accepts.
     pub(crate) const fn or_minus_one(mut self) -> Self {
         self.allows_minus_one = true;
         self
@@ -318,8 +318,11 @@ impl Setting {
 
     /// Describes the valid values of a number, a boolean or a choice.
     fn expectation(&self) -> Option<String> {
+        let is_time = self.definition.name.ends_with(".ms");
         let expected = match self.definition.validator {
+            Validator::AtLeast(min) if is_time => format!("milliseconds, at least {min}"),
             Validator::AtLeast(min) => format!("a whole number of at least {min}"),
+            Validator::Between(min, max) if is_time => format!("milliseconds, from {min} to {max}"),
             Validator::Between(min, max) => format!("a whole number from {min} to {max}"),
             Validator::OneOfIgnoreCase([others @ .., last]) => {
                 format!("{} or {last}", others.join(", ")).to_lowercase()
@@ -329,7 +332,7 @@ impl Setting {
         };
 
         Some(match self.allows_minus_one {
-            true => expected + ", or -1 for no limit",
+            true => expected + ", or -1 for never",
             false => expected,
         })
     }

@@ -201,12 +201,12 @@ mod tests {
             (
                 "log.dir.hang.timeout.ms",
                 "-1",
-                "a whole number of at least 1000",
+                "milliseconds, at least 1000",
             ),
             (
                 "log.scrub.interval.ms",
                 "0",
-                "a whole number of at least 1, or -1 for no limit",
+                "milliseconds, at least 1, or -1 for never",
             ),
         ] {
             let message = format!("{name}={text}: expected {expected}");

@@ -269,7 +269,7 @@ fn the_settings_of_a_feature_that_is_off_may_be_invalid() {
     let tiering = ("remote.log.storage.system.enable", "true");
     assert_eq!(
         error(&[("remote.backup.enable", "true"), tiering, interval]),
-        "remote.backup.interval.ms=soon: expected a whole number from 1 to 4294967295"
+        "remote.backup.interval.ms=soon: expected milliseconds, from 1 to 4294967295"
     );
 }
 

@@ -350,7 +350,7 @@ fn the_time_limit_is_a_number_of_milliseconds() {
         assert_eq!(
             error.to_string(),
             format!(
-                "{BOOTSTRAP_TIMEOUT}={text}: expected a whole number of at least 0, or -1 for no limit"
+                "{BOOTSTRAP_TIMEOUT}={text}: expected milliseconds, at least 0, or -1 for never"
             )
         );
     }
