@@ -58,8 +58,8 @@ fn every_command_in_the_sources_of_advice_runs() {
         let command = command
             .replace("{id}", "2")
             .replace('#', "2")
-            .replace("{topics}", " --topic t")
-            .replace("{wanted}", "2")
+            .replace("{topic_flags}", " --topic t")
+            .replace("{wanted_replicas}", "2")
             .replace("min.insync.replicas={}", "min.insync.replicas=1");
 
         if command.contains("--continuous") {

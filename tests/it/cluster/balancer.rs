@@ -194,7 +194,7 @@ fn an_unusable_balancer_setting_is_rejected() {
             "balancer.delete.strays=1",
             "balancer.delete.strays=1: expected true or false",
         ),
-        ("balancer.broker.failure.ms=15", "of at least 1000"),
+        ("balancer.broker.failure.ms=15", "at least 1000"),
         ("balancer.disk.max.percent=100", "from 10 to 90"),
         ("balancer.max.moves=0", "from 1 to 100"),
         ("balancer.exclude.topics=*", "balancer.exclude.topics=*"),
