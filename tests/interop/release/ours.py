@@ -28,7 +28,7 @@ def typed(kind: str, default: str | None) -> str:
 def protocol() -> Facts:
     for code, name in re.findall(r'^ +\w+ (-?\d+) "(\w+)"', source("base/wire/src/protocol/error_code.rs"), re.MULTILINE):
         yield f"error {code}", name
-    for number, name in re.findall(r'Record (\d+) "(\w+)"', source("server/log/src/metadata/record.rs")):
+    for number, name in re.findall(r'Record (\d+)\s+"(\w+)"', source("server/log/src/metadata/record.rs")):
         yield f"record metadata {number}", name
     message = ""
     for line in source("base/wire/src/protocol/definitions/*.def").splitlines():
