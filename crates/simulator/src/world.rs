@@ -61,6 +61,8 @@ pub(crate) struct World<'a> {
     pub(crate) takeover: Option<String>,
     /// Whether a file was ever corrupted or made unreadable.
     pub(crate) was_damaged: bool,
+    /// How many connections the nodes have closed because they were short of file descriptors.
+    pub(crate) rejected_connections: u64,
     pub(crate) programs: &'a Programs,
     pub(crate) root: PathBuf,
     /// All that `--tell` would print, which is saved if the run fails.
@@ -130,6 +132,7 @@ impl<'a> World<'a> {
             tools,
             takeover: None,
             was_damaged: false,
+            rejected_connections: 0,
             programs,
             root,
             output,
@@ -887,6 +890,10 @@ impl<'a> World<'a> {
             && line.contains(REBUILD_LOG_MESSAGE)
         {
             self.on_activity_start(index, NodeActivity::Rebuild);
+        }
+
+        if line.contains("the last file descriptors are kept for the logs") {
+            self.rejected_connections += 1;
         }
 
         if line.contains("another cluster with the same id") {

@@ -110,7 +110,8 @@ pub(super) fn check_working_cluster(world: &mut World<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Returns a report during which the metadata has not changed. The balancer may still be at work.
+/// Returns a report during which the metadata has not changed, and no node has rejected a
+/// connection. The balancer may still be at work, and a low limit of open files never heals.
 fn run_health_while_converged(world: &mut World<'_>) -> Result<Report> {
     let deadline_ns = world.kernel.now_ns + RECOVERY_TIMEOUT_NS;
     while world.kernel.now_ns < deadline_ns {
@@ -121,16 +122,19 @@ fn run_health_while_converged(world: &mut World<'_>) -> Result<Report> {
             continue;
         }
 
+        let rejected_before = world.rejected_connections;
         let report = run_health(world)?;
-        if before.same_state(&world.checker.image()) {
+        let was_reachable = world.rejected_connections == rejected_before;
+        if was_reachable && before.same_state(&world.checker.image()) {
             return Ok(report);
         }
     }
 
     bail!(Violation {
         invariant: "a_healed_cluster_serves",
-        detail: why_not_converged(world)
-            .unwrap_or_else(|| "the metadata keeps changing".to_owned()),
+        detail: why_not_converged(world).unwrap_or_else(|| {
+            "the metadata keeps changing, or connections keep failing".to_owned()
+        }),
     })
 }
 
