@@ -432,6 +432,8 @@ impl Log {
 
     /// Waits for any change in progress, and returns whether the log is still open.
     pub(super) fn is_open_after_pending_write(&self) -> bool {
+        // A swap holds only this lock from its first rename to its last.
+        let _files = self.files.lock();
         self.lock_writer_if_open().is_ok()
     }
 

@@ -234,15 +234,20 @@ impl Scrub {
     }
 }
 
-/// Missing files are expected if the log was moved or deleted concurrently. Waiting for the writer
-/// lock lets a running segment swap update the segment list first.
+/// Missing files are expected if the log was moved or deleted concurrently. The wait lets a running
+/// segment swap update the segment list first.
 fn is_in_use(log: &Log, segment: &Arc<Segment>) -> bool {
     log.is_open_after_pending_write() && log.is_open() && log.has_segment(segment)
 }
 
-fn report_if_deleted(log: &Log, segment: &Arc<Segment>) {
+/// Returns whether something other than the log has deleted the segment's file.
+fn is_deleted(log: &Log, segment: &Arc<Segment>) -> bool {
     // Look again after the wait, because a swap removes the file only briefly.
-    if !fs::exists(segment.path()) && is_in_use(log, segment) && !fs::exists(segment.path()) {
+    !fs::exists(segment.path()) && is_in_use(log, segment) && !fs::exists(segment.path())
+}
+
+fn report_if_deleted(log: &Log, segment: &Arc<Segment>) {
+    if is_deleted(log, segment) {
         damage::report_damage(
             segment.path(),
             0,
@@ -270,4 +275,43 @@ fn report_read_error(log: &Log, segment: &Arc<Segment>, position: u64, error: &S
         ),
     );
     log.test_write();
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::storage::cleaner::tests::{batch, clean, compacted};
+    use crate::storage::log::tests::produce;
+
+    #[test]
+    fn a_segment_that_compaction_replaces_does_not_count_as_deleted() {
+        let fixture = compacted(300);
+        let log = fixture.open();
+        // An empty segment may have no file yet, and the scrub skips it.
+        let has_deleted_segment = || {
+            log.all_segments()
+                .iter()
+                .any(|segment| segment.size_bytes() > 0 && is_deleted(&log, segment))
+        };
+
+        std::thread::scope(|scope| {
+            let cleaner = scope.spawn(|| {
+                for sequence in 0..100 {
+                    produce(&log, &batch(1, sequence, false, &[("key", Some("value"))]));
+                    if sequence % 10 == 9 {
+                        log.roll().expect("rolled");
+                        clean(&log, &fixture.clock);
+                    }
+                }
+            });
+            while !cleaner.is_finished() {
+                assert!(!has_deleted_segment());
+            }
+        });
+
+        produce(&log, &batch(1, 100, false, &[("key", Some("value"))]));
+        let active = log.all_segments().pop().expect("a segment");
+        std::fs::remove_file(active.path()).expect("removed");
+        assert!(has_deleted_segment());
+    }
 }

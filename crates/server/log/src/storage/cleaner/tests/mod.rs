@@ -56,7 +56,7 @@ pub(in crate::storage) fn clean_within(
     Ok(round)
 }
 
-pub(super) fn clean(log: &Log, clock: &ManualClock) -> i64 {
+pub(in crate::storage) fn clean(log: &Log, clock: &ManualClock) -> i64 {
     clean_within(log, clock, 1 << 20)
         .expect("cleaned")
         .end_offset
