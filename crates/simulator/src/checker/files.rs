@@ -33,8 +33,14 @@ pub(crate) fn check_append(node: &Node, segment: &Path) -> Result<()> {
     };
 
     // The checkpoint refers to the current log, not to a future replica.
-    let served = log_dir.join(partition.to_string());
+    let name = partition.to_string();
+    let served = log_dir.join(&name);
     if !segment.starts_with(&served) && served.exists() {
+        return Ok(());
+    }
+
+    // A copy may still be written just after its topic is deleted, but it is never served.
+    if !node.log_dirs.iter().any(|dir| dir.join(&name).exists()) {
         return Ok(());
     }
 
