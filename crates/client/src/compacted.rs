@@ -332,7 +332,8 @@ impl CompactedTopic {
         };
         let pending = connection
             .start_at(&request, version, wait + FETCH_GRACE, true)
-            .map_err(ClientError::from)?;
+            .map_err(ClientError::from)?
+            .long_poll(wait);
         let response = pending.answer().await.map_err(ClientError::from)?;
         ApiError::check(response.error_code, None)?;
 

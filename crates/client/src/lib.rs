@@ -55,6 +55,7 @@ mod guard;
 #[doc(hidden)]
 pub mod internal;
 mod lag;
+mod liveness;
 pub mod lost_brokers;
 pub mod metadata;
 pub mod nodes;

@@ -8,7 +8,8 @@
 //! asks for metadata on the same connection.
 //!
 //! A connection is closed when its broker advertises a new address, because a zombie process may
-//! still be listening at the old address.
+//! still be listening at the old address. It is also closed when its broker is overdue and has left
+//! the cluster; see `liveness.rs`.
 //!
 //! Invariant: concurrent callers share one connection attempt per broker and use.
 //!
@@ -29,6 +30,7 @@ use super::conn::{
     ConnectError, ConnectFailure, ConnectFailures, Connection, ConnectionOptions, Credentials,
 };
 use super::dns::resolve;
+use super::liveness::Liveness;
 use super::metadata::Broker;
 use super::outage_log::OutageLog;
 use super::retry::Backoff;
@@ -161,12 +163,18 @@ pub(super) struct Pool {
     max_idle: Option<Duration>,
     slots: Arc<Slots>,
     pub(super) outages: Arc<OutageLog>,
+    pub(super) liveness: Arc<Liveness>,
     /// Notified when a connection ends unexpectedly.
     pub(super) broken: Arc<Notify>,
 }
 
 impl Pool {
-    pub(super) fn new(config: &ClientConfig, client_id: &str, outages: Arc<OutageLog>) -> Pool {
+    pub(super) fn new(
+        config: &ClientConfig,
+        client_id: &str,
+        outages: Arc<OutageLog>,
+        liveness: Arc<Liveness>,
+    ) -> Pool {
         let options = ConnectionOptions::new(config, client_id);
         Pool {
             reconnects: Backoff::for_reconnects(config),
@@ -179,6 +187,7 @@ impl Pool {
                 .map(Duration::from_millis),
             slots: Arc::default(),
             outages,
+            liveness,
             broken: Arc::default(),
             options,
             credentials: config.credentials().clone(),
@@ -226,21 +235,20 @@ impl Pool {
         )
     }
 
-    /// Returns the open connection to a broker at `host:port`, or opens one. A new connection must
-    /// first pass `check`, which also receives the timeout.
+    /// Returns the open connection to a broker, or opens one. `port` is its port, validated. A new
+    /// connection must first pass `check`, which also receives the timeout.
     pub(super) async fn connection<F: Future<Output = Result<(), ConnectError>>>(
         &self,
-        broker: i32,
+        broker: &Broker,
         use_: Use,
-        host: &str,
         port: u16,
         check: impl FnOnce(Connection, Duration) -> F,
     ) -> Result<Connection, ConnectFailures> {
-        let slot_attempts = self.attempts(broker, use_);
+        let slot_attempts = self.attempts(broker.id, use_);
 
         // Hold the lock while connecting, so that concurrent callers share one attempt.
         let mut attempts = slot_attempts.lock().await;
-        if let Some(connection) = self.open(broker, use_, host, port.into()) {
+        if let Some(connection) = self.open(broker.id, use_, &broker.host, broker.port) {
             return Ok(connection);
         }
 
@@ -248,7 +256,7 @@ impl Pool {
             sleep_until(at).await;
         }
 
-        let server = (host.to_owned(), port);
+        let server = (broker.host.clone(), port);
         let options = ConnectionOptions {
             setup_timeout: self.setup_timeouts.base(attempts.timeouts),
             ..self.options.clone()
@@ -273,7 +281,7 @@ impl Pool {
         match outcome {
             Ok(connection) => {
                 *attempts = ConnectAttempts::default();
-                self.keep((broker, use_), &server, connection.clone());
+                self.keep((broker.id, use_), &server, connection.clone());
                 Ok(connection)
             }
             Err(failures) => {
@@ -289,13 +297,13 @@ impl Pool {
                 if timed_out {
                     self.slots
                         .lock()
-                        .entry((broker, use_))
+                        .entry((broker.id, use_))
                         .or_default()
                         .timed_out_at = Some(Instant::now());
                 }
 
                 // If the pool was closed meanwhile, the broker may belong to a replaced cluster.
-                if Arc::ptr_eq(&slot_attempts, &self.attempts(broker, use_)) {
+                if Arc::ptr_eq(&slot_attempts, &self.attempts(broker.id, use_)) {
                     self.outages
                         .broker_lost(&format_address(&server), &failures.failures);
                 }
@@ -320,7 +328,13 @@ impl Pool {
     fn keep(&self, place: (i32, Use), server: &(String, u16), connection: Connection) {
         let (broker, _) = place;
         self.outages.broker_reached(&format_address(server));
-        let ended = connection.watch_close(self.max_idle);
+        let advertised = Broker {
+            id: broker,
+            host: server.0.clone(),
+            port: server.1.into(),
+            rack: None,
+        };
+        let ended = connection.watch_close(self.max_idle, &advertised, &self.liveness);
         let broken = Arc::clone(&self.broken);
         let slots = Arc::downgrade(&self.slots);
         tokio::spawn(async move {

@@ -68,6 +68,7 @@ struct State {
     features: Vec<(&'static str, i16)>,
     api_versions_max: i16,
     seen: Vec<ReceivedRequest>,
+    refuses_connections: bool,
 }
 
 /// A fake broker that is bound but not yet serving, so other brokers' scripts can use its port.
@@ -101,6 +102,7 @@ impl FakeBrokerBuilder {
             features: Vec::new(),
             api_versions_max: 4,
             seen: Vec::new(),
+            refuses_connections: false,
         };
         FakeBrokerBuilder { listener, state }
     }
@@ -176,6 +178,11 @@ impl FakeBroker {
         self.address.to_string()
     }
 
+    /// Closes each new connection at once, and keeps those that are open.
+    pub(crate) fn refuse_connections(&self) {
+        self.state.lock().expect("no panic").refuses_connections = true;
+    }
+
     pub(crate) fn seen(&self) -> Vec<ReceivedRequest> {
         self.state.lock().expect("no panic").seen.clone()
     }
@@ -209,6 +216,9 @@ async fn accept(
         let Ok((stream, _)) = listener.accept().await else {
             return;
         };
+        if state.lock().expect("no panic").refuses_connections {
+            continue;
+        }
         connections.spawn(serve(
             stream,
             connection,

@@ -118,6 +118,7 @@ impl Admin {
             .max(fetch.max_wait + Duration::from_secs(5));
         let response = connection
             .start_at(&request, version, limit, true)?
+            .long_poll(fetch.max_wait)
             .answer()
             .await?;
         ApiError::check(response.error_code, None)?;

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use super::identity::has_wrong_cluster;
 use super::{AutoCreate, Cluster, Inner, Topics};
 use crate::boxed::Boxed;
-use crate::conn::{ConnectError, ConnectFailure, ConnectFailures, Connection};
+use crate::conn::{ConnectError, ConnectFailure, ConnectFailures, Connection, Disconnect};
 use crate::error::{ApiError, ClientError};
 use crate::guard::ChangeGuard;
 use crate::lost_brokers::LostBrokers;
@@ -37,6 +37,19 @@ impl Cluster {
     /// and then to a bootstrap server. Unresponsive brokers are tried after the other known
     /// brokers.
     pub async fn any_connection(&self) -> Result<Connection, ClientError> {
+        let brokers = self.ranked_brokers();
+        if let Some(connection) = brokers.first().and_then(|best| {
+            self.inner
+                .pool
+                .open(best.id, Use::General, &best.host, best.port)
+        }) {
+            return Ok(self.bind_deadline(connection));
+        }
+        self.connect_to_any(brokers).await
+    }
+
+    /// Returns the brokers for a request that any broker can serve, the best one first.
+    pub(super) fn ranked_brokers(&self) -> Vec<Broker> {
         let metadata = self.metadata();
         let mut brokers: Vec<(BrokerRank, &Broker)> = metadata
             .brokers
@@ -55,19 +68,10 @@ impl Cluster {
             brokers.sort_by_key(|(rank_broker, _)| *rank_broker);
         }
 
-        if let Some(connection) = brokers.first().and_then(|(_, best)| {
-            self.inner
-                .pool
-                .open(best.id, Use::General, &best.host, best.port)
-        }) {
-            return Ok(self.bind_deadline(connection));
-        }
-
-        let brokers: Vec<Broker> = brokers
+        brokers
             .into_iter()
             .map(|(_, broker)| broker.clone())
-            .collect();
-        self.connect_to_any(brokers).await
+            .collect()
     }
 
     /// Connects to the first of `brokers` that responds, otherwise to a bootstrap server.
@@ -175,10 +179,16 @@ impl Cluster {
         };
 
         let start = Instant::now();
-        let connecting =
-            pool.connection(broker.id, use_, &broker.host, port, |connection, limit| {
-                self.check_identity(broker, connection, limit)
-            });
+        let connecting = async {
+            let check = |connection, limit| self.check_identity(broker, connection, limit);
+            tokio::select! {
+                biased;
+                outcome = pool.connection(broker, use_, port, check) => outcome,
+                () = pool.liveness.report_until_departure(broker) => {
+                    failed(Disconnect::LeftCluster.into())
+                }
+            }
+        };
         let outcome = match self.deadline {
             None => connecting.await,
             Some(deadline) => timeout_at(deadline, connecting)
@@ -394,13 +404,7 @@ async fn reconnect_loop(
         let mut failures = 0;
         loop {
             let Some(inner) = inner.upgrade() else { return };
-            let cluster = Cluster {
-                inner,
-                deadline: None,
-                own: None,
-                preferred_broker: None,
-                pinned: None,
-            };
+            let cluster = Cluster::from_inner(inner);
             if cluster.reconnect_all().await {
                 break;
             }

@@ -6,7 +6,8 @@
 //! the announced brokers can be reached, the client asks the bootstrap servers again, unless
 //! `metadata.recovery.strategy` is `none`. `connections` chooses the broker for a request,
 //! `identity` checks that a connection has reached it, `refresh` combines the metadata requests of
-//! concurrent callers, and `coordinators` finds the coordinators of groups and transactions.
+//! concurrent callers, `coordinators` finds the coordinators of groups and transactions, and
+//! `departures` gives up brokers that have left the cluster.
 //!
 //! Invariant: only one cache refresh runs at a time, and only this file replaces the snapshot.
 //!
@@ -14,12 +15,13 @@
 
 mod connections;
 mod coordinators;
+mod departures;
 pub(crate) mod identity;
 mod refresh;
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use ottla_wire::common::topic_partition::TopicPartition;
@@ -33,14 +35,16 @@ use ottla_wire::protocol::messages::{DescribeClusterRequest, MetadataRequest, Me
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
+use self::departures::Departures;
 use self::identity::IdentityCheck;
 use self::refresh::Refreshes;
 use crate::boxed::Boxed;
 use crate::config::{ClientConfig, ClientKind};
-use crate::conn::{Connection, RequestError};
+use crate::conn::{Connection, ConnectionOptions, RequestError};
 use crate::dns::canonical_servers;
 use crate::error::{ApiError, ClientError};
 use crate::guard::ChangeGuard;
+use crate::liveness::Liveness;
 use crate::metadata::{Broker, Metadata, TopicMetadata};
 use crate::pool::{Pool, Use, await_address};
 use crate::retry::{Attempts, Backoff, Recovery, recovery};
@@ -111,6 +115,7 @@ struct Inner {
     /// The duration of the fastest metadata request so far.
     round_trip: Mutex<Option<Duration>>,
     refreshes: Refreshes,
+    departures: Departures,
     coordinators: Mutex<HashMap<(CoordinatorKind, String), i32>>,
     /// The newest finalized feature levels that a broker has announced, and their epoch.
     features: Mutex<(i64, HashMap<String, i16>)>,
@@ -129,7 +134,6 @@ impl Cluster {
                 .map_err(ClientError::Connect)?;
         }
 
-        let pool = Pool::new(config, client_id, Arc::default());
         let map = &config.credentials().address_map;
         let mut bootstrap: Vec<_> = config
             .bootstrap_servers()
@@ -148,11 +152,8 @@ impl Cluster {
             let (mapped, unmapped): (Vec<_>, Vec<_>) = bootstrap
                 .into_iter()
                 .partition(|address| map.get(&address.0, address.1.into()).is_some());
-            bootstrap = [
-                mapped,
-                canonical_servers(unmapped, pool.options().setup_timeout).await,
-            ]
-            .concat();
+            let limit = ConnectionOptions::new(config, client_id).setup_timeout;
+            bootstrap = [mapped, canonical_servers(unmapped, limit).await].concat();
         }
 
         let call_timeout = match config.kind() {
@@ -163,9 +164,11 @@ impl Cluster {
             .string("metadata.recovery.strategy")
             .is_none_or(|strategy| !strategy.eq_ignore_ascii_case("none"));
 
-        let cluster = Cluster {
-            inner: Arc::new(Inner {
-                pool,
+        let inner = Arc::new_cyclic(|inner: &Weak<Inner>| {
+            let inner = Weak::clone(inner);
+            let liveness = Liveness::new(move |broker| departures::check_soon(&inner, broker));
+            Inner {
+                pool: Pool::new(config, client_id, Arc::default(), liveness),
                 guard: config.guard().cloned(),
                 bootstrap,
                 controllers: config.uses_controllers(),
@@ -187,14 +190,12 @@ impl Cluster {
                 brokers_fetched: Mutex::new(Instant::now()),
                 round_trip: Mutex::default(),
                 refreshes: Refreshes::new(),
+                departures: Departures::default(),
                 coordinators: Mutex::default(),
                 features: Mutex::new((-1, HashMap::new())),
-            }),
-            deadline: None,
-            own: None,
-            preferred_broker: None,
-            pinned: None,
-        };
+            }
+        });
+        let cluster = Cluster::from_inner(inner);
 
         match config.kind() {
             _ if config.is_lazy_connect() => {}
@@ -209,6 +210,16 @@ impl Cluster {
         }
 
         Ok(cluster)
+    }
+
+    fn from_inner(inner: Arc<Inner>) -> Cluster {
+        Cluster {
+            inner,
+            deadline: None,
+            own: None,
+            preferred_broker: None,
+            pinned: None,
+        }
     }
 
     /// Fetches the initial broker list, waiting for a broker that is still starting. Unlike a
@@ -245,7 +256,9 @@ impl Cluster {
         config: &ClientConfig,
         client_id: &str,
     ) -> Cluster {
-        let pool = Pool::new(config, client_id, Arc::clone(&self.inner.pool.outages));
+        let outages = Arc::clone(&self.inner.pool.outages);
+        let liveness = Arc::clone(&self.inner.pool.liveness);
+        let pool = Pool::new(config, client_id, outages, liveness);
         Cluster {
             own: Some((use_, Arc::new(pool))),
             ..self.clone()
@@ -399,6 +412,7 @@ impl Cluster {
             self.replace(|metadata| {
                 Some(metadata.updated(&response, version, matches!(topics, Topics::All)))
             });
+            self.inner.departures.note_listed(&response);
             *self.inner.brokers_fetched.lock() = Instant::now();
             *self.inner.metadata_missing_since.lock() = None;
             self.adopt(&response, connection).await;

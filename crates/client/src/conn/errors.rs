@@ -59,6 +59,9 @@ pub enum Disconnect {
          bootstrap servers"
     )]
     WrongCluster { expected: Box<str>, found: Box<str> },
+    /// The client stopped waiting, because the other brokers no longer list this one.
+    #[error("does not respond and has left the cluster")]
+    LeftCluster,
 }
 
 impl Disconnect {
@@ -77,7 +80,10 @@ impl Disconnect {
                 .any(|start| reason.to_lowercase().starts_with(start)),
             other => matches!(
                 other,
-                Disconnect::ClosedAtOnce | Disconnect::ClosedByPeer | Disconnect::RequestTimedOut
+                Disconnect::ClosedAtOnce
+                    | Disconnect::ClosedByPeer
+                    | Disconnect::RequestTimedOut
+                    | Disconnect::LeftCluster
             ),
         }
     }

@@ -26,7 +26,7 @@ mod writer;
 use std::collections::HashMap;
 use std::marker::PhantomData;
 use std::net::SocketAddr;
-use std::sync::{Arc, MutexGuard};
+use std::sync::{Arc, MutexGuard, OnceLock};
 use std::time::Duration;
 use std::{fmt, io};
 
@@ -53,6 +53,8 @@ use ottla_wire::protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use writer::Writer;
 
 use super::guard::ChangeGuard;
+use super::liveness::{Liveness, OVERDUE_AFTER, next_report};
+use super::metadata::Broker;
 
 /// The first correlation id. Its bytes are CRLF CRLF, so that a line-based server such as HTTP
 /// rejects the first request at once instead of waiting for a line end until a timeout.
@@ -185,7 +187,7 @@ struct State {
     /// When a request was last queued or a response last arrived.
     last_used: Instant,
     answered_at: Instant,
-    /// When a request timed out, which closed the connection.
+    /// When the connection was closed because the broker did not respond.
     timed_out_at: Option<Instant>,
     responses: u64,
     /// Nothing is sent before this moment (KIP-219).
@@ -202,6 +204,8 @@ struct Shared {
     credentials: Credentials,
     state: Mutex<State>,
     shutdown: watch::Sender<bool>,
+    /// The broker, and where to report it when it is overdue. Only set for a pooled connection.
+    liveness: OnceLock<(Broker, Arc<Liveness>)>,
 }
 
 impl Shared {
@@ -301,6 +305,16 @@ impl Shared {
         }
     }
 
+    /// Reports the broker as overdue, unless it is still working off earlier requests.
+    fn report_if_silent(&self) {
+        let silence = self.state().answered_at.elapsed();
+        if silence >= OVERDUE_AFTER
+            && let Some((broker, liveness)) = self.liveness.get()
+        {
+            liveness.report_overdue(broker);
+        }
+    }
+
     fn close_if_idle(&self, max_idle: Duration) {
         if self.idle_since().elapsed() >= max_idle {
             self.close(Disconnect::ClosedHere);
@@ -315,7 +329,11 @@ impl Shared {
                 return;
             }
             state.closed = Some(reason.clone());
-            state.timed_out_at = (reason == Disconnect::RequestTimedOut).then(Instant::now);
+            let is_silent = matches!(
+                reason,
+                Disconnect::RequestTimedOut | Disconnect::LeftCluster
+            );
+            state.timed_out_at = is_silent.then(Instant::now);
             std::mem::take(&mut state.pending)
         };
         for sender in pending.into_values() {
@@ -377,6 +395,7 @@ struct PendingCall {
     receiver: Option<oneshot::Receiver<ResponseBytes>>,
     api: ApiKey,
     version: i16,
+    overdue_at: Instant,
     deadline: Instant,
     timeout: Duration,
     has_answer: bool,
@@ -393,7 +412,16 @@ impl PendingCall {
             });
         };
 
-        let outcome = timeout_at(self.deadline, receiver).await;
+        let mut report_at = self.overdue_at;
+        let outcome = loop {
+            match timeout_at(report_at.min(self.deadline), &mut *receiver).await {
+                Err(_) if report_at < self.deadline => {
+                    self.connection.handle.shared.report_if_silent();
+                    report_at = next_report(self.overdue_at);
+                }
+                outcome => break outcome,
+            }
+        };
         self.receiver = None;
 
         let answer = match outcome {
@@ -478,6 +506,13 @@ impl<R: Request> Pending<R> {
     /// Returns the version in which the request is sent.
     pub fn version(&self) -> i16 {
         self.call.version
+    }
+
+    /// Declares that the broker may hold the request for `wait`, so that it is overdue that much
+    /// later.
+    pub(crate) fn long_poll(mut self, wait: Duration) -> Pending<R> {
+        self.call.overdue_at += wait;
+        self
     }
 
     /// Returns the response. For a request without one, returns a default value as soon as the
@@ -626,6 +661,7 @@ impl Connection {
             credentials: credentials.clone(),
             state: Mutex::new(state),
             shutdown,
+            liveness: OnceLock::new(),
         });
 
         let (outgoing, queue) = mpsc::unbounded_channel();
@@ -669,15 +705,24 @@ impl Connection {
         self
     }
 
-    /// Waits for the connection to close, closing it after `max_idle` of inactivity. The future
-    /// does not keep the connection open. Returns true if the peer or the network closed it.
+    /// Waits for the connection to close, closing it after `max_idle` of inactivity or when
+    /// `broker` leaves the cluster. The future does not keep the connection open. Returns true if
+    /// the peer or the network caused the end.
     pub(super) fn watch_close(
         &self,
         max_idle: Option<Duration>,
-    ) -> impl Future<Output = bool> + Send + 'static {
+        broker: &Broker,
+        liveness: &Arc<Liveness>,
+    ) -> impl Future<Output = bool> + Send + use<> {
+        let departure = liveness.departure(broker.id);
+        let watched = (broker.clone(), Arc::clone(liveness));
+        // If several brokers have one address, the connection stays with the first.
+        let _ = self.handle.shared.liveness.set(watched);
+
         let mut stopped = self.handle.shared.shutdown.subscribe();
         let shared = Arc::downgrade(&self.handle.shared);
         async move {
+            let mut departure = std::pin::pin!(departure);
             loop {
                 let idle_at = match (shared.upgrade(), max_idle) {
                     (None, _) => return false,
@@ -696,6 +741,12 @@ impl Connection {
                         return shared.upgrade().is_some_and(|shared| {
                             shared.state().closed != Some(Disconnect::ClosedHere)
                         });
+                    }
+                    () = &mut departure => {
+                        if let Some(shared) = shared.upgrade() {
+                            shared.close(Disconnect::LeftCluster);
+                        }
+                        return true;
                     }
                     () = idle => {
                         if let (Some(shared), Some(max_idle)) = (shared.upgrade(), max_idle) {
@@ -726,7 +777,7 @@ impl Connection {
         self.handle.shared.state().closed.is_some()
     }
 
-    /// Returns the time of the request timeout that closed the connection, if any.
+    /// Returns when the connection was closed because the broker did not respond, if it was.
     pub(super) fn timed_out_at(&self) -> Option<Instant> {
         self.handle.shared.state().timed_out_at
     }
@@ -859,7 +910,8 @@ impl Connection {
         // Ignore a send error: the connection has closed, which already fails the request.
         let _ = self.handle.outgoing.send(outgoing);
         // The request timeout starts after any throttling ends. The call's deadline still applies.
-        let request_deadline = self.throttled_until().unwrap_or_else(Instant::now) + limit;
+        let sent_at = self.throttled_until().unwrap_or_else(Instant::now);
+        let request_deadline = sent_at + limit;
         let deadline = self.deadline.map_or(request_deadline, |call_deadline| {
             call_deadline.min(request_deadline)
         });
@@ -868,6 +920,7 @@ impl Connection {
             receiver: Some(receiver),
             api,
             version,
+            overdue_at: sent_at + OVERDUE_AFTER,
             deadline,
             timeout: limit.min(deadline.saturating_duration_since(Instant::now())),
             has_answer,

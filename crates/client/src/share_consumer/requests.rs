@@ -121,6 +121,7 @@ pub(super) async fn send_fetch(
         .max(shared.settings.fetch_max_wait + Duration::from_secs(5));
     Ok(connection
         .start_at(request, version, limit, true)?
+        .long_poll(shared.settings.fetch_max_wait)
         .answer()
         .await?)
 }

@@ -330,7 +330,7 @@ pub(super) async fn fetch(
     let pending = connection.start_at(&request, version, limit, true)?;
     tokio::select! {
         biased;
-        response = pending.answer() => Ok(Some(response?)),
+        response = pending.long_poll(wait).answer() => Ok(Some(response?)),
         () = interrupt.notified() => {
             // Close the connection, or the next fetch would queue behind the interrupted fetch.
             connection.close();
