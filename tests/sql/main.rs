@@ -9,6 +9,7 @@ mod progress;
 mod pulls;
 mod records;
 mod routes;
+mod schema_changes;
 mod servers;
 mod shell;
 mod statements;

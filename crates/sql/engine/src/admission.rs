@@ -16,7 +16,7 @@ use crate::plan::{ExternalEffects, Plan, SchemaRegistration};
 use crate::source::Source;
 use crate::statements::change::{CatalogChange, StatementEnv};
 use crate::statements::create::{declared_columns, declared_format, required_topic};
-use crate::statements::upgrade::mismatched_columns;
+use crate::statements::upgrade::{check_distinct_counts, mismatched_columns};
 use crate::statements::with_clause::{WithClause, prefixed_property};
 use crate::statements::{command_id, plan_change};
 use crate::topic_settings::{self, RequestedTopic};
@@ -293,7 +293,8 @@ fn plan_effects(
         query.sink.iter().try_for_each(|sink| {
             feature_flags::check_writable(&sink.topic, "Cannot write to", situation.settings)
         })?;
-        if situation.catalog.queries.contains_key(&query.id) {
+        if let Some(replaced) = situation.catalog.queries.get(&query.id) {
+            check_distinct_counts(&replaced.step, &query.step)?;
             check_stores(query, situation)?;
         }
     }
@@ -435,7 +436,7 @@ fn plan_registrations(
 }
 
 /// Writes the resolved columns, formats and cleanup policy of `source` into the statement.
-fn fill_in_defaults(create: &mut CreateSource, source: &Source) {
+pub(crate) fn fill_in_defaults(create: &mut CreateSource, source: &Source) {
     let element = |column: &Column| {
         let constraint = match &column.namespace {
             Namespace::Key => Some(if source.kind == SourceKind::Table {

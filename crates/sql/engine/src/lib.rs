@@ -31,6 +31,7 @@ mod properties;
 mod property_map;
 mod pull;
 mod run;
+mod schema_mismatch;
 mod source;
 mod source_reader;
 mod statements;
@@ -51,7 +52,9 @@ pub use self::insert::{Inserter, NewRecord};
 pub use self::persistent::PersistentQuery;
 pub use self::plan::Plan;
 pub use self::processing_log::{Incident, IncidentKind, ProcessingLog};
-pub use self::properties::{SYSTEM_TOPICS, check_property, default_properties, session_property};
+pub use self::properties::{
+    SCHEMA_MISMATCH_KEY, SYSTEM_TOPICS, check_property, default_properties, session_property,
+};
 pub use self::property_map::Properties;
 pub use self::pull::{PullError, PullQuery, PullRows};
 pub use self::run::data::{Key, Values};

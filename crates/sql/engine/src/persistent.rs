@@ -33,6 +33,8 @@ pub struct PersistentQuery {
     pub start: Option<QueryStartParams>,
     /// Whether the session or the server sets `processing.guarantee`.
     pub has_own_guarantee: bool,
+    /// The query's SELECT in canonical form. Empty if the query materializes a SOURCE TABLE.
+    pub(crate) select: String,
     pub(crate) step: Step,
     pub(crate) output: Option<Sink>,
     streams: Properties,
@@ -42,6 +44,7 @@ pub struct PersistentQuery {
 pub(crate) struct QueryIdentity<'a> {
     pub(crate) id: String,
     pub(crate) statement: &'a str,
+    pub(crate) select: String,
     pub(crate) overrides: &'a Properties,
     pub(crate) is_insert: bool,
 }
@@ -74,6 +77,7 @@ impl PersistentQuery {
             application_id: format!("_confluent-ksql-{service}{prefix}{legal}"),
             id: identity.id,
             statement: identity.statement.to_owned(),
+            select: identity.select,
             sources: step.sources(),
             sink: output.as_ref().map(|output| output.source.clone()),
             overrides: identity.overrides.clone(),

@@ -70,6 +70,7 @@ properties! {
     CASTS_KEEP_NULLS: "ksql.cast.strings.preserve.nulls", Some("true"), Flag, Plan;
     OR_REPLACE: "ksql.create.or.replace.enabled", Some("true"), Flag, Request;
     INHERIT_REPLICAS: "ksql.create.topic.inherit.source.replicas.enabled", Some("true"), Flag, Request;
+    FAIL_ON_MISMATCH: "ksql.fail.on.schema.mismatch", Some("true"), Flag, Plan;
     FAIL_ON_PRODUCTION: "ksql.fail.on.production.error", Some("true"), Flag, Plan;
     FAIL_ON_UNREADABLE: "ksql.fail.on.deserialization.error", Some("false"), Flag, Plan;
     HEADERS: "ksql.headers.columns.enabled", Some("true"), Flag, Request;
@@ -97,6 +98,9 @@ properties! {
     SUPPRESS: "ksql.suppress.enabled", Some("true"), Flag, Plan;
     THROW_ON_TIMESTAMP: "ksql.timestamp.throw.on.invalid", Some("false"), Flag, Plan;
 }
+
+/// The property that a query's error names if it has stopped at a record of a changed schema.
+pub const SCHEMA_MISMATCH_KEY: &str = FAIL_ON_MISMATCH.name;
 
 /// The topics of the brokers, the registry, Connect and this server, as regular expressions.
 pub const SYSTEM_TOPICS: &str = "_confluent.*,__confluent.*,_schemas,__consumer_offsets,\

@@ -1,6 +1,6 @@
 //! Decodes a source's records for ad-hoc queries, the same way streaming queries do.
 
-use ottla_sql_formats::{ErrorCause, RecordError, Serde};
+use ottla_sql_formats::{RecordError, Serde};
 use ottla_sql_language::{Row, SqlType, Value};
 use ottla_streams::{BoxError, Format, Unavailable};
 
@@ -68,14 +68,10 @@ impl SourceReader {
     /// Decodes the key columns, followed by the window bounds.
     pub fn key(&self, bytes: &[u8]) -> Result<Option<Row>, RecordError> {
         let failure = |error: BoxError| {
-            let fault = if error.is::<Unavailable>() {
-                ErrorCause::Setup
+            if error.is::<Unavailable>() {
+                RecordError::bad_setup(error)
             } else {
-                ErrorCause::Record
-            };
-            RecordError {
-                fault,
-                message: error.to_string(),
+                RecordError::bad_record(error)
             }
         };
 

@@ -2,6 +2,8 @@
 
 use std::fmt::Display;
 
+use ottla_sql_language::SqlType;
+
 /// The maximum length of an error message, which may quote a record.
 const MAX_MESSAGE_LEN: usize = 1_000;
 
@@ -12,8 +14,8 @@ pub enum ErrorCause {
     Record,
     /// The registry did not respond. Retry the record later.
     RegistryDown,
-    /// The registry rejects the request, or the schema is unusable. Every record would fail, so the
-    /// query stops without skipping.
+    /// The registry rejects the request, or the schema is unusable or does not fit the columns.
+    /// Later records would fail too, so the query stops without skipping.
     Setup,
 }
 
@@ -22,6 +24,16 @@ pub enum ErrorCause {
 pub struct RecordError {
     pub fault: ErrorCause,
     pub message: String,
+    /// Set if the record is valid for its registered schema, but a column cannot hold its value.
+    pub mismatch: Option<Box<SchemaMismatch>>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SchemaMismatch {
+    /// The id of the record's schema.
+    pub schema_id: i32,
+    /// A type with which the value can be read: a struct of all columns, or the unwrapped column.
+    pub wider_type: Option<SqlType>,
 }
 
 impl RecordError {
@@ -30,7 +42,7 @@ impl RecordError {
     }
 
     #[cold]
-    pub(crate) fn bad_record(message: impl Display) -> RecordError {
+    pub fn bad_record(message: impl Display) -> RecordError {
         let mut message = message.to_string();
         if let Some((end, _)) = message.char_indices().nth(MAX_MESSAGE_LEN) {
             message.replace_range(end.., "…");
@@ -38,14 +50,24 @@ impl RecordError {
         RecordError {
             fault: ErrorCause::Record,
             message,
+            mismatch: None,
         }
     }
 
     #[cold]
-    pub(crate) fn bad_setup(message: impl Display) -> RecordError {
+    pub fn bad_setup(message: impl Display) -> RecordError {
         RecordError {
             fault: ErrorCause::Setup,
             message: message.to_string(),
+            mismatch: None,
+        }
+    }
+
+    #[cold]
+    pub(crate) fn schema_mismatch(message: impl Display, mismatch: SchemaMismatch) -> RecordError {
+        RecordError {
+            mismatch: Some(Box::new(mismatch)),
+            ..RecordError::bad_setup(message)
         }
     }
 
@@ -75,12 +97,9 @@ impl From<RegistryError> for RecordError {
         match error {
             RegistryError::Unavailable(message) => RecordError {
                 fault: ErrorCause::RegistryDown,
-                message,
+                ..RecordError::bad_setup(message)
             },
-            RegistryError::Refused(message) => RecordError {
-                fault: ErrorCause::Setup,
-                message,
-            },
+            RegistryError::Refused(message) => RecordError::bad_setup(message),
         }
     }
 }

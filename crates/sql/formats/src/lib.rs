@@ -2,8 +2,8 @@
 //! value is laid out, and a [`Serde`] reads and writes its columns. [`infer`] takes columns from a
 //! [`SchemaRegistry`], [`schema_of`] makes the schema for columns, and [`guess`] looks at records.
 //!
-//! Invariant: only invalid records yield [`ErrorCause::Record`], so a Schema Registry outage never
-//! makes a query skip records.
+//! Invariant: only invalid records yield [`ErrorCause::Record`], so neither a Schema Registry
+//! outage nor a new version of a schema makes a query skip records.
 //!
 //! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.
 
@@ -23,11 +23,12 @@ mod schemas;
 mod serde;
 #[cfg(test)]
 mod tests;
+mod widening;
 
 pub use ottla_schema::SchemaType;
 pub use ottla_serdes::internal::{Part, Reference, SchemaId, SchemaText};
 
-pub use self::error::{ErrorCause, RecordError, RegistryError};
+pub use self::error::{ErrorCause, RecordError, RegistryError, SchemaMismatch};
 pub use self::format::{
     Format, FormatSpec, Wrapping, avro_key_schema_name, parse_delimiter, property,
 };
@@ -37,6 +38,7 @@ pub use self::json::{RowBuffer, Transcoder, coerce};
 pub use self::registry::{HttpRegistry, MemoryRegistry, SchemaRegistry, StoredSchema, subject};
 pub use self::schemas::{InferredColumns, infer, schema_of};
 pub use self::serde::{Serde, validate};
+pub use self::widening::widens;
 
 /// Internals for the test case runner (schema-based I/O) and the server (decimal rescaling).
 pub mod internal {

@@ -229,7 +229,7 @@ fn columns_of(
 }
 
 /// Returns `None` for a type that SQL lacks. Structs omit such fields.
-fn sql_type(schema: &Schema, keeps_case: bool) -> SqlResult<Option<SqlType>> {
+pub(crate) fn sql_type(schema: &Schema, keeps_case: bool) -> SqlResult<Option<SqlType>> {
     Ok(Some(match (&schema.ty, schema.logical()) {
         (_, Some(Logical::Date)) => SqlType::Date,
         (_, Some(Logical::Time)) => SqlType::Time,

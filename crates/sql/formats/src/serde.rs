@@ -29,6 +29,7 @@ pub struct Serde {
     part: Part,
     columns: usize,
     used: Arc<[bool]>,
+    on_mismatch: Option<Arc<dyn Fn(RecordError) -> RecordError + Send + Sync>>,
 }
 
 impl Serde {
@@ -71,6 +72,7 @@ impl Serde {
             part,
             columns: columns.len(),
             used: Arc::default(),
+            on_mismatch: None,
         })
     }
 
@@ -95,12 +97,25 @@ impl Serde {
         }
     }
 
-    /// Returns a reader that may leave unused columns NULL. It still validates them, so the set of
-    /// rejected records does not depend on the projection.
+    /// Returns a reader that may leave unused columns NULL. It still validates them, unless the
+    /// record has a registered schema, so the set of skipped records does not depend on the
+    /// projection.
     #[must_use]
     pub fn only(self, used: &[bool]) -> Serde {
         Serde {
             used: used.into(),
+            ..self
+        }
+    }
+
+    /// Returns a reader that passes each error with a [`RecordError::mismatch`] through `handler`.
+    #[must_use]
+    pub fn on_mismatch(
+        self,
+        handler: impl Fn(RecordError) -> RecordError + Send + Sync + 'static,
+    ) -> Serde {
+        Serde {
+            on_mismatch: Some(Arc::new(handler)),
             ..self
         }
     }
@@ -137,6 +152,10 @@ impl Serde {
             used: &self.used,
         });
         row.map(Some).map_err(|error| {
+            let error = match &self.on_mismatch {
+                Some(handler) if error.mismatch.is_some() => handler(error),
+                _ => error,
+            };
             error.after(format_args!(
                 "Failed to deserialize {} from topic: {topic}. ",
                 self.part.name()

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use ottla_resource_limits::{Jobs, Quarantine, run_blocking};
 use ottla_service::cluster_users::ClusterUsers;
-use ottla_sql::{Engine, PersistentQuery, ProcessingLog, Properties, Source};
+use ottla_sql::{Engine, PersistentQuery, ProcessingLog, Properties, SCHEMA_MISMATCH_KEY, Source};
 use ottla_sql_formats::SchemaRegistry;
 use ottla_streams::internal::{hosted, stall_of};
 use ottla_streams::{
@@ -514,6 +514,10 @@ async fn supervise(
                     "The query {} has failed, and starts again in {pause:?}: {failure}",
                     query.id
                 );
+                failure
+            }
+            None if failure.to_string().contains(SCHEMA_MISMATCH_KEY) => {
+                error!("The query {} has stopped: {failure}", query.id);
                 failure
             }
             None => {

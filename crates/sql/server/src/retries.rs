@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use ottla_sql::SCHEMA_MISMATCH_KEY;
 use ottla_sql_functions::{LARGE_ROWS_BYTES, ROW_BYTES, ROW_TIMEOUT};
 use ottla_streams::StreamsError;
 
@@ -29,7 +30,8 @@ impl RestartPolicy {
         // Match on the message, because Streams converts callback errors to strings.
         let names = |keys: [&str; 2]| keys.iter().any(|key| failure.to_string().contains(key));
         if matches!(failure, StreamsError::Unavailable(_)) {
-            return false;
+            // A record of a changed schema fails until the query is replaced.
+            return failure.to_string().contains(SCHEMA_MISMATCH_KEY);
         }
         let is_repeated = self
             .last

@@ -9,7 +9,7 @@ use std::mem::take;
 use bytes::Bytes;
 use ottla_sql::{SourceReader, header_column};
 use ottla_sql_formats::{
-    ErrorCause, Format, Part, Projection, RecordError, SchemaGuess, Serde, UsedFields, is_blank,
+    Format, Part, Projection, RecordError, SchemaGuess, Serde, UsedFields, is_blank,
 };
 use ottla_sql_language::ast::SourceKind;
 use ottla_sql_language::times::is_time_text;
@@ -285,10 +285,7 @@ impl Decoder {
     fn read_part(&mut self, part: Part, record: &Record<'_>) -> Result<(), RecordError> {
         let index = usize::from(part == Part::Value);
         let (reader, columns) = &mut self.parts[index];
-        let unfit = |message: String| RecordError {
-            fault: ErrorCause::Record,
-            message,
-        };
+        let unfit = |message: String| RecordError::bad_record(message);
 
         let outcome = match (reader, record.part(part)) {
             (PartReader::Unread, _) => return Ok(()),

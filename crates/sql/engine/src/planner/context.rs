@@ -15,7 +15,8 @@ use ottla_sql_language::{
 
 use crate::analysis::QueryKind;
 use crate::analysis::scope::column_name;
-use crate::properties::{JSON_SCHEMAS, PULL_INTERPRETER, Settings};
+use crate::properties::{FAIL_ON_MISMATCH, JSON_SCHEMAS, PULL_INTERPRETER, Settings};
+use crate::schema_mismatch;
 use crate::source::{KeyFormat, QueryTopic, Source, TimestampColumn, to_value_column};
 use crate::step::{Channel, CompiledTerm, KeyPart, Op, SourceStep, Step, TimeColumn};
 use crate::wording::reject_at;
@@ -205,6 +206,15 @@ impl<'a> Context<'a> {
                 &Vec::from_iter(source.schema.value().cloned()),
             );
         }
+
+        let stops = self.settings.is_on(FAIL_ON_MISMATCH);
+        channel.key = channel
+            .key
+            .on_mismatch(schema_mismatch::handler(source, Part::Key, stops));
+        channel.value =
+            channel
+                .value
+                .on_mismatch(schema_mismatch::handler(source, Part::Value, stops));
 
         Ok(SourceStep {
             source: source.clone(),

@@ -56,6 +56,9 @@ pub(crate) fn plan_create(
             );
             return reject_at(create.name.place, message);
         }
+        change
+            .warnings
+            .extend(upgrade::outdated_readers(&source, situation.catalog));
     }
 
     // A SOURCE table gets a query without a sink, which materializes it for pull queries.
@@ -92,6 +95,7 @@ pub(crate) fn plan_create(
         let identity = QueryIdentity {
             id,
             statement: situation.statement,
+            select: String::new(),
             overrides: situation.overrides,
             is_insert: false,
         };

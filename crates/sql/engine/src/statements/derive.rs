@@ -114,10 +114,6 @@ pub(crate) fn create(
         upgrade::check_source(old, &source)?;
     }
 
-    if let Some(old) = writers.first() {
-        upgrade::check_query(&old.step, &planned.step)?;
-    }
-
     let prefix = if create.kind == SourceKind::Table {
         "CTAS"
     } else {
@@ -127,7 +123,10 @@ pub(crate) fn create(
         || format!("{prefix}_{}_{}", name.to_uppercase(), catalog.next_number),
         |old| old.id.clone(),
     );
-    let change = plan_query_start(id, false, planned, sink, situation)?;
+    let mut change = plan_query_start(id, &create.query, false, planned, sink, situation)?;
+    change
+        .warnings
+        .extend(upgrade::outdated_readers(&source, catalog));
     Ok(CatalogChange {
         put: Some(source),
         takes_number: writers.is_empty(),
@@ -218,13 +217,27 @@ pub(crate) fn insert(insert: &InsertInto, situation: StatementEnv<'_>) -> SqlRes
         channel: new_channel(layout, situation.registry)?,
         time: None,
     };
-    let own_id = explicit_query_id(insert, situation)?;
+
+    // INSERT INTO has no OR REPLACE, so repeating it replaces a query whose sources were widened.
+    let select = insert.query.to_string();
+    let outdated = situation.catalog.writers(name).find(|query| {
+        query.is_insert
+            && query.select == select
+            && step
+                .sources()
+                .iter()
+                .any(|source| upgrade::reads_old_types(query, source))
+    });
+    let own_id = match outdated {
+        Some(query) => Some(query.id.clone()),
+        None => explicit_query_id(insert, situation)?,
+    };
     let takes_number = own_id.is_none();
     let id = own_id.unwrap_or_else(|| format!("INSERTQUERY_{}", situation.catalog.next_number));
     Ok(CatalogChange {
         takes_number,
         place,
-        ..plan_query_start(id, true, planned, sink, situation)?
+        ..plan_query_start(id, &insert.query, true, planned, sink, situation)?
     })
 }
 
@@ -296,8 +309,10 @@ fn plan(
     planner::plan(&analysis, &context, Some(target))
 }
 
+/// Starts a query, which replaces any other with this id.
 fn plan_query_start(
     id: String,
+    select: &Query,
     is_insert: bool,
     planned: PlannedQuery,
     sink: Sink,
@@ -307,10 +322,15 @@ fn plan_query_start(
     let identity = QueryIdentity {
         id,
         statement: situation.statement,
+        select: select.to_string(),
         overrides: situation.overrides,
         is_insert,
     };
     let query = PersistentQuery::new(identity, situation.settings, planned.step, Some(sink))?;
+    if let Some(old) = situation.catalog.queries.get(&query.id) {
+        upgrade::check_replacement(old, &query)?;
+    }
+
     Ok(CatalogChange {
         started: Some(Arc::new(query)),
         warnings: planned.warnings,

@@ -1,13 +1,16 @@
 //! Checks that `CREATE OR REPLACE` keeps existing records and state valid.
 
-use ottla_sql_formats::{Format, FormatSpec};
+use ottla_sql_formats::{Format, FormatSpec, property, widens};
+use ottla_sql_language::ast::ExprKind;
 use ottla_sql_language::{Column, Name, SqlError, SqlResult, quoted};
 
-use crate::source::Source;
+use crate::catalog::Catalog;
+use crate::persistent::PersistentQuery;
+use crate::source::{QueryTopic, Source};
 use crate::step::{Aggregation, Channel, JoinStrategy, Op, Step};
 use crate::wording::join_commas;
 
-/// Rejects any change to a source other than appending value columns.
+/// Rejects any change to a source other than appending or widening value columns.
 pub(crate) fn check_source(old: &Source, new: &Source) -> SqlResult<()> {
     let topic = |source: &Source| {
         let window = source
@@ -25,7 +28,8 @@ pub(crate) fn check_source(old: &Source, new: &Source) -> SqlResult<()> {
             "{} (key {}{window}, value {})",
             source.topic,
             format_text(&source.key_format),
-            format_text(&source.value_format)
+            // Records are read with the schema that they name, whichever the statement has.
+            format_text(&source.value_format.clone().without(property::SCHEMA_ID))
         )
     };
 
@@ -58,8 +62,14 @@ pub(crate) fn check_source(old: &Source, new: &Source) -> SqlResult<()> {
         .collect();
 
     let changed_keys = mismatched_columns(old.schema.key(), new.schema.key());
+    let mut new_values = new.schema.value();
+    let is_changed = |column: &&Column| {
+        !new_values
+            .next()
+            .is_some_and(|wider| is_widened(column, wider, new.value_format.format))
+    };
     let changed_others = [
-        mismatched_columns(old.schema.value(), new.schema.value()),
+        old.schema.value().filter(is_changed).collect(),
         mismatched_columns(old.schema.headers(), new.schema.headers()),
     ]
     .concat();
@@ -96,6 +106,34 @@ pub(crate) fn check_source(old: &Source, new: &Source) -> SqlResult<()> {
     }
 }
 
+fn is_widened(old: &Column, new: &Column, format: Format) -> bool {
+    old.name == new.name && widens(&old.sql_type, &new.sql_type, format)
+}
+
+/// Returns whether `query` was planned before a column of `source` was widened.
+pub(crate) fn reads_old_types(query: &PersistentQuery, source: &Source) -> bool {
+    query.sources.iter().any(|planned| {
+        planned.name == source.name
+            && !mismatched_columns(planned.schema.value(), source.schema.value()).is_empty()
+    })
+}
+
+/// Returns a warning if queries still read `source` with the types that it had before.
+pub(crate) fn outdated_readers(source: &Source, catalog: &Catalog) -> Option<String> {
+    let readers = catalog
+        .queries
+        .values()
+        .filter(|query| reads_old_types(query, source));
+    let ids = join_commas(readers.map(|query| &query.id));
+    (!ids.is_empty()).then(|| {
+        format!(
+            "These queries still read {} with its old types: [{ids}]. Repeat their statements, \
+             with CREATE OR REPLACE in place of CREATE.",
+            source.name
+        )
+    })
+}
+
 /// The columns of `old` that `new` does not have in the same position.
 pub(crate) fn mismatched_columns<'a>(
     old: impl Iterator<Item = &'a Column>,
@@ -117,8 +155,87 @@ fn format_text(spec: &FormatSpec) -> String {
         .fold(spec.format.to_string(), |text, more| text + &more)
 }
 
+/// Checks that `new` can continue with the offsets and the state of `old`.
+pub(crate) fn check_replacement(old: &PersistentQuery, new: &PersistentQuery) -> SqlResult<()> {
+    match check_query(&old.step, &new.step) {
+        // The same SELECT has the same operators, whatever they are. Only its types can differ.
+        Err(_) if old.select == new.select => check_internal_topics(old, new),
+        outcome => outcome,
+    }
+}
+
+/// Checks that `new` can read the stores and repartition topics of `old`.
+fn check_internal_topics(old: &PersistentQuery, new: &PersistentQuery) -> SqlResult<()> {
+    // A foreign-key join stores a hash of each row, which must not change.
+    let hashes_rows = old.step.walk().iter().any(|step| {
+        matches!(&step.op, Op::Join(joining) if matches!(joining.how, JoinStrategy::ForeignKey(_)))
+    });
+    let can_read = |old: &QueryTopic, new: &QueryTopic| {
+        let format = new.value_format.format;
+        let is_positional = matches!(format, Format::Delimited | Format::ProtobufNoSr);
+        let is_kept = |column: &Column| {
+            new.schema
+                .value()
+                .any(|wider| is_widened(column, wider, format))
+        };
+        let with_new_columns = QueryTopic {
+            schema: new.schema.clone(),
+            ..old.clone()
+        };
+
+        with_new_columns == *new
+            && old.schema.key().eq(new.schema.key())
+            && old.schema.value().all(is_kept)
+            && (!is_positional || old.schema.columns.len() == new.schema.columns.len())
+            && (!hashes_rows || old == new)
+    };
+
+    let new_topics = new.internal_topics();
+    let unreadable = old
+        .internal_topics()
+        .into_iter()
+        .find(|old| !new_topics.iter().any(|new| can_read(old, new)));
+    unreadable.map_or(Ok(()), |topic| {
+        Err(SqlError::new(format!(
+            "Query is not upgradeable, because it could not use the keys and rows in {}, which \
+             are [{}]. Create a query with another name.",
+            topic.name, topic.schema
+        )))
+    })
+}
+
+/// Rejects a new type for an argument of COUNT_DISTINCT, which would count known values again.
+pub(crate) fn check_distinct_counts(old: &Step, new: &Step) -> SqlResult<()> {
+    let counted_columns = |plan: &Step| {
+        let mut columns = Vec::new();
+        for step in plan.walk() {
+            let Op::Aggregate(aggregation) = &step.op else {
+                continue;
+            };
+            let counts = aggregation.calls.iter().filter(|(call, _)| {
+                matches!(&call.kind, ExprKind::Call { name, .. } if &**name == "COUNT_DISTINCT")
+            });
+            for node in counts.flat_map(|(call, _)| call.walk()) {
+                if let ExprKind::Column { name, .. } = &node.kind {
+                    columns.extend(step.inputs[0].schema.find(name).cloned());
+                }
+            }
+        }
+        columns
+    };
+
+    let (old, new) = (counted_columns(old), counted_columns(new));
+    match mismatched_columns(old.iter(), new.iter()).first() {
+        Some(column) => Err(SqlError::new(format!(
+            "Query is not upgradeable, because COUNT_DISTINCT has counted {column} with that type. \
+             Create a query with another name."
+        ))),
+        None => Ok(()),
+    }
+}
+
 /// Rejects upgrades that change sources, keys or state. Filters and projections may change.
-pub(crate) fn check_query(old: &Step, new: &Step) -> SqlResult<()> {
+fn check_query(old: &Step, new: &Step) -> SqlResult<()> {
     let old = last_immutable_step(old);
     let new = last_immutable_step(new);
 

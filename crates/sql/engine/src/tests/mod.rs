@@ -6,5 +6,6 @@ mod pulls;
 mod queries;
 mod reports;
 mod rig;
+mod schema_changes;
 mod shortcuts;
 mod statements;

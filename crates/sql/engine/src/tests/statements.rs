@@ -400,7 +400,7 @@ fn an_upgrade_may_change_filters_and_add_columns_but_not_state() {
     );
     rig.assert_rejects(&replace("id b, c n, 2 twice FROM t"), "Cannot upgrade");
     rig.assert_rejects(
-        "CREATE OR REPLACE STREAM s (k STRING KEY, a BIGINT, b STRING) WITH (KAFKA_TOPIC='s', \
+        "CREATE OR REPLACE STREAM s (k STRING KEY, a BYTES, b STRING) WITH (KAFKA_TOPIC='s', \
          VALUE_FORMAT='AVRO');",
         "[`A` INTEGER]",
     );
@@ -408,7 +408,10 @@ fn an_upgrade_may_change_filters_and_add_columns_but_not_state() {
     let windowed = "TABLE w AS SELECT k, SUM(a) n FROM s WINDOW SESSION (1 SECOND) GROUP BY k;";
     rig.run(&format!("CREATE {windowed}"));
     rig.assert_rejects(
-        &format!("CREATE OR REPLACE {windowed}"),
+        &format!(
+            "CREATE OR REPLACE {}",
+            windowed.replace("1 SECOND", "2 SECONDS")
+        ),
         "Upgrades not yet supported for StreamWindowedAggregate",
     );
 }

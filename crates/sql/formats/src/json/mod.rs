@@ -112,6 +112,15 @@ impl Json {
 
     /// The slow path, which reads any record and produces the errors.
     pub(crate) fn read_tree(&self, input: Input<'_>) -> Result<Row, RecordError> {
+        self.read_with(input, |reason| RecordError::bad_record(reason))
+    }
+
+    /// Like [`Json::read_tree`]. `on_mismatch` makes the error for valid JSON that does not fit.
+    pub(crate) fn read_with(
+        &self,
+        input: Input<'_>,
+        on_mismatch: impl FnOnce(&dyn std::fmt::Display) -> RecordError,
+    ) -> Result<Row, RecordError> {
         if input.bytes.starts_with(&[0, 0]) {
             return Err(RecordError::bad_record(
                 "The record appears to use the Schema Registry wire format; use the format \
@@ -136,7 +145,7 @@ impl Json {
             }
             _ => Err(read::mismatch(&document, &"STRUCT")),
         };
-        row.map_err(RecordError::bad_record)
+        row.map_err(|mismatch| on_mismatch(&mismatch))
     }
 }
 

@@ -16,7 +16,7 @@ use super::from_columns::{
 use super::physical::SchemaCodec;
 use super::reading::ReadPlan;
 use super::writing::WritePlan;
-use crate::error::{ErrorCause, RecordError, RegistryError};
+use crate::error::{ErrorCause, RecordError, RegistryError, SchemaMismatch};
 use crate::format::{Format, FormatSpec};
 use crate::json::{Json, leading_value};
 use crate::layout::{Input, RowCodec};
@@ -40,7 +40,7 @@ impl RowReader {
             RecordError::bad_setup("Unsupported schema: it accepts values of any type")
         })?;
         Ok(RowReader {
-            reading: ReadPlan::new(root, schema, spec, ""),
+            reading: ReadPlan::for_record(root, schema, spec, physical.id),
             physical,
             is_unwrapped,
         })
@@ -289,10 +289,25 @@ impl RowCodec for RegistryCodec {
                     ..
                 }),
                 Some(plain),
-            ) => plain.read(Input {
-                bytes: data,
-                ..input
-            }),
+            ) => {
+                let input = Input {
+                    bytes: data,
+                    ..input
+                };
+                if let Some(row) = plain.scan(input) {
+                    return Ok(row);
+                }
+                plain.read_with(input, |reason| {
+                    let schema_id = written.stored.id;
+                    RecordError::schema_mismatch(
+                        format_args!("A value of the schema {schema_id} does not fit: {reason}."),
+                        SchemaMismatch {
+                            schema_id,
+                            wider_type: None,
+                        },
+                    )
+                })
+            }
             (Ok(source), Some(_)) => source
                 .read(data, input)
                 .or_else(|error| source.read(leading_value(data).ok_or(error)?.as_bytes(), input)),

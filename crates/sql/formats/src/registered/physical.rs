@@ -16,7 +16,7 @@ pub struct SchemaCodec {
     plan: Box<dyn ValueCodec>,
     /// The wire format prefix: the schema id and any Protobuf message indexes.
     prefix: Vec<u8>,
-    id: i32,
+    pub(super) id: i32,
     /// Receives the conversion plan's warnings.
     registry: Option<Arc<dyn SchemaRegistry>>,
 }

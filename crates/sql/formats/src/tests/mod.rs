@@ -7,6 +7,7 @@ mod plain;
 mod properties;
 mod registered;
 mod scans;
+mod schema_changes;
 
 use std::sync::Arc;
 

@@ -145,9 +145,10 @@ fn a_schema_id_gives_defaults_and_refuses_what_it_cannot_hold() {
         read(&reader("GRAMS BIGINT, FEE STRING, OTHER INT"), &bytes),
         Ok(vec![5i64.into(), "0.5".into(), Value::Null])
     );
+    assert_eq!(read(&reader("`TO` INT"), &bytes), Ok(vec![Value::Null]));
     assert_refused(
-        read(&reader("`TO` INT"), &bytes),
-        "Cannot deserialize type string as type INTEGER for path: ->TO",
+        read(&reader("FEE INT"), &bytes),
+        "Cannot deserialize type float32 as type INTEGER for path: ->FEE",
     );
 }
 
