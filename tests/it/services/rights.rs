@@ -276,6 +276,55 @@ fn a_subject_uses_the_acls_of_its_topic() {
 }
 
 #[test]
+fn a_topics_acls_cover_its_record_subjects_and_registered_imports() {
+    const REGISTRY: &str = "schema-registry";
+
+    let secured = SecuredNode::with_ann();
+    let record = |name: &str, field: &str| json!({ "type": "record", "name": name, "fields": [{ "name": "a", "type": field }] });
+    let import = register("Money", &record("Money", "int"), &[]);
+    for request in [
+        &import,
+        &register("pay-value", &record("Payment", "Money"), &["Money"]),
+        &register("pay-eu-acme.Paid", &record("acme.Paid", "int"), &[]),
+        &register("pay-other", &record("Unrelated", "int"), &[]),
+    ] {
+        secured.succeeds(&secured.admin, REGISTRY, request);
+    }
+    secured.allow("--operation Write --topic pay");
+
+    let typed = |subject: &str, schema_type: &str, schema: &str| {
+        let body = json!({ "schemaType": schema_type, "schema": schema });
+        format!("POST /subjects/{subject}/versions {body}")
+    };
+    let messages = "syntax = \"proto3\"; package acme; message A {} message B { message C {} }";
+    for request in [
+        &import,
+        &register("pay-acme.Paid", &record("acme.Paid", "int"), &[]),
+        &register("pay-acme.Paid", &record("acme.Paid", "long"), &[]),
+        &typed("pay-acme.B.C", "PROTOBUF", messages),
+        &typed("pay-Refund", "JSON", r#"{"title": "Refund"}"#),
+        "GET /subjects/pay-acme.Paid/versions/latest",
+        "GET /subjects/pay-acme.B.C/versions/latest",
+    ] {
+        secured.succeeds(ANN, REGISTRY, request);
+    }
+    let missing = secured.ask(ANN, REGISTRY, "GET /subjects/pay-acme.New/versions/1");
+    assert_eq!(missing.0, 404, "{missing:?}");
+
+    for request in [
+        &register("Money", &record("Money", "long"), &[]),
+        &register("pay-eu-acme.Paid", &record("acme.Paid", "long"), &[]),
+        &typed("pay-eu-Refund", "JSON", r#"{"title": "eu-Refund"}"#),
+        &register("pay-other", &record("other", "int"), &[]),
+        &typed("pay-money.proto", "PROTOBUF", messages),
+        "GET /subjects/pay-other/versions/1",
+        "DELETE /subjects/pay-acme.Paid",
+    ] {
+        secured.is_denied(REGISTRY, request, "lacks");
+    }
+}
+
+#[test]
 fn connect_needs_rights_on_the_cluster_from_the_callers_own_address() {
     let secured = SecuredNode::with_ann();
     let config = r#"{"connector.class": "FileStreamSource", "topic": "f", "file": "/dev/null"}"#;

@@ -1,4 +1,5 @@
-//! Authorizes registry requests. A subject such as `orders-value` uses the ACLs of its topic.
+//! Authorizes registry requests. A subject such as `orders-value` uses the ACLs of its topic,
+//! and so does `orders-acme.Order`. Any other uses those of a topic with the subject's own name.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,9 +10,10 @@ use ottla_schema::names;
 use ottla_service::caller::{AclOperation, Denied, Resource};
 
 use super::call::ApiRequest;
+use super::record_subjects;
 use crate::rules::error::{ApiError, Result};
 use crate::store::Store;
-use crate::store::version::Version;
+use crate::store::version::{SchemaContent, Version};
 
 /// Confluent's error code for a missing permission.
 const FORBIDDEN: u16 = 40301;
@@ -42,7 +44,7 @@ pub(super) fn can_see_version(store: &Store, call: &ApiRequest, version: &Versio
     let mut waiting = vec![version];
     let mut visited = BTreeSet::new();
     while let Some(version) = waiting.pop() {
-        if may_describe(call, &version.subject) {
+        if may_describe(store, call, &version.subject) {
             return true;
         }
         waiting.extend(
@@ -56,28 +58,65 @@ pub(super) fn can_see_version(store: &Store, call: &ApiRequest, version: &Versio
 }
 
 pub(super) fn can_see_subject(store: &Store, call: &ApiRequest, subject: &str) -> bool {
-    may_describe(call, subject)
+    may_describe(store, call, subject)
         || store
             .versions(subject)
             .any(|version| can_see_version(store, call, version))
 }
 
-fn may_describe(call: &ApiRequest, subject: &str) -> bool {
-    call.caller
-        .may(AclOperation::Describe, topic_resource(subject))
+fn may_describe(store: &Store, call: &ApiRequest, subject: &str) -> bool {
+    may(store, call, AclOperation::Describe, subject)
 }
 
-fn require_on_topic(call: &ApiRequest, operation: AclOperation, subject: &str) -> Result<()> {
-    call.caller
-        .require(operation, topic_resource(subject))
-        .map_err(forbidden_error)
+fn may(store: &Store, call: &ApiRequest, operation: AclOperation, subject: &str) -> bool {
+    if call.caller.may(operation, topic_resource(subject)) {
+        return true;
+    }
+
+    let Some((_, record)) = record_subjects::split(subject)
+        .filter(|(topic, _)| call.caller.may(operation, Resource::topic(topic)))
+    else {
+        return false;
+    };
+
+    // The first version decides whose subject it is. Serializers look for one before it exists.
+    match store.versions(subject).next() {
+        Some(first) => record_subjects::defines(&first.content, record),
+        None if operation == AclOperation::Write => {
+            let body = call.json().unwrap_or_default();
+            Fields::from_value(&body, "the body")
+                .and_then(SchemaContent::from_json)
+                .is_ok_and(|content| record_subjects::defines(&content, record))
+        }
+        None => operation == AclOperation::Describe,
+    }
+}
+
+fn require_on_topic(
+    store: &Store,
+    call: &ApiRequest,
+    operation: AclOperation,
+    subject: &str,
+) -> Result<()> {
+    if may(store, call, operation, subject) {
+        return Ok(());
+    }
+
+    let outcome = call.caller.require(operation, topic_resource(subject));
+    outcome.map_err(|Denied(mut why)| {
+        if names::topic_of(subject) == names::split(subject).1 {
+            why += ". An import or a record name is a subject with the ACLs of a topic of that \
+                    name, and Describe is enough to use its registered versions";
+        }
+        ApiError::new(FORBIDDEN, why)
+    })
 }
 
 fn require(store: &Store, call: &ApiRequest, operation: AclOperation, subject: &str) -> Result<()> {
     if operation == AclOperation::Describe && can_see_subject(store, call, subject) {
         Ok(())
     } else {
-        require_on_topic(call, operation, subject)
+        require_on_topic(store, call, operation, subject)
     }
 }
 
@@ -85,7 +124,7 @@ pub(super) fn require_version(store: &Store, call: &ApiRequest, version: &Versio
     if can_see_version(store, call, version) {
         Ok(())
     } else {
-        require_on_topic(call, AclOperation::Describe, &version.subject)
+        require_on_topic(store, call, AclOperation::Describe, &version.subject)
     }
 }
 
@@ -110,8 +149,8 @@ pub(super) fn visible_version_with_id<'a>(
         ));
         format!(
             "{caller} may describe no topic that has the schema {id}; ask an administrator for \
-             Describe on the topic that the records were first written to, which the registry's \
-             log names"
+             Describe on the topic that the registry's log names. With RecordNameStrategy, that \
+             has the record's name"
         )
     };
 
@@ -146,7 +185,7 @@ pub(super) fn check(store: &Store, call: &ApiRequest, need: Permission) -> Resul
             _ => on_cluster(operation),
         },
         Permission::AllVersions => {
-            require_on_topic(call, AclOperation::Describe, &call.subject(store))?;
+            require_on_topic(store, call, AclOperation::Describe, &call.subject(store))?;
             check(store, call, Permission::Subject(AclOperation::Describe))
         }
         Permission::Subject(operation) => {
@@ -158,7 +197,7 @@ pub(super) fn check(store: &Store, call: &ApiRequest, need: Permission) -> Resul
 
             if operation == AclOperation::Write && call.flag("force") {
                 // Bypassing the subject's compatibility check requires AlterConfigs.
-                require_on_topic(call, AclOperation::AlterConfigs, &subject)?;
+                require_on_topic(store, call, AclOperation::AlterConfigs, &subject)?;
             }
 
             let id = Fields::from_value(&body, "the body")

@@ -7,6 +7,7 @@ mod call;
 mod changes;
 mod media;
 mod reads;
+mod record_subjects;
 mod routes;
 #[cfg(test)]
 mod tests;
@@ -19,7 +20,7 @@ use hyper::header::{CONTENT_TYPE, HeaderValue};
 use hyper::http::request::Parts;
 use hyper::{Request, StatusCode};
 use ottla_schema::limits;
-use ottla_service::caller::Caller;
+use ottla_service::caller::{AclOperation, Caller};
 use ottla_service::routes::list_methods;
 use ottla_service::shares::FairSemaphore;
 use serde_json::json;
@@ -161,7 +162,7 @@ impl Api {
             self.backend.catch_up().await;
         }
 
-        authorization::check(&self.schemas().read(), &call, need)?;
+        self.authorize_first(&call, route, need)?;
         let is_small = call.body.len() <= MAX_FAST_PATH_BYTES;
         let try_fast_path = |answer: fn(&Store, &ApiRequest) -> Option<String>| {
             is_small
@@ -190,6 +191,7 @@ impl Api {
                 {
                     Some(body) => body,
                     None => {
+                        authorization::check(&self.schemas().read(), &call, need)?;
                         let response = self.change(head, &call, changes::register, need).await;
                         let outcome = response.as_ref().map_or_else(
                             |error| error.status(),
@@ -211,6 +213,20 @@ impl Api {
             },
             Handler::Change(change) => return self.change(head, &call, change, need).await,
         }))
+    }
+
+    /// Authorizes a request before its handler runs. A registration counts as a read until it turns
+    /// out to be new, because serializers register their imports at every start.
+    fn authorize_first(&self, call: &ApiRequest, route: Handler, need: Permission) -> Result<()> {
+        let store = self.schemas().read();
+        let may_be_read = matches!(route, Handler::Register)
+            && authorization::can_see_subject(&store, call, &call.subject(&store));
+        let need = if may_be_read {
+            Permission::Subject(AclOperation::Describe)
+        } else {
+            need
+        };
+        authorization::check(&store, call, need)
     }
 
     fn cluster_id(&self) -> String {
