@@ -4,6 +4,7 @@ use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use test_support::broker::Broker;
 use test_support::programs::program;
 
 use super::{Registry, start};
@@ -850,4 +851,88 @@ fn a_subject_without_a_name_does_not_hide_the_others() {
         [&listed[0]["subject"], &listed[0]["id"], &listed[1]["id"]],
         [&json!(""), &Value::Null, &json!(1)]
     );
+}
+
+/// Returns a registry in which a referenced subject was deleted and registered again.
+fn registry_with_history(broker: &Broker) -> Registry {
+    let old = Registry::start(
+        broker,
+        &["kafkastore.topic=_old", "schema.registry.group.id=old"],
+    );
+    let record = |name: &str, field: &str| {
+        json!({"type": "record", "name": name, "fields": [{"name": "a", "type": field}]})
+            .to_string()
+    };
+    let change = |method: &str, path: &str, body: Option<Value>| {
+        let (status, answer) = old.call(method, path, body.as_ref());
+        assert_eq!(status, 200, "{method} {path}: {answer}");
+    };
+
+    for version in [1, 2] {
+        old.register("place", "AVRO", &record("Place", "string"));
+        let references = json!([{"name": "Place", "subject": "place", "version": version}]);
+        let body = json!({"schema": record("Account", "Place"), "references": references});
+        change("POST", "/subjects/accounts-value/versions", Some(body));
+        if version == 1 {
+            change("DELETE", "/subjects/accounts-value", None);
+            change("DELETE", "/subjects/place", None);
+        }
+    }
+    old.register(":.staging:orders-value", "AVRO", &order(&["id"]));
+    let body = json!({"schema": order(&["total"]), "metadata": {"properties": {"owner": "shop"}}});
+    change("POST", "/subjects/orders-value/versions", Some(body));
+
+    let level = json!({"compatibility": "FULL"});
+    change("PUT", "/config/orders-value", Some(level));
+    change("PUT", "/mode", Some(json!({"mode": "READONLY"})));
+    old
+}
+
+fn all_versions(registry: &Registry) -> Value {
+    let mut versions = registry.get("/schemas?deleted=true&subjectPrefix=:*:");
+    for version in versions.as_array_mut().unwrap() {
+        version.as_object_mut().unwrap().remove("ts");
+    }
+    versions
+}
+
+#[test]
+fn a_migration_keeps_ids_versions_and_levels_and_can_be_repeated() {
+    let (broker, new) = start();
+    let old = registry_with_history(&broker);
+    let user = User::new(&new);
+    let migrate = format!("migrate {}", old.url);
+
+    user.says(&format!("{migrate} --dry-run"), 0, "Would import 6 of 6");
+    assert_eq!(all_versions(&new), json!([]));
+    assert_eq!(user.json(&migrate, 0)["imported"], 6);
+    assert_eq!(all_versions(&new), all_versions(&old));
+    assert_eq!(user.run("config orders-value", 0), "FULL\n");
+
+    assert_eq!(new.register("more-value", "AVRO", &order(&["more"])), 5);
+    assert_eq!(new.register(":.staging:more", "AVRO", &order(&["more"])), 2);
+    user.run("config orders-value --level NONE", 0);
+    assert_eq!(user.json(&migrate, 0)["imported"], 0);
+    assert_eq!(user.run("config orders-value", 0), "NONE\n");
+    assert_eq!(user.run("mode", 0), "READWRITE\n");
+}
+
+#[test]
+fn a_failed_migration_stays_in_import_mode_until_it_is_completed() {
+    let (broker, new) = start();
+    let old = registry_with_history(&broker);
+    let user = User::new(&new);
+    user.write("saved.json", &all_versions(&old).to_string());
+    assert_eq!(new.register("early-value", "AVRO", "\"int\""), 1);
+
+    user.says("migrate saved.json", 1, "add --force");
+    assert_eq!(user.run("mode", 0), "READWRITE\n");
+    user.says("migrate saved.json --force", 1, "stays in IMPORT mode");
+    assert_eq!(user.run("mode", 0), "IMPORT\n");
+
+    user.run("delete early-value --yes", 0);
+    user.run("delete early-value --permanent --yes", 0);
+    user.says("migrate saved.json", 0, "All have the same ids");
+    assert_eq!(all_versions(&new), all_versions(&old));
+    assert_eq!(user.run("mode", 0), "READWRITE\n");
 }

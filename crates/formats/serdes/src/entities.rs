@@ -61,7 +61,7 @@ pub struct RegisteredSchema {
 }
 
 impl RegisteredSchema {
-    pub(crate) fn from_json(json: Value) -> Option<RegisteredSchema> {
+    pub fn from_json(json: Value) -> Option<RegisteredSchema> {
         let Value::Object(mut others) = json else {
             return None;
         };

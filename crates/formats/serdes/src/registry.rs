@@ -1,6 +1,6 @@
 //! The REST API calls that Confluent's registry and compatible registries have in common.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -128,6 +128,22 @@ impl Registry {
             subjects.retain(|subject| subject.starts_with(prefix) || has_context(subject));
         }
         Ok(subjects)
+    }
+
+    /// Lists the live and the soft-deleted subjects of all contexts, past the limit of one page.
+    pub async fn all_subjects(&self) -> Result<BTreeSet<String>> {
+        let mut subjects = BTreeSet::new();
+        loop {
+            let known = subjects.len();
+            let page = self
+                .get(format!("/subjects?deleted=true&offset={known}"))
+                .await?;
+            subjects.extend(self.list(page, |subject| subject.as_str().map(str::to_owned))?);
+            // A registry without pages repeats its whole list.
+            if subjects.len() == known {
+                return Ok(subjects);
+            }
+        }
     }
 
     pub async fn versions(&self, subject: &str, deleted: bool) -> Result<Vec<i32>> {
@@ -326,6 +342,21 @@ impl Registry {
         })
     }
 
+    /// Registers another registry's version with its id and number, which needs IMPORT mode.
+    pub async fn import(&self, subject: &str, version: &RegisteredSchema) -> Result<()> {
+        let mut body = version.schema.to_json();
+        body["id"] = version.id.into();
+        body["version"] = version.version.into();
+        for name in ["metadata", "ruleSet"] {
+            if let Some(value) = version.others.get(name) {
+                body[name] = value.clone();
+            }
+        }
+
+        let path = format!("/subjects/{}/versions", encode_path_segment(subject)?);
+        self.change(Method::POST, path, Some(body)).await.map(drop)
+    }
+
     /// Checks compatibility with one version, or with those that the subject's level requires.
     pub async fn compatibility(
         &self,
@@ -422,13 +453,20 @@ impl Registry {
     }
 
     pub async fn set_level(&self, subject: Option<&str>, level: Level) -> Result<()> {
-        self.change(
-            Method::PUT,
-            scoped_path("/config", subject)?,
-            Some(json!({"compatibility": level.name()})),
-        )
-        .await
-        .map(drop)
+        self.set_config(subject, json!({"compatibilityLevel": level.name()}))
+            .await
+    }
+
+    /// Sets the settings in `config`, which has the form that [`Registry::config`] returns.
+    pub async fn set_config(&self, subject: Option<&str>, mut config: Value) -> Result<()> {
+        if let Some(settings) = config.as_object_mut()
+            && let Some(level) = settings.shift_remove("compatibilityLevel")
+        {
+            settings.insert("compatibility".to_owned(), level);
+        }
+        self.change(Method::PUT, scoped_path("/config", subject)?, Some(config))
+            .await
+            .map(drop)
     }
 
     pub async fn delete_config(&self, subject: Option<&str>) -> Result<()> {

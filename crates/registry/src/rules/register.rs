@@ -181,6 +181,10 @@ impl Registration {
         };
         check_overwrite(&store, &version)?;
         add_records(&store, &version, plan);
+        // Versions that are imported later may still reference a soft-deleted one.
+        if !is_import_mode {
+            remove_replaced(&store, &version, plan);
+        }
         Ok(version)
     }
 
@@ -213,10 +217,15 @@ fn check_overwrite(store: &Store, new: &Version) -> Result<()> {
     let holder = store
         .context_of(&new.subject)
         .and_then(|context| context.versions_holding_id(new.id).next());
-    if holder.is_some_and(|holder| holder.content != new.content) {
+    if let Some(holder) = holder.filter(|holder| holder.content != new.content) {
         let context = names::join(names::context_of(&new.subject), "");
+        let advice = if holder.deleted {
+            " A soft-deleted version has that id; delete it permanently first."
+        } else {
+            ""
+        };
         return Err(ApiError::not_permitted(format!(
-            "Overwrite new schema with id {} in context {context} is not permitted.",
+            "Overwrite new schema with id {} in context {context} is not permitted.{advice}",
             new.id
         )));
     }
@@ -250,8 +259,11 @@ fn add_records(store: &Store, new: &Version, plan: &mut WritePlan) {
         );
     }
     plan.put_version(store, new);
+}
 
-    // Remove soft-deleted versions with this id last, so an interrupted write cannot lose the id.
+/// Removes the subject's soft-deleted versions with the new version's id. These records come last,
+/// so that an interrupted write cannot lose the id.
+fn remove_replaced(store: &Store, new: &Version, plan: &mut WritePlan) {
     let is_replaced = |old: &&Arc<Version>| {
         old.deleted
             && old.id == new.id

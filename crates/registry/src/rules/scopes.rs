@@ -114,8 +114,12 @@ pub(crate) fn set_mode(
     }
 
     check_mutability(store)?;
-    if mode == Some(Mode::Import) && store.mode(scope) != Mode::Import && !force {
-        clear_for_import(store, scope, plan)?;
+    // Confluent's registry also removes the soft-deleted versions here, which old records need.
+    let starts_import = mode == Some(Mode::Import) && store.mode(scope) != Mode::Import;
+    if starts_import && !force && store.versions_in(scope).any(|version| !version.deleted) {
+        return Err(ApiError::not_permitted(
+            "Cannot import since found existing subjects",
+        ));
     }
 
     let key = Key::Mode {
@@ -134,22 +138,6 @@ pub(crate) fn invalid_mode() -> ApiError {
         42204,
         "Invalid mode. Valid values are READWRITE, READONLY, IMPORT and FORWARD.",
     )
-}
-
-/// Hard-deletes the scope's soft-deleted versions to free their ids. Fails if any is live.
-fn clear_for_import(store: &Store, scope: &str, plan: &mut WritePlan) -> Result<()> {
-    if store.versions_in(scope).any(|version| !version.deleted) {
-        return Err(ApiError::not_permitted(
-            "Cannot import since found existing subjects",
-        ));
-    }
-    for version in store.versions_in(scope) {
-        if store.referrers(version).next().is_some() {
-            return Err(ApiError::referenced(version));
-        }
-        plan.remove_version(store, version);
-    }
-    Ok(())
 }
 
 /// Returns the previous mode. With `recursive`, also removes the modes of a context's subjects.

@@ -267,7 +267,7 @@ pub(super) fn kind_by_value_name(program: &str, value: &str) -> Option<Kind> {
         "SUBJECT" => Kind::Subjects,
         "VERSION" => Kind::Versions("subject"),
         "VERSION|FILE" => Kind::VersionsOrFiles,
-        "FILE" => Kind::Files,
+        "FILE" | "URL|FILE" => Kind::Files,
         "DIR" => Kind::Folders,
         "RELEASE" => Kind::Releases,
         "BOOLEAN" => Kind::Words(&["true", "false"]),

@@ -2,7 +2,8 @@
 //!
 //! `options` defines the actions, and `registry` finds the registry and its subjects. `check` and
 //! `register` test compatibility with `assessment`, which `breaks` explains field by field;
-//! `against` compares local files. `warnings` finds compatible but harmful changes.
+//! `against` compares local files. `warnings` finds compatible but harmful changes. `migrate`
+//! copies another registry.
 //!
 //! Invariant: a file is reported as compatible with a subject only if the registry confirms it.
 
@@ -15,6 +16,7 @@ mod delete;
 mod diff;
 mod file;
 mod list;
+mod migrate;
 mod options;
 mod register;
 mod registry;
@@ -122,6 +124,7 @@ async fn run_action(
         "delete" => delete::run(session, options, registry, operands[0], second).await,
         "config" => settings::config(session, options, registry, first).await,
         "mode" => settings::mode(session, options, registry, first).await,
+        "migrate" => migrate::run(session, options, registry, operands[0]).await,
         _ => list::run(session, options, registry, first).await,
     }
 }

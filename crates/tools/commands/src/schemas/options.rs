@@ -84,6 +84,12 @@ pub(crate) const ACTIONS: &[Action] = &[
         operands: &["[SUBJECT]"],
         flags: &["set", "reset", "global", "allow-new", "force"],
     },
+    Action {
+        name: "migrate",
+        about: "Import another registry, with its ids and versions",
+        operands: &["URL|FILE"],
+        flags: &["source-config", "force", "dry-run"],
+    },
 ];
 
 const MODES: [&str; 4] = ["READWRITE", "READONLY", "READONLY_OVERRIDE", "IMPORT"];
@@ -177,7 +183,11 @@ pub(crate) fn command() -> Command {
             value("set", "MODE", "Set the mode")
                 .value_parser(MODES)
                 .ignore_case(true),
-            flag("force", "Set IMPORT mode even if schemas exist"),
+            flag("force", "Set IMPORT mode or migrate even if schemas exist"),
+            file(
+                "source-config",
+                "Properties file with the credentials and TLS settings of the registry to migrate",
+            ),
             flag("reset", "Remove the subject's config or mode override"),
             flag("global", "Change the config or mode of the whole registry"),
         ])
@@ -202,7 +212,8 @@ pub(crate) fn command() -> Command {
              ottla schemas diff orders-value 1 2\n  \
              ottla schemas delete orders-value 1 --dry-run\n  \
              ottla schemas config orders-value --level FULL_TRANSITIVE\n  \
-             ottla schemas mode --global --set READONLY"
+             ottla schemas mode --global --set READONLY\n  \
+             ottla schemas migrate https://old-registry:8081 --source-config old.properties"
         ));
 
     args::with_general_args(command)
