@@ -13,6 +13,7 @@ mod oauth;
 mod paths;
 mod proxies;
 mod references;
+mod refused_logins;
 mod renewals;
 mod strimzi;
 mod tls;

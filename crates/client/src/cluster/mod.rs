@@ -222,15 +222,18 @@ impl Cluster {
         }
     }
 
-    /// Fetches the initial broker list, waiting for a broker that is still starting. Unlike a
-    /// reconnect, it fails fast if the peer is unreachable or not a broker, because the address is
-    /// probably wrong.
+    /// Fetches the initial broker list, waiting for a broker that is still starting or throttles
+    /// logins. Unlike a reconnect, it fails fast if the peer is unreachable or not a broker,
+    /// because the address is probably wrong.
     async fn first_connect(&self) -> Result<(), ClientError> {
         let mut attempts = self.attempts("connect");
         loop {
             match self.refresh(Topics::None, AutoCreate::Never).await {
                 Ok(_) => return Ok(()),
                 Err(error @ ClientError::Api(_)) => attempts.pause(error).await?,
+                Err(ClientError::Connect(failures)) if failures.is_throttled() => {
+                    attempts.pause(failures.into()).await?
+                }
                 Err(error) => return Err(error),
             }
         }

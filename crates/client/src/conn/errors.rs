@@ -53,6 +53,14 @@ pub enum Disconnect {
     ClosedHere,
     #[error(transparent)]
     Authentication(#[from] AuthenticationError),
+    /// The broker refused a login for a reason that passes, such as a rate limit.
+    #[doc(hidden)]
+    #[error("accepts no login at the moment: {0}")]
+    LoginThrottled(String),
+    /// Renewing the session failed. A login on a new connection may still succeed.
+    #[doc(hidden)]
+    #[error("did not renew the SASL session: {0}")]
+    ReauthenticationFailed(String),
     /// The node's cluster id differs from the expected id.
     #[error(
         "belongs to cluster {found}, not to cluster {expected}: check advertised.listeners and the \
@@ -84,6 +92,8 @@ impl Disconnect {
                     | Disconnect::ClosedByPeer
                     | Disconnect::RequestTimedOut
                     | Disconnect::LeftCluster
+                    | Disconnect::LoginThrottled(_)
+                    | Disconnect::ReauthenticationFailed(_)
             ),
         }
     }
@@ -153,6 +163,13 @@ impl ConnectError {
             ConnectError::Disconnected(Disconnect::Authentication(error)) => Some(error),
             _ => None,
         }
+    }
+
+    pub(crate) fn is_throttled(&self) -> bool {
+        matches!(
+            self,
+            ConnectError::Disconnected(Disconnect::LoginThrottled(_))
+        )
     }
 
     /// Returns whether the error is permanent: the peer responded, but is not a usable broker.
@@ -232,6 +249,13 @@ impl ConnectFailures {
     /// Returns whether every address failed with a non-retriable error.
     pub fn is_final(&self) -> bool {
         self.failures.iter().all(|failure| failure.error.is_final())
+    }
+
+    /// Returns whether a broker is running there, but limits the rate of logins.
+    pub(crate) fn is_throttled(&self) -> bool {
+        self.failures
+            .iter()
+            .any(|failure| failure.error.is_throttled())
     }
 
     /// Returns whether no process listens at any of the addresses.

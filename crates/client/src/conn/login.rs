@@ -1,6 +1,9 @@
 //! SASL authentication and re-authentication. Sources: `SaslClientAuthenticator`; KIP-152, KIP-368.
 //!
 //! Invariant: no other request is written during a login, because the login borrows the writer.
+//!
+//! Differs: in Java, every refusal is fatal. Here only that of a connection's first login is,
+//! unless the broker says that it is temporary.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,6 +26,11 @@ use crate::credentials::{GSSAPI, Mechanism};
 
 /// The minimum interval between re-authentications that brokers accept.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Texts of refusals that say nothing about the credentials. Amazon MSK sends them with the same
+/// error code as for a wrong secret.
+const TEMPORARY_REFUSALS: [&str; 3] =
+    ["too many connect", "too many requests", "session too short"];
 
 pub(super) struct Session {
     client: Arc<SaslClient>,
@@ -80,7 +88,17 @@ impl Session {
         if let Some(last) = self.renewed_at {
             sleep_until(last + RENEWAL_INTERVAL).await;
         }
-        Box::pin(self.log_in(writer)).await?;
+
+        // Brokers refuse some renewals with good credentials, as when new keys have another session
+        // name. So the login on the next connection decides whether the credentials are wrong.
+        let renewal = Box::pin(self.log_in(writer)).await;
+        renewal.map_err(|reason| match reason {
+            Disconnect::Authentication(error) => {
+                Disconnect::ReauthenticationFailed(error.to_string())
+            }
+            other => other,
+        })?;
+
         self.renewed_at = Some(Instant::now());
         Ok(())
     }
@@ -121,7 +139,9 @@ impl Session {
                 let reason = response
                     .error_message
                     .unwrap_or_else(|| code.message().to_owned());
-                return Err(if on_auth_rejected(&exchange) {
+                return Err(if is_temporary(code, &reason) {
+                    Disconnect::LoginThrottled(reason)
+                } else if on_auth_rejected(&exchange) {
                     Disconnect::Io(reason)
                 } else {
                     AuthenticationError::Login(reason).into()
@@ -164,6 +184,11 @@ pub async fn prefetch_credentials(config: &ClientConfig) -> Result<(), ConnectFa
                 }],
             }
         })
+}
+
+fn is_temporary(code: ErrorCode, reason: &str) -> bool {
+    let reason = reason.to_lowercase();
+    code.is_retriable() || TEMPORARY_REFUSALS.iter().any(|text| reason.contains(text))
 }
 
 fn to_disconnect(CredentialError { reason, is_final }: CredentialError) -> Disconnect {

@@ -31,6 +31,8 @@ use std::time::Duration;
 use std::{fmt, io};
 
 use bytes::{Bytes, BytesMut};
+use ottla_wire::common::random::Random;
+use ottla_wire::internal::Backoff;
 use ottla_wire::internal::sync::Mutex;
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::sync::{mpsc, oneshot, watch};
@@ -63,6 +65,10 @@ const FIRST_CORRELATION_ID: i32 = 0x0d0a_0d0a;
 /// The version of a connection's first ApiVersions request. Version 5 adds no information, and
 /// would cost a second round trip with every broker before Kafka 4.4.
 const NEGOTIATION_VERSION: i16 = 4;
+
+/// The pauses after throttled logins. Brokers limit the logins per second, so shorter ones would
+/// only use up the limit.
+const LOGIN_BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(2));
 
 /// The name that this client sends to brokers (KIP-511).
 pub(super) const SOFTWARE_NAME: &str = "ottla";
@@ -607,7 +613,8 @@ impl Connection {
         Connection::connect_as(&Credentials::default(), "", address, options).await
     }
 
-    /// Connects to any listener. `host` is the name that its certificate must have.
+    /// Connects to any listener. `host` is the name that its certificate must have. A
+    /// throttled login is retried within the setup timeout.
     pub async fn connect_as(
         credentials: &Credentials,
         host: &str,
@@ -615,12 +622,23 @@ impl Connection {
         options: &ConnectionOptions,
     ) -> Result<Connection, ConnectError> {
         let limit = options.setup_timeout;
-        timeout(
-            limit,
-            Connection::set_up(credentials, host, address, options),
-        )
-        .await
-        .unwrap_or(Err(ConnectError::TimedOut(limit)))
+        let mut last_error = ConnectError::TimedOut(limit);
+        let attempts = async {
+            let mut failures = 0;
+            loop {
+                match Connection::set_up(credentials, host, address, options).await {
+                    Err(error) if error.is_throttled() => last_error = error,
+                    outcome => return outcome,
+                }
+
+                let pause = LOGIN_BACKOFF.spread(failures, &mut Random::from_entropy());
+                tokio::time::sleep(pause).await;
+                failures += 1;
+            }
+        };
+
+        let outcome = timeout(limit, attempts).await;
+        outcome.unwrap_or(Err(last_error))
     }
 
     pub(crate) fn host(&self) -> &str {
