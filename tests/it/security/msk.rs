@@ -34,7 +34,9 @@ const CONFIG: &str = "[default]\nregion = eu-west-1\ns3 =\n  region = us-west-1\
                       [profile sso]\nsso_session = company\n[sso-session company]\nsso_region = \
                       eu-west-1\n\
                       [profile instance]\nrole_arn = r\ncredential_source = \
-                      Ec2InstanceMetadata\n[profile mfa]\nrole_arn = r\nmfa_serial = m\n";
+                      Ec2InstanceMetadata\n[profile mfa]\nrole_arn = r\nmfa_serial = m\n\
+                      [profile via-sso]\nrole_arn = arn:aws:iam::1:role/via\nsource_profile = sso\n\
+                      [profile region]\nregion = ap-south-1\n";
 const KEYS: &[(&str, &str)] = &[
     ("AWS_ACCESS_KEY_ID", "variable"),
     ("AWS_SECRET_ACCESS_KEY", "s3cret/variable"),
@@ -229,6 +231,34 @@ async fn roles_are_assumed() {
     check("", &pod, "pod", &[" Action=AssumeRoleWithWebIdentity pod&RoleSessionName=ottla&WebIdentityToken=s3cret.jwt"]).await;
 }
 
+#[tokio::test]
+async fn the_aws_cli_exports_the_keys_of_sso_and_mfa_profiles() {
+    let user = User::new().await;
+    let script = r#"#!/bin/sh
+[ "$1 $2 $3 $4 $5" = "configure export-credentials --format process --profile" ] || exit 2
+echo "{\"Version\": 1, \"AccessKeyId\": \"$6\", \"SecretAccessKey\": \"s3cret/$6\"}"
+"#;
+
+    // A child installs the script, because a file that this process has open cannot be executed.
+    let installed = std::process::Command::new("install")
+        .arg(user.write("script", script))
+        .arg(user.home.path().join("aws"))
+        .status();
+    assert!(installed.expect("runs").success());
+
+    let path = user.home.path().display().to_string();
+    for (profile, who) in [("sso", "sso"), ("mfa", "mfa"), ("via-sso", "ASIA-via")] {
+        let variables = [
+            ("PATH", path.as_str()),
+            ("AWS_PROFILE", profile),
+            ("AWS_REGION", "eu-west-1"),
+        ];
+        run_ok(user.list(IAM, "", &variables)).await;
+
+        assert_eq!(user.msk.take(), [format!("{who} eu-west-1")]);
+    }
+}
+
 /// Starts a mock of the instance metadata service, and of a container's agent at `/agent`.
 fn metadata_service() -> MockHttpServer {
     const ROLES: &str = "GET /latest/meta-data/iam/security-credentials/";
@@ -274,9 +304,11 @@ async fn the_role_of_the_instance_or_pod_comes_last() {
     ];
 
     // The last column counts the requests to the service, whose credentials must be reused.
-    let cases: [(_, &[(&str, &str)], _, _); 5] = [
+    let pod_with_region = [pod[0], pod[1], ("AWS_PROFILE", "region")];
+    let cases: [(_, &[(&str, &str)], _, _); 6] = [
         ("", &[], "ASIA-instance", 3),
         ("", &pod, "ASIA-pod", 1),
+        ("", &pod_with_region, "ASIA-pod", 1),
         ("", KEYS, "variable", 0),
         ("awsRoleArn=\"role/msk\"", &pod, "ASIA-msk", 1),
         ("awsProfileName=instance", &pod, "ASIA-r", 3),
@@ -332,15 +364,15 @@ async fn a_failed_credential_source_never_falls_back_to_another_identity() {
         ),
         (
             "awsProfileName=sso",
-            KEYS,
-            "credential_process = aws configure export-credentials --format process --profile sso",
+            &[KEYS[0], KEYS[1], ("PATH", none)],
+            "the AWS profile \"sso\" needs a login with version 2 of the AWS CLI",
         ),
         (
             "awsProfileName=instance",
             KEYS,
             "cannot get the role of this instance: AWS_EC2_METADATA_DISABLED is true",
         ),
-        ("awsProfileName=mfa", KEYS, "mfa_serial is not supported"),
+        ("awsProfileName=region", KEYS, "it has no credentials"),
         ("awsProfileName=circle", KEYS, "forms a cycle"),
         (
             "awsProfileName=work awsRoleArn=r",

@@ -10,6 +10,7 @@ use super::profiles::Profiles;
 use super::source::{AwsSource, BaseSource, DEFAULT_CHAIN, Role, Source};
 use super::sts::{Sts, StsOptions};
 use crate::command::runner::{self, Runner};
+use crate::quote::quote;
 use crate::renewal::{FetchFuture, Lease, RenewingCache};
 use crate::text_file;
 
@@ -163,6 +164,7 @@ impl Provider {
                 .run(words, now_ms)
                 .await
                 .map_err(|problem| format!("credential_process: {problem}"))?,
+            BaseSource::Cli(profile) => self.export_from_cli(profile, now_ms).await?,
             BaseSource::Host(role) => role.credentials().await?,
             BaseSource::Fallback if self.falls_back_to_host => HostRole::nearest()
                 .credentials()
@@ -206,6 +208,21 @@ impl Provider {
             renew_at_ms,
             expires_at_ms: credentials.expires_at_ms.unwrap_or(i64::MAX),
             value: credentials,
+        })
+    }
+
+    /// Gets the keys of `profile` from the AWS CLI, which keeps the sessions of SSO and MFA.
+    async fn export_from_cli(&self, profile: &str, now_ms: i64) -> Result<AwsCredentials, String> {
+        let command = "aws configure export-credentials --format process --profile";
+        let words = command.split(' ').chain([profile]).map(str::to_owned);
+
+        let exported = self.run(&Vec::from_iter(words), now_ms).await;
+        exported.map_err(|problem| {
+            format!(
+                "the AWS profile {} needs a login with version 2 of the AWS CLI, such as 'aws sso \
+                 login': {problem}",
+                quote(profile)
+            )
         })
     }
 

@@ -23,8 +23,6 @@ pub(super) const DEFAULT_CHAIN: [AwsSource; 4] = [
 const MAX_PROFILE_CHAIN: usize = 16;
 /// Constant across renewals, because a server may treat a new session name as another principal.
 const SESSION_NAME: &str = "ottla";
-const EXPORT_COMMAND_HINT: &str =
-    "credential_process = aws configure export-credentials --format process";
 
 /// The base credentials, and the chain of roles to assume with them.
 pub(crate) struct Source {
@@ -35,6 +33,8 @@ pub(crate) struct Source {
 pub(crate) enum BaseSource {
     Keys(AwsCredentials),
     Process(Vec<String>),
+    /// A profile whose login needs a browser or a code, and is left to the AWS CLI.
+    Cli(String),
     Host(HostRole),
     /// The role of the container or instance, because nothing else is configured.
     Fallback,
@@ -111,13 +111,14 @@ impl AwsSource {
                 ));
             }
             AwsSource::Profile => {
-                let default_profile = profiles
-                    .get("default")
-                    .is_some_and(has_credentials)
-                    .then(|| "default".to_owned());
-                return profiles::profile_name_from_env()
-                    .or(default_profile)
-                    .map(|name| Source::from_profile(profiles, &name))
+                let chosen = profiles::profile_name_from_env();
+                let name = chosen.as_deref().unwrap_or("default");
+
+                // A profile that has only settings, such as a region, names no identity. One that
+                // is chosen but missing is an error.
+                let is_configured = profiles.get(name).map_or(chosen.is_some(), has_credentials);
+                return is_configured
+                    .then(|| Source::from_profile(profiles, name))
                     .transpose();
             }
         };
@@ -188,12 +189,6 @@ fn read_chain_step(
     roles: &mut Vec<Role>,
 ) -> Result<ChainStep, String> {
     let value = |key: &str| profiles::value(profile, key);
-    let unsupported = |what: &str| {
-        format!(
-            "{what} is not supported: use another profile with {EXPORT_COMMAND_HINT} --profile {}",
-            name.escape_debug()
-        )
-    };
 
     let keys = || {
         AwsCredentials::named(
@@ -214,8 +209,8 @@ fn read_chain_step(
         }
 
         // Static keys in an SSO profile are usually stale, and may belong to another identity.
-        if let Some(key) = SSO_KEYS.into_iter().find(|key| value(key).is_some()) {
-            return Err(unsupported(&format!("authentication with {key}")));
+        if SSO_KEYS.iter().any(|key| value(key).is_some()) {
+            return Ok(ChainStep::End(BaseSource::Cli(name.to_owned())));
         }
 
         let no_keys_message = match has_shell_syntax(profile) {
@@ -231,7 +226,7 @@ fn read_chain_step(
     };
 
     if value("mfa_serial").is_some() {
-        return Err(unsupported("mfa_serial"));
+        return Ok(ChainStep::End(BaseSource::Cli(name.to_owned())));
     }
 
     let session_name = value("role_session_name").unwrap_or_else(|| SESSION_NAME.to_owned());
@@ -264,10 +259,11 @@ fn read_chain_step(
             return Ok(ChainStep::End(BaseSource::Host(HostRole::Container)));
         }
         (None, Some(source)) => {
-            return Err(unsupported(&format!(
-                "the credential_source {}",
+            return Err(format!(
+                "the credential_source {} is not supported: use Environment, Ec2InstanceMetadata \
+                 or EcsContainer",
                 quote(&source)
-            )));
+            ));
         }
         _ => return Err("role_arn needs either source_profile or credential_source".to_owned()),
     };
