@@ -7,10 +7,13 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::{Instant, UNIX_EPOCH};
 
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine};
+use ottla::security::sasl::SaslClient;
+use ottla::security::settings::Settings;
 use ring::signature::{Ed25519KeyPair, KeyPair};
 use serde_json::{Value, json};
 use test_support::wait::TIMEOUT;
 
+use super::web::MockHttpServer;
 use super::{SECRET, SecuredBroker};
 
 pub(super) struct Issuer {
@@ -45,10 +48,7 @@ impl Issuer {
         let key = self.key.load(Ordering::SeqCst);
 
         let (status, body) = if head.starts_with("GET /keys ") {
-            (
-                200,
-                json!({"keys": [{"kty": "OKP", "crv": "Ed25519", "kid": key.to_string(), "x": encode(key_pair(key).public_key())}]}),
-            )
+            (200, key_set(key))
         } else if head.contains(&BASE64_STANDARD.encode(format!("orders:{SECRET}"))) {
             (200, json!({"access_token": token(key, "kafka", 3600)}))
         } else {
@@ -87,6 +87,10 @@ impl Issuer {
 
 fn key_pair(key: u8) -> Ed25519KeyPair {
     Ed25519KeyPair::from_seed_unchecked(&[key; 32]).expect("a key")
+}
+
+fn key_set(key: u8) -> Value {
+    json!({"keys": [{"kty": "OKP", "crv": "Ed25519", "kid": key.to_string(), "x": encode(key_pair(key).public_key())}]})
 }
 
 fn encode(bytes: impl AsRef<[u8]>) -> String {
@@ -253,5 +257,96 @@ async fn the_files_of_librdkafka_and_of_strimzis_handler_work() {
             output.status.success() && output.stderr.is_empty(),
             "{output:?}"
         );
+    }
+}
+
+#[tokio::test]
+async fn librdkafkas_extensions_and_a_local_issuer_without_a_scheme_work() {
+    let web = MockHttpServer::start(|_| (200, json!({"access_token": "t"}).to_string()));
+    let client = |url: &str, extensions: &str| {
+        SaslClient::new(&Settings::from_iter([
+            ("sasl.mechanism", "OAUTHBEARER"),
+            ("sasl.oauthbearer.token.endpoint.url", url),
+            ("sasl.oauthbearer.client.id", "unused"),
+            ("sasl.oauthbearer.client.secret", "unused"),
+            ("sasl.oauthbearer.extensions", extensions),
+        ]))
+    };
+
+    let valid = client(&web.address, "logicalCluster=lkc-1, identityPoolId=pool-1");
+    let (_, message) = valid.expect("valid").begin(0).await.expect("a token");
+    assert_eq!(
+        message,
+        b"n,,\x01auth=Bearer t\x01identityPoolId=pool-1\x01logicalCluster=lkc-1\x01\x01"
+    );
+
+    for (url, extensions, said) in [
+        ("issuer.invalid:80", "", "expected https://"),
+        (web.address.as_str(), "pool", "invalid SASL extension"),
+        (web.address.as_str(), "auth=x", "invalid SASL extension"),
+    ] {
+        let error = client(url, extensions).expect_err("invalid");
+        assert!(error.0.contains(said), "{error}");
+    }
+}
+
+#[test]
+fn googles_handler_gets_the_recipe() {
+    let error = SaslClient::new(&Settings::from_iter([
+        ("sasl.mechanism", "OAUTHBEARER"),
+        (
+            "sasl.login.callback.handler.class",
+            "com.google.cloud.hosted.kafka.auth.GcpLoginCallbackHandler",
+        ),
+    ]))
+    .expect_err("no Java");
+
+    assert!(
+        error
+            .0
+            .contains("sasl.password.command=gcloud auth print-access-token"),
+        "{error}"
+    );
+}
+
+#[tokio::test]
+async fn a_key_set_is_fetched_with_the_current_bearer_token() {
+    const STRIMZI: &str = "io.strimzi.kafka.oauth.server.JaasServerOauthValidatorCallbackHandler";
+
+    for handler in ["", STRIMZI] {
+        let folder = tempfile::tempdir().expect("a directory");
+        let file = folder.path().join("token");
+        std::fs::write(&file, "1\n").expect("written");
+
+        // The issuer has key N for the token N.
+        let web = MockHttpServer::start(|asked| {
+            let token = asked.header("authorization").strip_prefix("Bearer ");
+            match token.and_then(|token| token.parse().ok()) {
+                Some(key) if asked.line == "GET /keys" => (200, key_set(key).to_string()),
+                _ => (401, String::new()),
+            }
+        });
+        let url = format!("http://{}/keys", web.address);
+        let prefix = "listener.name.sasl_ssl.oauthbearer";
+        let node = SecuredBroker::start(&format!(
+            "listener.name.sasl_ssl.sasl.enabled.mechanisms=OAUTHBEARER\n\
+             sasl.oauthbearer.jwks.endpoint.url={url}\nsasl.oauthbearer.expected.audience=kafka\n\
+             {prefix}.sasl.server.callback.handler.class={handler}\n\
+             {prefix}.sasl.jaas.config=org.apache.kafka.common.security.oauthbearer.\
+             OAuthBearerLoginModule required oauth.jwks.endpoint.uri=\"{url}\" \
+             oauth.check.issuer=false oauth.check.access.token.type=false \
+             oauth.server.bearer.token.location=\"{}\";",
+            file.display()
+        ));
+
+        let login = with_token_file(&node, &token(1, "kafka", 3600));
+        node.connect("SASL_SSL", &login).await.expect("logs in");
+
+        std::fs::write(&file, "2\n").expect("written");
+        let login = with_token_file(&node, &token(2, "kafka", 3600));
+        let end = Instant::now() + TIMEOUT;
+        while let Err(error) = node.connect("SASL_SSL", &login).await {
+            assert!(Instant::now() < end, "{error}");
+        }
     }
 }

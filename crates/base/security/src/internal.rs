@@ -30,6 +30,7 @@ pub use crate::renewal::{FetchFuture, Lease, RenewingCache};
 pub use crate::sasl::credential_error::CredentialError;
 pub use crate::sasl::gssapi::server::check_gssapi;
 pub use crate::sasl::gssapi::short_namer::ShortNamer;
+pub use crate::sasl::oauth_login::OAuthLogin;
 pub use crate::sasl::server::check_mechanisms;
 pub use crate::sasl::user_store::{
     INITIAL_USERS_FILE, METADATA_USERS_ENABLE, NODE_USER, UserStore,

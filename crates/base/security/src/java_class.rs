@@ -79,6 +79,12 @@ impl ClassProperty {
         };
         match name.strip_prefix(PACKAGE) {
             Some(class) if self.classes.contains(&class) => Ok(Some(class)),
+            _ if name.ends_with(".GcpLoginCallbackHandler") => Err(settings.error(
+                self.key,
+                "ottla cannot run Google's Java class; replace all sasl.* properties with \
+                 sasl.mechanism=PLAIN, sasl.username=YOUR_ACCOUNT_EMAIL and \
+                 sasl.password.command=gcloud auth print-access-token",
+            )),
             _ => Err(settings.error(
                 self.key,
                 format!(

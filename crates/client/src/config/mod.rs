@@ -207,6 +207,7 @@ const ALIASES: &[(&str, &str)] = &[
 const EXTRA_SECURITY_KEYS: &[&str] = &[
     "sasl.kerberos.keytab",
     "sasl.kerberos.principal",
+    "sasl.oauthbearer.extensions",
     "sasl.password",
     "sasl.username",
     PASSWORD_COMMAND,

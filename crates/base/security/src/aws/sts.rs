@@ -138,7 +138,7 @@ impl Sts {
     pub(super) async fn caller_identity(&self, caller: &AwsCredentials) -> Result<String, String> {
         let body = self
             .endpoint
-            .fetch(Some(&self.signed(action_form("GetCallerIdentity"), caller)))
+            .fetch(&self.signed(action_form("GetCallerIdentity"), caller))
             .await?;
         xml_text(&body, "Arn")
             .ok_or_else(|| format!("the response of {} has no Arn", self.endpoint))
@@ -151,7 +151,7 @@ impl Sts {
                 role.arn.escape_debug()
             )
         };
-        let body = self.endpoint.fetch(Some(&form)).await.map_err(failed)?;
+        let body = self.endpoint.fetch(&form).await.map_err(failed)?;
         let credentials = AwsCredentials::from_fields(&|name| xml_text(&body, name));
         credentials
             .map_err(|problem| failed(format!("{}: the response has {problem}", self.endpoint)))

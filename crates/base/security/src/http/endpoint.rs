@@ -22,6 +22,8 @@ const MAX_BODY_BYTES: usize = 1 << 20;
 
 pub(crate) const FORM_TYPE: &str = "application/x-www-form-urlencoded";
 
+const ANSWERED: &str = "the server answered";
+
 /// An `http:` or `https:` URL, and how to reach it.
 pub(crate) struct Endpoint {
     pub(crate) url: Uri,
@@ -46,7 +48,7 @@ pub(crate) struct RetryPolicy {
     pub(crate) retry_for: Duration,
 }
 
-/// The content of a POST request. The values are already encoded.
+/// The content of a request. The values are already encoded.
 #[derive(Clone, Default)]
 pub(crate) struct Form {
     pub(crate) headers: Vec<(&'static str, String)>,
@@ -64,12 +66,13 @@ impl Form {
 }
 
 impl Endpoint {
-    /// POSTs `form`, or sends a GET without one, and returns the body. Retries transient failures.
+    /// POSTs `form`, or sends a GET if it has no fields, and returns the body. Retries transient
+    /// failures.
     ///
     /// The future is boxed, because otherwise each crate that awaits it would compile hyper's
     /// client.
     #[inline(never)]
-    pub(crate) fn fetch<'a>(&'a self, form: Option<&'a Form>) -> FetchFuture<'a, String> {
+    pub(crate) fn fetch<'a>(&'a self, form: &'a Form) -> FetchFuture<'a, String> {
         Box::pin(self.fetch_with_retries(form))
     }
 
@@ -77,7 +80,7 @@ impl Endpoint {
         proxy_from_env(&self.url).is_ok_and(|proxy| proxy.is_some())
     }
 
-    async fn fetch_with_retries(&self, form: Option<&Form>) -> Result<String, String> {
+    async fn fetch_with_retries(&self, form: &Form) -> Result<String, String> {
         let began = Instant::now();
         let mut failures = 0;
         let RetryPolicy {
@@ -105,7 +108,7 @@ impl Endpoint {
 
     /// Makes one attempt with a fresh client, since attempts may be hours apart or on other
     /// runtimes.
-    async fn attempt(&self, form: Option<&Form>) -> Result<(StatusCode, String), Failure> {
+    async fn attempt(&self, form: &Form) -> Result<(StatusCode, String), Failure> {
         let request = self.request(form).map_err(|error| Failure {
             problem: error.to_string(),
             may_pass: false,
@@ -142,18 +145,19 @@ impl Endpoint {
         ))
     }
 
-    fn request(&self, form: Option<&Form>) -> hyper::http::Result<Request<Bytes>> {
+    fn request(&self, form: &Form) -> hyper::http::Result<Request<Bytes>> {
         let mut request = Request::get(&self.url)
             .header(header::USER_AGENT, "ottla")
             .header(header::CACHE_CONTROL, "no-cache");
         if let Some(accept) = self.accept {
             request = request.header(header::ACCEPT, accept);
         }
-        let Some(form) = form else {
-            return request.body(Bytes::new());
-        };
         for (name, value) in &form.headers {
             request = request.header(*name, value);
+        }
+
+        if form.fields.is_empty() {
+            return request.body(Bytes::new());
         }
         request
             .method(Method::POST)
@@ -162,7 +166,7 @@ impl Endpoint {
     }
 
     fn status_error(&self, status: StatusCode, body: &str) -> Failure {
-        let mut parts = vec![format!("the server answered {status}")];
+        let mut parts = vec![format!("{ANSWERED} {status}")];
         parts.extend((self.explain)(body).iter().map(|part| quote(part)));
         parts.extend(
             status
@@ -174,6 +178,13 @@ impl Endpoint {
             may_pass: status.is_server_error() || [408, 429].contains(&status.as_u16()),
         }
     }
+}
+
+/// Returns whether an error of [`Endpoint::fetch`] means that the server rejects the credentials.
+pub(crate) fn is_rejection(problem: &str) -> bool {
+    [400, 401, 403]
+        .iter()
+        .any(|status| problem.contains(&format!("{ANSWERED} {status}")))
 }
 
 /// Shows the URL without its query, which may hold a secret.

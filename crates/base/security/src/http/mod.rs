@@ -15,5 +15,5 @@ pub(crate) mod proxy;
 mod socks;
 mod url;
 
-pub(crate) use self::endpoint::{Endpoint, FORM_TYPE, Form, RetryPolicy};
+pub(crate) use self::endpoint::{Endpoint, FORM_TYPE, Form, RetryPolicy, is_rejection};
 pub(crate) use self::url::{authority, is_secure, parse_url};

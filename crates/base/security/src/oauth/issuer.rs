@@ -8,6 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use hyper::Uri;
 use serde_json::Value;
 
 use crate::http::{self, Endpoint, RetryPolicy};
@@ -25,7 +26,7 @@ pub(super) fn endpoint(
     key: &str,
     retry_prefix: &str,
 ) -> Result<Endpoint, SettingError> {
-    let url = settings.text(key).and_then(http::parse_url);
+    let url = settings.text(key).and_then(parse_url);
     let url = url.ok_or_else(|| {
         settings.error(
             key,
@@ -63,6 +64,15 @@ pub(super) fn endpoint(
             retry_for: millis(&format!("{retry_prefix}.retry.backoff.max.ms"), 10_000)?,
         },
         explain: parse_error_fields,
+    })
+}
+
+/// Also accepts `localhost:PORT`, which Google's file for librdkafka has. Any other host needs its
+/// scheme, so that no secret is sent unencrypted by mistake.
+fn parse_url(text: &str) -> Option<Uri> {
+    http::parse_url(text).or_else(|| {
+        http::parse_url(&format!("http://{text}"))
+            .filter(|url| matches!(url.host(), Some("localhost" | "127.0.0.1" | "[::1]")))
     })
 }
 

@@ -15,8 +15,10 @@ use tokio::time::{Instant, sleep, timeout};
 use super::issuer;
 use super::jwks::{ALGORITHMS, Jwks};
 use super::jwt::Jwt;
-use crate::http::Endpoint;
+use super::token_source::TokenSource;
+use crate::http::{Endpoint, Form};
 use crate::jaas::LoginModule;
+use crate::secret::Secret;
 use crate::settings::{SettingError, Settings};
 use crate::{java_properties, text_file};
 
@@ -132,7 +134,8 @@ async fn refresh(
 
 pub(super) enum JwksLocation {
     File(PathBuf),
-    Http(Box<Endpoint>),
+    /// An issuer, and the token that it requires for its keys, as Kubernetes does.
+    Http(Box<Endpoint>, Option<TokenSource>),
 }
 
 impl JwksLocation {
@@ -141,23 +144,35 @@ impl JwksLocation {
         module: &LoginModule,
     ) -> Result<JwksLocation, SettingError> {
         java_properties::check_allowed(settings, JWKS_URL, java_properties::ALLOWED_URLS)?;
-        Ok(
-            match settings.text(JWKS_URL).and_then(text_file::path_of_url) {
-                Some(path) => JwksLocation::File(path),
-                None => JwksLocation::Http(Box::new(issuer::endpoint(
-                    settings,
-                    module,
-                    JWKS_URL,
-                    "sasl.oauthbearer.jwks.endpoint",
-                )?)),
-            },
-        )
+        if let Some(path) = settings.text(JWKS_URL).and_then(text_file::path_of_url) {
+            return Ok(JwksLocation::File(path));
+        }
+
+        let endpoint =
+            issuer::endpoint(settings, module, JWKS_URL, "sasl.oauthbearer.jwks.endpoint")?;
+
+        // Kafka has no such options, so its handler takes Strimzi's too.
+        let token = match module.text("oauth.server.bearer.token.location") {
+            Some(path) => Some(TokenSource::file(path.into())),
+            None => module
+                .text("oauth.server.bearer.token")
+                .map(|token| TokenSource::fixed(Secret::new(token))),
+        };
+        Ok(JwksLocation::Http(Box::new(endpoint), token))
     }
 
     async fn load(&self) -> Result<Jwks, String> {
         let (name, text) = match self {
             JwksLocation::File(path) => (path.display().to_string(), text_file::read(path)?),
-            JwksLocation::Http(endpoint) => (endpoint.to_string(), endpoint.fetch(None).await?),
+            JwksLocation::Http(endpoint, token) => {
+                let mut form = Form::default();
+                if let Some(token) = token {
+                    // A fixed token and a file do not depend on the time.
+                    let authorization = token.authorization(0).await?;
+                    form.headers.push(("authorization", authorization));
+                }
+                (endpoint.to_string(), endpoint.fetch(&form).await?)
+            }
         };
         Jwks::parse(&text).map_err(|problem| format!("{name} is not a JWKS: {problem}"))
     }

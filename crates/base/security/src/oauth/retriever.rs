@@ -121,7 +121,7 @@ impl Retriever {
 
         let body = self
             .endpoint
-            .fetch(Some(&form))
+            .fetch(&form)
             .await
             .map_err(|problem| format!("cannot get a token from {problem}"))?;
         let token = parse_response(&body, now_ms, 0);

@@ -47,6 +47,10 @@ impl TokenSource {
         TokenSource(Source::Fixed(token))
     }
 
+    pub(super) fn file(path: PathBuf) -> TokenSource {
+        TokenSource(Source::File(path))
+    }
+
     pub(crate) fn from_callback(
         callback: TokenCallback,
         settings: &Settings,
@@ -139,6 +143,15 @@ impl TokenSource {
             Source::Fixed(token) => Ok(token.clone()),
             Source::Renewed(cache) => cache.held.get(now_ms, Box::pin(cache.fetch(now_ms))).await,
         }
+    }
+
+    /// Returns the value of an HTTP `Authorization` header.
+    pub(crate) async fn authorization(&self, now_ms: i64) -> Result<String, String> {
+        let token = self.token(now_ms).await?;
+        if !is_token(token.expose()) {
+            return Err("the bearer token is empty, or has spaces or quotes".to_owned());
+        }
+        Ok(format!("Bearer {}", token.expose()))
     }
 }
 

@@ -9,6 +9,7 @@ use super::credential_error::CredentialError;
 use super::gssapi::client::{GssapiClient, GssapiExchange};
 use super::mechanism::{GSSAPI, Mechanism};
 use super::msk_iam::{self, MskIam};
+use super::oauth_login::OAuthLogin;
 use super::password_command::{Password, PasswordCommand};
 use super::scram::client::{ScramClient, ScramExchange};
 use super::{gssapi, oauthbearer, plain};
@@ -32,15 +33,9 @@ pub struct SaslClient {
 #[derive(Clone)]
 enum Credentials {
     Gssapi(Arc<GssapiClient>),
-    Plain {
-        user: String,
-        password: Secret,
-    },
+    Plain { user: String, password: Secret },
     Scram(Arc<ScramClient>),
-    OAuthBearer {
-        tokens: Arc<TokenSource>,
-        extensions: Secret,
-    },
+    OAuthBearer(Arc<OAuthLogin>),
     PasswordCommand(Arc<PasswordCommand>),
     MskIam(Arc<MskIam>),
 }
@@ -105,15 +100,12 @@ impl SaslClient {
         callback: TokenCallback,
     ) -> Result<SaslClient, SettingError> {
         let module = JaasContext::load_for_client(settings)?.module(jaas::OAUTH_MODULE);
-        let extensions = oauthbearer::extensions(&module)
-            .map_err(|problem| settings.error(jaas::PROPERTY, problem))?;
+        let tokens = TokenSource::from_callback(callback, settings)?;
+        let login = OAuthLogin::with_tokens(tokens, settings, &module)?;
 
         Ok(SaslClient {
             mechanism: Mechanism::OAuthBearer.name(),
-            credentials: Credentials::OAuthBearer {
-                tokens: Arc::new(TokenSource::from_callback(callback, settings)?),
-                extensions,
-            },
+            credentials: Credentials::OAuthBearer(Arc::new(login)),
         })
     }
 
@@ -199,17 +191,7 @@ impl SaslClient {
             }
             Mechanism::OAuthBearer => {
                 let module = context.module(jaas::OAUTH_MODULE);
-                let (tokens, module) = if is_strimzi {
-                    strimzi::client::build_token_source(settings, &module)?
-                } else {
-                    (TokenSource::new(settings, &module)?, module)
-                };
-                let extensions = oauthbearer::extensions(&module)
-                    .map_err(|problem| settings.error(jaas::PROPERTY, problem))?;
-                Credentials::OAuthBearer {
-                    tokens: Arc::new(tokens),
-                    extensions,
-                }
+                Credentials::OAuthBearer(Arc::new(OAuthLogin::new(settings, module)?))
             }
         };
 
@@ -238,8 +220,8 @@ impl SaslClient {
         Box::pin(async move {
             match &self.credentials {
                 Credentials::PasswordCommand(command) => command.password(now_ms).await.map(drop),
-                Credentials::OAuthBearer { tokens, .. } if tokens.is_slow() => {
-                    tokens.token(now_ms).await.map(drop)
+                Credentials::OAuthBearer(login) if login.tokens.is_slow() => {
+                    login.tokens.token(now_ms).await.map(drop)
                 }
                 Credentials::MskIam(iam) => iam.credentials(now_ms).await.map(drop),
                 _ => Ok(()),
@@ -273,13 +255,13 @@ impl SaslClient {
                 let (exchange, message) = client.begin(os_random::nonce()?);
                 (State::Scram(exchange), message)
             }
-            Credentials::OAuthBearer { tokens, extensions } => {
+            Credentials::OAuthBearer(login) => {
                 // Boxed so that the HTTP client does not inflate every connection's future.
                 (
                     State::SentToken,
                     oauthbearer::client_message(
-                        &Box::pin(tokens.token(now_ms)).await?,
-                        extensions,
+                        &Box::pin(login.tokens.token(now_ms)).await?,
+                        &login.extensions,
                     )?,
                 )
             }

@@ -9,6 +9,7 @@ mod gs2;
 pub(crate) mod gssapi;
 mod mechanism;
 mod msk_iam;
+pub(crate) mod oauth_login;
 mod oauthbearer;
 mod password_command;
 mod plain;

@@ -9,33 +9,12 @@
 use super::gs2;
 use super::mechanism::Mechanism;
 use super::step::{Login, Refusal, check_authorization_id};
-use crate::jaas::LoginModule;
 use crate::oauth::token_source::is_token;
 use crate::oauth::validator::Validator;
 use crate::secret::Secret;
 
 /// Terminates each attribute and the message. Sent on its own, it acknowledges an error.
 pub(super) const SEPARATOR: &str = "\x01";
-
-/// Encodes the SASL extensions from the JAAS options for the client's initial message.
-pub(super) fn extensions(module: &LoginModule) -> Result<Secret, String> {
-    let encode = |(key, value): (&str, &str)| {
-        let extension = format!("{key}={value}");
-        if key == "auth" || attribute(&extension) != Some((key, value)) {
-            return Err(format!(
-                "invalid SASL extension {key:?}: the name must be alphabetic and not auth, and the \
-                 value printable ASCII"
-            ));
-        }
-        Ok(extension + SEPARATOR)
-    };
-    module
-        .below("extension_")
-        .chain(module.below("unsecuredLoginExtension_"))
-        .map(encode)
-        .collect::<Result<String, _>>()
-        .map(Secret::new)
-}
 
 pub(super) fn client_message(token: &Secret, extensions: &Secret) -> Result<Vec<u8>, String> {
     if !is_token(token.expose()) {
@@ -115,7 +94,7 @@ fn parse(message: &[u8]) -> Option<(String, &str)> {
     (scheme.eq_ignore_ascii_case("bearer") && is_token(token)).then_some((authorization_id, token))
 }
 
-fn attribute(text: &str) -> Option<(&str, &str)> {
+pub(super) fn attribute(text: &str) -> Option<(&str, &str)> {
     gs2::attribute(text).filter(|(_, value)| {
         value
             .bytes()

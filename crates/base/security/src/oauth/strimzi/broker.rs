@@ -102,7 +102,7 @@ impl Rules {
         settings.set(JWKS_URL, url);
 
         let mut location = JwksLocation::new(&settings, &module)?;
-        if let JwksLocation::Http(endpoint) = &mut location {
+        if let JwksLocation::Http(endpoint, _) = &mut location {
             options.configure_endpoint(endpoint)?;
         }
 

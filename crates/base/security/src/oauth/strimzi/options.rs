@@ -30,13 +30,13 @@ pub(super) const BROKER_OPTIONS: &str = "jwks.endpoint.uri jwks.refresh.seconds 
                                          jwks.expiry.seconds jwks.refresh.min.pause.seconds \
                                          valid.issuer.uri check.issuer check.audience \
                                          check.access.token.type fail.fast jwks.ignore.key.use \
-                                         force.jsonpath.username.extraction";
+                                         force.jsonpath.username.extraction server.bearer.token \
+                                         server.bearer.token.location";
 /// Unsupported validator options, listed so that their environment variables are detected.
 pub(super) const UNSUPPORTED: &str = "introspection.endpoint.uri introspection.token.param.name \
                                       userinfo.endpoint.uri valid.token.type custom.claim.check \
-                                      groups.claim groups.claim.delimiter server.bearer.token \
-                                      server.bearer.token.location validation.skip.type.check \
-                                      tokens.not.jwt";
+                                      groups.claim groups.claim.delimiter \
+                                      validation.skip.type.check tokens.not.jwt";
 
 pub(super) const EXTENSION: &str = "sasl.extension.";
 
@@ -178,13 +178,13 @@ impl Options {
             .retain(|name, _| !name.starts_with("unsecuredLogin"));
 
         for (name, value) in &self.values {
-            let extension = name
-                .strip_prefix(EXTENSION)
-                .map(|extension| format!("extension_{extension}"));
-            if let Some(name) = extension.or_else(|| name.starts_with("ssl.").then(|| name.clone()))
-            {
-                module.options.insert(name, Secret::new(value));
-            }
+            let name = match name.strip_prefix(EXTENSION) {
+                Some(extension) => format!("extension_{extension}"),
+                None if name.starts_with("ssl.") => name.clone(),
+                None if name.starts_with("server.bearer.") => format!("oauth.{name}"),
+                None => continue,
+            };
+            module.options.insert(name, Secret::new(value));
         }
 
         Ok((settings, module))
