@@ -14,6 +14,7 @@ mod paths;
 mod proxies;
 mod references;
 mod refused_logins;
+mod registry_tokens;
 mod renewals;
 mod strimzi;
 mod tls;

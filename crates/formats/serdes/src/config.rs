@@ -11,11 +11,13 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use hyper::header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue};
 use ottla_security::internal::http_client::{Limits, Proxy};
+use ottla_security::internal::take_commands;
 use ottla_security::settings::{SettingError, Settings};
 use ottla_security::tls::ClientTls;
 use ottla_wire::common::{config_providers, suggest};
 
 use crate::error::{Result, SerdesError};
+use crate::oauth::{self, Tokens};
 use crate::url::RegistryUrl;
 
 pub const URL: &str = "schema.registry.url";
@@ -27,10 +29,13 @@ const PREFIX: &str = "schema.registry.";
 const BASIC_SOURCE: &str = "basic.auth.credentials.source";
 const BEARER_SOURCE: &str = "bearer.auth.credentials.source";
 const TOKEN: &str = "bearer.auth.token";
+const IDENTITY_POOL: &str = "bearer.auth.identity.pool.id";
+/// The prefix of the Kafka client's properties that [`oauth::INHERITED`] reads.
+const SASL: &str = "sasl.";
 /// The extra properties that Confluent Cloud needs with a bearer token, and their HTTP headers.
 const TOKEN_HEADERS: [(&str, &str); 2] = [
     ("bearer.auth.logical.cluster", "target-sr-cluster"),
-    ("bearer.auth.identity.pool.id", "confluent-identity-pool-id"),
+    (IDENTITY_POOL, "confluent-identity-pool-id"),
 ];
 
 /// The properties that are accepted with or without [`PREFIX`].
@@ -65,6 +70,12 @@ pub fn is_credential(key: &str) -> bool {
     [USER_INFO, TOKEN].contains(&unprefixed_name(key))
 }
 
+/// Returns whether the registry's tokens come from an OAuth issuer.
+pub fn uses_oauth(properties: &BTreeMap<String, String>) -> bool {
+    let properties = Properties(properties);
+    properties.has_bearer_source(oauth::OWN) || properties.has_bearer_source(oauth::INHERITED)
+}
+
 fn unprefixed_name(key: &str) -> &str {
     key.strip_prefix(PREFIX).unwrap_or(key)
 }
@@ -73,12 +84,18 @@ fn unprefixed_name(key: &str) -> &str {
 pub fn registry_properties(
     mut properties: BTreeMap<String, String>,
 ) -> Result<BTreeMap<String, String>> {
-    properties.retain(|key, _| is_registry_property(key) || key.starts_with("config.providers"));
+    let inherits = Properties(&properties).has_bearer_source(oauth::INHERITED);
+    let is_needed = |key: &str| is_registry_property(key) || (inherits && key.starts_with(SASL));
+    properties.retain(|key, _| is_needed(key) || key.starts_with("config.providers"));
+
+    let commands = take_commands(&mut properties).map_err(|error| SerdesError::Config(error.0))?;
     if properties.contains_key("config.providers") {
         config_providers::resolve_strictly(&mut properties, |_| true)
             .map_err(|error| SerdesError::Config(error.to_string()))?;
     }
-    properties.retain(|key, _| is_registry_property(key));
+    properties.extend(commands);
+
+    properties.retain(|key, _| is_needed(key));
     Ok(properties)
 }
 
@@ -86,6 +103,8 @@ pub fn registry_properties(
 pub struct RegistryConfig {
     /// Each instance's URL and authentication headers, which are marked as sensitive.
     pub(crate) instances: Vec<(RegistryUrl, HeaderMap)>,
+    /// Provides the `Authorization` header of each request, if tokens come from an issuer.
+    pub(crate) oauth: Option<Tokens>,
     pub(crate) tls: Option<Arc<ClientTls>>,
     pub(crate) proxy: Option<Proxy>,
     pub(crate) limits: Limits,
@@ -120,9 +139,10 @@ impl RegistryConfig {
         };
         warnings.extend(tls.iter().flat_map(|tls| tls.warnings()));
 
+        let oauth = properties.oauth()?;
         let mut instances = Vec::new();
         for url in urls {
-            let login = properties.login(&url)?;
+            let login = properties.login(&url, oauth.as_ref())?;
             instances.push((url, login));
         }
 
@@ -145,6 +165,7 @@ impl RegistryConfig {
 
         Ok(RegistryConfig {
             instances,
+            oauth,
             tls,
             proxy: properties.proxy()?,
             limits: Limits {
@@ -186,6 +207,11 @@ impl Properties<'_> {
             .filter(|value| !value.is_empty())
     }
 
+    fn has_bearer_source(&self, name: &str) -> bool {
+        self.text(BEARER_SOURCE)
+            .is_some_and(|source| source.eq_ignore_ascii_case(name))
+    }
+
     fn error(&self, key: &str, problem: &str) -> SettingError {
         SettingError(format!("{}: {problem}", self.name(key)))
     }
@@ -210,8 +236,11 @@ impl Properties<'_> {
                 Some(near) => format!("{key} (did you mean {near}?)"),
                 None => key.clone(),
             };
+        let is_of_oauth = |key: &str| oauth::PROPERTIES.iter().any(|(name, _)| *name == key);
         let is_known = |key: &str| {
             key == URL
+                || key.starts_with(SASL)
+                || (uses_oauth(self.0) && is_of_oauth(unprefixed_name(key)))
                 || KNOWN_PROPERTIES.contains(&unprefixed_name(key))
                 || unprefixed_name(key).starts_with("ssl.")
         };
@@ -242,42 +271,85 @@ impl Properties<'_> {
             .map_err(|problem| self.error(HOST, problem))
     }
 
-    fn tls(&self) -> Result<ClientTls, SettingError> {
-        let own = self
-            .0
+    /// Returns the properties that have [`PREFIX`], without it.
+    fn prefixed(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.0
             .iter()
-            .filter_map(|(key, value)| Some((key.strip_prefix(PREFIX)?, value.as_str())));
-        ClientTls::new(&own.collect::<Settings>())
+            .filter_map(|(key, value)| Some((key.strip_prefix(PREFIX)?, value.as_str())))
+    }
+
+    fn tls(&self) -> Result<ClientTls, SettingError> {
+        ClientTls::new(&self.prefixed().collect::<Settings>())
             .map_err(|error| SettingError(prefix_property_names(&error.0)))
     }
 
+    fn oauth(&self) -> Result<Option<Tokens>, SettingError> {
+        if !uses_oauth(self.0) {
+            return Ok(None);
+        }
+
+        let issuer = self.text(oauth::ISSUER);
+        if issuer.is_some_and(|url| !url.starts_with("http")) {
+            return Err(self.error(oauth::ISSUER, "expected https://HOST[:PORT]/PATH"));
+        }
+
+        let own = oauth::PROPERTIES
+            .iter()
+            .filter_map(|(key, kafka_key)| Some((*kafka_key, self.text(key)?)));
+        if self.has_bearer_source(oauth::OWN) {
+            self.required(oauth::ISSUER, BEARER_SOURCE)?;
+            return Tokens::own(&Settings::from_iter(own), self.prefixed()).map(Some);
+        }
+
+        let mut inherited: Vec<(&str, &str)> = self
+            .0
+            .iter()
+            .filter(|(key, _)| key.starts_with(SASL))
+            .map(|(key, value)| (key.as_str(), value.as_str()))
+            .collect();
+        if inherited.is_empty() {
+            let problem = "there are no sasl.* properties to inherit here; use OAUTHBEARER";
+            return Err(self.error(BEARER_SOURCE, problem));
+        }
+
+        inherited.extend(own);
+        Tokens::inherited(&Settings::from_iter(inherited)).map(Some)
+    }
+
+    /// Returns the value of `key`, which the credentials source in the property `source` needs.
+    fn required(&self, key: &str, source: &str) -> Result<&str, SettingError> {
+        self.text(key)
+            .ok_or_else(|| self.error(source, &format!("this source needs {key}")))
+    }
+
     /// Returns the authentication headers for one registry URL.
-    fn login(&self, url: &RegistryUrl) -> Result<HeaderMap, SettingError> {
-        let required = |key, source| {
-            self.text(key)
-                .ok_or_else(|| self.error(source, &format!("this source needs {key}")))
-        };
+    fn login(&self, url: &RegistryUrl, oauth: Option<&Tokens>) -> Result<HeaderMap, SettingError> {
         let unsupported = |key, source: &str, known| {
             self.error(key, &format!("{source} is not supported; use {known}"))
         };
         let token = match self.text(BEARER_SOURCE) {
+            Some(_) if oauth.is_some() => None,
             Some(source) if source.eq_ignore_ascii_case("STATIC_TOKEN") => {
-                Some(required(TOKEN, BEARER_SOURCE)?)
+                Some(self.required(TOKEN, BEARER_SOURCE)?)
             }
-            Some(source) => return Err(unsupported(BEARER_SOURCE, source, "STATIC_TOKEN")),
+            Some(source) => {
+                let known = "STATIC_TOKEN, OAUTHBEARER or SASL_OAUTHBEARER_INHERIT";
+                return Err(unsupported(BEARER_SOURCE, source, known));
+            }
             None => self.text(TOKEN),
         };
 
         let of_url = url.user_info.as_ref().map(|secret| secret.expose());
         let user_info = match self.text(BASIC_SOURCE) {
             Some(source) if source.eq_ignore_ascii_case("USER_INFO") => {
-                Some(required(USER_INFO, BASIC_SOURCE)?)
+                Some(self.required(USER_INFO, BASIC_SOURCE)?)
             }
             Some(source) if source.eq_ignore_ascii_case("URL") => of_url,
             Some(source) => return Err(unsupported(BASIC_SOURCE, source, "USER_INFO or URL")),
             None => self.text(USER_INFO).or(of_url),
         };
 
+        const TWO_LOGINS: &str = "there is also a password; give only one of them";
         let mut headers = HeaderMap::new();
         let mut add = |key, name, value: &str| {
             let mut value = HeaderValue::from_str(value)
@@ -288,9 +360,8 @@ impl Properties<'_> {
         };
 
         match (user_info, token) {
-            (Some(_), Some(_)) => {
-                return Err(self.error(TOKEN, "there is also a password; give only one of them"));
-            }
+            (Some(_), Some(_)) => return Err(self.error(TOKEN, TWO_LOGINS)),
+            (Some(_), None) if oauth.is_some() => return Err(self.error(BEARER_SOURCE, TWO_LOGINS)),
             (Some(user_info), None) if !user_info.contains(':') => {
                 let name = if of_url == Some(user_info) {
                     URL.to_owned()
@@ -309,7 +380,10 @@ impl Properties<'_> {
         }
 
         for (key, header) in TOKEN_HEADERS {
-            if let Some(value) = self.text(key) {
+            let inherited = oauth
+                .filter(|_| key == IDENTITY_POOL)
+                .and_then(|tokens| tokens.login.extension("identityPoolId"));
+            if let Some(value) = self.text(key).or(inherited) {
                 add(key, HeaderName::from_static(header), value)?;
             }
         }
@@ -385,8 +459,8 @@ mod tests {
                 "basic.auth.credentials.source: SASL_INHERIT is not supported",
             ),
             (
-                "bearer.auth.credentials.source=OAUTHBEARER",
-                "bearer.auth.credentials.source: OAUTHBEARER is not supported",
+                "bearer.auth.credentials.source=CUSTOM",
+                "bearer.auth.credentials.source: CUSTOM is not supported",
             ),
             (
                 "basic.auth.credentials.source=USER_INFO",

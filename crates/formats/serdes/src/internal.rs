@@ -4,7 +4,7 @@ pub use crate::avro::resolve_avro;
 pub use crate::cache::Cache;
 pub use crate::config::{
     RULES_DISABLED, RegistryConfig, URL, USER_INFO, is_auth_property, is_credential,
-    is_registry_property, registry_properties,
+    is_registry_property, registry_properties, uses_oauth,
 };
 pub use crate::decoder::{Decoded, Decoder, Reader as RecordReader, unknown_fields_notice};
 pub use crate::encoder::Encoder;

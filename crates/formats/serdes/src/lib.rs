@@ -32,6 +32,7 @@ mod error;
 mod files;
 mod local;
 mod notices;
+mod oauth;
 mod registry;
 mod rules;
 mod subject;

@@ -81,8 +81,17 @@ impl Transport {
         let pauses = Backoff::new(*first_wait, *longest_wait);
         let mut retries = 0;
         let began = tokio::time::Instant::now();
+
+        let mut instances = instances.clone();
+        if let Some(tokens) = &self.config.oauth {
+            let authorization = tokens.authorization().await?;
+            for (_, headers) in &mut instances {
+                headers.insert(AUTHORIZATION, authorization.clone());
+            }
+        }
+
         let mut requests = Vec::new();
-        for (url, login) in instances {
+        for (url, login) in &instances {
             requests.push(build_request(method, url, path, login, body.clone())?);
         }
 

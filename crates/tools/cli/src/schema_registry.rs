@@ -353,6 +353,7 @@ fn overlay(lower: &mut Properties, upper: Properties) {
 
 fn has_credentials(properties: &Properties) -> bool {
     properties.keys().any(|key| serdes::is_credential(key))
+        || serdes::uses_oauth(properties)
         || urls(properties).iter().any(|url| url.user_info.is_some())
 }
 

@@ -65,7 +65,21 @@ fn common_config_def() -> ConfigDef {
             ConfigType::Password,
             "The older name of basic.auth.user.info.",
         ),
-        string_key("bearer.auth.credentials.source", "STATIC_TOKEN."),
+        string_key(
+            "bearer.auth.credentials.source",
+            "STATIC_TOKEN or OAUTHBEARER.",
+        ),
+        string_key(
+            "bearer.auth.issuer.endpoint.url",
+            "The issuer's token URL, for OAUTHBEARER.",
+        ),
+        string_key("bearer.auth.client.id", "The client id at that issuer."),
+        ConfigKey::new(
+            "bearer.auth.client.secret",
+            ConfigType::Password,
+            "The client secret at that issuer.",
+        ),
+        string_key("bearer.auth.scope", "The scope of the tokens."),
         ConfigKey::new(
             "bearer.auth.token",
             ConfigType::Password,

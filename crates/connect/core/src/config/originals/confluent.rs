@@ -166,11 +166,10 @@ const REGISTRY: &[Rule] = &[
         ),
     ),
     (
-        "bearer.auth.client.* bearer.auth.issuer.* bearer.auth.custom.* bearer.auth.uami.* \
-         request.header.*",
+        "bearer.auth.client.assertion.* bearer.auth.custom.* bearer.auth.uami.* request.header.*",
         Unsupported(
-            "the registry gets only a fixed token or a password. Set bearer.auth.token or \
-             basic.auth.user.info instead",
+            "the registry gets only a token or a password. Set bearer.auth.client.secret, \
+             bearer.auth.token or basic.auth.user.info instead",
         ),
     ),
     (
