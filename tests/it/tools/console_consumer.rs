@@ -296,7 +296,7 @@ async fn read_errors_are_reported_and_nothing_is_created() {
                 "kafka-console-consumer --topic orders --partition 0 --offset newest",
                 "kafka-console-consumer --topic orders --group g --partition 0",
                 "kafka-console-consumer --topic orders --group g --command-property group.id=h",
-                "kafka-console-consumer --topic orders --from yesterday",
+                "kafka-console-consumer --topic orders --from soon",
                 "kafka-console-consumer --topic orders --include o.*",
                 "kafka-console-consumer --topic orders|payments",
                 "kafka-console-consumer --include *",
@@ -334,8 +334,8 @@ async fn read_errors_are_reported_and_nothing_is_created() {
          groups: 'g', 'h'\n\
          ! Try 'kafka-console-consumer --help' for the options.\n\
          exit code 1\n\
-         $ kafka-console-consumer --topic orders --from yesterday\n\
-         ! kafka-console-consumer: 'yesterday' is not a time; try -2h, 2026-01-31, \
+         $ kafka-console-consumer --topic orders --from soon\n\
+         ! kafka-console-consumer: 'soon' is not a time; try -2h, 09:00, yesterday, 2026-01-31, \
          2026-01-31T08:30:00, the same with Z or +02:00, or now\n\
          ! Try 'kafka-console-consumer --help' for the options.\n\
          exit code 1\n\

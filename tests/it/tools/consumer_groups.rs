@@ -103,7 +103,7 @@ async fn runtime_errors_fail_the_command() {
                 "kafka-consumer-groups --reset-offsets --group g --topic orders:7 --to-latest \
                  --execute",
                 "kafka-consumer-groups --reset-offsets --group g --topic orders --to-datetime \
-                 yesterday --execute",
+                 soon --execute",
                 "kafka-consumer-groups --reset-offsets --group g --topic orders --by-duration P1M \
                  --execute",
                 "kafka-consumer-groups --reset-offsets --group g --topic orders --shift-by 1 \
@@ -121,9 +121,9 @@ async fn runtime_errors_fail_the_command() {
          $ kafka-consumer-groups --reset-offsets --group g --topic orders:7 --to-latest --execute\n\
          ! kafka-consumer-groups: topic 'orders' has no partition 7; it has only partition 0\n\
          exit code 1\n\
-         $ kafka-consumer-groups --reset-offsets --group g --topic orders --to-datetime yesterday \
+         $ kafka-consumer-groups --reset-offsets --group g --topic orders --to-datetime soon \
          --execute\n\
-         ! kafka-consumer-groups: 'yesterday' is not a time; try -2h, 2026-01-31, \
+         ! kafka-consumer-groups: 'soon' is not a time; try -2h, 09:00, yesterday, 2026-01-31, \
          2026-01-31T08:30:00, the same with Z or +02:00, or now\n\
          exit code 1\n\
          $ kafka-consumer-groups --reset-offsets --group g --topic orders --by-duration P1M \

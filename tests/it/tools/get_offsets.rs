@@ -64,7 +64,7 @@ async fn missing_items_are_reported_and_the_rest_is_shown() {
                 "kafka-get-offsets --topic oders",
                 "kafka-get-offsets --topic orders --partitions 0,7",
                 "kafka-get-offsets --topic-partitions orders:x",
-                "kafka-get-offsets --topic orders --time yesterday",
+                "kafka-get-offsets --topic orders --time soon",
                 "kafka-get-offsets --topic orders --time 1769848200",
             ],
         )
@@ -83,8 +83,8 @@ async fn missing_items_are_reported_and_the_rest_is_shown() {
          orders:0, orders:0-3 or orders\n\
          ! Try 'kafka-get-offsets --help' for the options.\n\
          exit code 1\n\
-         $ kafka-get-offsets --topic orders --time yesterday\n\
-         ! kafka-get-offsets: --time: 'yesterday' is not a time; try -2h, 2026-01-31, \
+         $ kafka-get-offsets --topic orders --time soon\n\
+         ! kafka-get-offsets: --time: 'soon' is not a time; try -2h, 09:00, yesterday, 2026-01-31, \
          2026-01-31T08:30:00, the same with Z or +02:00, or now; or one of latest, earliest, \
          max-timestamp, earliest-local, latest-tiered or earliest-pending-upload\n\
          ! Try 'kafka-get-offsets --help' for the options.\n\

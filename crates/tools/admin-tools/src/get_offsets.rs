@@ -78,8 +78,8 @@ fn command() -> Command {
     .long_help(
         "Offset to look up: latest (-1), earliest (-2), max-timestamp (-3), earliest-local (-4), \
          latest-tiered (-5) or earliest-pending-upload (-6). A time selects the first record at or \
-         after it: -2h, 2026-01-31, 2026-01-31T08:30:00 (UTC unless it has an offset), or Unix \
-         milliseconds [default: latest]",
+         after it: -2h, 2026-01-31, 2026-01-31T08:30:00 (UTC unless it has an offset), 09:00 or \
+         yesterday (local), or Unix milliseconds [default: latest]",
     )])
     .after_help(
         "Examples:\n  \

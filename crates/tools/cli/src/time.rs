@@ -2,7 +2,10 @@
 //!
 //! Kafka's own forms are `2026-01-31T08:30:00.000` with or without an offset (`Utils.getDateTime`),
 //! and ISO 8601 durations (`java.time.Duration.parse`). Beyond Kafka: shorter forms of RFC 3339, a
-//! date alone, `now`, `-2h`, `2h ago`, and milliseconds since 1970.
+//! date alone, `now`, `-2h`, `2h ago`, `09:00`, `yesterday 09:00`, and milliseconds since 1970.
+//!
+//! A date without an offset is in UTC, as in Kafka. A time of day or a day's name is in the zone in
+//! which the command prints its times, because that is the clock that the user reads it from.
 //!
 //! Invariant: ambiguous input is rejected, and the error says what was probably meant. Every option
 //! that deletes or moves by time reads its value with [`parse_past_time`] or [`parse_time_ago`].
@@ -13,6 +16,9 @@ use jiff::{SignedDuration, Timestamp, Zoned};
 
 /// The tolerance for timestamps in the future, to allow for clock skew.
 const CLOCK_SKEW_MS: i64 = 2000;
+
+/// The days that have a name, each with its distance from today.
+const NAMED_DAYS: [(&str, i32); 3] = [("yesterday", -1), ("today", 0), ("tomorrow", 1)];
 
 /// Parses a time as Kafka's tools do, into epoch milliseconds. Errors have Java's message.
 pub fn kafka_datetime(text: &str) -> Result<i64, String> {
@@ -33,11 +39,21 @@ pub fn kafka_datetime(text: &str) -> Result<i64, String> {
     if !time.contains('.') {
         return Err(unparseable());
     }
-    parse_rfc3339(&zoned).ok_or_else(unparseable)
+    parse_rfc3339(&zoned, TimeZone::UTC).ok_or_else(unparseable)
 }
 
 /// Parses a human-friendly time into epoch milliseconds. "now" and "-2h" are relative to `now_ms`.
 pub fn parse_time(text: &str, now_ms: i64) -> Result<i64, String> {
+    parse_time_in(text, now_ms, TimeZone::system)
+}
+
+/// Like [`parse_time`], for a command that prints its times in UTC.
+pub fn parse_utc_time(text: &str, now_ms: i64) -> Result<i64, String> {
+    parse_time_in(text, now_ms, || TimeZone::UTC)
+}
+
+/// Calls `zone` only for a time that depends on it.
+fn parse_time_in(text: &str, now_ms: i64, zone: fn() -> TimeZone) -> Result<i64, String> {
     let text = text.trim();
     if text == "now" {
         return Ok(now_ms);
@@ -57,11 +73,13 @@ pub fn parse_time(text: &str, now_ms: i64) -> Result<i64, String> {
         );
     }
 
-    parse_rfc3339(text).ok_or_else(|| match strip_sign(text) {
+    let parsed =
+        parse_rfc3339(text, TimeZone::UTC).or_else(|| parse_clock_time(text, now_ms, zone()));
+    parsed.ok_or_else(|| match strip_sign(text) {
         length if duration_ms(length).is_err() => {
             format!(
-                "'{text}' is not a time; try -2h, 2026-01-31, 2026-01-31T08:30:00, the same with Z \
-                 or +02:00, or now"
+                "'{text}' is not a time; try -2h, 09:00, yesterday, 2026-01-31, \
+                 2026-01-31T08:30:00, the same with Z or +02:00, or now"
             )
         }
         length if length == text => {
@@ -79,7 +97,7 @@ pub fn parse_past_time(text: &str, now_ms: i64, everything: &str) -> Result<i64,
         let then = utc_text(ms);
         let now = utc_text(now_ms);
         return Err(format!(
-            "{then} is in the future (it is {now}, and a time without an offset is UTC); to pass \
+            "{then} is in the future (it is {now}, and a date without an offset is UTC); to pass \
              every record, use {everything}"
         ));
     }
@@ -132,8 +150,27 @@ pub fn wrong_unit_hint(number: &str) -> Option<String> {
     ))
 }
 
-/// Parses a date with or without a time of day. Without an offset it is in UTC.
-fn parse_rfc3339(text: &str) -> Option<i64> {
+/// Parses a day's name, a time of day, or both. The defaults are today and midnight.
+fn parse_clock_time(text: &str, now_ms: i64, zone: TimeZone) -> Option<i64> {
+    let text = text.to_ascii_lowercase();
+    let named = NAMED_DAYS.iter().find_map(|&(name, days)| {
+        let rest = text.strip_prefix(name).or(text.strip_suffix(name))?;
+        Some((rest.trim(), days))
+    });
+    let (time, days) = match named {
+        Some(("", days)) => ("00:00", days),
+        named => named.unwrap_or((&text, 0)),
+    };
+
+    // A number alone could be an offset or a duration as well as an hour.
+    let zero = if time.find(':')? == 1 { "0" } else { "" };
+    let now = zone.to_datetime(Timestamp::from_millisecond(now_ms).ok()?);
+    let date = now.date().checked_add(jiff::Span::new().days(days)).ok()?;
+    parse_rfc3339(&format!("{date}T{zero}{time}"), zone)
+}
+
+/// Parses a date with or without a time of day. Without an offset it is in `zone`.
+fn parse_rfc3339(text: &str, zone: TimeZone) -> Option<i64> {
     if let Ok(timestamp) = text.parse::<Timestamp>() {
         return Some(timestamp.as_millisecond());
     }
@@ -173,7 +210,7 @@ fn parse_rfc3339(text: &str) -> Option<i64> {
     };
 
     datetime
-        .to_zoned(TimeZone::UTC)
+        .to_zoned(zone)
         .ok()
         .map(|zoned| zoned.timestamp().as_millisecond())
 }
@@ -440,15 +477,48 @@ mod tests {
         );
         assert_eq!(parse_time("now", SAMPLE_TIME_MS), Ok(SAMPLE_TIME_MS));
         assert!(
-            parse_time("yesterday", SAMPLE_TIME_MS)
+            parse_time("soon", SAMPLE_TIME_MS)
                 .unwrap_err()
-                .starts_with("'yesterday' is not a time; try -2h")
+                .starts_with("'soon' is not a time; try -2h")
         );
         assert!(
             parse_time("2h", SAMPLE_TIME_MS)
                 .unwrap_err()
                 .ends_with("did you mean -2h, that long ago?")
         );
+    }
+
+    #[test]
+    fn clock_times_are_local_and_dates_are_utc() {
+        // It is already Monday in Berlin, whose clocks went forward on Sunday morning.
+        let now_ms = parse_time("2026-03-29T22:30Z", 0).unwrap();
+        let berlin = || TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").unwrap();
+        let parse = |text| parse_time_in(text, now_ms, berlin).map(utc_text);
+
+        for (text, meant) in [
+            ("today", "2026-03-29T22:00:00Z"),
+            ("yesterday", "2026-03-28T23:00:00Z"),
+            ("tomorrow", "2026-03-30T22:00:00Z"),
+            ("09:00", "2026-03-30T07:00:00Z"),
+            ("9:00:30.5", "2026-03-30T07:00:30Z"),
+            ("09:00Z", "2026-03-30T09:00:00Z"),
+            ("09:00-05:00", "2026-03-30T14:00:00Z"),
+            ("Yesterday 9:00", "2026-03-29T07:00:00Z"),
+            ("09:00 yesterday", "2026-03-29T07:00:00Z"),
+            ("2026-03-30 09:00", "2026-03-30T09:00:00Z"),
+            ("2026-03-30", "2026-03-30T00:00:00Z"),
+        ] {
+            assert_eq!(parse(text).as_deref(), Ok(meant), "{text}");
+        }
+        for text in ["9", "0900", "25:00", "-1:30", "today 9", "9:00pm", ":", ""] {
+            assert!(parse(text).is_err(), "{text}");
+        }
+
+        assert_eq!(
+            parse_utc_time("09:00", now_ms).map(utc_text).as_deref(),
+            Ok("2026-03-29T09:00:00Z")
+        );
+        assert!(parse_past_time("tomorrow", now_ms, "--all").is_err());
     }
 
     #[test]

@@ -54,7 +54,8 @@ pub(crate) fn to_datetime() -> Arg {
     )
     .long_help(
         "Reset to the first record at or after this time, such as 2026-01-31, 2026-01-31T08:30 or \
-         -2h (two hours ago). The time is in UTC unless it ends with an offset such as +02:00",
+         -2h (two hours ago). A date is in UTC unless it ends with an offset such as +02:00, while \
+         09:00 and yesterday are local",
     )
 }
 

@@ -247,7 +247,9 @@ impl Records {
                 Origin::Newest
             }
             _ if text.is_empty() => return Ok(ViewRequest::Nothing),
-            PromptKind::Time => Origin::Time(parse_jump_time(text, SystemClock::new().now_ms())?),
+            PromptKind::Time => {
+                Origin::Time(time::parse_utc_time(text, SystemClock::new().now_ms())?)
+            }
             PromptKind::Offset => {
                 let selected = self
                     .window
@@ -586,21 +588,6 @@ fn time_text(ms: i64, now: &str, is_wide: bool) -> String {
         Some((date, time)) if now.starts_with(date) => time.to_owned(),
         Some((date, time)) => format!("{date} {time:.8}"),
     }
-}
-
-/// Parses a time in any format that the tools accept, or a time of day for today.
-fn parse_jump_time(text: &str, now_ms: i64) -> Result<i64, String> {
-    time::parse_time(text, now_ms).or_else(|mistake| {
-        let zero = if text.find(':') == Some(1) { "0" } else { "" };
-        let today = text.contains(':').then(|| {
-            time::parse_time(
-                &format!("{:.11}{zero}{text}", time::utc_text(now_ms)),
-                now_ms,
-            )
-            .ok()
-        });
-        today.flatten().ok_or(mistake)
-    })
 }
 
 fn progress(done: i64, total: i64) -> String {

@@ -56,8 +56,8 @@ pub(crate) fn command() -> Command {
         )
         .long_help(
             "Start each partition at its first record at or after this time. Accepts RFC 3339 \
-             (2026-01-31T08:30:00Z), a date (UTC), Unix milliseconds, a relative time (-2h, -7d) \
-             or now",
+             (2026-01-31T08:30:00Z), a date (UTC), a local time (09:00, yesterday), Unix \
+             milliseconds, a relative time (-2h, -7d) or now",
         ),
         value(
             "to",

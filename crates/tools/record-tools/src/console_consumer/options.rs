@@ -244,12 +244,12 @@ fn range_args() -> Vec<Arg> {
         value(
             "from",
             "TIME",
-            "Start at this time, such as -2h or 2026-01-31",
+            "Start at this time: -2h, 09:00, yesterday or a date",
         )
         .long_help(
             "Start at this time, such as -2h or 2026-01-31. Accepts RFC 3339 \
-             (2026-01-31T08:30:00Z), a date in UTC, epoch milliseconds, a relative time, or \
-             now",
+             (2026-01-31T08:30:00Z), a date in UTC, a local time (09:00, today, 'yesterday \
+             09:00'), epoch milliseconds, a relative time, or now",
         ),
         value("to", "TIME", "Stop before this time").long_help(
             "Stop before this time. If it is in the future, records are printed until then. \
