@@ -620,3 +620,62 @@ async fn an_interrupted_call_sends_what_it_read() {
     assert_eq!(status.code(), Some(130));
     assert_eq!(log(&broker, "t", 0)[0], "0 [] - 'first'");
 }
+
+#[tokio::test]
+async fn lines_with_a_byte_order_mark_are_sent_as_text() {
+    let broker = Broker::start();
+    let text = "\u{feff}k:\u{e9}\r\nl:\u{10a}\r\n";
+    let little: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let big: Vec<u8> = text.encode_utf16().flat_map(u16::to_be_bytes).collect();
+    let whole = [r"- 'k:\xc3\xa9'", r"- 'l:\xc4\x8a'"];
+    let split = [r"'k' '\xc3\xa9'", r"'l' '\xc4\x8a'"];
+    let keys = [r"'k:\xc3\xa9' -", r"'l:\xc4\x8a' -"];
+
+    let mut number = 0;
+    let mut sent = async |program: &str, flags: &str, input: &[u8]| {
+        number += 1;
+        let topic = format!("t{number}");
+        broker.connect().create_topic(&topic, 1);
+        let line = format!(
+            "{program} --topic {topic} --bootstrap-server {}{flags}",
+            broker.address
+        );
+        let transcript = call(&line).piped_input(input).transcript().await;
+
+        let records = log(&broker, &topic, 0).into_iter();
+        let records: Vec<_> = records
+            .map(|record| record["0 [] ".len()..].to_owned())
+            .collect();
+        (records, printed(&transcript).to_owned())
+    };
+
+    for input in [text.as_bytes(), &little, &big] {
+        for (flags, expected) in [
+            ("", whole),
+            (" --input lines --file -", whole),
+            (" --delimiter \\n", whole),
+            (" --format %k:%s", split),
+            (
+                " --reader-property parse.key=true --reader-property key.separator=:",
+                split,
+            ),
+            (" --tombstone", keys),
+        ] {
+            let (records, said) = sent("kafka-console-producer", flags, input).await;
+            assert_eq!(records, expected, "{flags}");
+            assert_eq!(said, "", "{flags}");
+        }
+
+        let (records, _) = sent("ottla produce", " --file -", input).await;
+        assert_eq!(records, [format!("- '{}'", input.escape_ascii())]);
+
+        let (records, said) = sent("ottla kafka-console-producer.sh", "", input).await;
+        let start = format!("- '{}", input[..3].escape_ascii());
+        assert!(records[0].starts_with(&start), "{records:?}");
+        assert!(said.contains("starts with a byte order mark"), "{said}");
+    }
+
+    // Without a mark, a NUL does not prove UTF-16.
+    let (records, _) = sent("kafka-console-producer", "", b"a\0b\0\n").await;
+    assert_eq!(records, [r"- 'a\x00b\x00'"]);
+}

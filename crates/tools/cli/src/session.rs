@@ -211,6 +211,11 @@ impl Session {
         self.color = !self.compat && wants_color(None, false, &self.environment);
     }
 
+    /// Returns whether the tool was called as one of Kafka's scripts, such as `kafka-topics.sh`.
+    pub fn is_script(&self) -> bool {
+        self.is_script
+    }
+
     /// Returns whether a script may be reading standard error mixed into standard output.
     pub fn is_script_on_terminal(&self) -> bool {
         self.is_script && self.real_terminals.stdout && self.real_terminals.stderr

@@ -116,6 +116,8 @@ pub struct Utf8Reader<R> {
     input: R,
     /// `None` until the first bytes have arrived.
     encoding: Option<Encoding>,
+    /// Whether input without a byte order mark passes unchanged, even if it looks like UTF-16.
+    needs_mark: bool,
     /// Bytes that were read but not converted yet.
     raw: Vec<u8>,
     /// Text that was converted but not returned yet.
@@ -127,8 +129,18 @@ impl<R: Read> Utf8Reader<R> {
         Utf8Reader {
             input,
             encoding: None,
+            needs_mark: false,
             raw: Vec::new(),
             ready: io::Cursor::default(),
+        }
+    }
+
+    /// Returns a reader for input that may be binary, where only a byte order mark proves text.
+    #[doc(hidden)]
+    pub fn by_mark(input: R) -> Utf8Reader<R> {
+        Utf8Reader {
+            needs_mark: true,
+            ..Utf8Reader::new(input)
         }
     }
 }
@@ -154,7 +166,12 @@ impl<R: Read> Read for Utf8Reader<R> {
                 && let Some((encoding, mark)) = Encoding::detect(&self.raw, is_at_end)
             {
                 self.raw.drain(..mark);
-                self.encoding = Some(encoding);
+                let is_unproven = self.needs_mark && mark == 0;
+                self.encoding = Some(if is_unproven {
+                    Encoding::Bytes
+                } else {
+                    encoding
+                });
             }
 
             self.ready = io::Cursor::new(match self.encoding {

@@ -12,6 +12,9 @@ pub(super) struct Behavior {
     pub(super) always_splits_headers_by_regex: bool,
     /// Whether bytes that are not UTF-8 become U+FFFD instead of being sent as they are.
     pub(super) replaces_invalid_utf8: bool,
+    /// Whether lines are converted to plain UTF-8 if the input starts with a byte order mark. The
+    /// `.sh` names keep the bytes too.
+    pub(super) decodes_marked_text: bool,
     /// Whether to skip what text editors add to lines with fields: a byte order mark, and empty
     /// lines that do not parse.
     pub(super) skips_editor_artifacts: bool,
@@ -40,6 +43,7 @@ impl Behavior {
             uses_kafka_defaults: compat,
             always_splits_headers_by_regex: compat,
             replaces_invalid_utf8: compat,
+            decodes_marked_text: !compat && !session.is_script(),
             skips_editor_artifacts: !compat,
             checks_destination: !compat,
             validates_files: !compat,

@@ -3,7 +3,7 @@
 //! Source: `ProducerPerformance.argParser`, `ProducerPerformance.ConfigPostProcessor`.
 
 use std::fmt::Display;
-use std::io::Write;
+use std::io::{Read, Write};
 use std::path::Path;
 use std::str::FromStr;
 use std::time::Duration;
@@ -18,6 +18,7 @@ use ottla_cli::session::Session;
 use ottla_client::{ClientConfig, ClientKind};
 use ottla_wire::common::pattern::Pattern;
 use ottla_wire::common::random::Random;
+use ottla_wire::common::text::Utf8Reader;
 use ottla_wire::common::uuid::Uuid;
 
 pub(super) const CLIENT_ID: &str = "perf-producer-client";
@@ -394,12 +395,20 @@ fn payloads(
     })?;
 
     let content = match std::fs::read(path) {
-        Ok(content) if !content.is_empty() => Bytes::from(content),
+        Ok(content) if !content.is_empty() => content,
         _ if session.compat() => {
             return Err(Failure::new("File does not exist or empty file provided.").into());
         }
         Ok(_) => return Err(Failure::new(format!("{path} is empty")).into()),
         Err(error) => return Err(Failure::new(format!("cannot read {path}: {error}")).into()),
+    };
+
+    let mut text = Vec::new();
+    let content = if delimiter == "\n" && !session.compat() && !session.is_script() {
+        Utf8Reader::by_mark(&content[..]).read_to_end(&mut text)?;
+        Bytes::from(text)
+    } else {
+        Bytes::from(content)
     };
 
     let mut payloads = Vec::new();

@@ -69,6 +69,8 @@ impl SendLoop<'_> {
         let source = Source::new(path, &self.bytes_read);
         let blocks = if self.reads_json() {
             BlockReader::spawn(Utf8Reader::new(source), self.max_line_bytes())
+        } else if args.behavior.decodes_marked_text {
+            BlockReader::spawn(Utf8Reader::by_mark(source), self.max_line_bytes())
         } else {
             BlockReader::spawn(source, self.max_line_bytes())
         };
@@ -90,11 +92,12 @@ impl SendLoop<'_> {
             self.read_ms = None;
             let mut rest = block.as_slice();
             if self.line == 0 {
-                if !self.is_validated {
-                    self.warn_about_format(session, path, &block);
-                }
+                // The `.sh` names do not decode, but a mark cannot be meant as part of a field.
                 if args.behavior.skips_editor_artifacts && args.input.has_fields() {
                     rest = rest.strip_prefix(BYTE_ORDER_MARK).unwrap_or(rest);
+                }
+                if !self.is_validated {
+                    self.warn_about_format(session, path, rest);
                 }
             }
 
@@ -128,10 +131,14 @@ impl SendLoop<'_> {
 
     /// Warns if the start of the input does not look like UTF-8 with one record per line.
     fn warn_about_format(&self, session: &mut Session, path: &str, block: &[u8]) {
-        let is_utf16 = block.starts_with(b"\xff\xfe") || block.starts_with(b"\xfe\xff");
-        if is_utf16 && self.args.behavior.explains_mistakes {
-            session.warn(format_args!(
-                "{} is UTF-16, and its bytes are sent as they are; save it as UTF-8 to send text",
+        let has_mark = matches!(
+            block,
+            [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [0xef, 0xbb, 0xbf, ..]
+        );
+        if has_mark && self.args.behavior.explains_mistakes {
+            session.warn_unless_scripted(format_args!(
+                "{} starts with a byte order mark, and its bytes are sent as they are; 'ottla \
+                 produce' sends it as UTF-8 text",
                 source::name(path)
             ));
         } else if self.args.checks_lines

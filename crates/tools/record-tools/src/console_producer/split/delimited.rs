@@ -1,6 +1,6 @@
 //! Splits input at `--delimiter`.
 
-use std::io::{BufRead, BufReader, Read};
+use std::io::Read;
 
 use anyhow::anyhow;
 use ottla_cli::exit::Usage;
@@ -46,13 +46,8 @@ impl Delimiter {
 
     /// Converts text with a byte order mark to plain UTF-8, and leaves other input unchanged.
     pub(super) fn decoded(&self, input: impl Read + 'static) -> Box<dyn Read> {
-        let mut input = BufReader::new(input);
-        let has_mark = matches!(
-            input.fill_buf(),
-            Ok([0xef, 0xbb, 0xbf, ..] | [0xff, 0xfe, ..] | [0xfe, 0xff, ..])
-        );
-        if has_mark && self.is_text {
-            Box::new(Utf8Reader::new(input))
+        if self.is_text {
+            Box::new(Utf8Reader::by_mark(input))
         } else {
             Box::new(input)
         }
