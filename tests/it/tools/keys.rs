@@ -336,3 +336,98 @@ async fn the_prompt_shows_each_offset_below_its_line() {
         .shows(&[">one \n t:0:0 \n >two \n t:0:1 \n >"])
         .await;
 }
+
+/// Returns `count` lines of the form `KEY:v`, whose keys are numbered from `first`.
+fn keyed_lines(first: usize, count: usize) -> String {
+    (first..first + count)
+        .map(|key| format!("k{key}:v\n"))
+        .collect()
+}
+
+/// Creates a topic, sends lines to it with these flags, and returns its export.
+async fn export_of(
+    broker: &Broker,
+    topic: &str,
+    partitions: i32,
+    flags: &str,
+    lines: &str,
+) -> String {
+    broker.connect().create_topic(topic, partitions);
+    run_ok(produce(broker, &format!("{topic} -f %k:%s{flags}"), lines)).await;
+    consume(broker, &format!("{topic} --output json")).await
+}
+
+#[tokio::test]
+async fn an_import_that_would_split_keys_sends_nothing_and_its_advice_works() {
+    let broker = Broker::start();
+    // The sample of a large topic lacks these keys, but shows the topic's partitioner.
+    let letters = export_of(&broker, "letters", 1, "", &keyed_lines(1000, 20)).await;
+
+    for (topic, first, count, flags) in [
+        ("small", 1000, 20, ""),
+        ("large", 0, 2000, ""),
+        ("crc", 1000, 20, " --partitioner crc32"),
+    ] {
+        let before = export_of(&broker, topic, 4, flags, &keyed_lines(first, count)).await;
+        let import =
+            |more: &str| produce(&broker, &format!("{topic} --input json{more}"), &letters);
+
+        let advice = format!(
+            "(nothing was sent); add --repartition{flags} to let keys choose the partitions, or \
+             --keep-partitions"
+        );
+        assert_fails(import(""), &advice).await;
+        assert_fails(import("").piped_input(letters.as_bytes()), &advice).await;
+        assert_fails(import(" --dry-run"), &advice).await;
+        if !flags.is_empty() {
+            assert_fails(import(" --repartition"), "add --partitioner crc32").await;
+        }
+        assert_eq!(
+            consume(&broker, topic).await.lines().count(),
+            before.lines().count()
+        );
+
+        assert_eq!(stderr(import(&format!(" --repartition{flags}"))).await, "");
+        let placed = consume(&broker, &format!("{topic} --format %k,%p\\n")).await;
+        assert_eq!(placed.lines().count(), count + 20);
+        assert_eq!(BTreeSet::from_iter(placed.lines()).len(), count);
+
+        assert_eq!(stderr(import(" --keep-partitions")).await, "");
+        assert_eq!(stderr(import(" -p 1")).await, "");
+    }
+}
+
+#[tokio::test]
+async fn an_import_that_splits_no_key_is_sent() {
+    let broker = Broker::start();
+    let lines = keyed_lines(0, 50);
+    let java = export_of(&broker, "java", 4, "", &lines).await;
+    let crc = export_of(&broker, "crc", 4, " --partitioner crc32", &lines).await;
+    let custom = export_of(&broker, "custom", 4, " -p 2", &lines).await;
+    broker.connect().create_topic("empty", 4);
+    let keyless = r#"{"topic":"one","partition":0,"value":"v"}"#;
+
+    for (topic, input) in [
+        ("java", &*java),
+        ("crc", &crc),
+        ("custom", &custom),
+        ("empty", &custom),
+        ("java", keyless),
+        ("java", r#"{"key":"k1","value":"v"}"#),
+    ] {
+        let call = produce(&broker, &format!("{topic} --input json"), input);
+        assert_eq!(stderr(call).await, "", "{topic}");
+    }
+
+    // These topics lack the keys, so only later records would split them.
+    let others = export_of(&broker, "one", 1, "", &keyed_lines(100, 20)).await;
+    broker.connect().create_topic("new", 4);
+    for topic in ["java", "new"] {
+        let said = stderr(produce(&broker, &format!("{topic} --input json"), &others)).await;
+        assert!(
+            said.contains("add --repartition") && said.lines().count() == 1,
+            "{said}"
+        );
+    }
+    assert_eq!(consume(&broker, "new -p 0").await.lines().count(), 20);
+}

@@ -5,7 +5,7 @@ use ottla_cli::args::{Options, value};
 use ottla_client::internal::KeyHash;
 
 /// A value of the flag, the same value of the client's `partitioner` property, and their hash.
-type Partitioner = (&'static str, &'static str, KeyHash);
+pub(crate) type Partitioner = (&'static str, &'static str, KeyHash);
 
 pub(crate) const PARTITIONERS: [Partitioner; 3] = [
     ("murmur2", "murmur2_random", KeyHash::Murmur2),

@@ -3,6 +3,7 @@
 //! Invariant: predictable failures are reported before sending anything, to avoid partial copies.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_cli::exit::Failure;
@@ -10,8 +11,10 @@ use ottla_cli::propagation::{CommittedChanges, ExpectedTopic};
 use ottla_cli::retry_notices::{self, RetryKind};
 use ottla_cli::session::Session;
 use ottla_cli::time;
+use ottla_client::ClientError;
 use ottla_client::admin::{Admin, NewPartitions};
 use ottla_client::cluster::{AutoCreate, Topics};
+use ottla_client::metadata::TopicMetadata;
 use ottla_client::producer::{Producer, ProducerRecord};
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::suggest;
@@ -21,6 +24,8 @@ use super::topic_configs;
 
 /// The minimum record age that triggers a check of the topic's retention.
 const RETENTION_CHECK_AGE_MS: i64 = 60_000;
+/// How many topics are looked up one by one.
+const MAX_SINGLE_LOOKUPS: usize = 8;
 
 /// A record whose destination must be checked before it is sent.
 #[derive(Clone, Copy)]
@@ -56,6 +61,8 @@ pub(super) struct Destination<'a> {
     needed: Option<i32>,
     /// The round-robin counter for partitioning interactively typed lines.
     round_robin_counter: usize,
+    /// How often a topic's metadata was not cached.
+    lookups: usize,
 }
 
 impl<'a> Destination<'a> {
@@ -77,6 +84,7 @@ impl<'a> Destination<'a> {
             created: BTreeSet::new(),
             needed: None,
             round_robin_counter: 0,
+            lookups: 0,
         }
     }
 
@@ -183,9 +191,8 @@ impl<'a> Destination<'a> {
     }
 
     /// Returns whether the topic exists, or an error if it is missing and must not be created.
-    pub(super) async fn exists(&self, topic: &str) -> anyhow::Result<bool> {
-        let cluster = self.producer.cluster();
-        match cluster.topic(topic, AutoCreate::Never).await {
+    pub(super) async fn exists(&mut self, topic: &str) -> anyhow::Result<bool> {
+        match self.look_up(topic).await {
             Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) && self.needs_topic => {
                 let advice = match self.similar_topic(topic).await {
                     Some(similar) => format!("did you mean '{similar}'? If not, add --create"),
@@ -328,14 +335,23 @@ impl<'a> Destination<'a> {
         Ok(())
     }
 
-    async fn partition_count(&self, topic: &str) -> Option<i32> {
-        let found = self
-            .producer
-            .cluster()
-            .topic(topic, AutoCreate::Never)
-            .await
-            .ok()?;
+    pub(super) async fn partition_count(&mut self, topic: &str) -> Option<i32> {
+        let found = self.look_up(topic).await.ok()?;
         i32::try_from(found.partitions.len()).ok()
+    }
+
+    /// Returns a topic's metadata. After several topics it fetches that of all at once, because
+    /// each response makes the client copy its whole cache.
+    async fn look_up(&mut self, topic: &str) -> Result<Arc<TopicMetadata>, ClientError> {
+        let cluster = self.producer.cluster();
+        if cluster.metadata().topic(topic).is_none() {
+            self.lookups += 1;
+            if self.lookups == MAX_SINGLE_LOOKUPS {
+                // After an error, the topics are still looked up one by one.
+                let _ = cluster.refresh(Topics::All, AutoCreate::Never).await;
+            }
+        }
+        cluster.topic(topic, AutoCreate::Never).await
     }
 
     /// Returns the existing topic with the most similar name.
@@ -418,11 +434,7 @@ fn too_few_partitions(
     let topic = record.topic;
     let plural = if count == 1 { "" } else { "s" };
 
-    let so_far = match sent {
-        0 => "nothing was sent".to_owned(),
-        1 => "1 record was sent before".to_owned(),
-        sent => format!("{sent} records were sent before"),
-    };
+    let so_far = sent_so_far(*sent);
 
     let why = match source {
         Some(source) => format!("its records come from '{source}', which has {needed}"),
@@ -443,4 +455,13 @@ fn too_few_partitions(
     } else {
         advice
     })
+}
+
+/// Says how much of the input was sent before an error.
+pub(super) fn sent_so_far(sent: u64) -> String {
+    match sent {
+        0 => "nothing was sent".to_owned(),
+        1 => "1 record was sent before".to_owned(),
+        sent => format!("{sent} records were sent before"),
+    }
 }

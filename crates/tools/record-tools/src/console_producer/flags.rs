@@ -155,6 +155,10 @@ fn record_args() -> Vec<Arg> {
             "Ignore the partitions in --input json. The partitioner chooses them by key \
              instead",
         ),
+        flag("keep-partitions", "Keep the partitions in --input json").long_help(
+            "Keep the partitions in --input json, even if the topic has their keys in other \
+             partitions. Without this flag, such an import stops",
+        ),
         flag(
             "print-offsets",
             "Print the partition and offset of each record",

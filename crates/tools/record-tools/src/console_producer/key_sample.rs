@@ -1,15 +1,15 @@
-//! Warns before `--tombstone` sends if the topic's keys were placed by another partitioner.
+//! Samples a topic's keys to find out which partitioner placed them, and warns before `--tombstone`
+//! sends if that was another one. A tombstone deletes its key only in its own partition.
 //!
-//! A tombstone deletes its key only in its own partition. The check reads the first and the last
-//! records of a few partitions, so it finds both an older and a newer way of partitioning.
+//! The sample has the first and the last records of several partitions, so it shows both an older
+//! and a newer way of partitioning.
 //!
-//! Invariant: the check never fails the command, and takes at most [`TIMEOUT`] plus the delay of
+//! Invariant: sampling never fails the command, and takes at most [`TIMEOUT`] plus the delay of
 //! the network.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use bytes::Bytes;
 use ottla_cli::session::Session;
 use ottla_client::admin::{Admin, IsolationLevel, OffsetSpec};
 use ottla_client::cluster::{AutoCreate, Cluster};
@@ -18,10 +18,10 @@ use ottla_client::{ClientConfig, ClientError, ErrorCode, TopicPartition};
 use tokio::time::timeout;
 
 use super::options::{Input, ProducerArgs};
-use crate::partitioner_flag::PARTITIONERS;
+use crate::partitioner_flag::{PARTITIONERS, Partitioner};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
-const MAX_PARTITIONS: usize = 8;
+const MAX_PARTITIONS: usize = 32;
 /// How many offsets are sampled at each end of a partition.
 const OFFSETS_PER_END: i64 = 100;
 /// The fetch size per partition. A broker exceeds it to return at least one batch.
@@ -41,13 +41,7 @@ pub(super) async fn check_partitioner(
     };
 
     let mut sample = KeySample::default();
-    let limit = with_latency_allowance(cluster, TIMEOUT);
-    let problem = match timeout(limit, sample.read(cluster, topic)).await {
-        // Most producers may not read their topics, and would get this notice at every run.
-        Ok(Err(error)) if !error.is(ErrorCode::TopicAuthorizationFailed) => Some(error.to_string()),
-        Ok(_) => None,
-        Err(_) => Some("reading them timed out".to_owned()),
-    };
+    let problem = sample.take(cluster, topic).await;
 
     if let Some(warning) = sample.warning(topic, KeyPartitioner::of(config)) {
         session.warn(warning);
@@ -59,13 +53,28 @@ pub(super) async fn check_partitioner(
 }
 
 #[derive(Default)]
-struct KeySample {
-    partition_count: usize,
+pub(super) struct KeySample {
+    pub(super) partition_count: usize,
     /// The keys that have a value, each with its partition.
-    keys: BTreeSet<(Bytes, i32)>,
+    pub(super) keys: BTreeSet<(Vec<u8>, i32)>,
+    /// How many of the topic's offsets were not read.
+    pub(super) unread_offsets: i64,
 }
 
 impl KeySample {
+    /// Samples the topic within the time limit. Returns why that failed, if it is worth a notice.
+    pub(super) async fn take(&mut self, cluster: &Cluster, topic: &str) -> Option<String> {
+        let limit = with_latency_allowance(cluster, TIMEOUT);
+        match timeout(limit, self.read(cluster, topic)).await {
+            // Most producers may not read their topics, and would get this notice at every run.
+            Ok(Err(error)) if !error.is(ErrorCode::TopicAuthorizationFailed) => {
+                Some(error.to_string())
+            }
+            Ok(_) => None,
+            Err(_) => Some("reading them timed out".to_owned()),
+        }
+    }
+
     /// Samples the topic. After an error or a cancellation, the keys read so far remain.
     async fn read(&mut self, cluster: &Cluster, topic: &str) -> Result<(), ClientError> {
         // The send loop reports or creates a missing topic.
@@ -97,6 +106,7 @@ impl KeySample {
         for ((partition, start), end) in starts.into_iter().zip(ends.into_values()) {
             let start = start?.offset;
             let end = end?.offset;
+            self.unread_offsets += end - start;
             if start >= end || oldest.len() == MAX_PARTITIONS {
                 continue;
             }
@@ -108,7 +118,9 @@ impl KeySample {
             };
             oldest.push(request(start));
             if end - OFFSETS_PER_END > start {
-                newest.push(request(end - OFFSETS_PER_END));
+                newest.push(request(
+                    (end - OFFSETS_PER_END).max(start + OFFSETS_PER_END),
+                ));
             }
         }
 
@@ -145,15 +157,17 @@ impl KeySample {
                 let records = std::iter::from_fn(|| batches.next_record().ok()?)
                     .skip_while(|record| record.offset < first_offset);
                 for record in records.take(OFFSETS_PER_END as usize) {
+                    self.unread_offsets -= 1;
+
                     // librdkafka sends an empty key to any partition.
                     let Some(key) = record.key.filter(|key| !key.is_empty()) else {
                         continue;
                     };
                     // A tombstone is no evidence, because it may be in the wrong partition itself.
                     if record.value.is_some() {
-                        self.keys.insert((key, partition));
+                        self.keys.insert((key.to_vec(), partition));
                     } else {
-                        self.keys.remove(&(key, partition));
+                        self.keys.remove(&(key.to_vec(), partition));
                     }
                 }
             }
@@ -169,6 +183,14 @@ impl KeySample {
             .count()
     }
 
+    /// Returns the partitioners that would have placed every sampled key where it is.
+    pub(super) fn fitting(&self) -> Vec<Partitioner> {
+        let fits = |(.., hash): &Partitioner| {
+            self.misplaced(|key, count| Some(hash.partition(key, count))) == 0
+        };
+        PARTITIONERS.into_iter().filter(fits).collect()
+    }
+
     /// Returns a warning if tombstones from `partitioner` would miss any of the sampled keys.
     fn warning(&self, topic: &str, partitioner: KeyPartitioner) -> Option<String> {
         let missed = self.misplaced(|key, count| partitioner.partition(Some(key), count));
@@ -176,10 +198,7 @@ impl KeySample {
             return None;
         }
 
-        let fitting = PARTITIONERS
-            .iter()
-            .find(|(.., hash)| self.misplaced(|key, count| Some(hash.partition(key, count))) == 0);
-        let advice = match fitting {
+        let advice = match self.fitting().first() {
             Some((name, ..)) => {
                 format!("send the tombstones with --partitioner {name}, which fits all of them")
             }

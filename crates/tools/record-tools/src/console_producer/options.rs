@@ -98,6 +98,8 @@ pub(super) struct ProducerArgs {
     pub(super) partition: Option<i32>,
     /// Whether JSON records are partitioned by key, ignoring their own partition field.
     pub(super) repartition: bool,
+    /// Whether to check that imported keys go to the partitions in which their topic has them.
+    pub(super) checks_placement: bool,
     /// The record timestamp override, in Unix milliseconds.
     pub(super) timestamp: Option<i64>,
 }
@@ -181,14 +183,17 @@ fn check_input_flags(options: &Options) -> anyhow::Result<()> {
             .into());
         }
     }
-    if options.has("repartition") && !is_json {
-        return Err(Usage::new(
-            "--repartition works only with --input json; lines have no partitions of their own",
-        )
-        .into());
+    for json_only in ["repartition", "keep-partitions"] {
+        if options.has(json_only) && !is_json {
+            return Err(Usage(format!(
+                "--{json_only} works only with --input json; lines have no partitions of their own"
+            ))
+            .into());
+        }
     }
 
     options.conflict("repartition", &["partition"])?;
+    options.conflict("keep-partitions", &["partition", "repartition"])?;
     options.conflict(
         "tombstone",
         &["reader-property", "property", "reader-config"],
@@ -427,6 +432,10 @@ impl ProducerArgs {
             headers,
             partition,
             repartition: options.has("repartition"),
+            checks_placement: options.last("input") == Some("json")
+                && behavior.checks_destination
+                && partition.is_none()
+                && !options.has("keep-partitions"),
             timestamp,
         })
     }

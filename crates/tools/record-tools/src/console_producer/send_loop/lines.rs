@@ -99,6 +99,9 @@ impl SendLoop<'_> {
                 if !self.is_validated {
                     self.warn_about_format(session, path, rest);
                 }
+                if args.checks_placement && self.encoder.is_none() && !self.is_validated {
+                    Box::pin(self.check_placement_ahead(session, rest)).await?;
+                }
             }
 
             // An oversized line arrives in several blocks, of which only the last has a line end.

@@ -6,6 +6,7 @@
 mod dry_run;
 mod import;
 mod lines;
+mod placement;
 mod validation;
 
 use std::collections::BTreeMap;
@@ -33,6 +34,7 @@ use super::presentation::Presentation;
 use super::split::{InputSplitter, Item};
 use crate::console_consumer::progress::Progress;
 use crate::record_json::exported;
+use placement::Placement;
 use validation::TopicUse;
 
 /// How many lines read together may share a timestamp. Clock reads dominate the per-line cost.
@@ -50,6 +52,10 @@ pub(super) struct SendLoop<'a> {
     is_round_robin: bool,
     /// Places the records of a dry run, if the user has asked about partitions.
     preview_partitioner: Option<KeyPartitioner>,
+    /// Places the records of `--repartition`, unless the user has chosen the partitioner.
+    repartitioner: Option<KeyPartitioner>,
+    /// Where the keys are in the topics of an import.
+    placements: BTreeMap<String, Placement>,
     /// `max.request.size`, which no record can exceed.
     max_request_size: usize,
     destination: Destination<'a>,
@@ -104,6 +110,9 @@ impl<'a> SendLoop<'a> {
                 && KeyPartitioner::of(config).partition(None, 1).is_none(),
             preview_partitioner: (args.prints_offsets || config.is_set("partitioner"))
                 .then(|| KeyPartitioner::of(config)),
+            repartitioner: (args.repartition && !config.is_set("partitioner"))
+                .then(|| KeyPartitioner::of(config)),
+            placements: BTreeMap::new(),
             max_request_size: config.size("max.request.size"),
             destination: Destination::new(
                 producer,
@@ -269,7 +278,14 @@ impl<'a> SendLoop<'a> {
         record: ProducerRecord<'_>,
         exported_from: Option<&str>,
     ) -> anyhow::Result<()> {
+        // Encoded keys are known only when they are sent, and others are checked in the first pass.
+        let source = exported_from.filter(|_| self.args.checks_placement && record.key.is_some());
+        let checks_early = self.encoder.is_none();
+
         if self.is_validating {
+            if let Some(source) = source.filter(|_| checks_early) {
+                Box::pin(self.check_placement(session, &record, source)).await?;
+            }
             return self.validate_record(record, exported_from);
         }
 
@@ -299,6 +315,9 @@ impl<'a> SendLoop<'a> {
             Some(Err(failure)) => return self.handle_invalid_line(session, failure.clone().into()),
             None => record,
         };
+        if let Some(source) = source.filter(|_| !(checks_early && self.is_validated)) {
+            Box::pin(self.check_placement(session, &record, source)).await?;
+        }
         if self.args.is_dry_run {
             return Box::pin(self.print_record(session, input, record)).await;
         }
