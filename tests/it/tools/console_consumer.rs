@@ -268,7 +268,7 @@ async fn filters_select_records_and_a_template_formats_them() {
          character class\n\
          ! Try 'kafka-console-consumer --help' for the options.\nexit code 1\n",
         "! kafka-console-consumer: --format: unknown token %x; use %t, %p, %o, %k, %K, %s, %S, %R, \
-         %T, %h or %% for a percent sign\n\
+         %T, %d, %h or %% for a percent sign\n\
          ! Try 'kafka-console-consumer --help' for the options.\nexit code 1\n",
         "! kafka-console-consumer: --format and --output cannot be used together\n\
          ! Try 'kafka-console-consumer --help' for the options.\nexit code 1\n",

@@ -431,3 +431,66 @@ async fn an_import_that_splits_no_key_is_sent() {
     }
     assert_eq!(consume(&broker, "new -p 0").await.lines().count(), 20);
 }
+
+#[tokio::test]
+async fn a_template_prints_and_reads_a_time_as_text() {
+    let broker = Broker::start();
+    broker
+        .connect()
+        .create_topic_with("t", 1, &[("retention.ms", "-1")]);
+    let time = "2026-01-31T10:30:00.250+02:00";
+    for token in ["%d", "%T"] {
+        run_ok(produce(
+            &broker,
+            &format!("t -f {token},%s"),
+            &format!("{time},v\n"),
+        ))
+        .await;
+    }
+
+    let print = |flags: &str| {
+        let line = format!("ottla consume t --format %T,%d\\n{flags}");
+        run_ok(call_at(&broker, &line).variable("TZ", "EET-2"))
+    };
+    assert_eq!(print("").await, format!("1769848200250,{time}\n").repeat(2));
+    assert_eq!(
+        print(" -n 1 --formatter-property timestamp.format=%H:%M").await,
+        "10:30,10:30\n"
+    );
+}
+
+#[tokio::test]
+async fn a_rate_holds_back_the_records_of_any_input() {
+    let broker = Broker::start();
+    broker.connect().create_topic("t", 1);
+
+    for (flags, input) in [
+        ("", "1\n2\n"),
+        (" --input values", "[1,2]"),
+        (" --input csv", "id,name\n1,a\n2,b\n"),
+        (" --input json", "{\"value\":1}\n{\"value\":2}\n"),
+    ] {
+        let before = consume(&broker, "t").await.lines().count();
+        // The second record is due in eleven days.
+        let arguments = format!("t --rate 0.000001 --print-offsets{flags}");
+        let mut producer = produce(&broker, &arguments, input).command;
+        let mut producer = producer
+            .stdout(Stdio::piped())
+            .kill_on_drop(true)
+            .spawn()
+            .expect("starts");
+
+        let mut offsets = BufReader::new(producer.stdout.take().expect("a pipe")).lines();
+        let first = offsets.next_line().await.expect("text");
+        assert_eq!(first, Some(format!("t:0:{before}")));
+        assert_eq!(
+            consume(&broker, "t").await.lines().count(),
+            before + 1,
+            "{flags}"
+        );
+        producer.kill().await.expect("killed");
+
+        run_ok(produce(&broker, &format!("t --rate 1000{flags}"), input)).await;
+        assert_eq!(consume(&broker, "t").await.lines().count(), before + 3);
+    }
+}

@@ -19,11 +19,13 @@ pub(crate) enum Field {
     /// The value length as a 4-byte big-endian integer.
     ValueLengthBytes,
     Timestamp,
+    /// The timestamp as text. kcat lacks it, and the letter is that of rpk.
+    Date,
     /// Formatted as `name=value,name=value`.
     Headers,
 }
 
-const FIELDS: [(char, Field); 10] = [
+const FIELDS: [(char, Field); 11] = [
     ('t', Field::Topic),
     ('p', Field::Partition),
     ('o', Field::Offset),
@@ -33,6 +35,7 @@ const FIELDS: [(char, Field); 10] = [
     ('S', Field::ValueLength),
     ('R', Field::ValueLengthBytes),
     ('T', Field::Timestamp),
+    ('d', Field::Date),
     ('h', Field::Headers),
 ];
 
@@ -92,9 +95,8 @@ fn unknown_token_message(token: Option<char>) -> String {
         .map(|(letter, _)| format!("%{letter}"))
         .collect();
     let instead = match token {
-        // Suggest the equivalents of rpk's placeholders.
+        // Suggest the equivalent of rpk's placeholder.
         Some('v') => "use %s for the value".to_owned(),
-        Some('d') => "use %T for the timestamp".to_owned(),
         _ => format!("use {} or %% for a percent sign", known.join(", ")),
     };
     match token {

@@ -97,8 +97,9 @@ pub(super) fn command() -> Command {
                 "Print records with a template, such as '%k %s\\n'. The tokens are those of kcat \
                  -f: %t topic, %p partition, %o offset, %k key, %s value, %h headers, %T \
                  timestamp, %K and %S key and value length (-1 for null), %R value length as four \
-                 bytes, %% a percent sign. Accepts escapes such as \\n, \\t, \\x1f and \\037. No \
-                 newline is added",
+                 bytes, %% a percent sign. %d is the timestamp as local time, or as the formatter \
+                 property timestamp.format says. Accepts escapes such as \\n, \\t, \\x1f and \
+                 \\037. No newline is added",
             ),
             value(
                 "formatter-property",

@@ -136,9 +136,9 @@ fn record_args() -> Vec<Arg> {
         )
         .long_help(
             "Parse lines with a template, such as '%k:%s'. The tokens are those of kcat -f: %s \
-             value, %k key, %h headers (a=1,b=2), %t topic, %p partition, %T timestamp in \
-             milliseconds; %o is ignored. A field ends at the text that follows it in the \
-             template",
+             value, %k key, %h headers (a=1,b=2), %t topic, %p partition, %T or %d timestamp \
+             in milliseconds or as text; %o is ignored. A field ends at the text that follows it \
+             in the template",
         ),
         value("key", "KEY", "Key for all records"),
         value("header", "NAME:VALUE", "Add a header to all records")
@@ -167,6 +167,10 @@ fn record_args() -> Vec<Arg> {
             "Print the partition and offset of each record. The lines have the form \
              TOPIC:PARTITION:OFFSET and the order of the input. With --output json, they are \
              objects that also have the input line and the timestamp",
+        ),
+        value("rate", "RECORDS/S", "Records to send per second").long_help(
+            "Records to send per second, from any input [default: unlimited, or 10 for --generate \
+             without --count]",
         ),
         value("timestamp", "TIME", "Timestamp for all records").long_help(
             "Timestamp for all records. Accepts epoch milliseconds, a date and time, or a \

@@ -3,7 +3,6 @@
 use std::fs::File;
 use std::io::Read;
 use std::path::Path;
-use std::time::Duration;
 
 use anyhow::Context;
 use clap::Arg;
@@ -17,18 +16,14 @@ use ottla_schema::limits::TEXT_BYTES;
 use ottla_serdes::internal::{LocalSchema, References};
 use ottla_wire::common::random::Random;
 use ottla_wire::common::text;
-use tokio::time::Instant;
 
+use super::pacer::{self, Pacer};
 use crate::schema_options;
 
 /// The default records per second, if neither `--rate` nor `--count` is given.
 const DEFAULT_RATE: f64 = 10.0;
-/// The lowest rate, so that the interval between records cannot overflow the clock.
-const MIN_RATE: f64 = 1e-6;
-/// The maximum lag behind the target rate that the generator tries to make up.
-const MAX_CATCH_UP_TIME: Duration = Duration::from_secs(1);
 
-pub(super) fn args() -> [Arg; 6] {
+pub(super) fn args() -> [Arg; 5] {
     [
         optional_value(
             "generate",
@@ -58,8 +53,6 @@ pub(super) fn args() -> [Arg; 6] {
             "N",
             "Number of records to generate [default: unlimited]",
         ),
-        value("rate", "RECORDS/S", "Records to generate per second")
-            .long_help("Records to generate per second [default: 10, or unlimited with --count]"),
         value(
             "seed",
             "N",
@@ -91,7 +84,7 @@ pub(super) struct GenerateOptions {
 
 impl GenerateOptions {
     pub(super) fn read(options: &Options) -> anyhow::Result<Option<GenerateOptions>> {
-        for flag in ["sample", "generate-key", "count", "rate", "seed"] {
+        for flag in ["sample", "generate-key", "count", "seed"] {
             options.require_used_with(flag, &["generate"])?;
         }
         let Some(source) = options.value("generate")? else {
@@ -129,12 +122,7 @@ impl GenerateOptions {
             .filter(|_| !options.has("key"));
 
         let count = options.parsed("count")?;
-        let rate = options
-            .parsed::<f64>("rate")?
-            .or(count.is_none().then_some(DEFAULT_RATE));
-        if rate.is_some_and(|rate| !(MIN_RATE..f64::INFINITY).contains(&rate)) {
-            return Err(Usage::new("--rate takes a number above 0, such as 100 or 0.5").into());
-        }
+        let rate = pacer::read_rate(options)?.or(count.is_none().then_some(DEFAULT_RATE));
 
         let key_field = options
             .value("generate-key")?
@@ -217,10 +205,8 @@ pub(super) struct RecordGenerator {
     random: Random,
     /// The number of records left to generate, or `None` if unlimited.
     remaining: Option<u64>,
-    /// The time between two records, or `None` if the rate is unlimited.
-    interval: Option<Duration>,
-    /// When the next record is due.
-    due: Option<Instant>,
+    /// `None` if the rate is unlimited.
+    pacer: Option<Pacer>,
 }
 
 impl RecordGenerator {
@@ -286,16 +272,12 @@ impl RecordGenerator {
         let random = generation.seed.map_or_else(Random::from_entropy, |seed| {
             Random::new(seed.cast_unsigned())
         });
-        let interval = generation
-            .rate
-            .map(|rate| Duration::from_secs_f64(1.0 / rate));
         Ok(RecordGenerator {
             values,
             keys,
             random,
             remaining: generation.count,
-            interval,
-            due: None,
+            pacer: generation.rate.map(Pacer::new),
         })
     }
 
@@ -306,17 +288,8 @@ impl RecordGenerator {
         }
         self.remaining = self.remaining.map(|remaining| remaining - 1);
 
-        if let Some(interval) = self.interval {
-            let now = Instant::now();
-            // After a long stall, restart the schedule instead of catching up in a burst.
-            let due = self
-                .due
-                .filter(|due| *due + MAX_CATCH_UP_TIME >= now)
-                .unwrap_or(now);
-            if due > now {
-                tokio::time::sleep_until(due).await;
-            }
-            self.due = Some(due + interval);
+        if let Some(pacer) = &mut self.pacer {
+            pacer.wait().await;
         }
 
         let value = self

@@ -28,6 +28,7 @@ mod key_sample;
 mod offset_printer;
 mod options;
 mod outcome;
+mod pacer;
 mod presentation;
 mod prompt;
 mod reader;

@@ -23,6 +23,7 @@ use ottla_wire::protocol::batch::RecordHeader;
 
 use super::behavior::Behavior;
 use super::generate::GenerateOptions;
+use super::pacer;
 use super::reader::LineReader;
 use super::schemas::Schemas;
 use super::source::{self, STDIN};
@@ -92,6 +93,8 @@ pub(super) struct ProducerArgs {
     pub(super) checks_lines: bool,
     pub(super) schemas: Option<Schemas>,
     pub(super) sync: bool,
+    /// The records per second of input that is read. The generator keeps to its own rate.
+    pub(super) rate: Option<f64>,
     pub(super) prints_offsets: bool,
     pub(super) key: Option<Bytes>,
     pub(super) headers: Vec<RecordHeader>,
@@ -427,6 +430,7 @@ impl ProducerArgs {
             checks_lines: wants_notices && !options.has("input"),
             schemas,
             sync: options.has("sync"),
+            rate: pacer::read_rate(options)?.filter(|_| !options.has("generate")),
             prints_offsets: options.has("print-offsets"),
             key,
             headers,
@@ -465,6 +469,7 @@ fn template_reader(options: &Options, template: &str) -> Result<TemplateReader, 
         ("topic", Field::Topic),
         ("partition", Field::Partition),
         ("timestamp", Field::Timestamp),
+        ("timestamp", Field::Date),
     ] {
         if options.has(flag) && reader.reads(field) {
             return Err(Usage(format!(

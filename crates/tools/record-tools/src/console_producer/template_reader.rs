@@ -3,7 +3,9 @@
 use bytes::Bytes;
 use memchr::memmem::Finder;
 use ottla_cli::exit::{Failure, Usage, excerpt};
+use ottla_cli::time;
 use ottla_client::producer::ProducerRecord;
+use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::protocol::batch::RecordHeader;
 
 use crate::template::{self, Field, Part};
@@ -135,9 +137,9 @@ impl TemplateReader {
             };
 
             let text = || std::str::from_utf8(field).map_err(|_| mismatch());
-            let not_a_number = || {
+            let not_a = |expected: &str| {
                 Failure::new(format!(
-                    "line {number}: {} is '{}', not a number",
+                    "line {number}: {} is '{}', not a {expected}",
                     step.field.token(),
                     excerpt(field)
                 ))
@@ -148,16 +150,16 @@ impl TemplateReader {
                 Field::Topic => record.topic = text()?,
                 Field::Partition => match text()?.parse::<i32>() {
                     Ok(partition @ 0..) => record.partition = Some(partition),
-                    _ => return Err(not_a_number()),
+                    _ => return Err(not_a("number")),
                 },
-                Field::Timestamp => match text()?.parse::<i64>() {
+                Field::Timestamp | Field::Date => match parse_timestamp(text()?) {
                     // -1 means that the record has no timestamp.
-                    Ok(-1) => {}
-                    Ok(ms @ 0..) => record.timestamp = Some(ms),
-                    _ => return Err(not_a_number()),
+                    Some(-1) => {}
+                    Some(ms @ 0..) => record.timestamp = Some(ms),
+                    _ => return Err(not_a("number or a time")),
                 },
                 // Offsets are checked and then ignored, because the log assigns them.
-                Field::Offset => _ = text()?.parse::<i64>().map_err(|_| not_a_number())?,
+                Field::Offset => _ = text()?.parse::<i64>().map_err(|_| not_a("number"))?,
                 Field::Headers => {
                     let null = self
                         .null_marker
@@ -178,6 +180,12 @@ impl TemplateReader {
     fn unless_null<'a>(&self, field: &'a [u8]) -> Option<&'a [u8]> {
         (self.null_marker.as_deref() != Some(field)).then_some(field)
     }
+}
+
+/// Parses milliseconds since 1970, or a time as the consumer prints it for `%d`.
+fn parse_timestamp(text: &str) -> Option<i64> {
+    let as_text = || time::parse_time(text, SystemClock::new().now_ms()).ok();
+    text.parse().ok().or_else(as_text)
 }
 
 /// Parses `name=value`. A name alone, or the value `null`, makes a header without a value.

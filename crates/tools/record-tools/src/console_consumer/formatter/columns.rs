@@ -307,7 +307,11 @@ impl Columns {
             Field::ValueLengthBytes => {
                 out.extend_from_slice(&(length(record.value) as i32).to_be_bytes())
             }
-            Field::Timestamp => self.time(record.timestamp, out),
+            Field::Date if self.time_format == TimeFormat::Millis => append(
+                out,
+                format_args!("{}", TimeFormat::Local.text(record.timestamp)),
+            ),
+            Field::Timestamp | Field::Date => self.time(record.timestamp, out),
             Field::Headers => {
                 for (index, header) in record.headers.iter().enumerate() {
                     if index > 0 {

@@ -64,7 +64,7 @@ impl SendLoop<'_> {
         session.out.write_all(&line)?;
 
         // The next record of a pipe may be slow to arrive.
-        if !self.is_validated {
+        if !self.is_validated || self.pacer.is_some() {
             session.out.flush()?;
         }
         Ok(())

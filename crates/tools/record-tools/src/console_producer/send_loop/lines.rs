@@ -202,15 +202,18 @@ impl SendLoop<'_> {
                 if self.has_value_schema() && line.trim_ascii().is_empty() => {}
             Input::Lines(reader) => {
                 let timestamp = match base.timestamp {
-                    Some(fixed) => fixed,
-                    None => *self.read_ms.get_or_insert_with(|| self.clock.now_ms()),
+                    None if self.pacer.is_none() => {
+                        Some(*self.read_ms.get_or_insert_with(|| self.clock.now_ms()))
+                    }
+                    // A record that waits for its turn gets the time at which it is sent.
+                    given => given,
                 };
 
                 match reader.parse(line, self.line, &mut headers) {
                     Ok(parsed) => {
                         headers.extend_from_slice(&args.headers);
                         let record = ProducerRecord {
-                            timestamp: Some(timestamp),
+                            timestamp,
                             key: parsed.key.or(base.key),
                             value: parsed.value,
                             headers: &headers,

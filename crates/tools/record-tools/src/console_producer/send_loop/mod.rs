@@ -30,6 +30,7 @@ use super::json_input::JsonRecordSplitter;
 use super::offset_printer::{self, OffsetPrinter};
 use super::options::{Input, ProducerArgs};
 use super::outcome::{Deliveries, Ending};
+use super::pacer::Pacer;
 use super::presentation::Presentation;
 use super::split::{InputSplitter, Item};
 use crate::console_consumer::progress::Progress;
@@ -62,6 +63,7 @@ pub(super) struct SendLoop<'a> {
     encoder: Option<RecordEncoder<'a>>,
     /// Whether keys and values are JSON that a schema encodes.
     has_schema: [bool; 2],
+    pacer: Option<Pacer>,
 
     pub(super) deliveries: Deliveries,
     pub(super) offsets: Option<OffsetPrinter>,
@@ -124,6 +126,7 @@ impl<'a> SendLoop<'a> {
                 .as_ref()
                 .map_or([false; 2], RecordEncoder::has_schema),
             encoder,
+            pacer: args.rate.map(Pacer::new),
             deliveries,
             offsets: None,
             progress,
@@ -317,6 +320,10 @@ impl<'a> SendLoop<'a> {
         };
         if let Some(source) = source.filter(|_| !(checks_early && self.is_validated)) {
             Box::pin(self.check_placement(session, &record, source)).await?;
+        }
+        if let Some(pacer) = &mut self.pacer {
+            Box::pin(pacer.wait()).await;
+            self.show_progress();
         }
         if self.args.is_dry_run {
             return Box::pin(self.print_record(session, input, record)).await;
