@@ -8,6 +8,7 @@ use test_support::programs::{self};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
 
+use super::terminal::on_terminal;
 use super::{assert_fails, call_at, produce, run_ok};
 use crate::client::share_consumer::{set_reset_to_earliest, start};
 
@@ -218,4 +219,83 @@ async fn a_tool_under_nohup_outlives_its_terminal() {
     signal(&child, Signal::HUP);
     produce(&broker, "t", "b\n").await;
     assert_eq!(lines.next_line().await.expect("text").as_deref(), Some("b"));
+}
+
+#[tokio::test]
+async fn peeking_leaves_a_running_group_alone() {
+    let broker = start();
+    broker.connect().create_topic("t", 2);
+    broker.connect().create_topic("other", 1);
+    produce(&broker, "other", "ready\n").await;
+    for partition in 0..2 {
+        let producer = call_at(&broker, &format!("ottla produce t -p {partition}"));
+        run_ok(producer.input(b"read\nunread\n")).await;
+    }
+    run_ok(call_at(
+        &broker,
+        "ottla groups reset g -t t --to-offset 1 --execute",
+    ))
+    .await;
+
+    // No member can join while this one runs, because they have no assignor in common.
+    let mut member = call_at(
+        &broker,
+        "ottla consume other -g g -f -X partition.assignment.strategy=roundrobin",
+    );
+    let mut member = member
+        .command
+        .stdout(Stdio::piped())
+        .kill_on_drop(true)
+        .spawn()
+        .expect("starts");
+    let mut lines = BufReader::new(member.stdout.take().expect("a pipe")).lines();
+    assert_eq!(
+        lines.next_line().await.expect("text").as_deref(),
+        Some("ready")
+    );
+
+    let consume = |flags: &str| call_at(&broker, &format!("ottla consume t {flags}"));
+    for (flags, count) in [
+        ("-g g --peek", 2),
+        ("-g g --peek -X enable.auto.commit=true", 2),
+        ("-g g --peek --filter-value read", 2),
+        ("-g g --filter-value read -X enable.auto.commit=false", 2),
+        ("-g g --peek -p 1", 1),
+        ("-g g --peek -f -n 2", 2),
+    ] {
+        assert_eq!(
+            run_ok(consume(flags)).await,
+            "unread\n".repeat(count),
+            "{flags}"
+        );
+    }
+
+    for (flags, words) in [
+        ("-g g --filter-value read", "add --peek"),
+        ("--peek", "add --group GROUP"),
+        ("-g g --peek -p 0 -o 0", "cannot be used together"),
+        ("-g g --peek --tail 1", "cannot be used together"),
+        (
+            "-g misspelt --peek",
+            "group 'misspelt' has no committed offsets for t-0 and t-1",
+        ),
+        ("-g g", "protocol"),
+    ] {
+        let transcript = consume(flags).transcript().await;
+        assert!(transcript.contains(words), "{transcript}");
+        assert!(!transcript.contains("other member"), "{transcript}");
+    }
+
+    let shown = on_terminal(consume("-g g").command, 200, "").await;
+    assert!(
+        shown.contains("joining group 'g', which has 1 other member:"),
+        "{shown}"
+    );
+    for flags in ["-g g --peek", "-g alone"] {
+        let shown = on_terminal(consume(flags).command, 200, "").await;
+        assert!(
+            shown.contains("unread") && !shown.contains("joining"),
+            "{shown}"
+        );
+    }
 }

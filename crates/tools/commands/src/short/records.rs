@@ -98,7 +98,8 @@ pub(super) const CONSUME: ShortCommand = ShortCommand {
     flags: Flags::All,
     own_flags: || {
         let offset = "Where to start: an offset, 'start', 'end', -10 for the last 10 records, or a \
-                      range such as 100..200 [default: start]";
+                      range such as 100..200. With --group, 'start' and 'end' apply only to \
+                      partitions without a committed offset [default: start]";
         [
             flag("follow", "Wait for new records"),
             ottla_cli::args::value(
@@ -134,6 +135,10 @@ pub(super) const CONSUME: ShortCommand = ShortCommand {
         (
             "orders -g readers",
             "--topic orders --group readers --from-beginning --exit-at-end",
+        ),
+        (
+            "orders -g readers --peek",
+            "--topic orders --group readers --peek --from-beginning --exit-at-end",
         ),
     ],
     translate: consume,

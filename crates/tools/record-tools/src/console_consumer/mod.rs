@@ -3,8 +3,8 @@
 //! Differs from Kafka's tool unless `KAFKA_CLI_COMPAT` is set: if a broker cannot be reached, or
 //! after any other error, the tool prints one line and exits with code 1. It also prints the leader
 //! epoch. Reading never creates a topic; the tool waits for a topic that does not exist yet. In
-//! both modes the tool joins a group only if the user names one; otherwise it reads the partitions
-//! directly.
+//! both modes the tool joins a group only if the user names one; otherwise, and with `--peek`, it
+//! reads the partitions directly.
 //!
 //! The path of a record: `options` parses the arguments, `reading` polls a consumer (or `remote`
 //! reads a bucket), `printer` filters, decodes and formats the record, and `writer` writes it to

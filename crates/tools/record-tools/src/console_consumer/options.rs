@@ -211,7 +211,12 @@ fn source_args() -> Vec<Arg> {
         value("group", "GROUP", "Join a consumer group and commit offsets").long_help(
             "Join a consumer group and commit offsets. Resumes from the group's committed \
              offsets and shares the partitions with other members. Without this flag or \
-             group.id, all partitions are read and no group is created",
+             group.id, all partitions are read and no group is created. To only look at a \
+             group's unread records, add --peek",
+        ),
+        flag("peek", "Read from --group's offsets without joining it").long_help(
+            "Read from --group's offsets without joining it. Nothing is committed, and the \
+             group's members keep their partitions",
         ),
         value(
             "isolation-level",
@@ -304,6 +309,8 @@ pub(super) struct ConsumerArgs {
     pub(super) partitions: PartitionChoice,
     /// Whether the consumer joins a group. Otherwise it assigns the partitions to itself.
     pub(super) by_group: bool,
+    /// Whether the consumer starts at a group's offsets, but neither joins it nor commits.
+    pub(super) peeks: bool,
     pub(super) start: StartPosition,
     /// Only records before this timestamp (Unix milliseconds) are printed.
     pub(super) to: Option<i64>,
@@ -382,28 +389,32 @@ impl ConsumerArgs {
                 }
             }
         }
+        options.conflict("peek", &["offset"])?;
         let mut search = Search::read(options, mode)?;
 
         // The client and its group.
-        let (config, by_group) = client_config(session, options, mode, listed.is_some())?;
-        let latest_limit = latest::memory_limit(options, by_group)?;
+        let (config, has_group) = client_config(session, options, mode, listed.is_some())?;
+        let latest_limit = latest::memory_limit(options, has_group)?;
         options.conflict("verbose", &["format", "formatter"])?;
         let filter_flag = search.flag().or_else(|| filter::first_filter_flag(options));
+
+        // A member would search only its share of the partitions, and take those from the others.
+        let only_searches = filter_flag.is_some() && !config.boolean("enable.auto.commit");
+        let peeks = has_group && (options.has("peek") || only_searches);
+        let by_group = has_group && !peeks;
 
         // A group must not skip records by accident.
         if let Some(flag) = filter_flag
             && by_group
-            && config.boolean("enable.auto.commit")
             && !options.has("yes")
         {
             return Err(Usage(format!(
-                "with --{flag} the group would never get the records that are filtered out; read \
-                 without a group, or add --command-property enable.auto.commit=false to read \
-                 without committing, or --yes to skip them"
+                "with --{flag} the group would never get the records that are filtered out; add \
+                 --peek to search from its offsets without joining it, or --yes to skip them"
             ))
             .into());
         }
-        if by_group && range.is_some() {
+        if has_group && range.is_some() {
             return Err(Usage::new(
                 "a range of offsets does not work in a group, which resumes from its committed \
                  offsets; read without a group",
@@ -414,15 +425,15 @@ impl ConsumerArgs {
         // Where to start and to end.
         let mut start = parse_start_position(options, mode, listed.as_deref(), range)?;
         if remote.is_some() {
-            start = remote_start_position(options, &config, by_group, start)?;
+            start = remote_start_position(options, &config, has_group, start)?;
         }
-        if by_group && matches!(start, StartPosition::Tail(_) | StartPosition::Time(_)) {
+        if has_group && matches!(start, StartPosition::Tail(_) | StartPosition::Time(_)) {
             let text = "--from and --tail do not work in a group, which resumes from its committed \
                         offsets; move it with kafka-consumer-groups --reset-offsets";
             return Err(Usage::new(text).into());
         }
         // Groups resume from committed offsets. For whole topics, defer to `auto.offset.reset`.
-        if by_group || (listed.is_none() && start == StartPosition::Latest) {
+        if has_group || (listed.is_none() && start == StartPosition::Latest) {
             start = StartPosition::Configured;
         }
 
@@ -470,6 +481,7 @@ impl ConsumerArgs {
             topic_id,
             partitions,
             by_group,
+            peeks,
             start,
             to: to.filter(|_| latest_limit.is_none()),
             end_offset: range.and_then(|range| range.end),
@@ -612,7 +624,7 @@ pub(crate) fn resolve_group_id(
     Ok(groups.first().map(|group| (*group).to_owned()))
 }
 
-/// Returns the client's configuration, and whether the client is in a group.
+/// Returns the client's configuration, and whether it names a group.
 fn client_config(
     session: &mut Session,
     options: &Options,
@@ -635,7 +647,11 @@ fn client_config(
 
     let mut properties = parse_properties(&options.values(property_option));
     let group = resolve_group_id(options, &from_file, &properties, "consumer.config")?;
-    if group.is_some() && has_partitions {
+    let peeks = options.has("peek");
+    if peeks && group.is_none() {
+        return Err(Usage::new("--peek needs the group to read from; add --group GROUP").into());
+    }
+    if group.is_some() && has_partitions && !peeks {
         return Err(Usage::new("Options group and partition cannot be specified together.").into());
     }
 
@@ -694,6 +710,9 @@ fn client_config(
     }
     if let Some(group) = &group {
         builder = builder.flag("group.id", group);
+    }
+    if peeks {
+        builder = builder.flag("enable.auto.commit", "false");
     }
     if let Some(level) = options.value("isolation-level")? {
         builder = builder.flag("isolation.level", level);

@@ -1,5 +1,5 @@
-//! Notices about empty output, searches without a match, records deleted before being read, and
-//! uncommitted records.
+//! Notices about empty output, a group's other members, searches without a match, records deleted
+//! before being read, and uncommitted records.
 //!
 //! Invariant: a lookup for a notice never fails the command, and takes at most [`LOOKUP_TIMEOUT`]
 //! plus the delay of the network.
@@ -9,7 +9,7 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use ottla_cli::session::Session;
-use ottla_client::admin::OffsetSpec;
+use ottla_client::admin::{Admin, OffsetSpec};
 use ottla_client::internal::{observe_fetches, with_latency_allowance};
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -35,7 +35,7 @@ pub(super) struct Notices {
     /// Whether the terminal has shown neither a record nor an explanation for the empty output.
     pub(super) is_screen_empty: bool,
     /// Whether the group had committed offsets before this member joined, if that is known.
-    had_offsets: Option<bool>,
+    pub(super) had_offsets: Option<bool>,
     /// The partitions that existed at the start, if this is a group member on a terminal.
     subscribed: BTreeSet<TopicPartition>,
     /// Whether the first rebalance has completed, or the terminal was told that it has not.
@@ -88,6 +88,30 @@ impl ReadLoop<'_> {
                 Ok(Ok(committed)) => Some(!committed.is_empty()),
                 _ => None,
             };
+        }
+    }
+
+    /// Tells a terminal, before this member joins, that it will disturb the group's other members.
+    pub(super) async fn report_other_members(&self, session: &mut Session) {
+        if !self.request.wants_notices || !session.terminals.stderr {
+            return;
+        }
+
+        let name = self.assignment.group;
+        let names = [name.to_owned()];
+        let admin = Admin::new(self.consumer.cluster().clone());
+        let lookup = timeout(
+            self.lookup_timeout(),
+            admin.describe_consumer_groups(&names),
+        );
+        if let Some(Ok(group)) = lookup.await.unwrap_or_default().remove(name)
+            && let count @ 1.. = group.members.len()
+        {
+            let s = if count == 1 { "" } else { "s" };
+            session.warn(format_args!(
+                "joining group '{name}', which has {count} other member{s}: it rebalances, and \
+                 shares its records with this command; to only look, use --peek"
+            ));
         }
     }
 
@@ -214,7 +238,7 @@ impl ReadLoop<'_> {
             self.start,
             StartPosition::Configured | StartPosition::Latest
         );
-        is_at_end && !self.request.by_group
+        is_at_end && !self.request.by_group && !self.request.peeks
     }
 
     /// Prints the remaining notices after the last record.

@@ -46,7 +46,11 @@ impl ReadLoop<'_> {
         }
         self.init_notices(session, &found.all).await;
 
+        if self.request.peeks {
+            self.check_peeked_group(session, &found.all).await?;
+        }
         if by_group {
+            self.report_other_members(session).await;
             if has_fixed_end {
                 // This only caches the coordinator. The join reports any error.
                 let cluster = self.consumer.cluster();
@@ -79,6 +83,29 @@ impl ReadLoop<'_> {
             let ends =
                 partitions::list_offsets(self.consumer, &found.all, OffsetSpec::Latest).await?;
             self.add_to_progress_total(&ends.known).await?;
+        }
+        Ok(())
+    }
+
+    /// Warns if the group of `--peek` has no offsets to read from, as when its name is misspelt.
+    async fn check_peeked_group(
+        &mut self,
+        session: &mut Session,
+        partitions: &BTreeSet<TopicPartition>,
+    ) -> Result<(), EndReason> {
+        let asked = Vec::from_iter(partitions.iter().cloned());
+        if !self.consumer.committed(&asked).await?.is_empty() {
+            self.notices.had_offsets = Some(true);
+        } else if !asked.is_empty() && !session.quiet() {
+            session.warn(format_args!(
+                "group '{}' has no committed offsets for {}, so reading starts at the {} offset",
+                self.assignment.group,
+                partitions::format_partitions(partitions),
+                self.request
+                    .config
+                    .string("auto.offset.reset")
+                    .unwrap_or_default()
+            ));
         }
         Ok(())
     }
