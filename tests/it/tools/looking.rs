@@ -299,3 +299,29 @@ async fn peeking_leaves_a_running_group_alone() {
         );
     }
 }
+
+#[tokio::test]
+async fn a_terminal_shows_which_of_several_topics_a_record_is_from() {
+    let broker = Broker::start();
+    produce(&broker, "left", "1\n").await;
+    produce(&broker, "right", "1\n").await;
+    let consume =
+        |flags: &str| call_at(&broker, &format!("ottla consume {flags} -q --color never"));
+    let sorted = |text: String| {
+        let mut lines: Vec<_> = text.lines().map(str::to_owned).collect();
+        lines.sort();
+        lines
+    };
+
+    for (flags, expected) in [
+        ("left right", &["left  1", "right  1"][..]),
+        ("--include l.{1,3},right", &["left  1", "right  1"]),
+        ("left right --output plain", &["1", "1"]),
+        ("left right --format %s\\n", &["1", "1"]),
+        ("left", &["1"]),
+    ] {
+        let shown = on_terminal(consume(flags).command, 80, "").await;
+        assert_eq!(sorted(shown), expected, "{flags}");
+    }
+    assert_eq!(run_ok(consume("left right")).await, "1\n1\n");
+}

@@ -226,6 +226,20 @@ fn not_found_error(name: &str, all: &[Candidate], kafkas_words: bool) -> Failure
     }
 }
 
+/// Joins the comma-separated patterns of `--include` into one expression. A comma in a quantifier
+/// like `{1,3}` does not split.
+pub fn join_patterns(list: &str) -> String {
+    let mut expression = String::new();
+    for part in list.split(',') {
+        let is_in_count = expression.rfind('{') > expression.rfind('}');
+        if !expression.is_empty() {
+            expression.push(if is_in_count { ',' } else { '|' });
+        }
+        expression.push_str(part.trim());
+    }
+    expression
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

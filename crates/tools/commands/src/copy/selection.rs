@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context;
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Failure, Usage};
+use ottla_cli::select;
 use ottla_cli::session::Session;
 use ottla_client::admin::Admin;
 use ottla_tiered_storage::records::is_tiering_topic;
@@ -40,18 +41,8 @@ pub(super) fn allow_many_open_files() {
     );
 }
 
-/// Compiles a comma-separated list of patterns. A comma in a quantifier like `{1,3}` does not
-/// split.
 fn compile_patterns(list: &str) -> Result<Pattern, PatternError> {
-    let mut expression = String::new();
-    for part in list.split(',') {
-        let is_in_count = expression.rfind('{') > expression.rfind('}');
-        if !expression.is_empty() {
-            expression.push(if is_in_count { ',' } else { '|' });
-        }
-        expression.push_str(part.trim());
-    }
-    Pattern::whole(&expression)
+    Pattern::whole(&select::join_patterns(list))
 }
 
 impl Selection {

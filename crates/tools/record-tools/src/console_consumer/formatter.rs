@@ -240,6 +240,13 @@ impl Formatter {
         }
     }
 
+    /// Starts each record with its topic, if the output is human-readable.
+    pub(super) fn show_topics(&mut self) {
+        if let Formatter::Default(columns) = self {
+            columns.topic = true;
+        }
+    }
+
     /// Prepares for `--select` results, which replace the values and need no deserializer.
     pub(super) fn show_selections(&mut self) {
         if let Formatter::Default(columns)

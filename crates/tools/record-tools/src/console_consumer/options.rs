@@ -11,7 +11,7 @@ use ottla_cli::args::{self, Options, connection_args, file, flag, value};
 use ottla_cli::connect::{self, ConnectError};
 use ottla_cli::exit::{Failure, Usage};
 use ottla_cli::session::Session;
-use ottla_cli::time;
+use ottla_cli::{select, time};
 use ottla_client::internal::KeyHash;
 use ottla_client::{ClientConfig, ClientKind};
 use ottla_schema::SchemaType;
@@ -190,7 +190,7 @@ fn source_args() -> Vec<Arg> {
         )
         .long_help(
             "Read all topics matching a regular expression. It must match the whole name. \
-             Topics created later are included",
+             Commas separate several. Topics created later are included",
         ),
         value(
             "partition",
@@ -451,6 +451,9 @@ impl ConsumerArgs {
         if search.has_selection() {
             formatter.show_selections();
         }
+        if !matches!(&source, Source::Topics(topics) if topics.len() == 1) {
+            formatter.show_topics();
+        }
         let [key_deserializer, value_deserializer, _] = formatter.deserializers();
 
         // Schema-encoded keys start with a schema id, so their bytes vary by schema version.
@@ -520,7 +523,8 @@ fn parse_topic_source(options: &Options, mode: Mode) -> Result<Source, Usage> {
         (Some(_), None) => Ok(Source::Topics(
             topics.iter().map(|topic| (*topic).to_owned()).collect(),
         )),
-        (None, Some(pattern)) => Ok(Source::Include(pattern.to_owned())),
+        (None, Some(pattern)) if mode.kafka_syntax => Ok(Source::Include(pattern.to_owned())),
+        (None, Some(list)) => Ok(Source::Include(select::join_patterns(list))),
         _ if mode.kafka_syntax => Err(Usage::new(
             "Exactly one of the following arguments is required: [include], [topic]",
         )),

@@ -18,6 +18,8 @@ use crate::to_print::{DataFormat, PrintableRecord};
 /// The default formatter, which prints the chosen columns in a fixed order.
 #[derive(Clone, Debug)]
 pub(crate) struct Columns {
+    /// Whether a terminal shows each record's topic.
+    pub(super) topic: bool,
     timestamp: bool,
     partition: bool,
     offset: bool,
@@ -94,6 +96,7 @@ impl Columns {
         };
 
         Ok(Columns {
+            topic: false,
             timestamp: shown("print.timestamp", false),
             partition: shown("print.partition", false),
             offset: shown("print.offset", false),
@@ -145,6 +148,12 @@ impl Columns {
                 &self.key_separator
             });
         };
+
+        if self.topic
+            && let Some(style) = &self.style
+        {
+            style.label(&format!("{}  ", record.topic), out);
+        }
 
         if self.timestamp {
             append(out, format_args!("{}:", record.timestamp_type.name()));
