@@ -3,6 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
+use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::{ErrorCode, LaterErrorCode};
 
 use super::config::ConfigError;
@@ -186,6 +187,18 @@ impl ApiError {
             code,
             message: message.filter(|message| !message.is_empty()),
         }
+    }
+
+    /// Returns the error for a fetch that got CORRUPT_MESSAGE, whose own text names no place. A
+    /// share consumer does not know the offset.
+    #[doc(hidden)]
+    pub fn damaged_batch(partition: &TopicPartition, offset: Option<i64>) -> ApiError {
+        let at = offset.map_or(String::new(), |offset| format!(" at offset {offset}"));
+        let message = format!(
+            "topic '{}' has a corrupt batch in partition {}{at}; the broker's log has the details",
+            partition.topic, partition.partition
+        );
+        ApiError::new(ErrorCode::CorruptMessage, Some(message))
     }
 
     /// Returns the broker's message, or Kafka's standard message for the code.

@@ -454,6 +454,25 @@ async fn the_only_replica_names_its_lost_offsets_and_its_advice_works() {
         "{}",
         String::from_utf8_lossy(&shared.stderr)
     );
+    let place = "topic 't' has a corrupt batch in partition 0";
+    assert!(String::from_utf8_lossy(&shared.stderr).contains(place));
+
+    // With this timeout, a copy that retried would outlast the test.
+    let journals = tempfile::tempdir().expect("a directory");
+    let copy = format!(
+        "copy t u --yes --timeout 1h --journal-dir {}",
+        journals.path().display()
+    );
+    for command in ["consume t", &copy] {
+        let line = format!("ottla {command} --bootstrap-server {}", broker.address);
+        let failed = call(&line).output().await;
+        let said = String::from_utf8_lossy(&failed.stderr);
+        assert!(
+            failed.status.code() == Some(1) && said.contains(&format!("{place} at offset 1;")),
+            "{said}"
+        );
+    }
+
     let health = format!("ottla health --bootstrap-server {}", broker.address);
     let advice = format!("ottla check --accept-loss t-0 {}", data.display());
     wait_until_async("health gives advice", async || {

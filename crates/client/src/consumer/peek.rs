@@ -199,13 +199,17 @@ async fn fetch(
         .into_iter()
         .flat_map(|topic| topic.partitions)
     {
-        ApiError::check(data.error_code, None)?;
         let Some(peek) = wanted
             .iter()
             .find(|peek| peek.partition == data.partition_index)
         else {
             continue;
         };
+        if data.error_code == ErrorCode::CorruptMessage.code() {
+            let partition = TopicPartition::new(topic, peek.partition);
+            return Err(ApiError::damaged_batch(&partition, Some(peek.offset)).into());
+        }
+        ApiError::check(data.error_code, None)?;
 
         let bytes = data
             .records

@@ -522,7 +522,10 @@ impl Driver {
                     Err(ClientError::from(code).into())
                 }
                 // Report CORRUPT_MESSAGE although it is retriable, like Kafka's consumer.
-                _ if code == ErrorCode::CorruptMessage => Err(ClientError::from(code).into()),
+                _ if code == ErrorCode::CorruptMessage => {
+                    let error = ApiError::damaged_batch(&partition.topic_partition, None);
+                    Err(ClientError::from(error).into())
+                }
                 _ => Ok(None),
             };
         }

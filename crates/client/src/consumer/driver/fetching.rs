@@ -23,7 +23,7 @@ use crate::consumer::fetched::CompletedFetch;
 use crate::consumer::settings::OffsetReset;
 use crate::consumer::state::{FetchPrerequisite, State};
 use crate::consumer::{ConsumerError, Shared};
-use crate::error::ClientError;
+use crate::error::{ApiError, ClientError};
 use crate::metadata::Broker;
 use crate::pool::Use;
 use crate::retry::{Recovery, recovery};
@@ -273,8 +273,12 @@ fn handle_partition(
                 }
                 // The response named the new leader, so fetch from it without a backoff.
                 Recovery::RefreshMetadata => assigned.retry_at = None,
+                _ if code == ErrorCode::CorruptMessage => {
+                    let error = ApiError::damaged_batch(&asked.partition, Some(asked.offset));
+                    return Err(ConsumerError::Client(error.into()));
+                }
                 // A broker-side error that may be transient, so retry.
-                Recovery::Retry if code != ErrorCode::CorruptMessage => {}
+                Recovery::Retry => {}
                 _ if code == ErrorCode::UnknownServerError => {}
                 _ => return Err(ConsumerError::Client(code.into())),
             }

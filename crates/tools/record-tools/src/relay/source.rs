@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use anyhow::Context;
 use ottla_cli::exit::Failure;
+use ottla_client::ApiError;
 use ottla_client::admin::{IsolationLevel, OffsetSpec};
 use ottla_client::internal::FetchOrder;
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -138,6 +139,13 @@ impl Source {
                 .unread
                 .get_mut(partition as usize)
                 .context("a broker returned a partition that was not requested")?;
+
+            // The code is retriable, but a broker sends it only when it has no good copy.
+            if data.error_code == ErrorCode::CorruptMessage.code() {
+                let error =
+                    ApiError::damaged_batch(&topic.partition(partition), Some(unread.start));
+                return Err(Failure::new(error.to_string()).with_code(error.code).into());
+            }
 
             let piece = if data.error_code == ErrorCode::OffsetOutOfRange.code() {
                 if log_starts.is_empty() {
