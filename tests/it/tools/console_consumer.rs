@@ -771,3 +771,29 @@ async fn four_members_share_three_partitions_and_a_leaver_is_replaced() {
     let remaining: Vec<usize> = (0..4).filter(|member| *member != first[0]).collect();
     assert_eq!(second, remaining, "the idle member takes over");
 }
+
+#[tokio::test]
+async fn command_lines_from_tutorials_work() {
+    let broker = Broker::start();
+    super::produce(&broker, "t", "{\"id\":7}\n").await;
+    let monitoring = "io.confluent.monitoring.clients.interceptor.MonitoringConsumerInterceptor";
+
+    for flags in [
+        "--from-beginning=true",
+        "--from-beginning --value-deserializer org.apache.kafka.connect.json.JsonDeserializer",
+        &format!("--from-beginning --command-property interceptor.classes={monitoring}"),
+        "--from yesterday",
+    ] {
+        let line = format!("kafka-console-consumer --topic t --exit-at-end {flags}");
+        let printed = super::run_ok(super::call_at(&broker, &line)).await;
+        assert_eq!(printed, "{\"id\":7}\n", "{flags}");
+    }
+
+    let address = format!("-X bootstrap.servers={}", broker.address);
+    for line in [
+        "kafka-consumer-perf-test --topic t --num-records 1",
+        "kafka-console-share-consumer --topic t --max-messages 0",
+    ] {
+        super::run_ok(call(&format!("{line} {address}"))).await;
+    }
+}

@@ -131,7 +131,7 @@ pub(super) const DEFINITIONS: &[Definition] = &[
     Definition { name: "group.protocol", clients: CONSUMER, ty: Type::String, default: Some("classic"), validator: Validator::OneOfIgnoreCase(&["CONSUMER", "CLASSIC"]), effect: PropertyHandling::Applied },
     Definition { name: "group.remote.assignor", clients: CONSUMER, ty: Type::String, default: None, validator: Validator::Any, effect: PropertyHandling::Applied },
     Definition { name: "heartbeat.interval.ms", clients: CONSUMER, ty: Type::Int, default: Some("3000"), validator: Validator::Any, effect: PropertyHandling::Applied },
-    Definition { name: "interceptor.classes", clients: CONSUMER | PRODUCER, ty: Type::List, default: Some(""), validator: Validator::Any, effect: PropertyHandling::Refused("this client cannot run interceptors, which are Java classes") },
+    Definition { name: "interceptor.classes", clients: CONSUMER | PRODUCER, ty: Type::List, default: Some(""), validator: Validator::Any, effect: PropertyHandling::Refused("this client cannot run interceptors, which are Java classes; to do without them, remove the property or override it with an empty value") },
     Definition { name: "internal.throw.on.fetch.stable.offset.unsupported", clients: CONSUMER, ty: Type::Boolean, default: Some("false"), validator: Validator::Any, effect: PropertyHandling::Ignored { harmless: &["false"], reason: "it is internal to Kafka Streams" } },
     Definition { name: "isolation.level", clients: CONSUMER, ty: Type::String, default: Some("read_uncommitted"), validator: Validator::OneOf(&["read_committed", "read_uncommitted"]), effect: PropertyHandling::Applied },
     Definition { name: "key.deserializer", clients: CONSUMER, ty: Type::Class, default: None, validator: Validator::Any, effect: BYTES },

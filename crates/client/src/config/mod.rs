@@ -1059,9 +1059,15 @@ mod tests {
     #[test]
     fn interceptors_are_refused() {
         let expected = "Invalid value a.Audit for configuration interceptor.classes: this client \
-                        cannot run interceptors, which are Java classes";
+                        cannot run interceptors, which are Java classes; to do without them, \
+                        remove the property or override it with an empty value";
         assert_eq!(message(&[("interceptor.classes", "a.Audit")]), expected);
         assert!(producer(&[("interceptor.classes", "")]).is_ok());
+
+        let monitoring =
+            "io.confluent.monitoring.clients.interceptor.MonitoringProducerInterceptor";
+        assert!(producer(&[("interceptor.classes", monitoring)]).is_ok());
+        assert!(producer(&[("interceptor.classes", &format!("{monitoring},a.Audit"))]).is_err());
     }
 
     #[test]

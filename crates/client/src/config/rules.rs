@@ -18,6 +18,8 @@ use crate::credentials::Credentials;
 
 /// The only supported value of `partitioner.class`.
 const ROUND_ROBIN_PARTITIONER: &str = "org.apache.kafka.clients.producer.RoundRobinPartitioner";
+/// The package of Confluent's interceptors that only count records for Control Center.
+const MONITORING_PACKAGE: &str = "io.confluent.monitoring.clients.interceptor.";
 
 /// Properties that may not be set with `group.protocol=consumer`, in Kafka's order.
 const CONSUMER_UNSUPPORTED: &[&str] = &[
@@ -62,6 +64,16 @@ impl ClientConfig {
 
             let text = value.to_string();
             match definition.effect {
+                PropertyHandling::Refused(_)
+                    if text
+                        .split(',')
+                        .all(|class| class.starts_with(MONITORING_PACKAGE)) =>
+                {
+                    ignored
+                        .entry("this client reports no metrics")
+                        .or_default()
+                        .push(key);
+                }
                 PropertyHandling::Refused(reason) if !text.is_empty() => {
                     return Err(ConfigError::invalid(key, text, reason));
                 }

@@ -157,18 +157,24 @@ pub fn has_servers(session: &Session, options: &Options) -> bool {
         return false;
     }
 
-    let config_files = [
-        options.value("command-config"),
-        options.value_if_defined(FORMER_COMMAND_CONFIG),
-    ];
-    // Skip absent flags and unreadable files.
-    let mut config_keys = config_files
-        .into_iter()
-        .flatten()
-        .flatten()
-        .flat_map(read_properties)
-        .chain(options.client_properties())
-        .flat_map(BTreeMap::into_keys);
+    // Some tools define these flags themselves, or have former names for them.
+    let former = options.long_name(FORMER_COMMAND_CONFIG);
+    let files = options.occurrences(&[
+        "command-config",
+        "consumer.config",
+        "consumer-config",
+        former,
+    ]);
+    let properties = options.occurrences(&["command-property", "consumer-property"]);
+    let typed_keys = properties
+        .iter()
+        .filter_map(|(_, pair)| Some(pair.split_once('=')?.0.trim().to_owned()));
+    // Skip unreadable files.
+    let mut config_keys = files
+        .iter()
+        .flat_map(|(_, path)| read_properties(path))
+        .flat_map(BTreeMap::into_keys)
+        .chain(typed_keys);
 
     // Treat an invalid profile as having an address, so that its own error is reported later.
     session.local_broker().is_some()

@@ -193,7 +193,7 @@ pub(super) fn rewrite(
         let takes = arity(arg);
         let is_attached = attached.is_some();
         let mut value = match takes {
-            Arity::Nothing if is_attached && !strict => {
+            Arity::Nothing if attached.as_ref().is_some_and(|text| text != "true") && !strict => {
                 return Err(Usage(format!(
                     "--{long} takes no value; remove '={}'",
                     attached.unwrap_or_default()

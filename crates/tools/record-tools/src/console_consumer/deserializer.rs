@@ -50,6 +50,8 @@ const ALL: [(&str, Deserializer); 14] = [
 ];
 
 const PACKAGE: &str = "org.apache.kafka.common.serialization.";
+/// Kafka's distribution has this class too. It prints JSON compactly, and ottla as it is stored.
+const CONNECT_JSON: &str = "org.apache.kafka.connect.json.JsonDeserializer";
 
 /// Returns the short names for help texts.
 pub fn names() -> String {
@@ -68,6 +70,7 @@ impl Deserializer {
         };
 
         match class.strip_prefix(PACKAGE) {
+            None if class == CONNECT_JSON => Some(Deserializer::String),
             Some(name) => find(name).filter(|found| !found.is_byte_encoding()),
             None if strict => None,
             None => find(class).or_else(|| {
