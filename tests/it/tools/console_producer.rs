@@ -679,3 +679,39 @@ async fn lines_with_a_byte_order_mark_are_sent_as_text() {
     let (records, _) = sent("kafka-console-producer", "", b"a\0b\0\n").await;
     assert_eq!(records, [r"- 'a\x00b\x00'"]);
 }
+
+#[tokio::test]
+async fn properties_and_operands_without_effect_are_reported() {
+    let broker = Broker::start();
+    broker.connect().create_topic("t", 1);
+
+    for (line, notice) in [
+        (
+            "kafka-console-producer --reader-property key.separator=:",
+            "key.separator has no effect without parse.key=true",
+        ),
+        (
+            "kafka-console-consumer --exit-at-end --output json --formatter-property print.value=false",
+            "print.value has no effect on --output json",
+        ),
+        (
+            "kafka-e2e-latency --num-records 1 --producer-acks 1 --record-size 1 extra",
+            "unexpected argument 'extra' ignored",
+        ),
+    ] {
+        let transcript = super::call_at(&broker, &format!("{line} --topic t"))
+            .transcript()
+            .await;
+        assert!(
+            transcript.contains(notice) && !transcript.contains("exit code"),
+            "{transcript}"
+        );
+    }
+
+    // Flags apply beside the positional form too.
+    let line = format!(
+        "kafka-e2e-latency {} t 1 1 1 --num-headers -1",
+        broker.address
+    );
+    super::assert_fails(call(&line), "--num-headers must be at least 0").await;
+}

@@ -152,17 +152,10 @@ fn read_formatter(
     }
 
     if session.format() == Format::Json && class.is_none() {
-        for key in [
-            "key.deserializer",
-            "value.deserializer",
-            "headers.deserializer",
-            "timestamp.format",
-        ] {
-            if properties.contains_key(key) {
-                session.warn(format_args!(
-                    "{key} has no effect on --output json, which prints records unchanged"
-                ));
-            }
+        for key in properties.keys() {
+            session.warn(format_args!(
+                "{key} has no effect on --output json, which prints records unchanged"
+            ));
         }
         return Ok(Formatter::Json);
     }

@@ -248,8 +248,18 @@ fn reader_properties(
     Ok(merged)
 }
 
-fn warn_unknown_properties(session: &mut Session, properties: &BTreeMap<String, String>) {
+fn warn_of_unused_properties(session: &mut Session, properties: &BTreeMap<String, String>) {
     for name in properties.keys() {
+        let switch = match name.as_str() {
+            "key.separator" => "parse.key",
+            "headers.delimiter" | "headers.separator" | "headers.key.separator" => "parse.headers",
+            name => name,
+        };
+        if !properties.contains_key(switch) {
+            session
+                .warn_unless_scripted(format_args!("{name} has no effect without {switch}=true"));
+        }
+
         if READER_PROPERTIES.contains(&name.as_str()) {
             continue;
         }
@@ -351,7 +361,7 @@ impl ProducerArgs {
         )?;
         // `Schemas::read` has removed the properties that it knows.
         if behavior.explains_mistakes {
-            warn_unknown_properties(session, &reader_config);
+            warn_of_unused_properties(session, &reader_config);
         }
 
         let key = options

@@ -94,10 +94,13 @@ impl<'a> ArgValues<'a> {
             .iter()
             .chain(&["command-config"])
             .position(|other| *other == name);
-        match (self.words, place) {
-            (Some(words), Some(place)) => Ok(words.get(place).map(String::as_str)),
-            (Some(_), None) => Ok(None),
-            (None, _) => Ok(self.options.value(name)?.filter(|value| !value.is_empty())),
+        match self
+            .words
+            .zip(place)
+            .and_then(|(words, place)| words.get(place))
+        {
+            Some(word) => Ok(Some(word)),
+            None => Ok(self.options.value(name)?.filter(|value| !value.is_empty())),
         }
     }
 
@@ -155,6 +158,10 @@ impl LatencyArgs {
             options,
             words: (!by_name && !words.is_empty()).then_some(words),
         };
+        if by_name && !words.is_empty() && !session.compat() {
+            let words = words.join(" ");
+            session.warn_unless_scripted(format_args!("unexpected argument '{words}' ignored"));
+        }
         if values.words.is_some() {
             session.deprecated(
                 "WARNING: Positional argument usage is deprecated and will be removed in Apache \
