@@ -312,9 +312,13 @@ fn create(
     properties.extend(schema_registry::flag_properties(options)?);
     add_services(options, &mut properties)?;
 
-    // The path must be absolute, because the tools will run in other directories.
+    // Reading the file prints its warnings. The path must be absolute, because the tools will run
+    // in other directories.
     let file = match options.value("command-config")? {
-        Some(path) => Some(std::path::absolute(path)?.to_string_lossy().into_owned()),
+        Some(path) => {
+            connect::properties_file(session, path)?;
+            Some(std::path::absolute(path)?.to_string_lossy().into_owned())
+        }
         None => None,
     };
     let mut entry = Entry {

@@ -32,7 +32,7 @@ pub const EXTRA_SECURITY_PROPERTIES: [(&str, bool); 12] = [
 
 /// A malformed escape.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("line {line}: malformed \\uXXXX escape")]
+#[error("line {line}: malformed \\uXXXX escape; in a path, write / or two backslashes")]
 pub struct ParsePropertiesError {
     /// The 1-based line number; for continued lines, the first line's.
     pub line: usize,
@@ -87,10 +87,10 @@ fn parse_lines(bytes: &[u8]) -> Result<PropertiesFile, ParsePropertiesError> {
             is_latin1 |= next_is_latin1;
         }
 
-        let (key, value) = split(&logical);
+        let (key, written) = split(&logical);
         let error = ParsePropertiesError { line };
         let key = unescape(key).ok_or_else(|| error.clone())?;
-        let mut value = unescape(value).ok_or(error)?;
+        let mut value = unescape(written).ok_or(error)?;
         if is_unterminated_pem(&value) {
             // Consume the PEM lines, or a private key would be logged as unknown config names.
             while let Some((_, next)) = lines.next_if(|(_, next)| is_pem_line(next)) {
@@ -108,6 +108,13 @@ fn parse_lines(bytes: &[u8]) -> Result<PropertiesFile, ParsePropertiesError> {
             ));
         }
 
+        if is_path_with_single_backslashes(&key, written) {
+            file.warnings.push(format!(
+                "line {line}: a single backslash in {key} is an escape, which changes the path; \
+                 write / or two backslashes"
+            ));
+        }
+
         if is_quoted(&value) {
             file.warnings.push(format!(
                 "line {line}: the quotes around the value of {key} count as part of it; remove them"
@@ -117,6 +124,28 @@ fn parse_lines(bytes: &[u8]) -> Result<PropertiesFile, ParsePropertiesError> {
     }
 
     Ok(file)
+}
+
+/// Returns whether `written`, a value with its escapes, has a Windows path that they would change.
+/// A path follows a drive letter, or is the value of a key that names a file or a directory.
+fn is_path_with_single_backslashes(key: &str, written: &str) -> bool {
+    let names_path = ["location", "dir", "dirs", "path", "file"]
+        .iter()
+        .any(|suffix| key.rsplit('.').next() == Some(suffix));
+
+    // Java itself writes `C\:\\logs`, which is correct.
+    let single = written.replace(r"\\", "/").replace(r"\:", ":");
+    single.match_indices('\\').any(|(at, _)| {
+        let (before, after) = (&single[..at], &single[at + 1..]);
+        let follows_drive = before
+            .strip_suffix(':')
+            .and_then(|rest| rest.strip_suffix(|drive: char| drive.is_ascii_alphabetic()))
+            .is_some_and(|rest| !rest.ends_with(char::is_alphanumeric));
+
+        // A `u` begins a Unicode escape, or else the file is rejected.
+        (names_path || follows_drive)
+            && after.starts_with(|next: char| next.is_alphanumeric() && next != 'u')
+    })
 }
 
 fn is_unterminated_pem(value: &str) -> bool {
@@ -331,6 +360,41 @@ mod tests {
             file.warnings,
             ["line 3: group.id is not UTF-8 and was read as Latin-1; save the file as UTF-8"]
         );
+    }
+
+    #[test]
+    fn a_path_with_single_backslashes_causes_a_warning() {
+        let warnings = |line: &str| read(line.as_bytes()).expect("well-formed").warnings;
+        for line in [
+            r"ssl.truststore.location=C:\certs\truststore.jks",
+            r"ssl.ca.location=certs\ca.pem",
+            r"log.dirs=/data,d:\kafka",
+            r"log.dirs=C:\\kafka\logs",
+            r"log.dirs=C\:\kafka",
+            r"plugin.path=\\server\share",
+            r#"sasl.jaas.config=Krb5LoginModule required keyTab="C:\keys\app.keytab";"#,
+            r"connection.url=jdbc:sqlite:E:\Data",
+        ] {
+            let warnings = warnings(line);
+            assert!(
+                warnings.len() == 1 && warnings[0].ends_with("write / or two backslashes"),
+                "{line}: {warnings:?}"
+            );
+        }
+
+        for line in [
+            r"log.dirs=C:\\kafka\\logs",
+            r"log.dirs=C\:\\kafka\\logs",
+            r"log.dirs=C:/kafka/logs",
+            r"log.dirs=/caf\u00e9/my\ logs",
+            "log.dirs=/a,\\\n  b",
+            r"key.separator=\t",
+            r"greeting=Note:\nhello",
+            r"ssl.keystore.key=-----BEGIN KEY-----\nMIGH\n-----END KEY-----",
+            r"# log.dirs=C:\kafka",
+        ] {
+            assert_eq!(warnings(line), [""; 0], "{line}");
+        }
     }
 
     #[test]

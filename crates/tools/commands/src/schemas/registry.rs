@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use ottla_cli::args::Options;
 use ottla_cli::exit::Failure;
 use ottla_cli::session::Session;
-use ottla_cli::{local_registry, schema_registry};
+use ottla_cli::{connect, local_registry, schema_registry};
 use ottla_serdes::SerdesError;
 use ottla_serdes::internal::{RegisteredSchema, Registry, URL, Version};
 use ottla_wire::common::suggest;
@@ -13,6 +13,11 @@ use serde_json::{Value, json};
 
 /// Returns the registry, and whether it is the localhost fallback.
 pub(crate) fn find(session: &mut Session, options: &Options) -> anyhow::Result<(Registry, bool)> {
+    // Other commands print the file's warnings when they connect to the brokers.
+    for path in options.values("command-config") {
+        connect::properties_file(session, path)?;
+    }
+
     if let Some(registry) = schema_registry::find(session, options, &BTreeMap::new())? {
         return Ok((registry, false));
     }

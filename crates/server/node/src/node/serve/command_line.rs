@@ -763,7 +763,7 @@ mod tests {
         std::fs::write(file.path(), "a=1\nb=\\u12\n").expect("written");
         let error = read_properties(file.path()).expect_err("malformed");
         assert!(
-            format!("{error:#}").ends_with("is malformed: line 2: malformed \\uXXXX escape"),
+            format!("{error:#}").contains("is malformed: line 2: malformed \\uXXXX escape"),
             "{error:#}"
         );
     }
