@@ -141,7 +141,7 @@ fn run(session: &mut Session, words: Vec<OsString>) -> anyhow::Result<Exit> {
         return help(session, command(), options.typed());
     }
     if options.has("version") {
-        return version(session);
+        return version(session, &words[1..]);
     }
 
     if let Some(word) = options.stray().first() {

@@ -84,7 +84,7 @@ fn run(
     }
 
     if options.has("version") {
-        return version(session);
+        return version(session, &words);
     }
 
     for notice in options.notices() {

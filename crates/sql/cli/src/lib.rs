@@ -69,7 +69,7 @@ fn run(session: &mut Session, words: Vec<OsString>) -> anyhow::Result<Exit> {
     }
 
     if options.has("version") {
-        return version(session);
+        return version(session, &words);
     }
 
     for notice in options.notices() {

@@ -15,11 +15,13 @@
 //! Beyond Kafka: users may shorten the names of older flags (`abbreviations`), and
 //! `--execute=false` is rejected instead of read as `--execute`. The parser also understands flags
 //! of earlier releases (`legacy_flags`), and the dashes and quotes of web pages (`pasted`). The
-//! short commands also have flags of one letter (`short_flags`).
+//! short commands also have flags of one letter (`short_flags`). A flag that a command accepts and
+//! does not use gets a notice (`ineffective`).
 
 mod abbreviations;
 mod commands;
 mod connection;
+mod ineffective;
 mod legacy_flags;
 mod misplaced;
 mod pasted;
@@ -320,10 +322,14 @@ impl Options {
     /// selects Kafka's error messages.
     fn from_rewritten(
         command: Command,
-        rewritten: RewrittenArgs,
+        mut rewritten: RewrittenArgs,
         args: &[String],
         strict: bool,
     ) -> Result<Options, Usage> {
+        if !strict {
+            ineffective::add_notices(command.get_name(), &mut rewritten);
+        }
+
         let longs = command
             .get_arguments()
             .filter_map(|arg| Some((arg.get_id().to_string(), arg.get_long()?.to_owned())))
@@ -405,7 +411,7 @@ impl Options {
     }
 
     /// Returns the single value of a flag, or `None` if this tool does not define the flag.
-    pub(crate) fn value_if_defined(&self, name: &str) -> Result<Option<&str>, Usage> {
+    pub fn value_if_defined(&self, name: &str) -> Result<Option<&str>, Usage> {
         if self.matches.try_contains_id(name).is_ok() {
             self.value(name)
         } else {

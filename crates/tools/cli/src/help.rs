@@ -49,6 +49,19 @@ pub fn help(
         layout.full()
     };
     writeln!(session.out, "{text}")?;
+
+    // In psql, mysql and redis-cli, `-h` takes a host.
+    let mut from_flag = words
+        .iter()
+        .map(AsRef::as_ref)
+        .skip_while(|word| *word != "-h");
+    if from_flag
+        .nth(1)
+        .is_some_and(|next| !next.as_encoded_bytes().starts_with(b"-"))
+    {
+        session.out.flush()?;
+        session.warn("-h takes no value and only prints the help; nothing else was done");
+    }
     Ok(Exit::SUCCESS)
 }
 
@@ -95,8 +108,31 @@ pub fn print_compat_help(
     })
 }
 
-/// Prints the Kafka version and, outside compatibility mode, ottla's version.
-pub fn version(session: &mut Session) -> anyhow::Result<Exit> {
+/// Prints the Kafka version and, outside compatibility mode, ottla's version. `words` are the
+/// arguments, which ask for it.
+///
+/// Beside other arguments, an abbreviation that also fits `--verbose` is an error. Otherwise `-v`
+/// would make a command succeed without running.
+pub fn version(session: &mut Session, words: &[String]) -> anyhow::Result<Exit> {
+    if words.len() > 1 {
+        let may_mean_verbose = |word: &&String| {
+            let name = word.trim_start_matches(|letter: char| !letter.is_alphanumeric());
+            name != *word && matches!(name, "v" | "ve" | "ver")
+        };
+        if let Some(word) = words.iter().find(may_mean_verbose) {
+            return Err(Usage(format!(
+                "{word} cannot be used with other arguments; remove it, or write --verbose in a \
+                 command that has that option"
+            ))
+            .into());
+        }
+
+        if !session.compat() {
+            session
+                .warn_unless_scripted("--version only prints the version; nothing else was done");
+        }
+    }
+
     version_with_commit(session, "")
 }
 

@@ -50,7 +50,7 @@ pub(crate) fn prepare(
     }
 
     if options.has("version") {
-        return print_version(tool, session, &command).map(ControlFlow::Break);
+        return print_version(tool, session, &command, &words).map(ControlFlow::Break);
     }
 
     if !has_operands(&command) {
@@ -117,9 +117,14 @@ fn kafka_prints_help(tool: &Tool, command: &Command, words: &[String]) -> bool {
     words.is_empty() && !reports_missing
 }
 
-fn print_version(tool: &Tool, session: &mut Session, command: &Command) -> anyhow::Result<Exit> {
+fn print_version(
+    tool: &Tool,
+    session: &mut Session,
+    command: &Command,
+    words: &[String],
+) -> anyhow::Result<Exit> {
     if !session.compat() {
-        return version(session);
+        return version(session, words);
     }
 
     // Of Kafka's argparse4j tools, only one has `--version`, with the alias `-v`.
@@ -136,7 +141,7 @@ fn print_version(tool: &Tool, session: &mut Session, command: &Command) -> anyho
     if uses_argparse4j(tool) || has_operands(command) {
         return Err(Usage::new("unrecognized arguments: '--version'").into());
     }
-    version(session)
+    version(session, words)
 }
 
 /// Handles the words that belong to no flag. Argparse4j rejects them, and jopt-simple ignores them.
@@ -158,7 +163,14 @@ fn check_stray_words(
     }
 
     for word in stray {
-        let suggestion = args::suggest_option(command, word);
+        let mut suggestion = args::suggest_option(command, word);
+
+        // Without `--topic`, these tools show all topics.
+        let selects_topics = matches!(tool.name, "kafka-topics" | "kafka-get-offsets");
+        if suggestion.is_empty() && selects_topics && !options.has("topic") {
+            suggestion = format!("; did you mean --topic {word}?");
+        }
+
         session.warn_unless_scripted(format_args!(
             "unexpected argument '{word}' ignored{suggestion}"
         ));
@@ -197,8 +209,11 @@ pub(crate) fn parse_builtin_args(
     if options.has("help") {
         help(session, command, &words)?;
     } else if options.has("version") {
-        version(session)?;
+        version(session, &words)?;
     } else {
+        for notice in options.notices() {
+            session.warn(notice);
+        }
         return Ok(Some(options));
     }
     Ok(None)

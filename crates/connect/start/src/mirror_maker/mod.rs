@@ -82,7 +82,11 @@ fn run(session: &mut Session, words: Vec<OsString>, plugins: Vec<Plugin>) -> any
         return help(session, command(), options.typed());
     }
     if options.has("version") {
-        return version(session);
+        return version(session, &words);
+    }
+
+    for notice in options.notices() {
+        session.warn(notice);
     }
 
     let [path] = options.stray() else {

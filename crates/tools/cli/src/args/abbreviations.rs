@@ -5,6 +5,12 @@
 
 const ABBREVIATIONS: &str = include_str!("abbreviations.txt");
 
+/// The abbreviations that users are likely to type for another purpose, each with its flag.
+pub(super) const MISLEADING: [(&str, &str); 2] = [
+    ("d", "dry-run"),
+    ("partition", "partition-size-limit-per-response"),
+];
+
 /// Returns the name of the flag that `typed` abbreviates in the named command.
 pub(super) fn expand(command: &str, typed: &str) -> Option<String> {
     let flags = ABBREVIATIONS

@@ -19,6 +19,7 @@ enum FlagChange {
     Gone(&'static str),
 }
 
+/// A flag that only one tool had follows the name of that tool.
 const LEGACY_FLAGS: &[(&str, FlagChange)] = &[
     ("broker-list", FlagChange::Renamed("bootstrap-server")),
     ("whitelist", FlagChange::Renamed("include")),
@@ -72,6 +73,20 @@ const LEGACY_FLAGS: &[(&str, FlagChange)] = &[
         FlagChange::NoEffect {
             had_value: true,
             because: "use --max-block-ms to limit the wait for buffer space",
+        },
+    ),
+    (
+        "kafka-get-offsets offsets",
+        FlagChange::NoEffect {
+            had_value: true,
+            because: "each partition has one offset for a time",
+        },
+    ),
+    (
+        "kafka-get-offsets max-wait-ms",
+        FlagChange::NoEffect {
+            had_value: true,
+            because: "use --timeout to limit the wait",
         },
     ),
     (
@@ -149,7 +164,11 @@ pub(super) fn read<'a>(
         )));
     }
 
-    let Some((_, outcome)) = LEGACY_FLAGS.iter().find(|(former, _)| *former == name) else {
+    let in_tool = format!("{} {name}", command.get_name());
+    let Some((_, outcome)) = LEGACY_FLAGS
+        .iter()
+        .find(|(former, _)| *former == name || *former == in_tool)
+    else {
         return Ok(None);
     };
     Ok(match *outcome {

@@ -5,14 +5,53 @@ use std::cmp::Reverse;
 use clap::{Arg, Command};
 use ottla_wire::common::suggest;
 
-use super::OtherTools;
-
 const MAX_TOOLS_IN_HINT: usize = 3;
 
-/// Returns an error suffix, possibly empty, that names the tools with this or a similar option.
-pub(super) fn other_tools_hint(command: &Command, name: &str, other_tools: OtherTools) -> String {
-    let mut others = other_tools(command.get_name());
+/// Options that users know from other commands: a command, such an option, and its equivalent.
+const EQUIVALENTS: &[(&str, &str, &str)] = &[
+    (
+        "kafka-consumer-groups",
+        "partition",
+        "select partitions with --topic TOPIC:0,1",
+    ),
+    (
+        "kafka-consumer-groups",
+        "partitions",
+        "select partitions with --topic TOPIC:0,1",
+    ),
+    (
+        "kafka-consumer-groups",
+        "from-beginning",
+        "use --reset-offsets --to-earliest",
+    ),
+    (
+        "kafka-topics",
+        "include",
+        "--topic takes a regular expression",
+    ),
+    (
+        "kafka-get-offsets",
+        "include",
+        "--topic takes a regular expression",
+    ),
+    ("kafka-get-offsets", "from", "use --time TIME"),
+    (
+        "ottla topics purge",
+        "from",
+        "only the oldest records can be deleted, with 'kafka-delete-records --before-time TIME'",
+    ),
+];
 
+/// Returns what to type in this command instead of the unknown option `name`.
+pub(super) fn equivalent(command: &Command, name: &str) -> Option<&'static str> {
+    let found = EQUIVALENTS
+        .iter()
+        .find(|(program, option, _)| *program == command.get_name() && *option == name);
+    found.map(|(.., advice)| *advice)
+}
+
+/// Returns an error suffix, possibly empty, that names the `others` with this or a similar option.
+pub(super) fn other_tools_hint(command: &Command, name: &str, mut others: Vec<Command>) -> String {
     // Prefer tools with similar names, which are the most likely to be confused.
     let common_words = |other: &Command| {
         other

@@ -38,15 +38,7 @@ fn find_exact<'a>(command: &'a Command, name: &str) -> Option<&'a Arg> {
 }
 
 /// Returns the argument that `name` abbreviates.
-fn find_by_prefix<'a>(
-    command: &'a Command,
-    name: &str,
-    other_tools: OtherTools,
-) -> Result<&'a Arg, Usage> {
-    if name.is_empty() {
-        return Err(Usage::new("missing option name in '--='"));
-    }
-
+fn find_by_prefix<'a>(command: &'a Command, name: &str) -> Option<&'a Arg> {
     let long = match name {
         // These two letters mean the same in every command that has the flag.
         "b" if find_exact(command, "bootstrap-server").is_some() => {
@@ -55,11 +47,20 @@ fn find_by_prefix<'a>(
         "h" => Some("help".to_owned()),
         _ => abbreviations::expand(command.get_name(), name),
     };
-    long.and_then(|long| find_exact(command, &long))
-        .ok_or_else(|| unknown_flag_error(command, name, other_tools))
+    find_exact(command, &long?)
 }
 
-fn unknown_flag_error(command: &Command, name: &str, other_tools: OtherTools) -> Usage {
+/// Builds the error for the flag `name` among the arguments `typed`.
+fn unknown_flag_error(
+    command: &Command,
+    name: &str,
+    typed: &[String],
+    other_tools: OtherTools,
+) -> Usage {
+    if name.is_empty() {
+        return Usage::new("missing option name in '--='");
+    }
+
     // The short commands hide the underlying tool's flags that do not apply to them.
     let is_short_command = command.get_arguments().any(|arg| arg.get_short().is_some());
     let completions: Vec<&str> = command
@@ -77,13 +78,23 @@ fn unknown_flag_error(command: &Command, name: &str, other_tools: OtherTools) ->
     }
 
     let all = command.get_arguments().filter_map(Arg::get_long);
-    let hint = match completions
+    let near = completions
         .first()
         .copied()
-        .or_else(|| suggest::closest(name, all))
-    {
-        Some(near) => format!("; did you mean --{near}?"),
-        None => misplaced::other_tools_hint(command, name, other_tools),
+        .or_else(|| suggest::closest(name, all));
+    let hint = match (misplaced::equivalent(command, name), near) {
+        (Some(advice), _) => format!("; {advice}"),
+        (None, Some(near)) => format!("; did you mean --{near}?"),
+        (None, None) => {
+            // Only a tool that also has the other flags can be the one that the user meant.
+            let mut others = other_tools(command.get_name());
+            for word in typed.iter().filter(|word| word.starts_with("--")) {
+                if resolve_flag(command, word).is_some() {
+                    others.retain(|other| resolve_flag(other, word).is_some());
+                }
+            }
+            misplaced::other_tools_hint(command, name, others)
+        }
     };
     Usage(format!("unknown option --{name}{hint}"))
 }
@@ -103,7 +114,7 @@ pub fn resolve_flag<'a>(command: &'a Command, word: &str) -> Option<(&'a Arg, Op
         .split_once('=')
         .map_or((body, None), |(name, value)| (name, Some(value.to_owned())));
     Some((
-        find_exact(command, name).or_else(|| find_by_prefix(command, name, |_| Vec::new()).ok())?,
+        find_exact(command, name).or_else(|| find_by_prefix(command, name))?,
         value,
     ))
 }
@@ -119,12 +130,12 @@ fn next_value(args: &mut VecDeque<String>, lenient: bool) -> Option<String> {
 /// Rewrites the arguments after the tool's name. `strict` uses only Kafka's rules and messages.
 pub(super) fn rewrite(
     command: &Command,
-    args: &[String],
+    typed: &[String],
     strict: bool,
     other_tools: OtherTools,
 ) -> Result<RewrittenArgs, Usage> {
     let mut rewritten = RewrittenArgs::default();
-    let mut args: VecDeque<String> = args.iter().cloned().collect();
+    let mut args: VecDeque<String> = typed.iter().cloned().collect();
     while let Some(mut word) = args.pop_front() {
         if rewritten.stray.is_empty() {
             rewritten.before_stray = rewritten.words.len();
@@ -185,11 +196,18 @@ pub(super) fn rewrite(
                     }
                     continue;
                 }
-                None => find_by_prefix(command, name, other_tools)?,
+                None => find_by_prefix(command, name)
+                    .ok_or_else(|| unknown_flag_error(command, name, typed, other_tools))?,
             },
         };
 
         let long = arg.get_long().unwrap_or(name);
+        if abbreviations::MISLEADING.contains(&(name, long)) {
+            rewritten
+                .notices
+                .push(format!("{word} is read as --{long}"));
+        }
+
         let takes = arity(arg);
         let is_attached = attached.is_some();
         let mut value = match takes {
@@ -230,6 +248,16 @@ pub(super) fn rewrite(
         };
 
         if !strict && let Some(text) = value {
+            // An empty variable, as in `--group $NAME --execute`, makes a flag the value.
+            let is_flag = text
+                .strip_prefix("--")
+                .is_some_and(|name| find_exact(command, name).is_some());
+            if is_flag && !is_attached {
+                rewritten.notices.push(format!(
+                    "{text} is read as the value of --{long}; is a variable unset?"
+                ));
+            }
+
             let normalized = pasted::normalize_value(command, arg, text, is_attached);
             normalized
                 .rest

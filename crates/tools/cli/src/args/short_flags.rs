@@ -38,6 +38,7 @@ const HINTS: &[(char, &str, &str)] = &[
         "the command exits at the end of the topic unless you pass --follow",
     ),
     ('K', "format", "use --format '%k:%s' for a key and a value"),
+    ('v', "version", "this command has no verbose output"),
 ];
 
 /// Returns the hint, possibly empty, to append to the error for an unknown short flag in `word`.

@@ -138,10 +138,6 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
 
 /// Validates the arguments, and returns the topic to open, if any.
 fn check(session: &mut Session, options: &Options) -> anyhow::Result<Option<String>> {
-    for notice in options.notices() {
-        session.warn(notice);
-    }
-
     session.warn_of_secrets(options);
     if let Some(word) = options.stray().get(1) {
         return Err(Usage(format!(

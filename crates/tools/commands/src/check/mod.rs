@@ -120,6 +120,13 @@ pub(super) fn run(
         return ottla_cli::help::help(session, command(), options.typed());
     }
 
+    if options.has("version") && words.len() == 1 {
+        return ottla_cli::help::version(session, options.typed());
+    }
+    for notice in options.notices() {
+        session.warn(notice);
+    }
+
     options.require_used_with("topic", &["remote"])?;
     options.require_used_with("uploads-end", &["repair", "accept-loss"])?;
     if let Some(bucket) = RemoteOptions::read(session, &options)? {

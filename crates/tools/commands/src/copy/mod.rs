@@ -43,9 +43,6 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     let Some(options) = crate::tool::parse_builtin_args(session, command(), words)? else {
         return Ok(Exit::SUCCESS);
     };
-    for notice in options.notices() {
-        session.warn(notice);
-    }
     session.set_wait_limit(options.wait_limit()?);
     session.report_retries();
     let mode = CopyMode::read(&options)?;

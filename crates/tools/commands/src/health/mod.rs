@@ -121,10 +121,6 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
         return Ok(Exit::SUCCESS);
     };
 
-    for notice in options.notices() {
-        session.warn(notice);
-    }
-
     let health_args = HealthArgs::read(&options)?;
     let config = connect::admin_config(session, &options, None)?
         .with_call_timeout(health_args.answer_within);

@@ -141,10 +141,6 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
         return Err(Usage(format!("unexpected argument '{word}'")).into());
     }
 
-    for notice in options.notices() {
-        session.warn(notice);
-    }
-
     session.warn_of_secrets(&options);
     options.require("from")?;
     options.conflict("topic", &CLUSTER_FLAGS)?;

@@ -55,7 +55,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
             )
             .into());
         }
-        return ottla_cli::help::version(session);
+        return ottla_cli::help::version(session, &words);
     }
 
     for notice in options.notices() {

@@ -103,7 +103,7 @@ fn run_short(
         return help(session, command, words);
     }
     if typed.has("version") {
-        return version(session);
+        return version(session, words);
     }
 
     let options = translate(short, &typed, has_verb)?;
