@@ -85,6 +85,11 @@ fn with_advice(error: anyhow::Error) -> anyhow::Error {
 }
 
 fn execute(session: &mut Session, options: &Options, action: Action) -> anyhow::Result<Exit> {
+    // A removal may be meant for the very ACL that has the wrong type.
+    if !matches!(action, Action::Remove) && !session.compat() {
+        warn_principal_type(session, options);
+    }
+
     let dry_run = options.has("dry-run");
     match action {
         Action::List => {
@@ -117,7 +122,6 @@ fn execute(session: &mut Session, options: &Options, action: Action) -> anyhow::
                 return Err(Usage::new(text).into());
             }
 
-            warn_principal_case(session, &entries);
             connect::with_admin(session, options, "describeAcls", async |session, admin| {
                 if !session.compat() {
                     check_networks(session, options, admin, &entries).await?;
@@ -144,27 +148,24 @@ fn execute(session: &mut Session, options: &Options, action: Action) -> anyhow::
     }
 }
 
-/// Warns about principals such as `user:alice`, which brokers accept although they match no user.
-fn warn_principal_case(session: &mut Session, entries: &AclsByResource) {
-    let principals: BTreeSet<&str> = entries
-        .values()
-        .flatten()
-        .map(|entry| entry.principal.as_str())
-        .collect();
+/// Warns about principals such as `user:alice` or `spiffe://shop`, which brokers accept although
+/// they match no user.
+fn warn_principal_type(session: &mut Session, options: &Options) {
+    let given = options.occurrences(&["principal", "allow-principal", "deny-principal"]);
+    let principals: BTreeSet<&str> = given.into_iter().map(|(_, text)| text.trim()).collect();
 
-    for principal in principals
-        .into_iter()
-        .filter(|_| !session.compat())
-        .collect::<Vec<_>>()
-    {
-        if let Some((kind, name)) = principal.split_once(':')
-            && kind != "User"
-            && kind.eq_ignore_ascii_case("user")
-        {
-            session.warn(format_args!(
+    for principal in principals {
+        match principal.split_once(':') {
+            // `Group` is the usual type of custom authorizers.
+            None | Some(("User" | "Group", _)) => {}
+            Some((kind, name)) if kind.eq_ignore_ascii_case("user") => session.warn(format_args!(
                 "{principal} will not match any user: the type is case-sensitive, so use \
                  User:{name}"
-            ));
+            )),
+            Some((kind, _)) => session.warn_unless_scripted(format_args!(
+                "'{kind}' is read as the type of the principal; for a user with this name, use \
+                 User:{principal}"
+            )),
         }
     }
 }
@@ -595,7 +596,7 @@ async fn remove(
             )?;
         }
         // Print nothing when piped, to match Kafka's tool.
-        _ if !session.terminals.stdout => {}
+        _ if session.format() == Format::Plain => {}
         0 => writeln!(session.out, "There was no such ACL.")?,
         1 => writeln!(session.out, "Removed 1 ACL.")?,
         count => writeln!(session.out, "Removed {count} ACLs.")?,

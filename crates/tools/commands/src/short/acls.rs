@@ -280,7 +280,8 @@ fn check_effect(args: &ShortArgs) -> Result<(), Usage> {
 }
 
 /// Consumes the user operand, and adds it as the value of `flag`. A name without a type gets
-/// `User:`.
+/// `User:`. A type is a capitalized word, so `system:serviceaccount:shop:orders` and
+/// `spiffe://shop/orders` are names.
 fn principal(args: &mut ShortArgs, flag: &str) -> Result<(), Usage> {
     let user = args.operand("USER")?;
     // A certificate's distinguished name may contain commas, as in `CN=alice,O=shop`.
@@ -292,7 +293,11 @@ fn principal(args: &mut ShortArgs, flag: &str) -> Result<(), Usage> {
         )));
     }
 
-    let principal = if user.contains(':') {
+    let has_type = user.split_once(':').is_some_and(|(type_, _)| {
+        let is_word = type_.chars().all(|letter| letter.is_ascii_alphabetic());
+        (is_word && type_.starts_with(char::is_uppercase)) || matches!(type_, "user" | "group")
+    });
+    let principal = if has_type {
         user
     } else {
         format!("User:{user}")
