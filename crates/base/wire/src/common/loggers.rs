@@ -218,6 +218,7 @@ const RELOCATED: &[(&str, &str)] = &[
         "ottla_node::replication::replicas::upload_room",
         "ottla_replication::replicas::disk_reserve",
     ),
+    ("ottla_tools::topics", "ottla_admin_tools::topics"),
     ("ottla_tools::verifiable", "ottla_admin_tools::verifiable"),
 ];
 

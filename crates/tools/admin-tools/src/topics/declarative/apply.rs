@@ -2,7 +2,7 @@
 //!
 //! Invariant: nothing is changed unless the cluster has validated the whole plan.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 use std::path::Path;
 
@@ -40,6 +40,7 @@ fn command() -> Command {
             "file",
             "Topics file or directory, instead of the FILE argument",
         ),
+        flag("recursive", "Also read the subdirectories of a directory"),
         flag("execute", "Apply the changes").long_help(
             "Apply the changes. Those that may delete records, or add partitions to a service's \
              own topic, also need --yes or a confirmation",
@@ -56,10 +57,16 @@ fn command() -> Command {
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     options.conflict("execute", &["check", "dry-run"])?;
 
-    let specs = match options.value("file")?.unwrap_or_default() {
-        "-" => file::read_stdin(),
-        path => file::read(Path::new(path)),
-    };
+    let paths: Vec<Option<&Path>> = options
+        .values("file")
+        .into_iter()
+        .map(|path| (path != "-").then(|| Path::new(path)))
+        .collect();
+    let mut skipped = BTreeSet::new();
+    let specs = file::read(&paths, options.has("recursive"), &mut skipped);
+    if let Some(warning) = file::skipped_warning(&skipped) {
+        session.warn(format_args!("{warning}; add --recursive to include them"));
+    }
 
     let result = specs.map_err(anyhow::Error::from).and_then(|specs| {
         connect::with_admin(

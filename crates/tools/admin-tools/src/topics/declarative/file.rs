@@ -3,6 +3,7 @@
 //! Invariant: every scalar is read as the text that the user wrote, so YAML never turns `010`, `no`
 //! or a topic named `null` into something else.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs::{self, File};
 use std::io::{self, Read};
@@ -14,6 +15,7 @@ use ottla_wire::common::{text, topic_name};
 use serde::{Deserialize, Deserializer};
 use serde_saphyr::{MessageFormatter, Spanned, UserMessageFormatter};
 
+use crate::counts::pluralize;
 use crate::units;
 
 /// The maximum size of all files together.
@@ -82,53 +84,95 @@ pub(super) fn with_location(path: &str, line: u64, failure: Failure) -> Failure 
     }
 }
 
-/// Reads the topics of a file, or of the files in a directory.
-pub(super) fn read(path: &Path) -> Result<Vec<TopicSpec>, Failure> {
-    let name = path.to_string_lossy();
-    let files = if path.is_dir() {
-        topics_files(path).map_err(|error| unreadable(&name, &error))?
-    } else {
-        BTreeSet::from([path.to_owned()])
-    };
-    if files.is_empty() {
-        let failure = Failure::new(format!("{name} has no .yaml, .yml or .json file"));
-        return Err(failure.advise("name the directory that contains the files"));
+/// Reads the topics of files, and of the files in directories. `None` is standard input. Unless
+/// `is_recursive` is set, `skipped` gets the topics files of subdirectories, which are not read.
+pub(super) fn read(
+    paths: &[Option<&Path>],
+    is_recursive: bool,
+    skipped: &mut BTreeSet<PathBuf>,
+) -> Result<Vec<TopicSpec>, Failure> {
+    let mut reader = SpecReader::default();
+    let mut name = Cow::from("standard input");
+    if paths.contains(&None) {
+        reader.add(&name, Ok(io::stdin()))?;
     }
 
-    let mut reader = SpecReader::default();
+    let mut files = BTreeSet::new();
+    for &path in paths.iter().flatten() {
+        name = path.to_string_lossy();
+        if !path.is_dir() {
+            files.insert(path.to_owned());
+            continue;
+        }
+
+        let (own, nested): (BTreeSet<_>, _) = topics_files(path, is_recursive)?
+            .into_iter()
+            .partition(|file| is_recursive || file.parent() == Some(path));
+        skipped.extend(nested);
+        if own.is_empty() {
+            let failure = Failure::new(format!("{name} has no .yaml, .yml or .json file"));
+            return Err(failure.advise("name the directory that contains the files"));
+        }
+        files.extend(own);
+    }
+
     for file in files {
+        skipped.remove(&file);
         reader.add(&file.to_string_lossy(), File::open(&file))?;
     }
     reader.finish(&name)
 }
 
-pub(super) fn read_stdin() -> Result<Vec<TopicSpec>, Failure> {
-    let mut reader = SpecReader::default();
-    reader.add("standard input", Ok(io::stdin()))?;
-    reader.finish("standard input")
+/// Returns the warning about the files that [`read`] has skipped, if there are any.
+pub(super) fn skipped_warning(skipped: &BTreeSet<PathBuf>) -> Option<String> {
+    let first = skipped.first()?.display();
+    let files = pluralize(skipped.len(), "file");
+    Some(format!(
+        "skipped {files} in subdirectories, such as {first}"
+    ))
 }
 
 fn unreadable(path: &str, error: &io::Error) -> Failure {
     Failure::new(format!("cannot read {path}: {error}"))
 }
 
-/// Lists the topics files of a directory in the order of their names.
+/// Lists the topics files of a directory and of its subdirectories. A subdirectory that cannot be
+/// read is an error only if `is_recursive` is set.
 ///
 /// The extension excludes editors' backups. Hidden entries are their lock files, or the `..data` of
 /// a Kubernetes volume, whose visible files are symbolic links.
-fn topics_files(directory: &Path) -> io::Result<BTreeSet<PathBuf>> {
-    let mut files = BTreeSet::new();
-    for entry in fs::read_dir(directory)? {
-        let entry = entry?;
-        let name = entry.file_name().to_string_lossy().to_lowercase();
-        let has_extension = [".yaml", ".yml", ".json"]
-            .iter()
-            .any(|extension| name.ends_with(extension));
+fn topics_files(root: &Path, is_recursive: bool) -> Result<Vec<PathBuf>, Failure> {
+    let mut files = Vec::new();
+    let mut pending = vec![root.to_owned()];
+    let mut visited = BTreeSet::new();
 
-        // A broken link is kept, so that opening it reports the error.
-        let is_file = fs::metadata(entry.path()).map_or(true, |target| target.is_file());
-        if has_extension && is_file && !name.starts_with('.') {
-            files.insert(entry.path());
+    while let Some(directory) = pending.pop() {
+        // Links may form a cycle.
+        if !visited.insert(directory.canonicalize().ok()) {
+            continue;
+        }
+
+        let listed = fs::read_dir(&directory).and_then(Iterator::collect::<io::Result<Vec<_>>>);
+        let entries = match listed {
+            Err(error) if is_recursive || directory == root => {
+                return Err(unreadable(&directory.to_string_lossy(), &error));
+            }
+            listed => listed.unwrap_or_default(),
+        };
+
+        for entry in entries {
+            let name = entry.file_name().to_string_lossy().to_lowercase();
+            let has_extension = [".yaml", ".yml", ".json"]
+                .iter()
+                .any(|extension| name.ends_with(extension));
+
+            match fs::metadata(entry.path()) {
+                _ if name.starts_with('.') => {}
+                Ok(target) if target.is_dir() => pending.push(entry.path()),
+                Ok(target) if !target.is_file() => {}
+                // A broken link is kept, so that opening it reports the error.
+                _ => files.extend(has_extension.then(|| entry.path())),
+            }
         }
     }
     Ok(files)

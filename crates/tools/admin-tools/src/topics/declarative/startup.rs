@@ -1,6 +1,7 @@
 //! Reads the file of `ottla serve --topics`. The executable passes this function to the broker,
 //! which does not depend on the tools.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use ottla_cli::exit::{Failure, excerpt};
@@ -17,7 +18,13 @@ pub fn read_topics_file(
     path: &Path,
     default_partitions: i32,
 ) -> Result<Vec<Vec<CreatableTopic>>, String> {
-    let specs = file::read(path).and_then(|specs| check_configs(&specs).map(|()| specs));
+    let mut skipped = BTreeSet::new();
+    let specs = file::read(&[Some(path)], false, &mut skipped);
+    if let Some(warning) = file::skipped_warning(&skipped) {
+        tracing::warn!("--topics {warning}; move them to {}", path.display());
+    }
+
+    let specs = specs.and_then(|specs| check_configs(&specs).map(|()| specs));
     let specs = specs.map_err(|failure| escape::line(&failure.to_string()).into_owned())?;
 
     let batches = batches(specs, |spec| records_to_create(spec, default_partitions));
