@@ -220,7 +220,7 @@ pub(crate) async fn run(
         }
 
         if !names.is_empty()
-            && session.width().is_some()
+            && session.format() == Format::Table
             && connectors
                 .iter()
                 .any(|connector| connector.progress.is_object())
@@ -241,7 +241,7 @@ pub(crate) async fn run(
     Ok(Exit::SUCCESS)
 }
 
-/// When output is piped, prints a notice instead of extra tables, which would break scripts.
+/// In the plain format, prints a notice instead of extra tables, which would break scripts.
 fn show_ledgers(
     session: &mut Session,
     connectors: &[Connector],
@@ -255,7 +255,7 @@ fn show_ledgers(
         })
     };
 
-    if are_named && session.width().is_some() {
+    if are_named && session.format() == Format::Table {
         if of_all_connectors(ledger::ledger_entries).next().is_some() {
             writeln!(session.out)?;
             ledger::table(session, of_all_connectors(ledger::ledger_entries)).print(session)?;

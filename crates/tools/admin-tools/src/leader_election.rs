@@ -398,8 +398,7 @@ async fn elect(
         if succeeded.is_empty()
             && not_needed.is_empty()
             && failed.is_empty()
-            && session.terminals.stdout
-            && !session.compat()
+            && session.format() == Format::Table
         {
             writeln!(session.out, "No partition needs an election.")?;
         }

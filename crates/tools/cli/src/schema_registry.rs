@@ -93,7 +93,7 @@ pub fn find(
     // writes.
     let uses_file_service = match session.program() {
         "ottla produce" => false,
-        "ottla consume" => session.terminals.stdout,
+        "ottla consume" => session.is_for_people(),
         program => !program.starts_with("kafka-"),
     };
     let file_service =

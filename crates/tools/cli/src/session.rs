@@ -402,6 +402,11 @@ impl Session {
         self.format
     }
 
+    /// Returns whether the output goes to a terminal or is a table, so that no script parses it.
+    pub fn is_for_people(&self) -> bool {
+        self.terminals.stdout || self.format == Format::Table
+    }
+
     pub fn color(&self) -> bool {
         self.color
     }

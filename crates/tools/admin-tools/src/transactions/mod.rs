@@ -818,8 +818,8 @@ fn print_done(session: &mut Session, what: &str, change: &str) -> anyhow::Result
     print_change(session, what, change, false)
 }
 
-/// Reports that `subject` was changed. `change` is a past participle. A real change prints plain
-/// text only on a terminal, and not in compatibility mode.
+/// Reports that `subject` was changed. `change` is a past participle. A real change prints nothing
+/// in the plain format.
 fn print_change(
     session: &mut Session,
     subject: &str,
@@ -830,7 +830,7 @@ fn print_change(
         print_json(session, &json!({"change": change, "dryRun": is_dry_run}))?;
     } else if is_dry_run {
         writeln!(session.out, "{} would be {change}.", capitalised(subject))?;
-    } else if session.terminals.stdout && !session.compat() {
+    } else if session.format() == Format::Table {
         writeln!(session.out, "{} is {change}.", capitalised(subject))?;
     }
     Ok(Exit::SUCCESS)

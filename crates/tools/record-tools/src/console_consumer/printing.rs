@@ -130,7 +130,7 @@ pub(crate) fn parse_output_options(
         decoding.skip_errors();
     }
 
-    if mode.pretty_prints && session.terminals.stdout && session.format() == Format::Table {
+    if mode.pretty_prints && session.format() == Format::Table {
         formatter.enable_pretty_output(session.color());
     }
     Ok((formatter, decoding))

@@ -251,7 +251,7 @@ impl Settings {
         let [printed, searched] = decoders;
         let printed = record_decoder(printed, policy);
         if printed.is_some() {
-            let is_pretty = Mode::of(session).pretty_prints && session.terminals.stdout;
+            let is_pretty = Mode::of(session).pretty_prints && session.is_for_people();
             let hides_header_values = self.is_confluent_formatter && !is_pretty;
             formatter.show_schemas(self.id_separator.as_deref(), hides_header_values);
         }
@@ -306,7 +306,7 @@ impl Settings {
 
         let found = match schema_registry::find(session, options, &self.registry) {
             // Piped output must not depend on whether a registry happens to be running.
-            Ok(None) if session.terminals.stdout && self.registry.is_empty() => {
+            Ok(None) if session.is_for_people() && self.registry.is_empty() => {
                 runtime()?.block_on(local_registry::find(session, options))
             }
             Ok(found) => found,
