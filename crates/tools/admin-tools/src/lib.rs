@@ -26,6 +26,7 @@ pub mod log_dirs;
 pub mod metadata_quorum;
 pub mod metadata_shell;
 pub mod moves;
+pub mod offset_ranges;
 pub mod rate_meter;
 pub mod reassign_partitions;
 pub mod repartitioning;

@@ -1,20 +1,26 @@
-//! Warns before partitions are added to a compacted topic that has records.
+//! Warns before partitions are added to a topic whose keys must stay where they are.
 //!
-//! Compaction works within a partition. Once a key hashes to another one, neither an update nor a
-//! tombstone replaces its old record, and partitions cannot be removed again.
+//! - Compaction works within a partition. Once a key hashes to another one, neither an update nor a
+//!   tombstone replaces its old record.
+//! - A Streams task keeps the state of one partition of its input, and its changelog must have as
+//!   many partitions. State behind a repartition topic does not depend on the input's partitions.
+//!
+//! Partitions cannot be removed again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use ottla_cli::args::join_names;
 use ottla_client::TopicPartition;
-use ottla_client::admin::{Admin, ConfigResource, IsolationLevel, OffsetSpec, TopicDescription};
+use ottla_client::admin::{Admin, ConfigResource, GroupType, ListGroupsFilter, TopicDescription};
 use ottla_client::internal::with_latency_allowance;
 use tokio::time::Instant;
 
 use crate::config_values::values;
+use crate::offset_ranges::offset_ranges;
 
-/// Limits the wait for a leader that has failed, which adding partitions does not need.
-const OFFSETS_TIMEOUT: Duration = Duration::from_secs(10);
+/// Limits the wait for a broker that has failed, which adding partitions does not need.
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A request to give a topic more partitions.
 pub struct PartitionIncrease<'a> {
@@ -24,19 +30,30 @@ pub struct PartitionIncrease<'a> {
     pub policy: Option<&'a str>,
 }
 
-/// Returns a warning for each affected topic, by its name. A topic whose policy cannot be read gets
-/// none, and a compacted topic gets one unless it is known to be empty.
+/// Returns a warning for each affected topic, by its name. A policy or a group that cannot be read
+/// causes none, and a compacted topic gets one unless it is known to be empty.
 pub async fn repartition_warnings(
     admin: &Admin,
     increases: &[PartitionIncrease<'_>],
 ) -> BTreeMap<String, String> {
-    let compacted = compacted_topics(admin, increases).await;
-    if compacted.is_empty() {
-        return BTreeMap::new();
+    let mut warnings = BTreeMap::new();
+    if increases.is_empty() {
+        return warnings;
+    }
+
+    let (compacted, mut readers) =
+        tokio::join!(compacted_topics(admin, increases), stateful_readers(admin));
+    let affected: Vec<String> = increases
+        .iter()
+        .map(|increase| increase.topic.to_owned())
+        .filter(|name| compacted.contains(name) || readers.contains_key(name))
+        .collect();
+    if affected.is_empty() {
+        return warnings;
     }
 
     // The controller rejects a request that adds no partition.
-    let mut described = admin.describe_topics(&compacted).await;
+    let mut described = admin.describe_topics(&affected).await;
     let growing: Vec<TopicDescription> = increases
         .iter()
         .filter_map(|increase| {
@@ -44,19 +61,67 @@ pub async fn repartition_warnings(
             (increase.total_count > topic.partitions.len() as i32).then_some(topic)
         })
         .collect();
+    let with_records = topics_with_records(admin, &growing).await;
 
-    let warning = |name: &str| {
-        format!(
-            "topic '{name}' is compacted, and more partitions move its keys for good: updates and \
-             tombstones will miss the existing records. To avoid that, produce them again to a new \
-             topic"
-        )
-    };
-    topics_with_records(admin, &growing)
-        .await
+    for TopicDescription { name, .. } in &growing {
+        let mut parts = Vec::new();
+        if compacted.contains(name) && with_records.contains(&name.as_str()) {
+            parts.push(format!(
+                "topic '{name}' is compacted, and more partitions move its keys for good: updates \
+                 and tombstones will miss the existing records. To avoid that, produce them again \
+                 to a new topic"
+            ));
+        }
+        if let Some(groups) = readers.remove(name) {
+            parts.push(format!(
+                "topic '{name}' is the input of {}, whose state depends on its partitions: with \
+                 more of them, such a Streams application or SQL query stops until it is reset, \
+                 which deletes the state",
+                join_names(groups, "and")
+            ));
+        }
+
+        if !parts.is_empty() {
+            warnings.insert(name.clone(), parts.join("; "));
+        }
+    }
+    warnings
+}
+
+/// Returns, for each topic, the running streams groups that read it in a subtopology with state.
+/// Applications with the classic protocol do not tell the brokers their topology.
+async fn stateful_readers(admin: &Admin) -> BTreeMap<String, BTreeSet<String>> {
+    let admin = with_timeout(admin);
+    let listed = admin.list_groups(&ListGroupsFilter::default()).await;
+    let ids: Vec<String> = listed
+        .unwrap_or_default()
+        .groups
         .into_iter()
-        .map(|name| (name.to_owned(), warning(name)))
-        .collect()
+        .filter(|group| group.type_ == Some(GroupType::Streams))
+        .map(|group| group.group_id)
+        .collect();
+
+    let mut readers = BTreeMap::<String, BTreeSet<String>>::new();
+    let groups = admin.describe_streams_groups(&ids).await.into_values();
+    for group in groups.flatten().filter(|group| !group.members.is_empty()) {
+        let subtopologies = group.topology.and_then(|topology| topology.subtopologies);
+        let inputs = subtopologies
+            .into_iter()
+            .flatten()
+            .filter(|subtopology| !subtopology.state_changelog_topics.is_empty())
+            .flat_map(|subtopology| subtopology.source_topics);
+
+        for topic in inputs {
+            let groups = readers.entry(topic).or_default();
+            groups.insert(format!("'{}'", group.group_id));
+        }
+    }
+    readers
+}
+
+fn with_timeout(admin: &Admin) -> Admin {
+    let deadline = Instant::now() + with_latency_allowance(admin.cluster(), TIMEOUT);
+    Admin::new(admin.cluster().until(deadline))
 }
 
 /// Returns the topics whose `cleanup.policy` includes `compact`. The policy is fetched for
@@ -87,28 +152,16 @@ async fn compacted_topics(admin: &Admin, increases: &[PartitionIncrease<'_>]) ->
 
 /// Returns the names of the topics that are not known to be empty.
 async fn topics_with_records<'a>(admin: &Admin, topics: &'a [TopicDescription]) -> Vec<&'a str> {
-    let deadline = Instant::now() + with_latency_allowance(admin.cluster(), OFFSETS_TIMEOUT);
-    let admin = Admin::new(admin.cluster().until(deadline));
-
-    // Skip leaderless partitions, which the client would retry until the deadline.
-    let list = async |spec: OffsetSpec| {
-        let mut specs = BTreeMap::new();
-        for topic in topics {
-            for info in topic.partitions.iter().filter(|info| info.leader.is_some()) {
-                specs.insert(TopicPartition::new(&topic.name, info.partition), spec);
-            }
+    let mut led = Vec::new();
+    for topic in topics {
+        for info in &topic.partitions {
+            let partition = TopicPartition::new(&topic.name, info.partition);
+            led.extend(info.leader.map(|leader| (partition, leader)));
         }
-        admin
-            .list_offsets(&specs, IsolationLevel::ReadUncommitted)
-            .await
-    };
-    let (starts, ends) = tokio::join!(list(OffsetSpec::Earliest), list(OffsetSpec::Latest));
+    }
+    let ranges = offset_ranges(&with_timeout(admin), &led).await;
 
-    let is_empty = |partition: TopicPartition| match (starts.get(&partition), ends.get(&partition))
-    {
-        (Some(Ok(start)), Some(Ok(end))) => start.offset >= end.offset,
-        _ => false,
-    };
+    let is_empty = |partition: TopicPartition| matches!(ranges.get(&partition), Some(Ok(range)) if range.is_empty());
     topics
         .iter()
         .filter(|topic| {

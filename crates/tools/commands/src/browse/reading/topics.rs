@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
+use ottla_admin_tools::offset_ranges::offset_ranges;
 use ottla_admin_tools::rate_meter::Meter;
-use ottla_client::admin::{Admin, IsolationLevel, OffsetSpec};
+use ottla_client::admin::Admin;
 use ottla_client::{ClientError, TopicPartition};
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::MetadataRequest;
@@ -176,20 +177,7 @@ async fn measure(
         );
     }
 
-    let specs = |spec| {
-        led.iter()
-            .map(|(partition, _)| (partition.clone(), spec))
-            .collect::<BTreeMap<_, _>>()
-    };
-    let starts = admin
-        .list_offsets(
-            &specs(OffsetSpec::Earliest),
-            IsolationLevel::ReadUncommitted,
-        )
-        .await;
-    let ends = admin
-        .list_offsets(&specs(OffsetSpec::Latest), IsolationLevel::ReadUncommitted)
-        .await;
+    let ranges = offset_ranges(admin, &led).await;
     let now = Instant::now();
     let lacks_size =
         |measured: &TopicMeter| measured.size.is_none_or(|(at, _)| now - at >= SIZES_TTL);
@@ -207,7 +195,7 @@ async fn measure(
             .iter()
             .map(|&(number, _)| TopicPartition::new(name, number))
             .collect();
-        let end = |partition: &TopicPartition| Some(ends.get(partition)?.as_ref().ok()?.offset);
+        let range = |partition: &TopicPartition| ranges.get(partition)?.as_ref().ok();
 
         // Skip samples that are too close together for a rate, as happens while scrolling.
         if measured
@@ -218,7 +206,7 @@ async fn measure(
                 (now - began).as_millis() as u64,
                 partitions
                     .iter()
-                    .filter_map(|partition| Some((partition.clone(), end(partition)?)))
+                    .filter_map(|partition| Some((partition.clone(), range(partition)?.end)))
                     .collect::<BTreeMap<_, _>>(),
             );
             measured.metered = Some(now);
@@ -241,7 +229,7 @@ async fn measure(
             .count();
         let warning = match partitions
             .iter()
-            .find_map(|partition| ends.get(partition)?.as_ref().err())
+            .find_map(|partition| ranges.get(partition)?.as_ref().err())
         {
             _ if offline > 0 => format!("{offline} offline"),
             _ if listed.under_replicated > 0 => format!("{} not in sync", listed.under_replicated),
@@ -254,9 +242,7 @@ async fn measure(
             partitions: partitions.len(),
             records: partitions
                 .iter()
-                .map(|partition| {
-                    Some(end(partition)? - starts.get(partition)?.as_ref().ok()?.offset)
-                })
+                .map(|partition| range(partition).map(|range| range.end - range.start))
                 .sum(),
             size_bytes: measured.size.and_then(|(_, size)| size),
             per_second: measured.meter.per_second(),
