@@ -528,7 +528,7 @@ async fn missing_topics_are_named_beside_those_that_are_there() {
     let line = "kafka-topics --list --topic axb --topic none --output json";
     assert_eq!(
         run(&broker, line).await,
-        "[{\"topic\":\"axb\",\"topicId\":null,\"partitionCount\":1,\"replicationFactor\":1,\"internal\":false}]\n"
+        "[{\"topic\":\"axb\",\"topicId\":null,\"partitionCount\":1,\"replicationFactor\":1,\"internal\":false,\"records\":10,\"sizeBytes\":null}]\n"
     );
     assert_eq!(
         run(&broker, "kafka-topics --delete --topic axc").await,

@@ -127,9 +127,10 @@ async fn every_example_does_the_same_in_both_forms() {
             "{help}"
         );
 
-        // Skip the follow and watch examples, which never exit.
+        // Skip the follow and watch examples, which never exit, and those without an equivalent.
         for pair in examples
-            .chunks(2)
+            .windows(2)
+            .filter(|pair| pair[1].starts_with("kafka-"))
             .filter(|pair| !pair[0].ends_with(" -f") && !pair[0].ends_with(" --watch"))
         {
             on_both([&pair[0], &pair[1]]).await;

@@ -89,9 +89,11 @@ async fn partial_failures_are_reported_and_the_rest_succeeds() {
          $ kafka-topics --describe --topic orders,nothing.* --topic none --output table\n\
          orders: 1 partition, replication factor 1, id ID\n\
          \x20 min.insync.replicas=1\n\
-         \x20 retention.ms=1000\n\
-         PARTITION  LEADER  REPLICAS  ISR  STATE\n\
-         \x20       0       1  1         1    ok\n\
+         \x20 retention.ms=1000 (1s)\n\
+         PARTITION  LEADER  REPLICAS  ISR  FIRST  END  SIZE  LAST-WRITE  STATE\n\
+         \x20       0       1  1         1        0    0   0 B           -  ok\n\
+         Total: no records, 0 B\n\
+         Consumer groups: none found\n\
          ! kafka-topics: topic 'none' does not exist\n\
          exit code 1\n\
          $ kafka-topics --list --topic [a\n\
@@ -116,11 +118,13 @@ async fn json_is_one_document() {
         "$ kafka-topics --create --topic t --config cleanup.policy=compact\n\
          Created topic t.\n\
          $ kafka-topics --list --output json\n\
-         [{\"topic\":\"t\",\"topicId\":\"ID\",\"partitionCount\":1,\"replicationFactor\":1,\"internal\":false}]\n\
+         [{\"topic\":\"t\",\"topicId\":\"ID\",\"partitionCount\":1,\"replicationFactor\":1,\"internal\":false,\"records\":0,\"sizeBytes\":0}]\n\
          $ kafka-topics --describe --output json\n\
          [{\"topic\":\"t\",\"topicId\":\"ID\",\"partitionCount\":1,\"replicationFactor\":1,\
          \"configs\":{\"cleanup.policy\":\"compact\",\"min.insync.replicas\":\"1\"},\
-         \"partitions\":[{\"partition\":0,\"leader\":1,\"replicas\":[1],\"isr\":[1],\"elr\":[],\"lastKnownElr\":[]}]}]\n"
+         \"records\":0,\"sizeBytes\":0,\"groups\":[],\
+         \"partitions\":[{\"partition\":0,\"leader\":1,\"replicas\":[1],\"isr\":[1],\"elr\":[],\"lastKnownElr\":[],\
+         \"firstOffset\":0,\"endOffset\":0,\"sizeBytes\":0,\"lastWriteAgeMs\":null}]}]\n"
     );
 }
 

@@ -60,6 +60,34 @@ pub fn select_for_change(
     )
 }
 
+/// Selects the topics whose whole name matches the regular expression of `--include`. No match is
+/// an error, unless `may_be_empty` is set.
+pub fn include(
+    all: &[Candidate],
+    expression: &str,
+    exclude_internal: bool,
+    may_be_empty: bool,
+) -> anyhow::Result<Selection> {
+    let pattern = Pattern::whole(expression)?;
+    let mut selection = Selection {
+        by_pattern: true,
+        ..Selection::default()
+    };
+    for candidate in all {
+        if !(exclude_internal && candidate.internal) && pattern.is_match(&candidate.name)? {
+            selection.names.push(candidate.name.clone());
+        }
+    }
+    selection.names.sort();
+
+    if selection.names.is_empty() && !may_be_empty {
+        let failure = Failure::new("no topic matches --include")
+            .advise("the regular expression must match a whole name, as in 'shop-.*'");
+        return Err(failure.into());
+    }
+    Ok(selection)
+}
+
 /// How to interpret an argument that is valid both as a topic name and as a pattern.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum NameMatching {

@@ -166,11 +166,9 @@ fn execute(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         }
 
         if records > 0 && data_loss::can_prompt(session, options) {
-            let topics: Vec<String> = options
-                .values("topic")
-                .into_iter()
-                .map(str::to_owned)
-                .collect();
+            let mut topics: Vec<String> =
+                rows.iter().map(|row| row.partition.topic.clone()).collect();
+            topics.dedup();
             data_loss::warn_internal_topics(session, &admin, &topics).await?;
         }
 

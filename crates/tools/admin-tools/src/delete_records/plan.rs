@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_cli::exit::{Exit, Failure};
-use ottla_cli::select::{self, Candidate};
+use ottla_cli::select;
 use ottla_cli::session::Session;
 use ottla_client::ClientError;
 use ottla_client::admin::{Admin, ConfigEntry, ConfigResource, IsolationLevel, OffsetSpec};
@@ -13,6 +13,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::request::{Cutoff, END_OFFSET, Request};
 use crate::config_values::{topic_overrides, values};
+use crate::topics::candidates;
 
 /// The configs with which brokers accept a deletion in a compacted topic. The policy alone would
 /// also enable retention, which deletes the old records of every partition.
@@ -128,18 +129,8 @@ async fn partitions(
     session: &mut Session,
     admin: &Admin,
     request: &Request,
-) -> Result<(BTreeMap<TopicPartition, Cutoff>, Vec<Failure>), ClientError> {
-    let listings = session
-        .with_progress("Listing topics", admin.list_topics())
-        .await?;
-    let all: Vec<Candidate> = listings
-        .into_iter()
-        .map(|listing| Candidate {
-            name: listing.name,
-            internal: listing.is_internal,
-        })
-        .collect();
-
+) -> anyhow::Result<(BTreeMap<TopicPartition, Cutoff>, Vec<Failure>)> {
+    let all = candidates(session, admin).await?;
     let metadata = admin.cluster().metadata();
     let count = |topic: &str| {
         metadata
@@ -171,8 +162,20 @@ async fn partitions(
                 }
             }
         }
-        Request::Flags { topics, before } => {
-            for (topic, partitions) in topics {
+        Request::Flags {
+            topics,
+            include,
+            before,
+        } => {
+            let mut topics = topics.clone();
+            if let Some((pattern, partitions)) = include {
+                // A pattern never selects the brokers' own topics.
+                for name in select::include(&all, pattern, true, false)?.names {
+                    topics.push((name, partitions.clone()));
+                }
+            }
+
+            for (topic, partitions) in &topics {
                 let Some(count) = count(topic) else {
                     missing_topics.insert(topic.clone());
                     continue;

@@ -29,6 +29,8 @@ pub(super) enum Request {
     File(BTreeMap<TopicPartition, i64>),
     Flags {
         topics: Vec<(String, Partitions)>,
+        /// The pattern of `--include`, which only `ottla topics purge` has, and its partitions.
+        include: Option<(String, Partitions)>,
         before: Cutoff,
     },
 }
@@ -50,7 +52,8 @@ impl Request {
             ))?));
         }
 
-        if !options.has("topic") {
+        let include = options.value_if_defined("include")?;
+        if !options.has("topic") && include.is_none() {
             return Err(Usage::new("--topic or --offset-json-file is required").into());
         }
 
@@ -86,7 +89,12 @@ impl Request {
 
         let not_numbers =
             |text: &str| Usage(format!("invalid partition list '{text}'; try 0,2 or 0-3"));
-        let chosen = match options.value("partitions")? {
+        let listed = options.value("partitions")?;
+        if options.is_short() && listed.is_some_and(|text| text.contains('-')) {
+            session
+                .warn("a range excludes its end here, unlike in 'ottla consume': 0-2 is 0 and 1");
+        }
+        let chosen = match listed {
             Some(text) => Some(Partitions::parse(text).ok_or_else(|| not_numbers(text))?),
             None => None,
         };
@@ -109,7 +117,13 @@ impl Request {
             topics.push((topic.to_owned(), partitions));
         }
 
-        Ok(Request::Flags { topics, before })
+        let include =
+            include.map(|pattern| (pattern.to_owned(), chosen.unwrap_or_else(Partitions::all)));
+        Ok(Request::Flags {
+            topics,
+            include,
+            before,
+        })
     }
 
     /// Returns whether the request was given by flags, which Kafka's tool does not support.

@@ -18,6 +18,7 @@ use serde_json::json;
 
 use super::explain::explain;
 use super::{Mode, Request, configs, select_topics};
+use crate::counts::pluralize;
 use crate::data_loss;
 use crate::repartitioning::{PartitionIncrease, repartition_warnings};
 
@@ -114,6 +115,16 @@ async fn report_created(
             // With `--if-not-exists`, an existing topic is skipped silently.
             Some(Err(error)) if is_tolerated(error, request) => {}
             Some(Err(error)) => {
+                // Scripts and Ansible roles look for "already exists" where Kafka's tool prints it.
+                let is_kafkas_script = session.is_script() && request.mode == Mode::Native;
+                if is_kafkas_script
+                    && session.format() == Format::Plain
+                    && error.is(ErrorCode::TopicAlreadyExists)
+                {
+                    writeln!(session.out, "Error while executing topic command : {error}")?;
+                    session.out.flush()?;
+                }
+
                 outcome.failed(session, name, explain(error, request, admin).await)?
             }
             None => {}
@@ -135,10 +146,13 @@ pub(super) async fn alter(
         return outcome.finish(session);
     }
 
-    if selection.by_pattern && names.len() > 1 && !request.dry_run {
+    if needs_consent(request, &selection) && !request.dry_run {
         let heading = "These topics match and will be changed";
         request.mode.announce(session, heading, names)?;
-        if !session.confirm(&format!("Change {} topics?", names.len()), true)? {
+        if !session.confirm(
+            &format!("Change {}?", pluralize(names.len(), "topic")),
+            true,
+        )? {
             return Ok(Exit::FAILURE);
         }
     }
@@ -259,7 +273,7 @@ fn report_partitions(
 
         let text = if request.dry_run {
             Some(format!("Topic {name} can have {total_count} partitions."))
-        } else if session.terminals.stdout && request.mode == Mode::Native {
+        } else if session.format() == Format::Table {
             Some(format!("Topic {name} now has {total_count} partitions."))
         } else {
             // Print nothing when piped, to match Kafka's tool.
@@ -296,9 +310,8 @@ pub(super) async fn delete(
         return outcome.finish(session);
     }
 
-    // Without a terminal, only a pattern that matches several topics needs `--yes`.
-    let matches_several = selection.by_pattern && names.len() > 1;
-    if matches_several {
+    let needs_yes = needs_consent(request, &selection);
+    if needs_yes {
         let heading = "These topics match and will be deleted";
         request.mode.announce(session, heading, names)?;
     }
@@ -311,7 +324,7 @@ pub(super) async fn delete(
         _ => format!("{} topics and all their records", names.len()),
     };
     let question = format!("Delete {what} at {servers}{anyway}?");
-    if !session.confirm(&question, matches_several)? {
+    if !session.confirm(&question, needs_yes)? {
         return Ok(Exit::FAILURE);
     }
 
@@ -326,7 +339,7 @@ fn report_deleted(
 ) -> anyhow::Result<Exit> {
     // Kafka's tool prints nothing for a deleted topic, and gives no advice.
     let is_native = mode == Mode::Native;
-    let prints_lines = is_native && session.terminals.stdout;
+    let prints_lines = session.format() == Format::Table;
 
     let mut outcome = Outcome::new(results.len());
     for (name, result) in results {
@@ -349,6 +362,12 @@ fn report_deleted(
     }
 
     outcome.finish(session)
+}
+
+/// Returns whether a script needs `--yes` for this selection. `--include` always does, so that the
+/// script does not begin to fail when a second topic matches.
+fn needs_consent(request: &Request, selection: &Selection) -> bool {
+    request.include.is_some() || (selection.by_pattern && selection.names.len() > 1)
 }
 
 /// Returns the topics to alter or delete, or an error if a named topic does not exist.

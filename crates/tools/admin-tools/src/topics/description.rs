@@ -12,7 +12,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use serde::Serialize;
 
 use super::Filters;
-use super::stats::{self, TopicStats};
+use super::stats::{self, PartitionStats, TopicStats};
 
 const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 
@@ -29,8 +29,8 @@ pub(super) struct TopicDescription {
     pub(super) configs: Option<Vec<(String, String)>>,
     #[serde(skip)]
     min_insync_replicas: usize,
-    #[serde(skip)]
-    pub(super) stats: Option<TopicStats>,
+    #[serde(flatten)]
+    stats: Option<TopicStats>,
     partitions: Vec<PartitionDescription>,
 }
 
@@ -47,6 +47,8 @@ struct PartitionDescription {
     /// The eligible leader replicas, or `None` if the brokers do not support ELR.
     elr: Option<Vec<i32>>,
     last_known_elr: Option<Vec<i32>>,
+    #[serde(flatten)]
+    stats: Option<PartitionStats>,
 }
 
 #[derive(Clone, Debug, Default, Serialize)]
@@ -78,6 +80,7 @@ impl TopicDescription {
     pub(super) fn new(
         topic: admin::TopicDescription,
         entries: Option<Vec<ConfigEntry>>,
+        stats: Option<TopicStats>,
         reassignments: &mut BTreeMap<TopicPartition, Reassignment>,
     ) -> TopicDescription {
         let min_insync_replicas = entries
@@ -107,6 +110,9 @@ impl TopicDescription {
                     .remove(&TopicPartition::new(&topic.name, info.partition)),
                 elr: info.elr,
                 last_known_elr: info.last_known_elr,
+                stats: stats
+                    .as_ref()
+                    .and_then(|stats| stats.partitions.get(&info.partition).copied()),
             })
             .collect();
 
@@ -119,7 +125,7 @@ impl TopicDescription {
                 .map_or(0, PartitionDescription::replication_factor),
             configs,
             min_insync_replicas,
-            stats: None,
+            stats,
             partitions,
         }
     }
@@ -165,11 +171,17 @@ impl PartitionDescription {
         min_insync_replicas: usize,
         live_brokers: &BTreeSet<i32>,
     ) -> bool {
-        !filters.has_partition_filter()
+        let is_selected = filters
+            .partitions
+            .as_ref()
+            .is_none_or(|partitions| partitions.contains(self.partition));
+        let has_state = !filters.has_partition_filter()
             || filters.under_replicated && self.is_under_replicated()
             || filters.unavailable && self.is_unavailable(live_brokers)
             || filters.under_min_isr && self.is_under_min_isr(min_insync_replicas)
-            || filters.at_min_isr && self.isr.len() == min_insync_replicas
+            || filters.at_min_isr && self.isr.len() == min_insync_replicas;
+
+        is_selected && has_state
     }
 }
 
@@ -343,9 +355,8 @@ pub(super) fn format_table(
                 let elr = partition.elr.as_deref().unwrap_or_default();
                 cells.push(format_ids(elr).into());
             }
-            if let Some(stats) = &topic.stats {
-                let stats = stats.partitions.get(&partition.partition).copied();
-                cells.extend(stats.unwrap_or_default().cells());
+            if topic.stats.is_some() {
+                cells.extend(partition.stats.unwrap_or_default().cells());
             }
             cells.push(state(partition, topic.min_insync_replicas));
 

@@ -35,6 +35,7 @@ use ottla_client::{ClientConfig, ClientError};
 use ottla_wire::common::uuid::Uuid;
 
 use super::data_loss;
+use crate::topic_partitions::Partitions;
 use options::Action;
 
 pub(crate) use options::kafkas_uuid_error;
@@ -122,7 +123,10 @@ fn execute(
 }
 
 /// Lists all topics of the cluster.
-async fn candidates(session: &Session, admin: &Admin) -> Result<Vec<Candidate>, ClientError> {
+pub(crate) async fn candidates(
+    session: &Session,
+    admin: &Admin,
+) -> Result<Vec<Candidate>, ClientError> {
     let listings = session
         .with_progress("Listing topics", admin.list_topics())
         .await?;
@@ -136,7 +140,7 @@ async fn candidates(session: &Session, admin: &Admin) -> Result<Vec<Candidate>, 
         .collect())
 }
 
-/// Returns all topics, and the ones that `--topic` selects for the action.
+/// Returns all topics, and the ones that `--topic` or `--include` selects for the action.
 async fn select_topics(
     session: &Session,
     request: &Request,
@@ -146,7 +150,14 @@ async fn select_topics(
 
     // In Kafka's tool every `--topic` is a pattern.
     let names_first = request.mode == Mode::Native;
-    let selection = if names_first && request.are_names {
+    let selection = if let Some(expression) = &request.include {
+        select::include(
+            &all,
+            expression,
+            request.exclude_internal,
+            request.if_exists,
+        )?
+    } else if names_first && request.are_names {
         select::select_for_change(&all, &request.topics, request.exclude_internal)?
     } else {
         select::select(&all, &request.topics, request.exclude_internal, names_first)?
@@ -161,6 +172,8 @@ struct Request {
     topics: Vec<String>,
     /// Whether a valid topic name in `topics` is never a pattern. `Mode::Compat` ignores this.
     are_names: bool,
+    /// The regular expression of `--include`, which only the short commands have.
+    include: Option<String>,
     topic_id: Option<Uuid>,
     partitions: Option<i32>,
     replication_factor: Option<i16>,
@@ -168,6 +181,7 @@ struct Request {
     configs: BTreeMap<String, String>,
     deleted_configs: Vec<String>,
     exclude_internal: bool,
+    /// Whether a name or a pattern may select no topic.
     if_exists: bool,
     if_not_exists: bool,
     dry_run: bool,
@@ -178,8 +192,9 @@ struct Request {
 }
 
 /// The partition filters for `--describe`.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Filters {
+    partitions: Option<Partitions>,
     under_replicated: bool,
     unavailable: bool,
     under_min_isr: bool,

@@ -15,6 +15,7 @@ use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::{Filters, Mode, Request};
+use crate::topic_partitions::Partitions;
 use crate::units;
 
 pub(crate) fn command() -> Command {
@@ -25,9 +26,10 @@ pub(crate) fn command() -> Command {
     .long_about(
         "Create, list, describe, alter and delete topics. Each call takes exactly one action. The \
          options and the piped output match Apache Kafka's kafka-topics.sh.\n\n\
-         On a terminal, --describe also shows offsets, sizes, the last write and consumer groups, \
-         and --delete asks for confirmation. To manage topics from a YAML or JSON file, use 'ottla \
-         topics export' and 'ottla topics apply'.",
+         In a table and in JSON, --list adds record counts and sizes, and --describe also adds \
+         offsets, the last write and consumer groups. On a terminal, --delete asks for \
+         confirmation. To manage topics from a YAML or JSON file, use 'ottla topics export' and \
+         'ottla topics apply'.",
     )
     .args(connection_args())
     .next_help_heading("Actions")
@@ -191,13 +193,14 @@ pub(super) fn parse_action(
         )));
     }
 
-    let names_topic = options.has("topic") || options.has("topic-id");
+    let has_pattern = options.value_if_defined("include")?.is_some();
+    let names_topic = options.has("topic") || options.has("topic-id") || has_pattern;
     if action == Action::Describe && options.has("if-exists") && !names_topic {
         return Err(Usage::new(
             "--topic or --topic-id is required to describe a topic",
         ));
     }
-    if !matches!(action, Action::List | Action::Describe) {
+    if !matches!(action, Action::List | Action::Describe) && !has_pattern {
         options.require("topic")?;
     }
     if action == Action::Alter {
@@ -214,7 +217,9 @@ pub(super) fn parse_action(
     };
 
     only_with("config", &[Action::Alter, Action::Create])?;
-    only_with("partitions", &[Action::Alter, Action::Create])?;
+    if !options.is_short() {
+        only_with("partitions", &[Action::Alter, Action::Create])?;
+    }
     only_with("replication-factor", &[Action::Create])?;
     only_with("replica-assignment", &[Action::Alter, Action::Create])?;
     if action == Action::Create {
@@ -269,7 +274,11 @@ impl Request {
             Mode::Compat => (Vec::from_iter(options.value("topic")?), Vec::new()),
         };
 
-        let partitions: Option<i32> = options.parsed("partitions")?;
+        // `ottla topics describe` has a list of partitions where the other actions have a count.
+        let (partitions, listed): (Option<i32>, _) = match action {
+            Action::Describe => (None, options.value("partitions")?),
+            _ => (options.parsed("partitions")?, None),
+        };
         let replication_factor: Option<i32> = options.parsed("replication-factor")?;
         if action == Action::Create {
             let max_factor = i32::from(i16::MAX);
@@ -310,6 +319,10 @@ impl Request {
             BTreeMap::new()
         };
 
+        // A pattern such as `.*` must not change or delete the brokers' own topics.
+        let include = options.value_if_defined("include")?.map(str::to_owned);
+        let spares_internal = include.is_some() && matches!(action, Action::Alter | Action::Delete);
+
         Ok(Request {
             mode,
             topics: topics.into_iter().map(str::to_owned).collect(),
@@ -318,14 +331,15 @@ impl Request {
                 Action::Describe => options.is_short(),
                 Action::Create | Action::Alter | Action::Delete => true,
             },
+            include,
             topic_id,
             partitions,
             replication_factor: replication_factor.and_then(|factor| i16::try_from(factor).ok()),
             replica_assignment,
             configs,
             deleted_configs: deleted_configs.into_iter().map(str::to_owned).collect(),
-            exclude_internal: options.has("exclude-internal"),
-            if_exists: options.has("if-exists"),
+            exclude_internal: options.has("exclude-internal") || spares_internal,
+            if_exists: options.has("if-exists") || action == Action::List,
             if_not_exists: options.has("if-not-exists"),
             dry_run: options.has("dry-run"),
             confirms_data_loss: false,
@@ -333,6 +347,7 @@ impl Request {
                 .parsed("partition-size-limit-per-response")?
                 .unwrap_or(2000),
             filters: Filters {
+                partitions: listed.and_then(Partitions::parse),
                 under_replicated: options.has("under-replicated-partitions"),
                 unavailable: options.has("unavailable-partitions"),
                 under_min_isr: options.has("under-min-isr-partitions"),

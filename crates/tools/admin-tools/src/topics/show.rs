@@ -15,6 +15,7 @@ use serde::Serialize;
 
 use super::description::{self, TopicDescription};
 use super::explain::unreadable_configs;
+use super::stats::{TopicStats, Totals};
 use super::{Mode, Request, select_topics, stats};
 use crate::units;
 
@@ -26,6 +27,8 @@ struct TopicListing {
     partition_count: usize,
     replication_factor: usize,
     internal: bool,
+    #[serde(flatten)]
+    totals: Totals,
 }
 
 pub(super) async fn list(
@@ -35,23 +38,30 @@ pub(super) async fn list(
 ) -> anyhow::Result<Exit> {
     let (_, selection) = select_topics(session, request, admin).await?;
     let names = &selection.names;
+    if session.format() == Format::Plain {
+        // Kafka's tool prints an empty line if there is no topic.
+        writeln!(session.out, "{}", names.join("\n"))?;
+        return Ok(Exit::SUCCESS);
+    }
+
     let metadata = admin.cluster().metadata();
+    let stats = session
+        .with_progress("Reading offsets", stats::fetch(admin, names, false))
+        .await;
+    let listings = listings(stats, &metadata);
 
     match session.format() {
-        // Kafka's tool prints an empty line if there is no topic.
-        Format::Plain => writeln!(session.out, "{}", names.join("\n"))?,
-        Format::Json => print_json(session, &listings(names, &metadata))?,
-        Format::Table if session.terminals.stdout => print_grouped(session, names, &metadata)?,
-        Format::Table => list_table("TOPIC", &listings(names, &metadata)).print(session)?,
+        Format::Json => print_json(session, &listings)?,
+        _ => print_grouped(session, listings, &metadata)?,
     }
     Ok(Exit::SUCCESS)
 }
 
-fn listings(names: &[String], metadata: &Metadata) -> Vec<TopicListing> {
-    names
-        .iter()
-        .filter_map(|name| metadata.topic(name))
-        .map(|topic| TopicListing {
+fn listings(stats: BTreeMap<String, TopicStats>, metadata: &Metadata) -> Vec<TopicListing> {
+    stats
+        .into_iter()
+        .filter_map(|(name, stats)| Some((metadata.topic(&name)?, stats)))
+        .map(|(topic, stats)| TopicListing {
             topic: topic.name.clone(),
             topic_id: (!topic.id.is_zero()).then(|| topic.id.to_string()),
             partition_count: topic.partitions.len(),
@@ -60,14 +70,18 @@ fn listings(names: &[String], metadata: &Metadata) -> Vec<TopicListing> {
                 .first()
                 .map_or(0, |partition| partition.replicas.len()),
             internal: topic.is_internal,
+            totals: stats.totals,
         })
         .collect()
 }
 
 /// Prints the user's topics, then the internal topics of the brokers and services.
-fn print_grouped(session: &mut Session, names: &[String], metadata: &Metadata) -> io::Result<()> {
+fn print_grouped(
+    session: &mut Session,
+    mut listings: Vec<TopicListing>,
+    metadata: &Metadata,
+) -> io::Result<()> {
     let exists = |name: &str| metadata.topic(name).is_some();
-    let mut listings = listings(names, metadata);
     for listing in &mut listings {
         listing.internal |= TopicOwner::from_name(&listing.topic, &exists).is_some();
     }
@@ -93,6 +107,8 @@ fn list_table(title: &'static str, topics: &[TopicListing]) -> Table {
         text(title).cut(Elide::Middle),
         number("PARTITIONS").or("PARTS"),
         number("REPLICAS").or("REPL"),
+        number("RECORDS"),
+        number("SIZE"),
     ]);
 
     for topic in topics {
@@ -101,10 +117,13 @@ fn list_table(title: &'static str, topics: &[TopicListing]) -> Table {
         } else {
             Tone::Normal
         };
+        let [records, size] = topic.totals.cells();
         table.row([
             TableCell::with_tone(&topic.topic, tone),
             topic.partition_count.into(),
             topic.replication_factor.into(),
+            records,
+            size,
         ]);
     }
     table
@@ -155,6 +174,20 @@ async fn gather_report(
         None => fetch_by_name(session, request, admin).await?,
     };
 
+    if let Some(partitions) = &filters.partitions {
+        let counts = fetched
+            .topics
+            .iter()
+            .map(|topic| topic.partitions.len() as i32);
+        if let Some(missing) = counts
+            .max()
+            .and_then(|count| partitions.first_missing(count))
+        {
+            let failure = Failure::new(format!("no selected topic has partition {missing}"));
+            return Err(failure.advise("leave out -p to see all partitions").into());
+        }
+    }
+
     let mut live_brokers = BTreeSet::new();
     if filters.unavailable {
         let cluster = admin.describe_cluster(false).await?;
@@ -174,14 +207,19 @@ async fn gather_report(
         }
     };
 
-    // A person who reads a table also gets statistics, and configs with units.
-    let is_interactive = session.terminals.stdout && session.format() == Format::Table;
-    let wants_stats = is_interactive && !filters.has_partition_filter() && !filters.overrides;
+    // The plain format has only what Kafka's tool prints.
+    let wants_stats =
+        session.format() != Format::Plain && !filters.has_partition_filter() && !filters.overrides;
     let has_too_many = fetched.topics.len() > stats::MAX_TOPICS;
     let mut stats = BTreeMap::new();
     if wants_stats && !has_too_many {
+        let names: Vec<String> = fetched
+            .topics
+            .iter()
+            .map(|topic| topic.name.clone())
+            .collect();
         stats = session
-            .with_progress("Reading offsets", stats::fetch(admin, &fetched.topics))
+            .with_progress("Reading offsets", stats::fetch(admin, &names, true))
             .await;
     }
 
@@ -214,9 +252,9 @@ async fn gather_report(
             }
         };
 
-        let mut topic = TopicDescription::new(topic, entries, &mut reassignments);
-        topic.stats = stats.remove(&topic.topic);
-        if is_interactive {
+        let stats = stats.remove(&topic.name);
+        let mut topic = TopicDescription::new(topic, entries, stats, &mut reassignments);
+        if session.format() == Format::Table {
             for (name, value) in topic.configs.iter_mut().flatten() {
                 let readable = units::format_with_unit(name, value);
                 value.extend(readable.map(|readable| format!(" ({readable})")));

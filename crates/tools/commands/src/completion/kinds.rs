@@ -133,6 +133,7 @@ pub(super) fn kind_of_arg(program: &str, arg: &Arg) -> Option<Kind> {
 fn kind_by_program(program: &str, name: &str, value: &str) -> Option<Kind> {
     Some(match (program, name) {
         ("certificates", "user" | "revoke") => Kind::CertifiedUsers,
+        ("topics", "partitions") if value == "PARTITION" => Kind::Partitions,
         ("certificates", "host")
         | ("topics", "partitions")
         | ("schemas", "id")

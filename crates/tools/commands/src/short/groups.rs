@@ -3,10 +3,10 @@
 use clap::Arg;
 use ottla_cli::args::{flag, value};
 use ottla_cli::exit::Usage;
-use ottla_wire::common::pattern::Pattern;
 
 use super::definition::{Flags, Operand, OperandKind, ShortCommand};
 use super::short_args::ShortArgs;
+use super::vocabulary::{check_patterns, partitions_flag, take_partitions};
 
 const GROUPS: Operand = Operand {
     names: OperandKind::Group,
@@ -73,21 +73,37 @@ pub(super) const RESET: ShortCommand = ShortCommand {
     operands: &[GROUP],
     action: Some("reset-offsets"),
     flags: Flags::Only(&["Groups and topics", "Reset offsets"]),
-    own_flags: || vec![include_flag()],
-    letters: &[('g', "group"), ('t', "topic")],
+    own_flags: || {
+        vec![
+            include_flag(),
+            partitions_flag("partition").help_heading("Groups and topics"),
+            value(
+                "from",
+                "TIME",
+                "Read again from this time, such as -2h; the same as --to-datetime",
+            )
+            .help_heading("Reset offsets"),
+        ]
+    },
+    letters: &[('g', "group"), ('t', "topic"), ('p', "partition")],
     examples: &[
         (
             "readers --to-earliest",
             "--reset-offsets --group readers --all-topics --to-earliest",
         ),
         (
-            "readers -t orders --to-datetime -2h --execute",
+            "readers -t orders --from -2h --execute",
             "--reset-offsets --group readers --topic orders --to-datetime -2h --execute",
         ),
     ],
     translate: |args| {
         select_by_pattern(args)?;
         take_one_group(args)?;
+        select_partitions(args)?;
+        for time in args.take("from") {
+            args.add("to-datetime", time);
+        }
+
         if !args.has_any(&["topic", "all-topics", "from-file"]) {
             args.set("all-topics");
         }
@@ -102,6 +118,7 @@ pub(super) const DELETE: ShortCommand = ShortCommand {
     operands: &[GROUPS],
     action: Some("delete"),
     flags: Flags::Only(&["group", "all-groups", "dry-run"]),
+    own_flags: || vec![include_flag()],
     letters: &[],
     examples: &[("readers --dry-run", "--delete --group readers --dry-run")],
     translate: |args| {
@@ -121,13 +138,14 @@ pub(super) const DELETE_OFFSETS: ShortCommand = ShortCommand {
     }],
     action: Some("delete-offsets"),
     flags: Flags::Only(&["group", "topic", "dry-run"]),
-    own_flags: Vec::new,
+    own_flags: || vec![partitions_flag("partition").help_heading("Groups and topics")],
     examples: &[(
         "readers -t orders --dry-run",
         "--delete-offsets --group readers --topic orders --dry-run",
     )],
     translate: |args| {
         take_one_group(args)?;
+        select_partitions(args)?;
         args.require(&["topic"], "-t TOPIC")
     },
     ..RESET
@@ -194,13 +212,20 @@ fn include_flag() -> Arg {
     value("include", "REGEX", help).help_heading("Groups and topics")
 }
 
-fn check_patterns(args: &ShortArgs) -> Result<(), Usage> {
-    for expression in args.values("include") {
-        Pattern::whole(expression).map_err(|error| {
-            Usage(format!(
-                "'{expression}' is not a valid regular expression; {error}"
-            ))
-        })?;
+/// Applies `-p` to each topic, in the tool's syntax `TOPIC:0,1`.
+fn select_partitions(args: &mut ShortArgs) -> Result<(), Usage> {
+    let Some(partitions) = take_partitions(args, "partition")? else {
+        return Ok(());
+    };
+
+    let topics = args.take("topic");
+    if topics.is_empty() || topics.iter().any(|topic| topic.contains(':')) {
+        return Err(Usage::new(
+            "-p needs -t with the name of a topic, as in -t orders -p 0",
+        ));
+    }
+    for topic in topics {
+        args.add("topic", format!("{topic}:{partitions}"));
     }
     Ok(())
 }

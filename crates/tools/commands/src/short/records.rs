@@ -6,6 +6,7 @@ use ottla_record_tools::{console_consumer, console_producer};
 
 use super::definition::{Flags, Operand, OperandKind, ShortCommand};
 use super::short_args::ShortArgs;
+use super::vocabulary::join_patterns;
 
 pub(super) const PRODUCE: ShortCommand = ShortCommand {
     nouns: &["produce"],
@@ -147,6 +148,7 @@ pub(super) const CONSUME: ShortCommand = ShortCommand {
 fn consume(args: &mut ShortArgs) -> Result<(), Usage> {
     args.move_operands_to_flag("topic", "TOPIC")?;
     args.require(&["topic", "include"], "TOPIC")?;
+    join_patterns(args);
 
     // Detect `-f TEMPLATE`, which is the format flag in kcat and rpk.
     let has_template = args.values("topic").iter().any(|topic| topic.contains('%'));

@@ -118,6 +118,11 @@ const REDEFINED_FLAGS: &[(&str, &[&str], &str)] = &[
     ),
     (
         "kafka-topics",
+        &["partitions"],
+        "it is a list and not a count in 'topics describe'",
+    ),
+    (
+        "kafka-topics",
         &["topic"],
         "it is a filter in 'topics list', and elsewhere a name and never a pattern",
     ),
@@ -234,6 +239,123 @@ fn short_commands_translate_to_tool_flags() {
 }
 
 #[test]
+fn a_colon_in_a_username_does_not_start_a_type() {
+    for (user, principal) in [
+        (
+            "system:serviceaccount:shop:orders",
+            "User:system:serviceaccount:shop:orders",
+        ),
+        ("spiffe://shop/orders", "User:spiffe://shop/orders"),
+        (
+            "arn:aws:iam::1:role/orders",
+            "User:arn:aws:iam::1:role/orders",
+        ),
+        ("CN=host:1,O=shop", "User:CN=host:1,O=shop"),
+        ("User:system:node", "User:system:node"),
+        ("Group:admins", "Group:admins"),
+    ] {
+        for (command, flag) in [
+            ("allow USER read topic t", "allow-principal"),
+            ("deny USER read topic t", "deny-principal"),
+            ("remove USER read topic t", "allow-principal"),
+            ("list USER", "principal"),
+        ] {
+            let translated = translate_line(&format!("acls {}", command.replace("USER", user)));
+            assert!(
+                translated.starts_with(&format!("--{flag}={principal} ")),
+                "{translated}"
+            );
+        }
+    }
+}
+
+/// The short commands without `--include`: they name no existing topics or groups, or only one.
+const WITHOUT_INCLUDE: [&str; 11] = [
+    "topics create",
+    "topics apply",
+    "produce",
+    "groups delete-offsets",
+    "configs get",
+    "configs set",
+    "configs unset",
+    "acls list",
+    "acls allow",
+    "acls deny",
+    "acls remove",
+];
+
+#[test]
+fn all_short_commands_share_one_vocabulary() {
+    for short in SHORT_COMMANDS {
+        let (name, command) = (short.name(), short.command());
+        let shown = || command.get_arguments().filter(|arg| !arg.is_hide_set());
+        let value_of = |arg: &Arg| arg.get_value_names().unwrap()[0].to_string();
+        let long = |long: &str| shown().find(|arg| arg.get_long() == Some(long));
+
+        let expected = (!WITHOUT_INCLUDE.contains(&name.as_str())).then_some("REGEX");
+        assert_eq!(long("include").map(value_of).as_deref(), expected, "{name}");
+
+        let partitions = long("partition").or(long("partitions"));
+        let letter = shown().find(|arg| arg.get_short() == Some('p'));
+        assert_eq!(
+            letter.map(Arg::get_id),
+            partitions.map(Arg::get_id),
+            "{name}"
+        );
+
+        let takes_time = ["from", "to-datetime"]
+            .into_iter()
+            .any(|flag| long(flag).is_some());
+        let expected = takes_time.then_some("TIME");
+        assert_eq!(long("from").map(value_of).as_deref(), expected, "{name}");
+    }
+}
+
+#[test]
+fn the_shared_flags_translate_alike() {
+    for (line, expected) in [
+        (
+            "topics --include a --include b.*",
+            "--include=(?:a)|(?:b.*) --list",
+        ),
+        (
+            "consume --include a --include b.* -f",
+            "--include=(?:a)|(?:b.*) ",
+        ),
+        (
+            "topics delete a --include b",
+            "a topic and --include cannot",
+        ),
+        (
+            "topics purge --include (",
+            "'(' is not a valid regular expression",
+        ),
+        ("topics purge t -p 0 -p 2", "--partitions=0,2 --topic=t"),
+        (
+            "topics describe t -p 0-2 -p 5",
+            "--partitions=0,1,2,5 --topic=t",
+        ),
+        (
+            "topics describe t -p 0-2000000000",
+            "-p 0-2000000000 selects too many",
+        ),
+        (
+            "groups reset g -t a -t b -p 1-2 --from -2h",
+            "--group=g --topic=a:1,2 --topic=b:1,2 --to-datetime=-2h --reset-offsets",
+        ),
+        (
+            "groups delete-offsets g -t a -p 1",
+            "--group=g --topic=a:1 ",
+        ),
+        ("groups reset g -p 1 --to-earliest", "-p needs -t"),
+        ("groups reset g -t a:0 -p 1 --to-earliest", "-p needs -t"),
+    ] {
+        let translated = translate_line(line);
+        assert!(translated.starts_with(expected), "{line}: {translated}");
+    }
+}
+
+#[test]
 fn misleading_short_commands_are_rejected() {
     for (line, expected) in [
         (
@@ -253,7 +375,7 @@ fn misleading_short_commands_are_rejected() {
         ("consume t -f %s", "-f means --follow here"),
         (
             "topics list t",
-            "unexpected argument 't'; to list only some topics use --topic",
+            "unexpected argument 't'; to list only some topics use --include",
         ),
         (
             "groups reset g t --to-earliest",

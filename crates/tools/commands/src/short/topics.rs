@@ -1,9 +1,12 @@
 //! `ottla topics`, the short form of `kafka-topics`.
 
+use clap::Arg;
+use ottla_cli::args::value;
 use ottla_cli::exit::Usage;
 
 use super::definition::{Flags, Operand, OperandKind, ShortCommand};
 use super::short_args::ShortArgs;
+use super::vocabulary::{check_patterns, join_patterns, partitions_flag, take_partitions};
 
 const TOPICS: Operand = Operand {
     names: OperandKind::Topic,
@@ -20,15 +23,21 @@ pub(super) const LIST: ShortCommand = ShortCommand {
     action: Some("list"),
     flags: Flags::Only(&["topic", "exclude-internal"]),
     own_flags: || {
-        vec![ottla_cli::args::value(
-            "topic",
-            "REGEX",
-            "Filter by full name; can be repeated",
-        )]
+        vec![
+            include_flag(),
+            value(
+                "topic",
+                "REGEX",
+                "Filter by name or regular expression; can be repeated",
+            ),
+        ]
     },
     letters: &[],
     examples: &[("--exclude-internal", "--list --exclude-internal")],
-    translate: |args| args.end("to list only some topics use --topic REGEX"),
+    translate: |args| {
+        args.end("to list only some topics use --include REGEX")?;
+        select_by_pattern(args)
+    },
 };
 
 pub(super) const CREATE: ShortCommand = ShortCommand {
@@ -49,7 +58,7 @@ pub(super) const CREATE: ShortCommand = ShortCommand {
         "config",
         "dry-run",
     ]),
-    own_flags: topic_flag,
+    own_flags: || vec![topic_flag()],
     letters: &[
         ('p', "partitions"),
         ('r', "replication-factor"),
@@ -79,7 +88,8 @@ pub(super) const DESCRIBE: ShortCommand = ShortCommand {
         "if-exists",
         "Describe",
     ]),
-    own_flags: topic_flag,
+    own_flags: || vec![topic_flag(), include_flag(), partitions_flag("partitions")],
+    letters: &[('p', "partitions")],
     examples: &[
         ("orders", "--describe --topic orders"),
         (
@@ -88,8 +98,10 @@ pub(super) const DESCRIBE: ShortCommand = ShortCommand {
         ),
     ],
     translate: |args| {
-        args.move_operands_to_flag("topic", "TOPIC")?;
-        args.check_topics(Some("ottla topics --describe --topic"))
+        if let Some(partitions) = take_partitions(args, "partitions")? {
+            args.add("partitions", partitions);
+        }
+        take_topics(args)
     },
     ..LIST
 };
@@ -108,12 +120,13 @@ pub(super) const ALTER: ShortCommand = ShortCommand {
         "delete-config",
         "dry-run",
     ]),
+    own_flags: || vec![topic_flag(), include_flag()],
     letters: &[('p', "partitions"), ('c', "config")],
     examples: &[(
         "orders -p 6 -c retention.ms=1d",
         "--alter --topic orders --partitions 6 --config retention.ms=1d",
     )],
-    translate: |args| take_topics(args, Some("ottla topics --alter --topic")),
+    translate: require_topics,
     ..CREATE
 };
 
@@ -124,7 +137,6 @@ pub(super) const DELETE: ShortCommand = ShortCommand {
     flags: Flags::Only(&["topic", "if-exists", "dry-run"]),
     letters: &[],
     examples: &[("orders --dry-run", "--delete --topic orders --dry-run")],
-    translate: |args| take_topics(args, Some("ottla topics --delete --topic")),
     ..ALTER
 };
 
@@ -139,7 +151,13 @@ pub(super) const PURGE: ShortCommand = ShortCommand {
         ("orders --dry-run", "--topic orders --all --dry-run"),
         ("orders --yes", "--topic orders --all --yes"),
     ],
-    translate: |args| take_topics(args, None),
+    translate: |args| {
+        let lists = args.take("partitions");
+        if !lists.is_empty() {
+            args.add("partitions", lists.join(","));
+        }
+        require_topics(args)
+    },
     ..DELETE
 };
 
@@ -154,12 +172,9 @@ pub(super) const EXPORT: ShortCommand = ShortCommand {
     tool: &ottla_admin_tools::topics::declarative::export::TOOL,
     action: None,
     flags: Flags::All,
-    own_flags: Vec::new,
+    own_flags: || vec![include_flag()],
     examples: &[("> topics.yaml", ""), ("orders --output json", "")],
-    translate: |args| {
-        args.move_operands_to_flag("topic", "TOPIC")?;
-        args.check_topics(None)
-    },
+    translate: take_topics,
     ..LIST
 };
 
@@ -168,33 +183,36 @@ pub(super) const APPLY: ShortCommand = ShortCommand {
     about: "Create and update topics from a YAML or JSON file",
     operands: &[Operand {
         names: OperandKind::File,
-        usage: "FILE",
+        usage: "FILE...",
         help: "Topics file, a directory of them, or - for standard input",
     }],
     tool: &ottla_admin_tools::topics::declarative::apply::TOOL,
-    letters: &[('f', "file")],
+    own_flags: Vec::new,
+    letters: &[('f', "file"), ('R', "recursive")],
     examples: &[
         ("topics.yaml", ""),
         ("topics.yaml --execute", ""),
         ("topics.yaml --check", ""),
     ],
     translate: |args| {
-        if !args.has("file") {
-            let file = args.operand("FILE")?;
-            args.add("file", file);
-        }
-        args.end("to apply several files, name their directory")
+        args.move_operands_to_flag("file", "FILE")?;
+        args.require(&["file"], "FILE")
     },
     ..EXPORT
 };
 
 /// Replaces the tool's `--topic`, whose help mentions patterns.
-fn topic_flag() -> Vec<clap::Arg> {
-    vec![ottla_cli::args::value(
+fn topic_flag() -> Arg {
+    value(
         "topic",
         "TOPIC",
         "Topic name, instead of the TOPIC argument",
-    )]
+    )
+}
+
+fn include_flag() -> Arg {
+    let help = "Select the topics whose whole name matches; can be repeated";
+    value("include", "REGEX", help)
 }
 
 /// Consumes the topic names. A number next to a name is probably a misplaced partition count.
@@ -213,12 +231,29 @@ fn create(args: &mut ShortArgs) -> Result<(), Usage> {
     for topic in topics {
         args.add("topic", topic);
     }
-    take_topics(args, None)
+    args.require(&["topic"], "TOPIC")?;
+    args.check_topics(None)
 }
 
-/// Consumes one or more topic operands.
-fn take_topics(args: &mut ShortArgs, for_patterns: Option<&str>) -> Result<(), Usage> {
+/// Consumes the topic operands, if any.
+fn take_topics(args: &mut ShortArgs) -> Result<(), Usage> {
     args.move_operands_to_flag("topic", "TOPIC")?;
-    args.require(&["topic"], "TOPIC")?;
-    args.check_topics(for_patterns)
+    select_by_pattern(args)?;
+    args.check_topics(Some("--include"))
+}
+
+/// Consumes the topic operands of a command that never selects all topics by default.
+fn require_topics(args: &mut ShortArgs) -> Result<(), Usage> {
+    take_topics(args)?;
+    args.require(&["topic", "include"], "TOPIC")
+}
+
+fn select_by_pattern(args: &mut ShortArgs) -> Result<(), Usage> {
+    if args.has("include") && args.has_any(&["topic", "topic-id"]) {
+        return Err(Usage::new("a topic and --include cannot be used together"));
+    }
+
+    check_patterns(args)?;
+    join_patterns(args);
+    Ok(())
 }

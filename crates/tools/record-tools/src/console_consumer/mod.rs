@@ -31,7 +31,7 @@ mod partitions;
 mod printer;
 pub(crate) mod printing;
 pub(crate) mod progress;
-mod ranges;
+pub mod ranges;
 pub(crate) mod reading;
 mod remote;
 pub(crate) mod schemas;

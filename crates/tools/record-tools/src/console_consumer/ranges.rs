@@ -29,7 +29,8 @@ pub(super) fn parse_partitions(
         .map(Some)
 }
 
-fn partition_range(text: &str) -> Result<RangeInclusive<i32>, Usage> {
+/// Parses a number, or a range that includes its end.
+pub fn partition_range(text: &str) -> Result<RangeInclusive<i32>, Usage> {
     let (first, last) = text.split_once('-').unwrap_or((text, text));
     let number = |text: &str| {
         text.trim()

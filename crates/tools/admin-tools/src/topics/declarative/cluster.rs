@@ -65,7 +65,7 @@ pub(super) async fn topics(
                 .unwrap_or_else(|| Err(ErrorCode::UnknownServerError.into()));
             let entries = entries.map_err(|error| unreadable_configs(&topic.name, &error))?;
 
-            let topic = TopicDescription::new(topic, None, &mut reassignments);
+            let topic = TopicDescription::new(topic, None, None, &mut reassignments);
             let state = TopicState {
                 name: topic.topic,
                 partitions: topic.partition_count.try_into()?,

@@ -48,7 +48,9 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         }
 
         // By default, export the topics that belong neither to the brokers nor to a service.
-        if names.is_empty() {
+        if let Some(expression) = options.value_if_defined("include")? {
+            names = select::include(&all, expression, true, false)?.names;
+        } else if names.is_empty() {
             for topic in all.into_iter().filter(|topic| !topic.internal) {
                 // For most topics the name alone shows that no service owns them, which saves a
                 // request.
