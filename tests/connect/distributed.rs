@@ -204,6 +204,22 @@ fn any_worker_serves_any_rest_request() {
 }
 
 #[test]
+fn a_request_that_waits_for_a_frozen_leader_goes_to_the_next() {
+    let broker = Broker::start();
+    let short_session = ["session.timeout.ms=1500"];
+    let leader = Worker::distributed(&broker, &short_session);
+    let follower = Worker::distributed(&broker, &short_session);
+    let sources = FileSources::create(&follower);
+    wait_for_tasks_on(&[&leader, &follower]);
+
+    leader.process.signal(Signal::STOP);
+    let config = source("new", &sources.path("a"));
+    let (status, body) = follower.call("PUT", "/connectors/new/config", Some(&config));
+    assert_eq!(status, 201, "{body}");
+    follower.wait_for_state("new", "RUNNING", 1);
+}
+
+#[test]
 fn the_rebalance_delay_keeps_tasks_for_a_returning_worker() {
     let broker = Broker::start();
     let delay = ["scheduled.rebalance.max.delay.ms=600000"];

@@ -4,9 +4,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::header::{self, HeaderName, HeaderValue};
-use hyper::{Request, Response};
-use ottla_security::internal::http_client::{HttpClient, HttpErrorKind};
+use hyper::{Method, Request, Response};
+use ottla_security::internal::http_client::HttpClient;
 use ottla_service::endpoint::Pending;
+use ottla_service::forwarding::{Repeatable, send_to_owner};
+use ottla_service::routes::segments;
 use ottla_wire::internal::sync::RwLock;
 use tokio::sync::{Mutex, MutexGuard, watch};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -20,7 +22,8 @@ use crate::writer::{NOOP_INTERVAL, Writer};
 
 /// How long a write request waits for leader election and for earlier writes.
 const WRITE_LOCK_TIMEOUT: Duration = Duration::from_secs(30);
-const FORWARD_BACKOFF: Duration = Duration::from_millis(250);
+/// How long a replaced leader may take to respond. It exceeds the default connect timeout.
+const REPLACED_LEADER_GRACE: Duration = Duration::from_secs(4);
 /// How long a leader may skip catching up. It is below the session timeout, so a leader that was
 /// paused and replaced catches up before it responds.
 const CAUGHT_UP_TTL: Duration = Duration::from_millis(500);
@@ -132,7 +135,7 @@ impl Instance {
             .is_some_and(|meant| self.topic_header().as_ref() != Some(meant))
     }
 
-    /// Forwards a request. If it cannot be sent, tries the next leader, which may be this instance.
+    /// Forwards a request, and follows a change of leader. The new one may be this instance.
     async fn send_to_leader(
         &self,
         url: &str,
@@ -150,35 +153,55 @@ impl Instance {
             .path_and_query()
             .map_or("/", |path| path.as_str())
             .to_owned();
+        // Registering a schema again returns its id, and a PUT stores the same value. A second
+        // DELETE could remove another version.
+        let is_registration = request.method() == Method::POST
+            && segments(request.uri().path()).last() == Some(&"versions");
+        let repeatable = match is_registration || request.method() == Method::PUT {
+            true => Repeatable::Yes,
+            false => Repeatable::No {
+                grace: REPLACED_LEADER_GRACE,
+            },
+        };
+
         let mut url = url.to_owned();
         let mut leader = self.leader.clone();
-        let deadline = Instant::now() + WRITE_LOCK_TIMEOUT;
-
         loop {
             *request.uri_mut() = format!("{url}{path}")
                 .parse()
                 .map_err(|_| format!("the leader's URL {url:?} is not valid"))?;
 
-            match self.client.send(request.clone()).await {
-                Ok(mut response) => {
+            let replaced = async {
+                let is_replaced = |leader: &Leader| match leader {
+                    Leader::Pending => false,
+                    Leader::This { .. } => url != self.url,
+                    Leader::Other { url: other } => url != *other,
+                    Leader::Nobody(_) => true,
+                };
+                leader.wait_for(is_replaced).await.is_ok()
+            };
+            match send_to_owner(&self.client, &request, repeatable, replaced).await {
+                Some(Ok(mut response)) => {
                     HOP_BY_HOP_HEADERS
                         .iter()
                         .for_each(|name| _ = response.headers_mut().remove(name));
                     return Ok(response);
                 }
-                Err(error)
-                    if error.kind == HttpErrorKind::Unreachable && Instant::now() < deadline => {}
-                Err(error) => {
+                Some(Err(error)) => {
                     tracing::warn!("cannot forward a request to the leader at {url}: {error}");
-                    return Err(format!("{url}: {error}"));
+                    let advice = match error.kind.may_have_arrived() {
+                        true => "; the request may still take effect",
+                        false => "",
+                    };
+                    return Err(format!("{url}: {error}{advice}"));
                 }
+                None => {}
             }
 
-            if let Ok(Err(_)) = timeout(FORWARD_BACKOFF, leader.changed()).await {
-                return Err("this instance has left the group".to_owned());
-            }
-
-            match &*leader.borrow_and_update() {
+            match &*leader.borrow() {
+                _ if leader.has_changed().is_err() => {
+                    return Err("this instance has left the group".to_owned());
+                }
                 Leader::This { .. } => url.clone_from(&self.url),
                 Leader::Other { url: other } => url.clone_from(other),
                 Leader::Nobody(reason) => return Err(reason.clone()),

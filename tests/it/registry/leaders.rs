@@ -167,6 +167,31 @@ fn a_resumed_zombie_leader_assigns_no_duplicate_id() {
 }
 
 #[test]
+fn a_registration_follows_a_frozen_leader_to_the_next_but_a_deletion_is_not_repeated() {
+    let broker = quick_broker();
+    let properties = [
+        SHORT_TIMEOUTS[0],
+        SHORT_TIMEOUTS[1],
+        "leader.read.timeout.ms=3600000",
+    ];
+    let both = [(); 2].map(|()| Registry::start(&broker, &properties));
+    register(&both[0].url, "a");
+    register(&both[1].url, "b");
+    let index = eventually("one leads", || both.iter().position(is_leader));
+    let follower = &both[1 - index];
+
+    both[index].signal(Signal::STOP);
+    let url = follower.url.clone();
+    let deletion = std::thread::spawn(move || http(&url, "DELETE", "/subjects/a", &[], None));
+    assert_eq!(follower.register("c", "AVRO", &schema("c")), 3);
+
+    let (_, error) = deletion.join().expect("no panic").expect("a response");
+    assert_eq!(error["error_code"], 50003, "{error}");
+    assert_eq!(follower.get("/subjects"), json!(["a", "b", "c"]));
+    assert_eq!(follower.call("DELETE", "/subjects/a", None).0, 200);
+}
+
+#[test]
 fn two_concurrent_leaders_assign_no_duplicate_id() {
     let broker = Broker::start();
     let both = ["one", "two"]

@@ -2,7 +2,7 @@
 //!
 //! | Job | Modules |
 //! |---|---|
-//! | HTTP | [`http_server`], [`routes`], [`streamed`] bodies, [`websocket`] |
+//! | HTTP | [`http_server`], [`routes`], [`streamed`] bodies, [`websocket`], [`forwarding`] |
 //! | Security | cross-site checks ([`browsers`]), [`logins`] and their [`throttle`], [`cluster_users`], [`caller`] permissions, per-client limits ([`shares`]), `audit` |
 //! | Configuration | [`rest_config`], the [`advertised`] host, environment [`variables`] |
 //! | Monitoring | [`endpoint`], [`metrics_port`], [`exposition`], [`loggers`] |
@@ -23,6 +23,7 @@ pub mod cluster_users;
 pub mod colocated;
 pub mod endpoint;
 pub mod exposition;
+pub mod forwarding;
 pub mod http_server;
 pub mod loggers;
 pub mod logins;

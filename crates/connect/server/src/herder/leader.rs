@@ -58,6 +58,19 @@ impl Core {
         }
     }
 
+    /// Waits for a rebalance after which the worker at `url` is neither the leader nor, as far as
+    /// this worker knows, the owner of a job.
+    pub(super) async fn replaced(&self, url: &str) {
+        let generation = self.membership.borrow().generation;
+        let is_replaced = |group: &Membership| {
+            let leads = matches!(&group.leader, Leader::Other { url: leader } if leader == url);
+            let owns = group.owners.values().any(|owner| owner == url);
+            group.generation != generation && !leads && !owns
+        };
+        // This cannot fail, because `self` owns the sender.
+        let _ = self.membership.subscribe().wait_for(is_replaced).await;
+    }
+
     /// Takes the config write lock. Fails like [`Core::require_leader`].
     pub(super) async fn begin_change(&self, reason: &'static str) -> Result<ConfigChange> {
         self.require_leader(reason).await?;
@@ -133,15 +146,19 @@ impl Core {
             .as_ref()
             .map(|key| cluster.signing.sign(key, &body));
 
-        let sent = client
-            .send(LeaderRequest {
-                leader_url: url,
-                call,
-                connector,
-                body,
-                signature,
-            })
-            .await;
+        let sending = client.send(LeaderRequest {
+            leader_url: url,
+            call,
+            connector,
+            body,
+            signature,
+        });
+        // The callers retry with the new leader.
+        let sent = tokio::select! {
+            biased;
+            sent = sending => sent,
+            () = self.replaced(url) => Err("it is no longer the leader".to_owned()),
+        };
 
         self.latest_configs(CONFIG_TIMEOUT).await?;
         sent.map_err(|error| {

@@ -135,6 +135,14 @@ impl Herder {
             .await;
     }
 
+    /// See [`Core::replaced`].
+    pub(crate) async fn replaced(&self, url: &str) {
+        match self.started() {
+            Some(core) => core.replaced(url).await,
+            None => std::future::pending().await,
+        }
+    }
+
     /// Releases tasks waiting for a startup file's config, which is now stored or never will be.
     pub(crate) fn withdraw(&self, connector: &str) {
         if let Some(core) = self.started() {

@@ -92,12 +92,22 @@ impl Rest {
             )
         };
 
-        let mut response = match timeout(REQUEST_TIMEOUT, self.route(&call))
-            .await
-            .map_err(timed_out)?
-        {
-            Err(RestError::Forward(url)) => self.peers.forward(&url, &call).await?,
-            response => response?,
+        let mut response = loop {
+            let routed = timeout(REQUEST_TIMEOUT, self.route(&call)).await;
+            let url = match routed.map_err(timed_out)? {
+                Err(RestError::Forward(url)) => url,
+                response => break response?,
+            };
+
+            let replaced = async {
+                match self.backend() {
+                    Some(backend) => backend.herder.replaced(&url).await,
+                    None => std::future::pending().await,
+                }
+            };
+            if let Some(response) = self.peers.forward_to_owner(&url, &call, replaced).await? {
+                break response;
+            }
         };
 
         // Rewrite `Location`, because the client may not be able to reach the responding worker.

@@ -2,13 +2,16 @@
 //!
 //! Source: `HerderRequestHandler`, `RestClient`.
 
+use std::time::Duration;
+
 use async_trait::async_trait;
 use bytes::Bytes;
 use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, LOCATION, USER_AGENT, WWW_AUTHENTICATE};
 use hyper::http::request::Builder;
 use hyper::{Method, Request, Response, StatusCode};
 use ottla_connect_rest::encode_segment;
-use ottla_security::internal::http_client::{HttpClient, HttpErrorKind};
+use ottla_security::internal::http_client::{HttpClient, HttpError, HttpErrorKind};
+use ottla_service::forwarding::{Repeatable, send_to_owner};
 use ottla_service::routes::segments;
 
 use super::call::Call;
@@ -17,6 +20,9 @@ use crate::herder::{LeaderCall, LeaderClient, LeaderRequest};
 
 pub(super) const SIGNATURE: &str = "x-connect-authorization";
 pub(super) const SIGNATURE_ALGORITHM: &str = "x-connect-request-signature-algorithm";
+
+/// How long a replaced worker may take to respond. It exceeds the connect timeout.
+const REPLACED_WORKER_GRACE: Duration = Duration::from_secs(11);
 
 #[derive(Clone)]
 pub(crate) struct Peers {
@@ -36,8 +42,33 @@ fn request(method: &Method, url: &str, target: &str) -> Builder {
 }
 
 impl Peers {
-    /// Forwards a request. Allows up to two hops, because the next worker's view may be stale.
+    /// Forwards a request once.
     pub(super) async fn forward(&self, url: &str, call: &Call<'_>) -> Result<Response<Bytes>> {
+        let request = self.forwarded_request(url, call)?;
+        relay(url, self.client.send(request).await)
+    }
+
+    /// Forwards a request to the leader, or to the owner of a job. Returns `None` if that worker
+    /// was `replaced`, and the request must be routed again.
+    pub(super) async fn forward_to_owner(
+        &self,
+        url: &str,
+        call: &Call<'_>,
+        replaced: impl Future,
+    ) -> Result<Option<Response<Bytes>>> {
+        let request = self.forwarded_request(url, call)?;
+        let repeatable = match *request.method() {
+            Method::GET | Method::PUT => Repeatable::Yes,
+            _ => Repeatable::No {
+                grace: REPLACED_WORKER_GRACE,
+            },
+        };
+        let outcome = send_to_owner(&self.client, &request, repeatable, replaced).await;
+        outcome.map(|outcome| relay(url, outcome)).transpose()
+    }
+
+    /// Allows up to two hops, because the next worker's view may be stale.
+    fn forwarded_request(&self, url: &str, call: &Call<'_>) -> Result<Request<Bytes>> {
         let conflict = |message: String| RestError::Status(StatusCode::CONFLICT, message);
         let may_forward = call.flag("forward")?;
         if may_forward == Some(false) {
@@ -78,26 +109,7 @@ impl Peers {
             }
         }
 
-        let failed = |cause| {
-            RestError::Status(
-                StatusCode::INTERNAL_SERVER_ERROR,
-                format!("IO Error trying to forward REST request: {cause}"),
-            )
-        };
-        let (head, body) = self
-            .exchange(url, builder, call.request.body().clone())
-            .await
-            .map_err(failed)?
-            .into_parts();
-        let mut response = empty(head.status).map(|_| body);
-
-        for name in [CONTENT_TYPE, LOCATION, WWW_AUTHENTICATE] {
-            response
-                .headers_mut()
-                .extend(head.headers.get(&name).map(|value| (name, value.clone())));
-        }
-
-        Ok(response)
+        with_body(url, builder, call.request.body().clone()).map_err(forwarding_error)
     }
 
     /// Rejects forwarding to our own URL, which happens if several hosts advertise localhost.
@@ -110,29 +122,53 @@ impl Peers {
              restarted, give each worker its own listeners or rest.advertised.host.name"
         ))
     }
+}
 
-    async fn exchange(
-        &self,
-        url: &str,
-        request: Builder,
-        body: Bytes,
-    ) -> std::result::Result<Response<Bytes>, String> {
-        let request = request
-            .body(body)
-            .map_err(|_| format!("the other worker advertises {url}, which is not a URL"))?;
-        self.client
-            .send(request)
-            .await
-            .map_err(|error| match error.kind {
-                HttpErrorKind::Unreachable => format!(
-                    "{url}: {error}; if that worker runs, check its listeners and \
-                     rest.advertised.host.name"
-                ),
-                HttpErrorKind::TimedOut | HttpErrorKind::Lost => {
-                    format!("{url}: {error}; the request may still take effect")
-                }
-                _ => format!("{url}: {error}"),
-            })
+fn with_body(
+    url: &str,
+    request: Builder,
+    body: Bytes,
+) -> std::result::Result<Request<Bytes>, String> {
+    request
+        .body(body)
+        .map_err(|_| format!("the other worker advertises {url}, which is not a URL"))
+}
+
+/// Turns the outcome of a forwarded request into this worker's response.
+fn relay(
+    url: &str,
+    outcome: std::result::Result<Response<Bytes>, HttpError>,
+) -> Result<Response<Bytes>> {
+    let (head, body) = outcome
+        .map_err(|error| forwarding_error(describe(url, &error)))?
+        .into_parts();
+    let mut response = empty(head.status).map(|_| body);
+
+    for name in [CONTENT_TYPE, LOCATION, WWW_AUTHENTICATE] {
+        response
+            .headers_mut()
+            .extend(head.headers.get(&name).map(|value| (name, value.clone())));
+    }
+
+    Ok(response)
+}
+
+fn forwarding_error(cause: String) -> RestError {
+    RestError::Status(
+        StatusCode::INTERNAL_SERVER_ERROR,
+        format!("IO Error trying to forward REST request: {cause}"),
+    )
+}
+
+fn describe(url: &str, error: &HttpError) -> String {
+    match error.kind {
+        HttpErrorKind::Unreachable => format!(
+            "{url}: {error}; if that worker runs, check its listeners and rest.advertised.host.name"
+        ),
+        HttpErrorKind::TimedOut | HttpErrorKind::Lost => {
+            format!("{url}: {error}; the request may still take effect")
+        }
+        _ => format!("{url}: {error}"),
     }
 }
 
@@ -158,7 +194,11 @@ impl LeaderClient for Peers {
                 .header(SIGNATURE_ALGORITHM, &signature.algorithm);
         }
 
-        let response = self.exchange(call.leader_url, builder, call.body).await?;
+        let response = self
+            .client
+            .send(with_body(call.leader_url, builder, call.body)?)
+            .await
+            .map_err(|error| describe(call.leader_url, &error))?;
         if response.status().is_success() {
             Ok(())
         } else {
