@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use hyper::Request;
@@ -13,11 +13,14 @@ use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
 use ottla_client::producer::partition_for_key;
 use ottla_service::caller::{AclOperation, Caller};
 use ottla_service::shares;
+use ottla_streams::RunningStreams;
 use serde_json::json;
 use tokio::task::JoinSet;
+use tokio::time::sleep;
 
 use crate::api_error::{
-    ApiError, BAD_REQUEST, Result, SERVER_ERROR, TOO_MANY_REQUESTS, blocking, unavailable,
+    ApiError, BAD_REQUEST, NOT_READY, Result, SERVER_ERROR, TOO_MANY_REQUESTS, blocking,
+    unavailable,
 };
 use crate::config::PULL_LIMIT;
 use crate::forwarded::{PeerResponse, RemoteRows};
@@ -34,6 +37,10 @@ const PARTITIONS_PROPERTY: &str = "request.ksql.query.pull.partitions";
 /// The request property with the application id, in case another service has reused the address.
 const APPLICATION_PROPERTY: &str = "request.ksql.query.pull.application";
 
+/// How often a waiting query looks for new owners, or asks them again.
+const OWNER_POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+#[derive(Clone)]
 pub(crate) struct ForwardedPart {
     partitions: Vec<i32>,
     application: Option<String>,
@@ -93,6 +100,33 @@ pub(crate) async fn run(
     caller: &Caller,
 ) -> Result<QueryResponse> {
     let number = node.counts.pull_queries.fetch_add(1, Ordering::Relaxed);
+    let start = Instant::now();
+    let mut has_moved = false;
+    loop {
+        let outcome = try_run(node, pull, forwarded.clone(), caller, number).await;
+        let has_time = start.elapsed() < node.config.forward_timeout;
+        match outcome {
+            Ok(Some(response)) => return Ok(response),
+            Ok(None) if has_time => has_moved = true,
+            Ok(None) => return Err(unavailable("its partitions are moving to other servers")),
+            // The new owners first have to restore the table.
+            Err(error) if error.code == NOT_READY && has_moved && has_time => {
+                sleep(OWNER_POLL_INTERVAL).await
+            }
+            Err(error) => return Err(error),
+        }
+    }
+}
+
+/// Returns `None` if a server lost its partitions while the query waited for it. No row has been
+/// sent by then.
+async fn try_run(
+    node: &Node,
+    pull: &Arc<PullPlan>,
+    forwarded: Option<ForwardedPart>,
+    caller: &Caller,
+    number: u64,
+) -> Result<Option<QueryResponse>> {
     let query = &pull.query;
     permissions::authorize_topic(caller, AclOperation::Read, query.topic())?;
 
@@ -167,7 +201,11 @@ pub(crate) async fn run(
     let remote_rows = if remote.is_empty() {
         RemoteRows::default()
     } else {
-        forward_to_owners(node, pull, remote, caller).await?
+        tokio::select! {
+            biased;
+            rows = forward_to_owners(node, pull, &remote, caller) => rows?,
+            () = server_replaced(&streams, &query.store, &remote) => return Ok(None),
+        }
     };
     let is_short = remote_rows.is_complete()
         && query
@@ -196,11 +234,11 @@ pub(crate) async fn run(
     };
 
     if is_complete(&ready) {
-        return Ok(QueryResponse {
+        return Ok(Some(QueryResponse {
             head,
             ready,
             more: None,
-        });
+        }));
     }
 
     let mut permit = acquire_permit(node, caller)?;
@@ -216,11 +254,11 @@ pub(crate) async fn run(
             blocking(move || Ok((look_up.first_rows(|| !events.is_closed())?, look_up, permit)))
                 .await?;
         if is_complete(&ready) {
-            return Ok(QueryResponse {
+            return Ok(Some(QueryResponse {
                 head,
                 ready,
                 more: None,
-            });
+            }));
         }
     }
 
@@ -228,17 +266,37 @@ pub(crate) async fn run(
         let _permit = permit;
         look_up.send_rest(&outbox);
     });
-    Ok(QueryResponse {
+    Ok(Some(QueryResponse {
         head,
         ready,
         more: Some(more),
-    })
+    }))
+}
+
+/// Waits until one of the `asked` servers owns no partition of the store. A server that keeps some
+/// is running, and responds for itself.
+async fn server_replaced(
+    streams: &RunningStreams,
+    store: &str,
+    asked: &BTreeMap<String, Vec<i32>>,
+) {
+    loop {
+        sleep(OWNER_POLL_INTERVAL).await;
+        let owners = streams.owners(store).unwrap_or_default();
+        let servers: BTreeSet<String> = owners
+            .iter()
+            .filter_map(|owner| Some(owner.active.as_ref()?.to_string()))
+            .collect();
+        if asked.keys().any(|server| !servers.contains(server)) {
+            return;
+        }
+    }
 }
 
 async fn forward_to_owners(
     node: &Node,
     pull: &Arc<PullPlan>,
-    remote: BTreeMap<String, Vec<i32>>,
+    remote: &BTreeMap<String, Vec<i32>>,
     caller: &Caller,
 ) -> Result<RemoteRows> {
     let _permit = acquire_permit(node, caller)?;
