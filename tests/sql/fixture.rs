@@ -46,9 +46,9 @@ impl Broker {
             "group.streams.min.heartbeat.interval.ms=10",
         ];
         let broker = test_support::broker::Broker::with_properties(
-            settings
+            short_sessions
                 .iter()
-                .chain(&short_sessions)
+                .chain(settings)
                 .chain(&SMALL_INTERNAL_TOPICS),
         );
         Broker {

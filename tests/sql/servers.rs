@@ -2,6 +2,7 @@
 
 use std::io::{BufRead, BufReader};
 
+use rustix::process::Signal;
 use serde_json::{Value, json};
 use test_support::wait::eventually;
 
@@ -103,6 +104,52 @@ fn a_pull_query_gives_all_rows_or_an_error_while_a_server_dies() {
         });
         (errors.count() == 0).then_some(())
     });
+}
+
+#[test]
+fn a_pull_query_that_waits_for_a_frozen_server_follows_its_partitions() {
+    let broker = Broker::start();
+    let patient = "ksql.query.pull.forwarding.timeout.ms=3600000";
+    let stays = broker.server(&[SHORT_SESSIONS[0], SHORT_SESSIONS[1], patient]);
+    let freezes = broker.server(&SHORT_SESSIONS);
+    stays.run(&format!(
+        "{CLICKS} {TOTALS} INSERT INTO clicks VALUES ('a', 1);"
+    ));
+
+    let forwarded = || stays.metric("ottla_sql_forwarded_pull_queries_total");
+    let scan = || stays.rows("SELECT * FROM totals;");
+    eventually("the row, with an answer of the other server", || {
+        let before = forwarded();
+        (scan() == Ok(json!([["a", 1]])) && forwarded() > before).then_some(())
+    });
+
+    freezes.process.signal(Signal::STOP);
+    // The row may not have been committed, so the new owner may still be about to count it.
+    scan().expect("no error");
+    stays.await_rows("SELECT * FROM totals;", &json!([["a", 1]]));
+}
+
+#[test]
+fn a_query_gets_a_short_session_only_if_the_brokers_allow_it_and_nobody_chose_another() {
+    let session = |broker_settings: &[&str], properties: &[&str]| {
+        let broker = Broker::start_with(broker_settings);
+        let server = broker.server(properties);
+        server.run(&format!(
+            "{CLICKS} {TOTALS} INSERT INTO clicks VALUES ('a', 1);"
+        ));
+        server.await_rows("SELECT * FROM totals;", &json!([["a", 1]]));
+
+        let configs = broker.tool("configs --describe --entity-type groups", "");
+        let (_, rest) = configs.split_once(" streams.session.timeout.ms=")?;
+        rest.split_whitespace().next().map(str::to_owned)
+    };
+
+    assert_eq!(session(&[], &[]).as_deref(), Some("8000"));
+    let forbidden = ["group.streams.min.session.timeout.ms=45000"];
+    assert_eq!(session(&forbidden, &[]), None);
+    let chosen = ["group.streams.session.timeout.ms=50000"];
+    assert_eq!(session(&chosen, &[]), None);
+    assert_eq!(session(&[], &chosen).as_deref(), Some("50000"));
 }
 
 #[test]

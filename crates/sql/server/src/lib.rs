@@ -36,6 +36,7 @@ mod connectors;
 mod describe;
 mod first_offsets;
 mod forwarded;
+mod group_session;
 mod guarantee;
 mod headless;
 mod health;

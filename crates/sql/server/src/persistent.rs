@@ -27,7 +27,7 @@ use crate::config::Config;
 use crate::confinement::QueryGuard;
 use crate::kafka::Kafka;
 use crate::retries::RestartPolicy;
-use crate::{first_offsets, leftovers, owners};
+use crate::{first_offsets, group_session, leftovers, owners};
 
 /// Group configs that avoid the three-second delay before a new group's first assignment.
 const GROUP_DEFAULTS: [(&str, &str); 2] = [
@@ -593,6 +593,8 @@ async fn run_query_once(
         .reserve_files(files, query)
         .await
         .map_err(|refusal| StreamsError::Unavailable(refusal.message))?;
+
+    group_session::shorten(&query_env.kafka.admin, query).await;
 
     // Check before the first record, or each restart would let some through.
     let users = query_env.users.as_deref();
