@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use ottla_wire::internal::sync::Mutex;
 use rustls::ClientConfig;
 use rustls::client::Resumption;
-use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 
 use super::explain::describe_tls_error;
 use super::material::TlsStores;
@@ -22,6 +22,9 @@ use crate::x509::trust::Trust;
 
 /// The minimum interval between checks for changed keystore and truststore files.
 pub(super) const RELOAD_INTERVAL: Duration = Duration::from_secs(3);
+/// How long a node that has a new CA still connects to nodes with the old one. Kubernetes takes up
+/// to two minutes to deliver a changed secret to all pods.
+pub(super) const PREVIOUS_TRUST_SECONDS: u64 = 300;
 
 /// The TLS settings of a client, or of a node that connects to another.
 #[derive(Debug)]
@@ -37,6 +40,8 @@ pub struct ClientTls {
 struct LoadedConfig {
     material: TlsStores,
     trust: Arc<Trust>,
+    /// See [`ServerVerifier::previous`].
+    previous: Option<(Arc<Trust>, u64)>,
     /// The rustls config, built lazily.
     config: Option<Arc<ClientConfig>>,
     /// When to check the files for changes next. `None` if automatic reloading is off.
@@ -86,6 +91,7 @@ impl ClientTls {
             .then(|| Instant::now() + RELOAD_INTERVAL);
         let loaded = Mutex::new(LoadedConfig {
             trust: material.trust_for_peers()?,
+            previous: None,
             material,
             config: None,
             next_reload,
@@ -138,6 +144,13 @@ impl ClientTls {
 
     pub(super) fn install(&self, material: TlsStores) -> Result<(), SettingError> {
         self.loaded.lock().install(material)
+    }
+
+    /// Keeps the current truststore valid for some minutes after it is replaced.
+    pub(super) fn keep_trust_temporarily(&self) {
+        let mut loaded = self.loaded.lock();
+        let end = UnixTime::now().as_secs() + PREVIOUS_TRUST_SECONDS;
+        loaded.previous = Some((Arc::clone(&loaded.trust), end));
     }
 
     pub(super) fn config_for_any_host(&self) -> Arc<ClientConfig> {
@@ -208,6 +221,7 @@ impl ClientTls {
     fn build(&self, loaded: &LoadedConfig, checks_name: bool) -> Arc<ClientConfig> {
         let verifier = Arc::new(ServerVerifier {
             trust: Arc::clone(&loaded.trust),
+            previous: loaded.previous.clone(),
             checks_name,
         });
         let builder = self

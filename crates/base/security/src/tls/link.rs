@@ -52,14 +52,18 @@ impl Link<'_> {
         }))
     }
 
-    /// Checks that [`Link::renew`] would accept all changed files.
+    /// Checks that [`Link::renew`] would accept all changed files. As in Kafka, it also rejects a
+    /// new CA together with a new certificate, because a config is changed for one node only.
     pub fn validate(&self) -> Result<(), SettingError> {
-        self.reload_stores().whole().map(drop)
+        self.reload_stores(self.tls_usage()).whole().map(drop)
     }
 
     /// Reloads the files, and applies the valid changes to new connections.
     pub fn renew(&self) -> Renewal {
-        let ReloadResult { taken, refusal } = self.reload_stores();
+        let ReloadResult { taken, refusal } = self.reload_stores(TlsUsage {
+            allows_new_authority: true,
+            ..self.tls_usage()
+        });
         let has_changed = taken.is_some();
         match self.install(taken) {
             Ok(()) => Renewal {
@@ -85,13 +89,16 @@ impl Link<'_> {
         };
         let old = outgoing.material();
         if old.has_same_keystore(&new) && old.has_same_truststore(&new) {
-            Ok(())
-        } else {
-            outgoing.install(new)
+            return Ok(());
         }
+
+        if self.is_between_nodes && validation::drops_own_authority(&old, &new) {
+            outgoing.keep_trust_temporarily();
+        }
+        outgoing.install(new)
     }
 
-    fn reload_stores(&self) -> ReloadResult {
+    fn reload_stores(&self, usage: TlsUsage<'_>) -> ReloadResult {
         let Some(old) = self.material() else {
             return ReloadResult::default();
         };
@@ -99,7 +106,7 @@ impl Link<'_> {
             self.incoming.map_or(Ok(()), |incoming| {
                 incoming.check_change(new, &self.settings)
             })?;
-            self.tls_usage().check_change(&old, new, &self.settings)
+            usage.check_change(&old, new, &self.settings)
         })
     }
 
@@ -124,6 +131,7 @@ impl Link<'_> {
             serves: self.incoming.is_some(),
             connects,
             is_between_nodes: self.is_between_nodes,
+            allows_new_authority: false,
             is_known_by_subject: connects && !self.protocol.uses_sasl(),
             hosts: if verifies_host_name(&self.settings).unwrap_or(true) {
                 &self.hosts[..]

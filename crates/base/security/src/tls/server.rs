@@ -18,13 +18,13 @@ use super::explain::describe_tls_error;
 use super::keys::{self, Keys};
 use super::material::TlsStores;
 use super::protocols::Protocols;
-use super::validation::{MAPPING_RULES, TlsUsage};
+use super::validation::{MAPPING_RULES, TlsUsage, check_own_certificate};
 use super::verifier::ClientVerifier;
 use crate::principal::Principal;
 use crate::security_protocol::SecurityProtocol;
 use crate::settings::{SettingError, Settings};
 use crate::stores::Identity;
-use crate::x509::certificate::{Certificate, Side};
+use crate::x509::certificate::{Certificate, EXPIRED, Side};
 use crate::x509::mapping_rules::MappingRules;
 use crate::x509::trust::Trust;
 
@@ -182,6 +182,14 @@ impl ServerTls {
                 not_after_ms: end * 1000,
             })
             .collect()
+    }
+
+    /// Returns a description if the listener's certificate or its intermediate CA has expired.
+    #[doc(hidden)]
+    pub fn expired_certificate(&self) -> Option<String> {
+        check_own_certificate(&self.loaded().keys, Side::Server)
+            .err()
+            .filter(|problem| problem.contains(EXPIRED))
     }
 
     /// Returns warnings about the settings.

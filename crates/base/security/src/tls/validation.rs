@@ -2,7 +2,9 @@
 //! ([`TlsUsage::check_change`]). Sources: `SslFactory`, `CertificateEntries`, `SslEngineValidator`.
 //!
 //! Nodes are updated one by one and cannot see each other's files. So a node checks that its own
-//! old and new files accept each other, as server and as client.
+//! old and new files accept each other, as server and as client. The exception is a keystore and a
+//! truststore that change on disk together, as when cert-manager renews its CA. All nodes get those
+//! files, and one that restarts has no others, so they only need to accept each other.
 //!
 //! Differs: a CRL that revokes the node's own certificate is accepted, as the key may have leaked.
 
@@ -29,6 +31,8 @@ pub(super) struct TlsUsage<'a> {
     pub(super) connects: bool,
     /// Whether the peers are other nodes, with equivalent keystores and truststores.
     pub(super) is_between_nodes: bool,
+    /// Whether a new keystore and a new truststore may both be incompatible with the old ones.
+    pub(super) allows_new_authority: bool,
     /// Whether peers derive this side's principal from its certificate's subject.
     pub(super) is_known_by_subject: bool,
     /// The host names that peers connect to.
@@ -100,6 +104,9 @@ impl TlsUsage<'_> {
         if self.is_between_nodes {
             let old_trust = old.trust_for_peers()?;
             let new_trust = new.trust_for_peers()?;
+            let may_differ = self.allows_new_authority
+                && !new.has_same_keystore(old)
+                && !new.has_same_truststore(old);
 
             // Even if the node is only a client, test its certificate in place of the controllers'.
             let sides = [Side::Server]
@@ -109,6 +116,14 @@ impl TlsUsage<'_> {
                 verify_against_truststore(&old_trust, &old.keys.content, *side, CrlCheck::Nothing)
                     .is_ok()
             }) {
+                let new_keys = &new.keys.content;
+                if may_differ
+                    && verify_against_truststore(&new_trust, new_keys, side, CrlCheck::NotRevoked)
+                        .is_ok()
+                {
+                    continue;
+                }
+
                 // Nodes switch at different times, so old and new stores must accept each other.
                 let mut pairs = vec![(&new_trust, old, CrlCheck::Coverage)];
                 if !new.has_same_keystore(old) && self.sides().contains(&side) {
@@ -232,6 +247,17 @@ impl TlsUsage<'_> {
     }
 }
 
+/// Returns whether `new` lacks the CA of the certificate in `old`, which peers may still use.
+pub(super) fn drops_own_authority(old: &TlsStores, new: &TlsStores) -> bool {
+    let accepts_old_keys = |stores: &TlsStores| {
+        stores.trust.content.as_ref().is_some_and(|trust| {
+            verify_against_truststore(trust, &old.keys.content, Side::Server, CrlCheck::Nothing)
+                .is_ok()
+        })
+    };
+    accepts_old_keys(old) && !accepts_old_keys(new)
+}
+
 pub(super) fn matches_host(keys: &Keys, host: &str) -> bool {
     keys.0
         .iter()
@@ -255,7 +281,7 @@ fn check_any_key(
 }
 
 /// Runs the certificate checks that do not depend on the peer's truststore.
-fn check_own_certificate(keys: &Keys, side: Side) -> Result<(), String> {
+pub(super) fn check_own_certificate(keys: &Keys, side: Side) -> Result<(), String> {
     check_any_key(keys, |identity| {
         let own = identity.certificate();
         if let Some(problem) = keys::certificate_problem(own, side) {

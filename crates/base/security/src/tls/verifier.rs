@@ -57,6 +57,8 @@ macro_rules! signature_methods {
 #[derive(Debug)]
 pub(super) struct ServerVerifier {
     pub(super) trust: Arc<Trust>,
+    /// The truststore before the CA was replaced, and until when it applies too, in Unix seconds.
+    pub(super) previous: Option<(Arc<Trust>, u64)>,
     pub(super) checks_name: bool,
 }
 
@@ -69,13 +71,13 @@ impl ServerCertVerifier for ServerVerifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.trust.verify(
-            own,
-            others,
-            Side::Server,
-            self.checks_name.then(|| host.to_str()).as_deref(),
-            now,
-        )?;
+        let host = self.checks_name.then(|| host.to_str());
+        let verify = |trust: &Trust| trust.verify(own, others, Side::Server, host.as_deref(), now);
+
+        verify(&self.trust).or_else(|error| match &self.previous {
+            Some((trust, end)) if now.as_secs() < *end => verify(trust).map_err(|_| error),
+            _ => Err(error),
+        })?;
         Ok(ServerCertVerified::assertion())
     }
 

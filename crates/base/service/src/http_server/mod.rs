@@ -190,6 +190,8 @@ struct Server {
     /// The memory quota for request bodies, in bytes.
     bodies: Arc<FairQuota>,
     responses: Arc<FairQuota>,
+    /// The TLS settings of the listeners, for the readiness probe.
+    tls: Vec<Arc<ServerTls>>,
     stopping: watch::Sender<bool>,
 }
 
@@ -227,6 +229,10 @@ pub fn serve(
         requests: FairQuota::new(connections),
         bodies: FairQuota::new(all_bodies_bytes.max(body_bytes.saturating_mul(2))),
         responses: FairQuota::new(MAX_TOTAL_RESPONSE_BYTES),
+        tls: listeners
+            .iter()
+            .filter_map(|listener| listener.tls.clone())
+            .collect(),
         stopping: watch::Sender::new(false),
         options,
     });

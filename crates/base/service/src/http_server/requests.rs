@@ -168,6 +168,14 @@ impl Server {
         };
 
         if is_for_operators {
+            let has_expired = || {
+                self.tls
+                    .iter()
+                    .any(|tls| tls.expired_certificate().is_some())
+            };
+            if request.uri().path() == "/ready" && has_expired() {
+                return endpoint::probe_response(Some("the certificate has expired: renew it"));
+            }
             return endpoint::answer(&*self.api, &request).await;
         }
 

@@ -85,6 +85,15 @@ impl Authentication {
         Ok(Some(security))
     }
 
+    /// Returns a listener whose certificate has expired, and a description of the certificate.
+    #[doc(hidden)]
+    pub fn expired_certificate(&self) -> Option<(String, String)> {
+        self.secured_listeners().iter().find_map(|security| {
+            let problem = security.tls.as_ref()?.expired_certificate()?;
+            Some((security.listener.clone(), problem))
+        })
+    }
+
     /// Returns the security state of each open secured listener.
     pub fn secured_listeners(&self) -> Vec<Arc<ListenerSecurity>> {
         self.secured_listeners

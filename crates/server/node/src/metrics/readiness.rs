@@ -10,6 +10,12 @@ use ottla_log::metadata::image::{MetadataImage, PartitionRegistration};
 
 /// Returns why this serving node is not ready, if it is not.
 pub(super) fn unready_reason(node: &Node) -> Option<String> {
+    if let Some((listener, _)) = node.authentication.expired_certificate() {
+        return Some(format!(
+            "the certificate of listener {listener} has expired: renew it"
+        ));
+    }
+
     if !node.controller.is_caught_up() {
         let has_leader = node.controller.leader().borrow().id >= 0;
         let reason = if has_leader {
