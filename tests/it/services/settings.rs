@@ -232,3 +232,68 @@ fn a_node_says_why_a_service_does_not_start() {
         );
     }
 }
+
+#[test]
+fn a_stray_variable_stops_no_service_of_a_container() {
+    let mut command = program("ottla");
+    command.env("OTTLA_CONTAINER", "1");
+    for (_, prefix, ..) in SERVERS {
+        for (name, value) in [
+            ("URL", "http://elsewhere:1"),
+            ("VERSION", "7.5.0"),
+            ("TOKEN", "hunter2"),
+            ("APPLICATION_ID", "shop"),
+            ("KSQL_UNKNOWN", "1"),
+            ("SERVER_SERVICE_HOST", "10.9.0.5"),
+            ("SERVER_PORT_8088_TCP_PORT", "8088"),
+            ("SSL_SERVICE_PORT_HTTPS", "8088"),
+        ] {
+            command.env(format!("{prefix}{name}"), value);
+        }
+    }
+
+    let node = Node::start_with_command(command, "schema-registry,connect,sql", &[]);
+
+    node.logs(&["WARN", "KSQL_URL has no effect"]);
+    let (status, shown) = node
+        .ask("sql", r#"POST /ksql {"ksql":"SHOW PROPERTIES;"}"#, &[])
+        .expect("a response");
+    assert!(status == 200 && !shown.contains("hunter2"), "{shown}");
+}
+
+#[test]
+fn a_variable_with_a_bad_value_or_for_missing_security_still_stops_the_sql_server() {
+    let broker = Broker::start();
+    let dir = tempfile::tempdir().expect("a directory");
+
+    for (variable, named) in [
+        (
+            "KSQL_KSQL_SECURITY_EXTENSION_CLASS",
+            "ksql.security.extension.class",
+        ),
+        (
+            "KSQL_KSQL_STREAMS_MAX_TASK_IDLE_MS",
+            "max.task.idle.ms must be",
+        ),
+    ] {
+        let mut command = program("ottla");
+        command
+            .args([
+                "sql",
+                "server",
+                "--from-environment",
+                "--port",
+                "0",
+                "--bootstrap-server",
+            ])
+            .arg(broker.address.to_string())
+            .env("HOME", dir.path())
+            .env(variable, "x");
+
+        let refused = anonymous_status(&mut command, "/info");
+        assert!(
+            refused.as_ref().is_err_and(|said| said.contains(named)),
+            "{refused:?}"
+        );
+    }
+}

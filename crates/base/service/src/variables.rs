@@ -18,13 +18,22 @@ fn properties_from_vars(
     prefix: &str,
     variables: impl Iterator<Item = (String, String)>,
 ) -> BTreeMap<String, String> {
-    // Skip JVM settings, and the variables that Kubernetes sets for a service of the same name.
+    // Skip JVM settings, and the variables that Kubernetes sets for each Service whose name begins
+    // like the prefix, such as `KSQL_SERVER_SERVICE_HOST` and `KSQL_SERVER_PORT_8088_TCP_ADDR`.
     let is_foreign = |name: &str, value: &str| {
         name.ends_with("OPTS")
             || ["LOG4J_", "JMX_", "SERVICE_", "PORT_"]
                 .iter()
                 .any(|prefix| name.starts_with(prefix))
-            || value.starts_with("tcp://")
+            || name.ends_with("_SERVICE_HOST")
+            || name.contains("_SERVICE_PORT")
+            || name
+                .split("_PORT_")
+                .skip(1)
+                .any(|rest| rest.starts_with(char::is_numeric))
+            || ["tcp://", "udp://"]
+                .iter()
+                .any(|scheme| value.starts_with(scheme))
     };
 
     let property = |(name, value): (String, String)| {
@@ -53,6 +62,10 @@ mod tests {
             ("SCHEMA_REGISTRY_A__B___C", "x"),
             ("SCHEMA_REGISTRY_PORT", "tcp://10.0.0.1:8081"),
             ("SCHEMA_REGISTRY_HEAP_OPTS", "-Xmx1g"),
+            ("SCHEMA_REGISTRY_SSL_SERVICE_HOST", "10.0.0.1"),
+            ("SCHEMA_REGISTRY_SSL_SERVICE_PORT_HTTPS", "8081"),
+            ("SCHEMA_REGISTRY_SSL_PORT", "udp://10.0.0.1:8081"),
+            ("SCHEMA_REGISTRY_SSL_PORT_8081_TCP_ADDR", "10.0.0.1"),
             ("PATH", "/bin"),
         ];
         let properties = properties_from_vars(

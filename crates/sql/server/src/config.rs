@@ -1,4 +1,5 @@
-//! The server config, with ksqlDB's keys. Unsupported keys are rejected by name.
+//! The server config, with ksqlDB's keys. Unsupported keys are rejected by name, unless they are
+//! stray environment variables.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -14,10 +15,12 @@ use ottla_security::tls::ClientTls;
 use ottla_service::browsers::AllowedHosts;
 use ottla_service::http_server::{Limits, Options};
 use ottla_service::logins::{Logins, Users};
-use ottla_service::rest_config::access;
 use ottla_service::rest_config::keys::Keys;
 use ottla_service::rest_config::listeners::{self, Endpoint};
+use ottla_service::rest_config::{access, securing};
+use ottla_service::variables;
 use ottla_sql::{Properties, SYSTEM_TOPICS, default_properties};
+use ottla_streams::StreamsPool;
 use ottla_wire::common::pattern::Pattern;
 use ottla_wire::common::{config_providers, escape, properties, suggest, topic_name};
 
@@ -39,6 +42,9 @@ pub(crate) const CONNECT_URL: &str = "ksql.connect.url";
 pub(crate) const CONNECT_USER: &str = "ksql.connect.basic.auth.user.info";
 pub(crate) const PUSH_LIMIT: &str = "ksql.max.concurrent.push.queries";
 pub(crate) const PULL_LIMIT: &str = "ksql.query.pull.max.concurrent.requests";
+
+/// The properties of Streams that the server sets for each query.
+const DERIVED_KEYS: [&str; 2] = ["application.id", "application.server"];
 
 /// Common ksqlDB keys that have no effect here. They only cause a warning.
 const IGNORED_KEYS: [&str; 12] = [
@@ -231,6 +237,16 @@ impl Config {
             ));
         }
 
+        for key in stray_variables(&config.given, keys) {
+            keys.0.remove(&key);
+            // The value may be a client's password, which `SHOW PROPERTIES` must not have.
+            config.given.remove(&key);
+            warnings.push(format!(
+                "{ENV_PREFIX}{} has no effect, because the server has no such property",
+                escape::line(&key.to_ascii_uppercase().replace('.', "_"))
+            ));
+        }
+
         let prefixed_streams = keys.take(&|key| key.strip_prefix(STREAMS_PREFIX));
         config.streams.extend(
             keys.take(&|key| (!key.starts_with("ksql.")).then_some(key))
@@ -243,7 +259,7 @@ impl Config {
             .entry("bootstrap.servers".to_owned())
             .or_insert_with(|| "localhost:9092".to_owned());
 
-        if let Some(key) = ["application.id", "application.server"]
+        if let Some(key) = DERIVED_KEYS
             .iter()
             .find(|key| config.streams.contains_key(**key))
         {
@@ -297,6 +313,30 @@ pub(crate) fn prefixed(prefix: &str, properties: Properties) -> Properties {
         .into_iter()
         .map(|(key, value)| (format!("{prefix}{key}"), value))
         .collect()
+}
+
+/// Returns the `unread` keys that come from environment variables and that Streams lacks too. Such
+/// a variable may be meant for another program, as `KSQL_URL` is. Security keys are left to be
+/// rejected, because the server must not start without a protection that was asked for.
+fn stray_variables(given: &Properties, unread: &Keys) -> Vec<String> {
+    let is_unsupported = |key: &str, value: &str| {
+        let name = key.strip_prefix(STREAMS_PREFIX).unwrap_or(key);
+        let property = Properties::from([(name.to_owned(), value.to_owned())]);
+        // Streams says "NAME is not …" about a name, and "NAME must be …" about a value.
+        let about_name = format!("{} is not ", escape::line(name));
+        DERIVED_KEYS.contains(&name)
+            || StreamsPool::check(&property)
+                .is_err_and(|error| error.to_string().contains(&about_name))
+    };
+
+    let mut variables = variables::properties(ENV_PREFIX);
+    variables.retain(|key, value| {
+        unread.0.contains_key(key)
+            && given.get(key) == Some(&*value)
+            && !securing::is_security_key(key)
+            && is_unsupported(key, value)
+    });
+    variables.into_keys().collect()
 }
 
 fn is_engine_key(key: &str) -> bool {
