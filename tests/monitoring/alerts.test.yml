@@ -670,3 +670,147 @@ tests:
             exp_annotations:
               summary: A query on a has failed or makes no progress.
               description: SHOW QUERIES names it, and EXPLAIN shows its errors.
+  # In k one target disappears, and in all the only one. In quiet, b gets a new address, and c and d are removed.
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="k",instance="a"}', values: 1x60}
+      - {series: 'kafka_server_raftmetrics_current_epoch{job="k",instance="a"}', values: 1x60}
+      - {series: 'ottla_node_info{job="k",instance="a",id="1"}', values: 1x60}
+      - {series: 'up{job="k",instance="b"}', values: 1x10 stale}
+      - {series: 'kafka_server_raftmetrics_current_epoch{job="k",instance="b"}', values: 1x10 stale}
+      - {series: 'ottla_node_info{job="k",instance="b",id="2"}', values: 1x10 stale}
+      - {series: 'ottla_required_node{job="k",instance="a",id="1"}', values: 1x60}
+      - {series: 'ottla_required_node{job="k",instance="a",id="2"}', values: 1x60}
+      - {series: 'up{job="all",instance="a"}', values: 1x10 stale}
+      - {series: 'kafka_server_raftmetrics_current_epoch{job="all",instance="a"}', values: 1x10 stale}
+      - {series: 'ottla_node_info{job="all",instance="a",id="1"}', values: 1x10 stale}
+      - {series: 'up{job="quiet",instance="a"}', values: 1x60}
+      - {series: 'kafka_server_raftmetrics_current_epoch{job="quiet",instance="a"}', values: 1x60}
+      - {series: 'ottla_node_info{job="quiet",instance="a",id="1"}', values: 1x60}
+      - {series: 'up{job="quiet",instance="b"}', values: 1x10 stale}
+      - {series: 'kafka_server_raftmetrics_current_epoch{job="quiet",instance="b"}', values: 1x10 stale}
+      - {series: 'ottla_node_info{job="quiet",instance="b",id="2"}', values: 1x10 stale}
+      - {series: 'up{job="quiet",instance="b2"}', values: _x11 1x49}
+      - {series: 'kafka_server_raftmetrics_current_epoch{job="quiet",instance="b2"}', values: _x11 1x49}
+      - {series: 'ottla_node_info{job="quiet",instance="b2",id="2"}', values: _x11 1x49}
+      - {series: 'up{job="quiet",instance="c"}', values: 1x10 stale}
+      - {series: 'kafka_server_raftmetrics_current_epoch{job="quiet",instance="c"}', values: 1x10 stale}
+      - {series: 'ottla_node_info{job="quiet",instance="c",id="3"}', values: 1x10 stale}
+      - {series: 'up{job="quiet",instance="d"}', values: 1x10 0x50}
+      - {series: 'kafka_server_raftmetrics_current_epoch{job="quiet",instance="d"}', values: 1x10 stale}
+      - {series: 'ottla_node_info{job="quiet",instance="d",id="4"}', values: 1x10 stale}
+      - {series: 'ottla_required_node{job="quiet",instance="a",id="1"}', values: 1x60}
+      - {series: 'ottla_required_node{job="quiet",instance="a",id="2"}', values: 1x60}
+      - {series: 'ottla_required_node{job="quiet",instance="a",id="3"}', values: 1x10 stale}
+      - {series: 'ottla_required_node{job="quiet",instance="a",id="4"}', values: 1x10 stale}
+    alert_rule_test:
+      - alertname: KafkaNodeDown
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: "k", instance: "b"}
+            exp_annotations:
+              summary: b is not responding.
+              description: Check its log and restart it.
+          - exp_labels: {severity: critical, job: "all", instance: "a"}
+            exp_annotations:
+              summary: a is not responding.
+              description: Check its log and restart it.
+  # A service does not answer in k, has no target left in all, and is scaled down in quiet.
+  - interval: 1m
+    input_series:
+      - {series: 'kafka_connect_worker_healthy{job="k",instance="a"}', values: 1x10 stale}
+      - {series: 'kafka_connect_worker_healthy{job="all",instance="a"}', values: 1x10 stale}
+      - {series: 'kafka_connect_worker_healthy{job="quiet",instance="b"}', values: 1x10 stale}
+      - {series: 'schema_registry_leader{job="k",instance="a"}', values: 1x10 stale}
+      - {series: 'schema_registry_leader{job="all",instance="a"}', values: 1x10 stale}
+      - {series: 'schema_registry_leader{job="quiet",instance="b"}', values: 1x10 stale}
+      - {series: 'ottla_sql_degraded{job="k",instance="a"}', values: 1x10 stale}
+      - {series: 'ottla_sql_degraded{job="all",instance="a"}', values: 1x10 stale}
+      - {series: 'ottla_sql_degraded{job="quiet",instance="b"}', values: 1x10 stale}
+      - {series: 'kafka_connect_mirror_flow_healthy{job="k",instance="a",flow="A->B"}', values: 1x10 stale}
+      - {series: 'kafka_connect_mirror_flow_healthy{job="all",instance="a",flow="A->B"}', values: 1x10 stale}
+      - {series: 'kafka_connect_mirror_flow_healthy{job="quiet",instance="b",flow="A->B"}', values: 1x10 stale}
+      - {series: 'up{job="k",instance="a"}', values: 1x10 0x50}
+      - {series: 'up{job="all",instance="a"}', values: 1x10 stale}
+      - {series: 'up{job="quiet",instance="a"}', values: 1x60}
+      - {series: 'up{job="quiet",instance="b"}', values: 1x10 stale}
+    alert_rule_test:
+      - alertname: KafkaConnectWorkerDown
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: "k", instance: "a"}
+            exp_annotations:
+              summary: The worker a is not responding.
+              description: Check its log and restart it.
+          - exp_labels: {severity: critical, job: "all", instance: "a"}
+            exp_annotations:
+              summary: The worker a is not responding.
+              description: Check its log and restart it.
+      - alertname: KafkaRegistryDown
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: "k", instance: "a"}
+            exp_annotations:
+              summary: The registry a is not responding.
+              description: Check its log and restart it.
+          - exp_labels: {severity: critical, job: "all", instance: "a"}
+            exp_annotations:
+              summary: The registry a is not responding.
+              description: Check its log and restart it.
+      - alertname: KafkaSqlDown
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: "k", instance: "a"}
+            exp_annotations:
+              summary: The SQL server a is not responding.
+              description: Check its log and restart it.
+          - exp_labels: {severity: critical, job: "all", instance: "a"}
+            exp_annotations:
+              summary: The SQL server a is not responding.
+              description: Check its log and restart it.
+      - alertname: KafkaMirrorDown
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: "k", instance: "a"}
+            exp_annotations:
+              summary: MirrorMaker a is not responding.
+              description: Check its log and restart it.
+          - exp_labels: {severity: critical, job: "all", instance: "a"}
+            exp_annotations:
+              summary: MirrorMaker a is not responding.
+              description: Check its log and restart it.
+  # In k a client is denied every five minutes, and in quiet a few times at once.
+  - interval: 1m
+    input_series:
+      - {series: 'kafka_server_authorizer_denials_total{job="k",instance="a",principal="User:s"}', values: 1x4 2x4 3x4 4x4 5x4 6x4 7x4 8x4}
+      - {series: 'kafka_server_authorizer_denials_total{job="quiet",instance="b",principal="User:s"}', values: 1x22 9x40}
+    alert_rule_test:
+      - alertname: KafkaUserDenied
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: "k", principal: "User:s"}
+            exp_annotations:
+              summary: User:s keeps being denied by k, so a client may be losing data.
+              description: Search the logs of the nodes for "is Denied", which names the operation and the resource. Correct the ACL or the client.
+  # Old rejections and late records raise no alert.
+  - interval: 1m
+    input_series:
+      - {series: 'ottla_unsupported_version_requests_total{job="k",instance="a"}', values: 0x25 1x35}
+      - {series: 'ottla_unsupported_version_requests_total{job="quiet",instance="b"}', values: 5x60}
+      - {series: 'ottla_sql_query_dropped_records_total{job="k",instance="a",query="Q",reason="unreadable"}', values: 0x25 1x35}
+      - {series: 'ottla_sql_query_dropped_records_total{job="quiet",instance="b",query="Q",reason="late"}', values: 0+1x60}
+    alert_rule_test:
+      - alertname: KafkaClientVersionRejected
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: "k", instance: "a"}
+            exp_annotations:
+              summary: a disconnects a client that is too old or too new, which may be losing data.
+              description: Search its log for "rejected the protocol version", which names the client and the next step.
+      - alertname: KafkaSqlQuerySkipsRecords
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: "k", query: "Q"}
+            exp_annotations:
+              summary: The query Q skips records that it cannot read, process or write.
+              description: The log of the SQL server has the records and the cause.

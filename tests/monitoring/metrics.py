@@ -40,12 +40,14 @@ RAFT, FETCHERS = "kafka_server_raftmetrics_", "kafka_server_replicafetchermanage
 GROUPS, SESSIONS = "kafka_coordinator_group_groupmetadatamanager_numgroups", "kafka_server_fetchsessioncache_"
 IDLE = [
     "kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent",
+    "kafka_server_kafkarequesthandlerpool_requesthandleravgidlepercent_oneminuterate",
     "kafka_network_socketserver_networkprocessoravgidle_percent",
     "kafka_network_socketserver_networkprocessoravgidlepercent",
 ]
 # No client or signal causes these faults reliably, so this test holds their metrics only at 0.
 AT_REST = [CONTROLLER + "metadataerrorcount", REPLICAS + "failedisrupdates_total", FETCHERS + "failedpartitionscount"]
 SIZE = len(batch())
+WANTED = (ROOT / "tests/monitoring/wanted.txt").read_text().split()
 
 held = collections.defaultdict(set)
 
@@ -65,6 +67,8 @@ def hold(cluster, name, truth, nodes=None, **labels):
         found, wanted = sum(values) if values else None, truth() if callable(truth) else truth
         if found == wanted or (isinstance(wanted, tuple) and values and wanted[0] <= found <= wanted[1]):
             held[name].add(found)
+            if (meter := name.replace("_total", "persec")) != name and meter in WANTED:
+                hold(cluster, meter, truth, nodes, **labels)
             return found
         assert time.monotonic() < end, f"{name} {labels} is {found}, but the truth is {wanted}"
         time.sleep(0.05)
@@ -518,8 +522,9 @@ def guarded(cluster):
 
 def unchecked():
     files = [ROOT / "packaging/monitoring/alerts.yml", ROOT / "packaging/monitoring/dashboard.json", ROOT / "tests/monitoring/wanted.txt"]
-    # The tests in tests/connect move the metrics of Connect.
-    used = {name for file in files for name in re.findall(r"\b(?:kafka(?!_connect_)|process)_\w+", file.read_text())} - {"kafka_exporter"}
+    # The tests in tests/connect move the metrics of Connect, and faults.py moves the denials.
+    used = {name for file in files for name in re.findall(r"\b(?:kafka(?!_connect_)|process)_\w+", file.read_text())}
+    used -= {"kafka_exporter", "kafka_server_authorizer_denials_total"}
     return sorted(name for name in used if len(held[name]) < (1 if name in AT_REST else 2))
 
 

@@ -115,6 +115,19 @@ impl Exposition {
         self.family(family, &total, "counter", help, samples);
     }
 
+    /// Adds a counter that is a `…PerSec` meter in Kafka. Confluent's rules for the JMX exporter
+    /// keep that suffix for the same count, and its dashboards ask for it.
+    pub fn meter<L: Borrow<Labels>>(
+        &mut self,
+        name: &str,
+        help: &str,
+        samples: impl IntoIterator<Item = (L, f64)> + Clone,
+    ) {
+        self.counter(name, help, samples.clone());
+        let help = format!("The same count as {name}_total.");
+        self.gauge(&format!("{name}persec"), &help, samples);
+    }
+
     pub fn gauge<L: Borrow<Labels>>(
         &mut self,
         name: &str,

@@ -124,7 +124,7 @@ impl Dispatcher {
             return Err(unsupported(&ctx));
         };
         if !(api.min..=api.max).contains(&ctx.api_version) {
-            return reject_version(&mut ctx);
+            return reject_version(node, api, &mut ctx);
         }
 
         let started = Instant::now();
@@ -160,8 +160,18 @@ impl Dispatcher {
 }
 
 /// Rejects a request in an unsupported version. Only ApiVersions gets a response.
-fn reject_version(ctx: &mut RequestContext) -> Result<ThrottledReply, DispatchError> {
+fn reject_version(
+    node: &Node,
+    api: &ServedApi,
+    ctx: &mut RequestContext,
+) -> Result<ThrottledReply, DispatchError> {
     if ctx.api != Api::ApiVersions {
+        node.metrics
+            .requests
+            .unsupported_versions
+            .fetch_add(1, Ordering::Relaxed);
+        node.rejected_records
+            .log_version(node.clock.monotonic_ms(), ctx, api.min);
         return Err(unsupported(ctx));
     }
 

@@ -1,11 +1,13 @@
-//! Logs why a producer's records were rejected, because many producers drop them silently.
+//! Logs why a producer's records were rejected, because many producers drop them silently. The same
+//! goes for a client whose protocol version is not served, which only sees its connection close.
 //!
-//! Invariant: at most one warning per minute is logged for each topic and error code.
-//! `MAX_WARNINGS` bounds the total log volume and memory use.
+//! Invariant: at most one warning per minute is logged for each topic and error code, and for each
+//! such client and API. `MAX_WARNINGS` bounds the total log volume and memory use.
 
 use std::collections::BTreeSet;
 
 use ottla_server_common::request_context::RequestContext;
+use ottla_wire::common::escape;
 use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::error_code::ErrorCode;
 
@@ -22,7 +24,10 @@ const ROUTINE_ERRORS: [ErrorCode; 4] = [
 ];
 
 #[derive(Debug, Default)]
-pub struct RejectedRecords(Mutex<WarningWindow>);
+pub struct RejectedRecords {
+    by_topic: Mutex<WarningWindow>,
+    by_client: Mutex<WarningWindow>,
+}
 
 #[derive(Debug, Default)]
 struct WarningWindow {
@@ -40,7 +45,8 @@ impl RejectedRecords {
         code: ErrorCode,
         reason: &str,
     ) {
-        if ROUTINE_ERRORS.contains(&code) || !self.should_log(now_ms, topic, code) {
+        if ROUTINE_ERRORS.contains(&code) || !self.by_topic.lock().admit(now_ms, topic, code.code())
+        {
             return;
         }
         tracing::warn!(
@@ -53,15 +59,42 @@ impl RejectedRecords {
         );
     }
 
-    fn should_log(&self, now_ms: u64, topic: &str, code: ErrorCode) -> bool {
-        let mut period = self.0.lock();
-        if period.logged.is_empty() || now_ms.saturating_sub(period.start_ms) >= WARNING_WINDOW_MS {
-            *period = WarningWindow {
-                start_ms: now_ms,
-                logged: BTreeSet::new(),
-            };
+    /// Logs a request whose version is not served, unless its client was logged recently.
+    pub(crate) fn log_version(&self, now_ms: u64, ctx: &RequestContext, min_version: i16) {
+        let client_id = ctx.client_id.as_deref().unwrap_or_default();
+        let client = format!(
+            "{} {} {client_id:.200}",
+            ctx.client_address.ip(),
+            ctx.principal
+        );
+        if !self.by_client.lock().admit(now_ms, &client, ctx.api.code()) {
+            return;
         }
-        period.logged.len() < MAX_WARNINGS
-            && period.logged.insert((format!("{topic:.249}"), code.code()))
+
+        let advice = if ctx.api_version < min_version {
+            "too old; upgrade the client, or set its Kafka version to 4.0.0"
+        } else {
+            "too new; lower the Kafka version in the client's settings"
+        };
+        tracing::warn!(
+            "rejected the protocol version of client '{:.200}' at {} ({}): {} version {} is \
+             {advice} (logged once a minute per client and request)",
+            escape::line(client_id),
+            ctx.client_address,
+            ctx.principal,
+            ctx.api.name(),
+            ctx.api_version,
+        );
+    }
+}
+
+impl WarningWindow {
+    /// Returns whether a warning about this name and code may be logged now.
+    fn admit(&mut self, now_ms: u64, name: &str, code: i16) -> bool {
+        if self.logged.is_empty() || now_ms.saturating_sub(self.start_ms) >= WARNING_WINDOW_MS {
+            self.start_ms = now_ms;
+            self.logged.clear();
+        }
+        self.logged.len() < MAX_WARNINGS && self.logged.insert((format!("{name:.249}"), code))
     }
 }

@@ -3,8 +3,19 @@
 groups:
   - name: ottla
     rules:
+      # The three cases: a node does not answer, unless it has been drained and is no voter; a node that
+      # is needed is no target any more, as a pod without an address; the job has no target at all.
       - alert: KafkaNodeDown
-        expr: up == 0 and on (job) count by (job) (last_over_time(kafka_server_raftmetrics_current_epoch[1d]))
+        expr: >-
+          (up == 0 and on (job) last_over_time(kafka_server_raftmetrics_current_epoch[1d])
+            unless on (job, instance) (
+              last_over_time(ottla_node_info[1d]) and on (job) ottla_required_node
+              unless on (job, id) ottla_required_node))
+          or max without (id) (
+            last_over_time(ottla_node_info[1d]) and on (job, id) ottla_required_node
+            unless on (job, id) ottla_node_info
+            unless on (job, instance) up)
+          or (last_over_time(kafka_server_raftmetrics_current_epoch[1d]) unless on (job) up)
         for: 2m
         labels: {severity: critical}
         annotations:
@@ -101,6 +112,20 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} rejects records with {{ $labels.error }}, so a producer may be losing data."
           description: Search its log for "rejected records", which names the topic, the client and the reason.
+      # A denied client may ask only every five minutes, and each time another broker.
+      - alert: KafkaUserDenied
+        expr: sum by (job, principal) (increase(kafka_server_authorizer_denials_total[6m])) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.principal }} keeps being denied by {{ $labels.job }}, so a client may be losing data."
+          description: Search the logs of the nodes for "is Denied", which names the operation and the resource. Correct the ACL or the client.
+      - alert: KafkaClientVersionRejected
+        expr: increase(ottla_unsupported_version_requests_total[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} disconnects a client that is too old or too new, which may be losing data."
+          description: Search its log for "rejected the protocol version", which names the client and the next step.
       - alert: KafkaLateTransaction
         expr: kafka_server_replicamanager_partitionswithlatetransactionscount > 0
         for: 5m
@@ -209,8 +234,11 @@ groups:
   # Give the workers of Kafka Connect a job of their own. docs/connect/running.md has their metrics.
   - name: ottla-connect
     rules:
+      # One worker that is no target any more looks like a scale-down, and the others take its tasks.
       - alert: KafkaConnectWorkerDown
-        expr: up == 0 and on (job, instance) last_over_time(kafka_connect_worker_healthy[1d])
+        expr: >-
+          (up == 0 and on (job, instance) last_over_time(kafka_connect_worker_healthy[1d]))
+          or (last_over_time(kafka_connect_worker_healthy[1d]) unless on (job) up)
         for: 2m
         labels: {severity: critical}
         annotations:
@@ -291,6 +319,15 @@ groups:
         annotations:
           summary: "The service {{ $labels.service }} of {{ $labels.instance }} is down."
           description: ottla health and the node's log have the cause.
+      - alert: KafkaRegistryDown
+        expr: >-
+          (up == 0 and on (job, instance) last_over_time(schema_registry_leader[1d]))
+          or (last_over_time(schema_registry_leader[1d]) unless on (job) up)
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "The registry {{ $labels.instance }} is not responding."
+          description: Check its log and restart it.
       - alert: KafkaRegistryNoLeader
         expr: sum by (job) (schema_registry_leader) == 0
         for: 5m
@@ -305,6 +342,15 @@ groups:
         annotations:
           summary: "The registry {{ $labels.instance }} cannot read its topic."
           description: Run ottla health, and read the log of the registry.
+      - alert: KafkaSqlDown
+        expr: >-
+          (up == 0 and on (job, instance) last_over_time(ottla_sql_degraded[1d]))
+          or (last_over_time(ottla_sql_degraded[1d]) unless on (job) up)
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "The SQL server {{ $labels.instance }} is not responding."
+          description: Check its log and restart it.
       - alert: KafkaSqlDegraded
         expr: ottla_sql_degraded == 1
         for: 5m
@@ -319,11 +365,20 @@ groups:
         annotations:
           summary: "A query on {{ $labels.instance }} has failed or makes no progress."
           description: SHOW QUERIES names it, and EXPLAIN shows its errors.
+      # Late records and null keys are normal for many queries.
+      - alert: KafkaSqlQuerySkipsRecords
+        expr: sum by (job, query) (increase(ottla_sql_query_dropped_records_total{reason!~"late|null"}[15m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The query {{ $labels.query }} skips records that it cannot read, process or write."
+          description: The log of the SQL server has the records and the cause.
   # MirrorMaker, from its metrics.listener, and its connectors in a worker of Connect.
   - name: ottla-mirror
     rules:
       - alert: KafkaMirrorDown
-        expr: up == 0 and on (job) count by (job) (last_over_time(kafka_connect_mirror_flow_healthy[1d]))
+        expr: >-
+          (up == 0 and on (job) last_over_time(kafka_connect_mirror_flow_healthy[1d]))
+          or max without (flow) (last_over_time(kafka_connect_mirror_flow_healthy[1d]) unless on (job) up)
         for: 2m
         labels: {severity: critical}
         annotations:

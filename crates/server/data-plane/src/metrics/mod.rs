@@ -4,8 +4,10 @@
 //! case, joined by underscores, as the usual rules of Prometheus' JMX exporter write it.
 //! `kafka.server:type=BrokerTopicMetrics,name=BytesInPerSec`, for example, is
 //! `kafka_server_brokertopicmetrics_bytesin_total`. There are no rates, because the reader can
-//! compute them from the counters. Where the exporter's own rules and Strimzi's differ, both names
-//! are served. Topics, partitions and groups also have the names that kafka_exporter gives them
+//! compute them from the counters. Where the exporter's own rules, Strimzi's and Confluent's
+//! differ, each name is served.
+//!
+//! Topics, partitions and groups also have the names that kafka_exporter gives them
 //! (`kafka_topic_partition_current_offset`, `kafka_consumergroup_lag`).
 //!
 //! - [`requests`]: counts, errors, sizes and latencies per API, at a few relaxed atomic adds each.

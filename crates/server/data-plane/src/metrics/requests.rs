@@ -39,6 +39,8 @@ pub struct RequestMetrics {
     by_key: Box<[ApiMetrics]>,
     /// Metrics for follower fetches. The Fetch entry in `by_key` covers only consumers.
     follower_fetches: ApiMetrics,
+    /// The requests whose version is not served. They get no response, and so no error code.
+    pub unsupported_versions: AtomicU64,
 }
 
 /// A request's API, and whether its connection fetches as a follower.
@@ -82,6 +84,7 @@ impl Default for RequestMetrics {
                 .take(keys)
                 .collect(),
             follower_fetches: ApiMetrics::default(),
+            unsupported_versions: AtomicU64::new(0),
         }
     }
 }

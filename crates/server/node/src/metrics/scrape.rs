@@ -101,6 +101,9 @@ async fn write_node_metrics(
     if image.features.metadata_version.is_some() {
         cluster::write_cluster(out, node, &image);
         cluster::write_metadata_lag(out, node, &image, quorum.as_ref());
+        if let Some(quorum) = &quorum {
+            cluster::write_required_nodes(out, &image, quorum);
+        }
         access::write_authorizer(out, node, &image);
         node.balancer_status.metrics(
             out,
@@ -110,7 +113,7 @@ async fn write_node_metrics(
         );
     }
 
-    node::write_version(out);
+    node::write_identity(out, node);
     node::write_connections(out, node);
     node::write_memory_pool(out, node);
     node::write_corruption_count(out);

@@ -2,6 +2,8 @@
 //! `ControllerMetadataMetrics`, `QuorumControllerMetrics`, `KafkaRaftMetrics`,
 //! `BrokerServerMetrics`.
 
+use std::collections::BTreeSet;
+
 use ottla_control_plane::quorum::QuorumDescription;
 use ottla_data_plane::context::Node;
 use ottla_data_plane::metrics::recent::CounterSnapshot;
@@ -145,15 +147,37 @@ pub(super) fn write_cluster(out: &mut Exposition, node: &Node, image: &MetadataI
     );
 
     let elections = &node.metrics.elections;
-    out.count(
+    out.meter(
         "kafka_controller_controllerstats_uncleanleaderelections",
         "Elections of a replica that was not in sync, which loses records.",
-        elections.unclean() as f64,
+        [(Labels::none(), elections.unclean() as f64)],
     );
     out.count(
         "kafka_controller_controllerstats_electionfromeligibleleaderreplicas",
         "Elections of an eligible leader replica, when no replica was in sync.",
         elections.elr_elections() as f64,
+    );
+}
+
+/// Lists the nodes that the cluster needs, so that an alert can tell a failure from a scale-down.
+pub(super) fn write_required_nodes(
+    out: &mut Exposition,
+    image: &MetadataImage,
+    quorum: &QuorumDescription,
+) {
+    let mut ids: BTreeSet<i32> = quorum.voters.iter().map(|voter| voter.key.id).collect();
+    for partition in image
+        .topics
+        .iter()
+        .flat_map(|topic| topic.partitions.values())
+    {
+        ids.extend(&partition.replicas);
+    }
+    out.gauge(
+        "ottla_required_node",
+        "1 for each node that is a voter or has replicas.",
+        ids.iter()
+            .map(|id| (Labels::one("id", &id.to_string()), 1.0)),
     );
 }
 

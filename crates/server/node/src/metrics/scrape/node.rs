@@ -46,7 +46,12 @@ pub(super) fn write_telemetry(out: &mut Exposition, broker: &Broker) {
     );
 }
 
-pub(super) fn write_version(out: &mut Exposition) {
+pub(super) fn write_identity(out: &mut Exposition, node: &Node) {
+    out.gauge(
+        "ottla_node_info",
+        "Always 1, with node.id as a label.",
+        [(Labels::one("id", &node.node_id().to_string()), 1.0)],
+    );
     out.gauge(
         "ottla_build_info",
         "Always 1, with the version of the running program as a label.",
@@ -66,6 +71,13 @@ pub(super) fn write_corruption_count(out: &mut Exposition) {
 }
 
 pub(super) fn write_connections(out: &mut Exposition, node: &Node) {
+    let unsupported = &node.metrics.requests.unsupported_versions;
+    out.count(
+        "ottla_unsupported_version_requests",
+        "Requests whose connection was closed because their version is not served.",
+        unsupported.load(Ordering::Relaxed) as f64,
+    );
+
     let connections = node.metrics.connections();
     let labels: Vec<Labels> = connections
         .iter()
@@ -163,6 +175,7 @@ pub(super) fn write_idle_ratio(
 
     for name in [
         "kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent",
+        "kafka_server_kafkarequesthandlerpool_requesthandleravgidlepercent_oneminuterate",
         "kafka_network_socketserver_networkprocessoravgidle_percent",
         "kafka_network_socketserver_networkprocessoravgidlepercent",
     ] {

@@ -46,7 +46,11 @@ pub(super) fn write_replication(out: &mut Exposition, broker: &Broker) {
             read(&counters.outgoing.reassigned),
         ),
     ] {
-        out.count(&format!("kafka_server_{name}"), help, count as f64);
+        out.meter(
+            &format!("kafka_server_{name}"),
+            help,
+            [(Labels::none(), count as f64)],
+        );
     }
 
     let mut max_lag = 0_i64;

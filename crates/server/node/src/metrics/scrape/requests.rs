@@ -24,7 +24,7 @@ pub(super) fn write_requests(
             .map(move |&(version, count)| (labels(version), count as f64))
     });
 
-    out.counter(
+    out.meter(
         "kafka_network_requestmetrics_requests",
         "Requests, by API and version.",
         by_version,
@@ -39,7 +39,7 @@ pub(super) fn write_requests(
         })
     });
 
-    out.counter(
+    out.meter(
         "kafka_network_requestmetrics_errors",
         "Error codes in responses, NONE among them, by API.",
         by_error,
@@ -123,7 +123,7 @@ pub(super) fn write_topics(out: &mut Exposition, broker: &Broker, image: &Metada
         let per_topic = labels
             .iter()
             .zip(by_topic.iter().map(|(_, counts)| counts[index] as f64));
-        out.counter(
+        out.meter(
             &name,
             &format!("{help} Without a topic: of all topics."),
             std::iter::once((&no_labels, all[index] as f64)).chain(per_topic),
