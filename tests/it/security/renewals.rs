@@ -173,6 +173,41 @@ async fn the_ca_can_be_rotated_in_steps() {
 }
 
 #[tokio::test]
+async fn a_node_with_an_expired_certificate_is_neither_ready_nor_healthy_until_its_ca_is_renewed() {
+    let node = SecuredBroker::with_certificate("", |authority| server_certificate(authority, PAST));
+    let metrics = node.logged("metrics on http://");
+    let ready =
+        || crate::broker::metrics::get(metrics.trim_end_matches("/metrics"), "GET /ready").1;
+    // The listener of this check has no TLS.
+    let health = async || {
+        node.tool("PLAINTEXT", "", "ottla health")
+            .transcript()
+            .await
+    };
+
+    assert!(ready().contains("has expired"));
+    let said = health().await;
+    assert!(
+        said.contains("1 certificate expired: on listener S") && said.contains("exit code 1"),
+        "{said}"
+    );
+
+    let next = new_authority("CN=test ca");
+    replace(
+        &node,
+        "server.pem",
+        &server_certificate(&next, Validity::days(90)).keystore(),
+    );
+    replace(&node, "ca.pem", next.certificate());
+    force_reload(&node).await;
+
+    test_support::wait::eventually("the node is ready", || (ready() == "ok\n").then_some(()));
+    let said = health().await;
+    assert!(!said.contains("expired"), "{said}");
+    node.connect("SSL", "").await.expect("the new certificate");
+}
+
+#[tokio::test]
 async fn a_revocation_applies_without_a_restart_and_an_invalid_crl_does_not_undo_it() {
     let node = SecuredBroker::start("ssl.client.auth=required");
     let [kept, left] = ["CN=kept", "CN=left"].map(|subject| {

@@ -355,3 +355,30 @@ fn health_reports_a_failed_task_until_its_connector_is_deleted() {
         (!String::from_utf8_lossy(&output).contains("failed: sink")).then_some(())
     });
 }
+
+#[test]
+fn health_names_a_query_until_it_runs_again() {
+    let node = Node::start("sql", &[]);
+    let run = |statements: &str| {
+        let request = format!("POST /ksql {}", serde_json::json!({ "ksql": statements }));
+        let (status, text) = node.ask("sql", &request, &[]).expect("a response");
+        assert_eq!(status, 200, "{text}");
+    };
+    let await_health = |text: &str, is_shown: bool| {
+        eventually(format!("health shows '{text}': {is_shown}"), || {
+            let output = node.tool(&["health"]);
+            let said = String::from_utf8_lossy(&output.stdout);
+            (output.status.success() && said.contains(text) == is_shown).then_some(())
+        })
+    };
+    run(
+        "CREATE STREAM s (n INT) WITH (KAFKA_TOPIC='t', PARTITIONS=1, VALUE_FORMAT='JSON'); \
+         CREATE STREAM copy AS SELECT * FROM s;",
+    );
+
+    run("PAUSE ALL;");
+    await_health("queries          warning  1 query paused: CSAS_COPY_", true);
+
+    run("RESUME ALL;");
+    await_health("queries ", false);
+}

@@ -47,6 +47,7 @@ fn links(check: &str, items: &[Value]) -> Vec<Value> {
                 |(topic, _)| link("topic", topic),
             ),
             "connectors" => link("connector", item),
+            "queries" => link("query", item),
             "nodes" => link("broker", first_word),
             "transactions" => link("transactions", ""),
             _ => link("brokers", ""),
@@ -471,6 +472,7 @@ pub(crate) async fn overview(call: &ApiCall) -> Result<Value> {
         Some(Ok(report)) => array_or_empty(&report["checks"])
             .iter()
             .filter(|check| check["name"] != "connectors" || connectors.is_none())
+            .filter(|check| check["name"] != "queries" || queries.is_none())
             .map(from_health_check)
             .collect(),
         Some(Err(problem)) => unchecked(&problem.message),

@@ -45,6 +45,8 @@ pub(crate) static BROKER_SETTINGS: &[Setting] = table! {
     /// broker](../broker/one-node.md#run-the-registry-connect-sql-and-the-console), in the syntax
     /// of `--with`.
     own("ottla.services", List, ""),
+    /// The services of `--nodes`, which sets it. `ottla health` reports those that are gone.
+    own("ottla.parent.services", List, ""),
     /// The cluster ID with which a node [formats its empty
     /// directories](../broker/containers.md#the-first-start-and-lost-volumes). `ottla restore` uses
     /// it too. With it, set `controller.quorum.bootstrap.timeout.ms=-1`, and keep

@@ -4,11 +4,13 @@
 use std::sync::LazyLock;
 
 use ottla_service::exposition::{Exposition, Labels};
-use ottla_wire::internal::service_report::{self, ServiceReport, State};
+use ottla_wire::internal::service_report::{self, QueryFinding, ServiceReport, State};
 use tokio::sync::watch;
 
 /// The environment variable that tells a node to read service states from standard input.
 pub(crate) const READ_STDIN_ENV: &str = "OTTLA_SERVICES_ON_STDIN";
+/// The setting that lists the parent's services. A node that is restarted by hand still has it.
+pub(crate) const EXPECTED_KEY: &str = "ottla.parent.services";
 
 static SERVICES: LazyLock<watch::Sender<Vec<ServiceReport>>> =
     LazyLock::new(watch::Sender::default);
@@ -32,21 +34,25 @@ fn update(name: &str, change: impl FnOnce(&mut ServiceReport)) {
                 ends: 0,
                 last_end: None,
                 failed: Vec::new(),
+                queries: Vec::new(),
             });
         }
         change(&mut services[index]);
     });
 }
 
-pub(crate) fn set_failed(name: &str, failed: &[String]) {
+/// Records what a service has found about its connectors and queries.
+pub(crate) fn set_findings(name: &str, failed: &[String], queries: &[QueryFinding]) {
     SERVICES.send_if_modified(|services| {
         let changed = services
             .iter_mut()
-            .find(|service| service.name == name && service.failed != failed);
+            .find(|service| service.name == name)
+            .filter(|service| service.failed != failed || service.queries != queries);
         let Some(service) = changed else {
             return false;
         };
         service.failed = failed.to_vec();
+        service.queries = queries.to_vec();
         true
     });
 }

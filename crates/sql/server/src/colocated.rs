@@ -113,6 +113,8 @@ async fn start(context: ServiceContext) -> Result<RunningService, String> {
                 Some(_) => format!("{error}; choose another with --with sql=PORT"),
                 None => error.message,
             })?;
+    server.report_queries();
+
     let ready = ReadyInfo {
         line: server.ready_line(),
         url: server.url().to_owned(),

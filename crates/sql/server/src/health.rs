@@ -7,11 +7,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::Request;
+use ottla_service::colocated::child::QUERY_FINDINGS;
 use ottla_service::exposition::{Exposition, Format, Labels};
 use ottla_streams::internal::dropped_by_reason;
 use serde_json::{Map, Value, json};
 use tokio::task::JoinSet;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::api_error::{ApiError, NOT_FOUND, Result};
 use crate::lag::lag;
@@ -20,6 +21,7 @@ use crate::node::Node;
 /// The ksqlDB version that the server is compatible with. Clients check it.
 const KSQLDB_VERSION: &str = "8.5.0";
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) fn info(node: &Node) -> Value {
     let status = if node.commands.progress.borrow().problem.is_some() {
@@ -218,6 +220,22 @@ pub(crate) async fn cluster_status(node: &Node) -> Value {
     });
 
     json!({ "clusterStatus": statuses.collect::<Map<_, _>>() })
+}
+
+/// Keeps the node's list of queries that need attention current, for `ottla health`. It never ends.
+pub(crate) async fn report_queries(node: &Node) {
+    loop {
+        let mut findings = Vec::new();
+        for query in node.view().engine.queries() {
+            let state = node.persistent.seen(&query.id).state();
+            if state != "RUNNING" {
+                findings.push([state.to_owned(), query.id.clone()]);
+            }
+        }
+
+        *QUERY_FINDINGS.lock() = findings;
+        sleep(REPORT_INTERVAL).await;
+    }
 }
 
 async fn lags(node: &Node) -> BTreeMap<String, i64> {

@@ -92,6 +92,14 @@ impl Server {
         self.urls.first().map_or("", String::as_str)
     }
 
+    /// Reports the state of the queries to the node that runs this server, until the process ends.
+    pub(crate) fn report_queries(&self) {
+        if let Some(served) = &self.served {
+            let node = Arc::clone(&served.node);
+            tokio::spawn(async move { crate::health::report_queries(&node).await });
+        }
+    }
+
     /// The readiness message for stdout.
     pub fn ready_line(&self) -> String {
         match &self.persistent.query_env.config.queries_file {

@@ -4,7 +4,10 @@ use indicatif::HumanCount;
 
 /// Returns `1 replica` or `2 replicas`.
 pub fn pluralize(count: usize, noun: &str) -> String {
-    format!("{count} {noun}{}", plural_suffix(count == 1))
+    match noun {
+        "query" if count != 1 => format!("{count} queries"),
+        _ => format!("{count} {noun}{}", plural_suffix(count == 1)),
+    }
 }
 
 /// Returns `1 record` or `1,200 records`.

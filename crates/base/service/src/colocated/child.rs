@@ -15,6 +15,7 @@ use std::sync::OnceLock;
 
 use anyhow::{Context, anyhow, bail};
 use ottla_wire::common::errors::one_line;
+use ottla_wire::internal::service_report::QueryFinding;
 use ottla_wire::internal::sync::Mutex;
 use rustix::net::{
     RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
@@ -37,6 +38,8 @@ const NICENESS: i32 = 5;
 
 /// What a worker of Connect reports to the node, for `ottla health`.
 pub static FAILED_CONNECTORS: Mutex<Vec<String>> = Mutex::new(Vec::new());
+/// What a SQL server reports to the node, for `ottla health`.
+pub static QUERY_FINDINGS: Mutex<Vec<QueryFinding>> = Mutex::new(Vec::new());
 
 /// The socket to the node. It is unset in a service that runs alone.
 static NODE: OnceLock<UnixStream> = OnceLock::new();
@@ -290,7 +293,9 @@ async fn handle_commands(
         let seen = Some(loggers().seen())
             .filter(|seen| std::mem::replace(&mut reported_loggers, seen.len()) != seen.len());
         let _ = reports.send(Report::Alive(seen.unwrap_or_default()));
-        let _ = reports.send(Report::FailedConnectors(FAILED_CONNECTORS.lock().clone()));
+        let failed = FAILED_CONNECTORS.lock().clone();
+        let queries = QUERY_FINDINGS.lock().clone();
+        let _ = reports.send(Report::Findings(failed, queries));
     }
 }
 

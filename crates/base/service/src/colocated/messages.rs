@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use ottla_security::secret::Secret;
+use ottla_wire::internal::service_report::QueryFinding;
 use serde_json::{Value, json};
 
 use super::{ReadyInfo, Security, ServiceContext};
@@ -25,8 +26,8 @@ pub enum Report {
     Ready(ReadyInfo),
     /// A heartbeat, with the process's logger names if there are new ones.
     Alive(Vec<String>),
-    /// Follows each heartbeat.
-    FailedConnectors(Vec<String>),
+    /// The failed connectors, and the state of the queries. It follows each heartbeat.
+    Findings(Vec<String>, Vec<QueryFinding>),
     /// The process received a stop signal, and waits for the node to stop it.
     Signalled,
     /// The process is exiting with this error.
@@ -169,7 +170,7 @@ impl Report {
                 }),
             ),
             Report::Alive(loggers) => encode_line("alive", &json!(loggers)),
-            Report::FailedConnectors(names) => encode_line("connectors", &json!(names)),
+            Report::Findings(failed, queries) => encode_line("findings", &json!([failed, queries])),
             Report::Signalled => encode_line("signalled", &Value::Null),
             Report::Failed(reason) => encode_line("failed", &json!(reason)),
         }
@@ -186,7 +187,10 @@ impl Report {
             ("bound", fields) => Report::Bound(info(fields)),
             ("ready", fields) => Report::Ready(info(fields)),
             ("alive", loggers) => Report::Alive(list(&loggers)),
-            ("connectors", names) => Report::FailedConnectors(list(&names)),
+            ("findings", both) => {
+                let (failed, queries) = serde_json::from_value(both).ok()?;
+                Report::Findings(failed, queries)
+            }
             ("signalled", _) => Report::Signalled,
             ("failed", reason) => Report::Failed(text(&reason)),
             _ => return None,

@@ -18,6 +18,10 @@ pub const UNCLEAN_ELECTION: &str = "uncleanElection";
 pub const COPY_FAILED: &str = "replicaCopyFailed";
 /// The broker has a request for `/can-stop`. The message is its id.
 pub const ABOUT_TO_STOP: &str = "aboutToStop";
+/// The certificate of one of the broker's listeners has expired. The message names both.
+pub const LISTENER_EXPIRED: &str = "listenerCertificateExpired";
+/// The broker was started by `ottla serve --nodes` with services. The message lists them.
+pub const EXPECTED_SERVICES: &str = "expectedServices";
 
 /// The kind, the message and the advice.
 pub type Notice = [String; 3];

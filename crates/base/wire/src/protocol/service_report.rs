@@ -12,6 +12,11 @@ const TAG: u32 = 10_001;
 /// Follows the name in [`ServiceReport::failed`] if the connector restarts by itself.
 pub const NEXT_ATTEMPT: &str = " (next attempt at ";
 
+/// A persistent SQL query's state, as in `SHOW QUERIES`, or else [`DROPPING`]; and its ID.
+pub type QueryFinding = [String; 2];
+/// The query has recently dropped or skipped records.
+pub const DROPPING: &str = "DROPPING";
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum State {
     Running,
@@ -42,6 +47,7 @@ pub struct ServiceReport {
     pub last_end: Option<(i64, String)>,
     /// The connectors that have failed or have a failed task.
     pub failed: Vec<String>,
+    pub queries: Vec<QueryFinding>,
 }
 
 pub fn to_json(services: &[ServiceReport]) -> String {
@@ -58,6 +64,7 @@ pub fn to_json(services: &[ServiceReport]) -> String {
             "endedMs": ended_ms,
             "cause": cause,
             "failed": service.failed,
+            "queries": service.queries,
         })
     };
     services.iter().map(entry).collect::<Value>().to_string()
@@ -73,6 +80,7 @@ pub fn from_json(text: &[u8]) -> Option<Vec<ServiceReport>> {
                 .as_i64()
                 .zip(service["cause"].as_str().map(str::to_owned)),
             failed: serde_json::from_value(service["failed"].clone()).unwrap_or_default(),
+            queries: serde_json::from_value(service["queries"].clone()).unwrap_or_default(),
         })
     };
     serde_json::from_slice::<Value>(text)

@@ -141,6 +141,22 @@ fn health_notices(broker: &Arc<Broker>) -> Vec<notices::Notice> {
     let elections = &broker.metrics.elections;
     found.extend(elections.unclean_notice(broker.clock.now_ms()));
     found.extend(failed_copy_notice(broker));
+
+    let notice = |kind: &str, message: String| [kind.to_owned(), message, String::new()];
+    if let Some((listener, problem)) = broker.authentication.expired_certificate() {
+        let message = format!(
+            "on listener {listener} of broker {} ({problem})",
+            broker.node_id()
+        );
+        found.push(notice(notices::LISTENER_EXPIRED, message));
+    }
+    if let Some(names) = broker
+        .config()
+        .originals()
+        .get(service_states::EXPECTED_KEY)
+    {
+        found.push(notice(notices::EXPECTED_SERVICES, names.clone()));
+    }
     found
 }
 

@@ -9,13 +9,12 @@ use ottla_cli::exit::excerpt;
 use ottla_cli::time::utc_text;
 use ottla_log::internal::quarantine::QuarantineEntry;
 use ottla_wire::internal::notices::{
-    CONFIG_OVERRIDDEN, COPY_FAILED, MIN_ISR_IGNORED, UNCLEAN_ELECTION,
+    CONFIG_OVERRIDDEN, COPY_FAILED, LISTENER_EXPIRED, MIN_ISR_IGNORED, UNCLEAN_ELECTION,
 };
-use ottla_wire::internal::service_report::NEXT_ATTEMPT;
-use ottla_wire::internal::service_report::{ServiceReport, State};
 
 use super::facts::{Broker, DataGap, Quorum, Snapshot, Unreachable};
 use super::report::{AffectedItems, Check, Report, SHARE_GROUPS_CHECK, Status};
+use super::services;
 
 /// The disk usage threshold for a warning.
 const NEARLY_FULL_PERCENT: i128 = 90;
@@ -26,10 +25,11 @@ const FULL_BELOW_BYTES: i64 = 1 << 30;
 const QUARANTINE_PERCENT: i128 = 10;
 const QUARANTINE_DISK_PERCENT: i128 = 70;
 const EXPIRES_SOON_DAYS: i64 = 30;
-const DAY_MS: i64 = 86_400_000;
+pub(super) const DAY_MS: i64 = 86_400_000;
 
-const RENEW_HINT: &str =
-    "renew each; for those that ottla generated, see 'ottla certificates --help'";
+const RENEW_HINT: &str = "renew each; for those that ottla generated, see 'ottla cluster init \
+                          --help', or for one node 'ottla certificates --help'. If the files are \
+                          new already, the node's log says why it keeps the old ones";
 
 const ELECTION: &str = "'ottla leader-election --election-type unclean --all-topic-partitions'";
 const ELECT_RUNNING: &str = "elect running replicas, which loses the records that they lack, or \
@@ -51,7 +51,7 @@ pub(super) fn check_cluster(facts: &Snapshot) -> Report {
         checks.push(super::bucket::evaluate(facts));
     }
 
-    checks.extend((!facts.services.is_empty()).then(|| check_services(facts)));
+    checks.extend(services::check_services(facts));
 
     // Append these checks last, to keep the other checks' JSON positions stable.
     checks.extend(super::balance::evaluate(facts));
@@ -59,12 +59,46 @@ pub(super) fn check_cluster(facts: &Snapshot) -> Report {
     checks.extend(check_share_groups(facts));
     checks.extend(redundancy);
     checks.extend(check_configs(facts));
-    checks.extend(check_connectors(facts));
+    checks.extend(services::check_connectors(facts));
+    checks.extend(services::check_queries(facts));
+    add_gaps(&mut checks, facts);
     add_effects_to_cause(&mut checks);
     Report {
         cluster_id: facts.cluster_id.clone(),
         node: None,
         checks,
+    }
+}
+
+/// Keeps a check from being ok while a broker or a partition that it is about is unavailable.
+fn add_gaps(checks: &mut [Check], facts: &Snapshot) {
+    let offline = |is_relevant: &dyn Fn(&str) -> bool| {
+        let count = facts
+            .partitions()
+            .filter(|(topic, partition)| {
+                !facts.is_responding(partition.leader_id) && is_relevant(&topic.name)
+            })
+            .count();
+        (count > 0)
+            .then(|| DataGap::transient(format!("of {}", pluralize(count, "offline partition"))))
+    };
+    let any_offline = offline(&|_| true);
+    let internal_offline = offline(&super::redundancy::internal_topics(facts));
+    let missing_broker = missing_broker_gap(facts);
+
+    for check in checks {
+        let gap = match check.name {
+            "internal topics" => internal_offline.as_ref(),
+            "services" | "queries" => internal_offline.as_ref().or(missing_broker.as_ref()),
+            "transactions" | "bucket" => missing_broker.as_ref().or(any_offline.as_ref()),
+            "disks" | "certificates" | "quarantine" | "configs" => missing_broker.as_ref(),
+            _ => None,
+        };
+        // Without TLS there is no certificate to miss.
+        if check.applies || check.name != "certificates" {
+            check.skip(gap);
+        }
+        check.excuse_unserved();
     }
 }
 
@@ -175,86 +209,10 @@ fn check_nodes(facts: &Snapshot) -> Check {
     }
 
     check.skip(facts.unlisted_brokers.as_ref());
-    check.summary = format!(
-        "{} running, none fenced",
-        pluralize(facts.brokers.len(), "broker")
-    );
-    check
-}
-
-fn check_services(facts: &Snapshot) -> Check {
-    let mut check = Check::new("services");
-    let mut starting = Vec::new();
-    for ServiceReport {
-        name,
-        state,
-        ends,
-        last_end,
-        ..
-    } in &facts.services
-    {
-        let (ended_ms, cause) = last_end
-            .as_ref()
-            .map_or((0, String::new()), |(at_ms, cause)| {
-                (*at_ms, excerpt(cause))
-            });
-        let history = format!(
-            "has stopped {}, last at {}: {cause}",
-            pluralize(*ends as usize, "time"),
-            utc_text(ended_ms)
-        );
-
-        match state {
-            State::Restarting if *ends == 0 => {
-                let colon = if cause.is_empty() { "" } else { ": " };
-                check.fail(
-                    "serviceDown",
-                    format!("{name} has not started yet{colon}{cause}"),
-                    "read the node's log; the node keeps starting it",
-                );
-            }
-            State::Restarting => {
-                check.fail(
-                    "serviceDown",
-                    format!("{name} is down; it {history}"),
-                    "read the node's log; the node keeps starting it",
-                );
-            }
-            State::Silent => {
-                check.fail(
-                    "serviceSilent",
-                    format!("{name} does not answer"),
-                    "wait: the node replaces its process within a minute",
-                );
-            }
-            State::Running if *ends > 0 && facts.now_ms - ended_ms < DAY_MS => {
-                check.warn(
-                    "serviceRestarted",
-                    format!("{name} runs again, but {history}"),
-                    "read the node's log around that time",
-                );
-            }
-            State::Running => {}
-            State::Starting => starting.push(name.as_str()),
-        }
+    check.summary = format!("{} running", pluralize(facts.brokers.len(), "broker"));
+    if facts.unlisted_brokers.is_none() {
+        check.summary += ", none fenced";
     }
-
-    if !starting.is_empty() {
-        let verb = if starting.len() == 1 { "is" } else { "are" };
-        let reason = format!("{} {verb} still starting", starting.join(", "));
-        check.skip(Some(&DataGap::transient(reason)));
-    }
-
-    check.summary = format!(
-        "{} running",
-        facts
-            .services
-            .iter()
-            .map(|service| &*service.name)
-            .collect::<Vec<_>>()
-            .join(", ")
-    );
-
     check
 }
 
@@ -265,29 +223,6 @@ fn check_configs(facts: &Snapshot) -> Option<Check> {
     // An administrator has stored the others, probably on purpose.
     check.add_notices(facts, CONFIG_OVERRIDDEN, Status::Ok, true);
     check.summary = "some settings in the properties files are overridden".to_owned();
-    (!check.findings.is_empty()).then_some(check)
-}
-
-/// Returns `None` unless a connector in a node's own worker has failed.
-fn check_connectors(facts: &Snapshot) -> Option<Check> {
-    let mut check = Check::new("connectors");
-    let mut failed = AffectedItems::new("connector");
-    let running = facts
-        .services
-        .iter()
-        .filter(|service| service.state == State::Running);
-    // The nodes can briefly disagree about a connector's next attempt.
-    let by_name = running
-        .flat_map(|service| &service.failed)
-        .map(|text| (text.split(NEXT_ATTEMPT).next(), text))
-        .collect::<BTreeMap<_, _>>();
-    for text in by_name.values() {
-        failed.add(format_args!("{text}"));
-    }
-
-    let advice = "'ottla connect status' shows the error of each connector and task";
-    // As a problem, one user's connector would stop a rolling restart that waits for health.
-    check.list(Status::Warning, "connectorFailed", failed, "failed", advice);
     (!check.findings.is_empty()).then_some(check)
 }
 
@@ -507,7 +442,7 @@ fn offline_advice(facts: &Snapshot, missing: &BTreeSet<i32>) -> String {
 }
 
 /// Returns "broker 1" or "brokers 1, 2, 3 and 4 more".
-fn format_brokers(ids: &BTreeSet<i32>) -> String {
+pub(super) fn format_brokers(ids: &BTreeSet<i32>) -> String {
     let mut items = AffectedItems::new("broker");
     for id in ids {
         items.add(format_args!("{id}"));
@@ -555,7 +490,7 @@ fn check_disks(facts: &Snapshot) -> Check {
             {
                 stalled.add(format_args!("{} of broker {id}", disk.path));
             } else if disk.total_bytes <= 0 || disk.usable_bytes < 0 {
-                check.skip(Some(&DataGap::permanent(
+                check.skip(Some(&DataGap::unserved(
                     "a broker does not tell its free space, as in Kafka before 3.3",
                 )));
             } else {
@@ -668,7 +603,6 @@ fn check_disks(facts: &Snapshot) -> Check {
         advice,
     );
 
-    check.skip(missing_broker_gap(facts).as_ref());
     check.summary = format!(
         "{} online, the fullest at {fullest} %",
         pluralize(total, "disk")
@@ -785,6 +719,15 @@ fn check_certificates(facts: &Snapshot) -> Check {
         }
     }
 
+    // The brokers report their other listeners, which this client does not connect to.
+    for [_, message, _] in facts
+        .notices
+        .iter()
+        .filter(|[kind, ..]| kind == LISTENER_EXPIRED)
+    {
+        expired.add(format_args!("{message}"));
+    }
+
     if !has_tls && expired.count == 0 {
         return Check {
             applies: false,
@@ -820,7 +763,6 @@ fn check_certificates(facts: &Snapshot) -> Check {
         RENEW_HINT,
     );
 
-    check.skip(missing_broker_gap(facts).as_ref());
     if let Some((end_ms, _)) = owners.keys().next() {
         check.summary = format!(
             "the first on this listener expires in {} days",

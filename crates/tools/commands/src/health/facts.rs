@@ -119,6 +119,8 @@ pub(super) struct DataGap {
     pub(super) reason: String,
     /// Whether a retry may succeed. False for a missing permission or an unsupported version.
     pub(super) may_pass: bool,
+    /// Whether the cluster tells it to nobody, because of its version or its provider.
+    pub(super) is_unserved: bool,
 }
 
 pub(super) type Fetched<T> = Result<T, DataGap>;
@@ -128,13 +130,21 @@ impl DataGap {
         DataGap {
             reason: reason.into(),
             may_pass: false,
+            is_unserved: false,
+        }
+    }
+
+    pub(super) fn unserved(reason: impl Into<String>) -> DataGap {
+        DataGap {
+            is_unserved: true,
+            ..DataGap::permanent(reason)
         }
     }
 
     pub(super) fn transient(reason: impl Into<String>) -> DataGap {
         DataGap {
-            reason: reason.into(),
             may_pass: true,
+            ..DataGap::permanent(reason)
         }
     }
 }
@@ -212,7 +222,7 @@ impl Quorum {
             .find(|voter| voter.replica_id == log.leader_id && voter.log_end_offset >= 0);
         match leader.map(|leader| leader.last_fetch_timestamp) {
             None => Quorum::Leaderless("none is elected".to_owned()),
-            Some(now_ms) if now_ms < 0 => Quorum::Unknown(DataGap::permanent(
+            Some(now_ms) if now_ms < 0 => Quorum::Unknown(DataGap::unserved(
                 "Kafka before 3.3 does not tell when a voter has fetched",
             )),
             Some(now_ms) => Quorum::Led(LeaderView { now_ms, log }),

@@ -25,6 +25,7 @@ use ottla_wire::common::topic_name::CLUSTER_METADATA;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::notices::{self, Notice};
 use ottla_wire::internal::service_report::{self, ServiceReport};
+use ottla_wire::protocol::acls::AclOperation;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use ottla_wire::protocol::messages::metadata_request::MetadataRequestTopic;
@@ -222,7 +223,40 @@ pub(super) async fn collect_snapshot(
         snapshot.balancer = fetch_balancer_status(&source).await;
     }
 
+    mark_withheld(&mut snapshot, &source).await;
     Ok(Ok(snapshot))
+}
+
+/// Recognizes a managed cluster, which denies some requests even to a user who has the permission.
+async fn mark_withheld(snapshot: &mut Snapshot, source: &Connection) {
+    let mut gaps: Vec<&mut DataGap> = snapshot.unlisted_brokers.iter_mut().collect();
+    if let Quorum::Unknown(gap) = &mut snapshot.quorum {
+        gaps.push(gap);
+    }
+    for broker in snapshot.brokers.values_mut() {
+        if let Broker::Running {
+            disks: Err(gap), ..
+        } = broker
+        {
+            gaps.push(gap);
+        }
+    }
+    gaps.retain(|gap| gap.reason.starts_with(DENIED_PREFIX));
+    if gaps.is_empty() {
+        return;
+    }
+
+    let request = DescribeClusterRequest {
+        include_cluster_authorized_operations: true,
+        ..Default::default()
+    };
+    let describe_bit = 1 << AclOperation::Describe.code();
+    let response = send_once(source, &request).await;
+    if response.is_ok_and(|cluster| cluster.cluster_authorized_operations & describe_bit != 0) {
+        for gap in gaps {
+            *gap = DataGap::unserved("the cluster forbids it, as managed clusters do");
+        }
+    }
 }
 
 /// Separates a cluster that does not answer, which is a finding, from a mistake in the command.
@@ -277,7 +311,9 @@ async fn find_transactions(
         .keys()
         .all(|&id| snapshot.is_responding(id))
     {
-        snapshot.incomplete = incomplete::find(connections, limit).await;
+        let (stuck, gap) = incomplete::find(connections, limit).await;
+        snapshot.incomplete = stuck;
+        snapshot.unlisted_hanging = snapshot.unlisted_hanging.take().or(gap);
     }
 }
 
@@ -633,7 +669,7 @@ async fn describe_quorum(route: &BrokerConnector) -> Fetched<Quorum> {
             )));
         }
         Err(error) if error.is_unsupported_version() => {
-            return Err(DataGap::permanent(
+            return Err(DataGap::unserved(
                 "the brokers do not serve DescribeQuorum; they may use ZooKeeper",
             ));
         }
@@ -661,7 +697,7 @@ async fn fenced_brokers(source: &Connection) -> Fetched<Vec<i32>> {
         .version_of::<DescribeClusterRequest>()
         .is_ok_and(|version| version >= 2)
     {
-        return Err(DataGap::permanent(
+        return Err(DataGap::unserved(
             "Kafka before 4.0 does not list a fenced broker that has no replicas",
         ));
     }
@@ -791,7 +827,7 @@ async fn min_isrs(source: &Connection, names: &[&str]) -> Vec<Fetched<MinIsr>> {
                     replicas,
                     is_inherited,
                 })
-                .ok_or_else(|| DataGap::permanent(format!("the brokers do not tell {MIN_ISR_KEY}")))
+                .ok_or_else(|| DataGap::unserved(format!("the brokers do not tell {MIN_ISR_KEY}")))
         }));
     }
     values

@@ -10,16 +10,19 @@ use ottla_wire::protocol::messages::{DescribeTransactionsRequest, ListTransactio
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use super::facts::Fetched;
+use super::facts::{DataGap, Fetched};
 use super::request::{MAX_ITEMS_PER_REQUEST, send_once};
 
 const PREPARED_STATES: [&str; 2] = ["PrepareCommit", "PrepareAbort"];
 /// Writing the markers normally takes milliseconds.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Returns the transactional ids that stay in one prepared transaction for `limit`. Coordinators
-/// that do not answer are left to the other checks.
-pub(super) async fn find(connections: &BTreeMap<i32, Connection>, limit: Duration) -> Vec<String> {
+/// Returns the transactional ids that stay in one prepared transaction for `limit`, and why the
+/// list may be incomplete.
+pub(super) async fn find(
+    connections: &BTreeMap<i32, Connection>,
+    limit: Duration,
+) -> (Vec<String>, Option<DataGap>) {
     let deadline = Instant::now() + limit;
     let mut tasks = JoinSet::new();
     for connection in connections.values() {
@@ -27,9 +30,13 @@ pub(super) async fn find(connections: &BTreeMap<i32, Connection>, limit: Duratio
     }
 
     let answers = tasks.join_all().await;
+    let gap = answers
+        .iter()
+        .find_map(|answer| answer.as_ref().err())
+        .cloned();
     let mut stuck: Vec<String> = answers.into_iter().flatten().flatten().collect();
     stuck.sort_unstable();
-    stuck
+    (stuck, gap)
 }
 
 /// Returns the IDs of a coordinator's prepared transactions that have not completed by `deadline`.

@@ -2,10 +2,11 @@
 //! be stopped. It uses only Kafka's protocol, so it also works with Apache Kafka.
 //!
 //! `gather`, `hanging`, `incomplete` and `uploads` collect a snapshot (`facts`). `checks`,
-//! `bucket`, `balance`, `redundancy` and `can_stop` turn it into a [`report`] without any I/O, and
-//! `screen` prints it. `before_stop` is the same check for a node's `/can-stop`.
+//! `bucket`, `balance`, `redundancy`, `services` and `can_stop` turn it into a [`report`] without
+//! any I/O, and `screen` prints it. `before_stop` is the same check for a node's `/can-stop`.
 //!
-//! Invariant: anything the cluster does not report is shown as not checked, never as healthy.
+//! Invariant: anything the cluster does not report is shown as not checked, never as healthy. If
+//! the cluster reports it to nobody, the exit code ignores it, except with `--can-stop`.
 
 pub(crate) mod advice;
 mod balance;
@@ -21,6 +22,7 @@ mod redundancy;
 mod report;
 mod request;
 mod screen;
+mod services;
 #[cfg(test)]
 mod tests;
 mod uploads;

@@ -9,31 +9,37 @@ use ottla_admin_tools::counts::pluralize;
 use ottla_wire::internal::topic_owner::TopicOwner;
 
 use super::can_stop::outage;
-use super::facts::{Quorum, Snapshot};
+use super::checks::format_brokers;
+use super::facts::{Quorum, Snapshot, Topic};
 use super::report::{AffectedItems, Check, Status};
 
 /// Kafka's default replication factor for internal topics.
 const USUAL_REPLICAS: usize = 3;
 const MAX_TOPICS_IN_COMMAND: usize = 20;
+const NOT_CONFIRMED: &str = "not confirmed; see the other checks";
 
 /// Returns the check of the brokers' and services' topics, and unless the cluster is a single
 /// node, the check of the quorum and all other topics.
 pub(super) fn evaluate(facts: &Snapshot) -> (Check, Option<Check>) {
-    let names: BTreeSet<&str> = facts
-        .topics
-        .iter()
-        .map(|topic| topic.name.as_str())
-        .collect();
-    let is_internal =
-        |topic: &str| TopicOwner::from_name(topic, &|name| names.contains(name)).is_some();
-
+    let is_internal = internal_topics(facts);
     let mut internal = check_topics(facts, "internal topics", &|topic, is_due_to_default| {
         !is_due_to_default && is_internal(topic)
     });
-    internal.summary = match names.iter().filter(|name| is_internal(name)).count() {
+    let own_topics = || facts.topics.iter().filter(|topic| is_internal(&topic.name));
+    let is_in_doubt = |topic: &Topic| {
+        let mut partitions = topic.partitions.iter();
+        topic.min_isr.is_err()
+            || partitions
+                .any(|partition| facts.in_sync(partition).count() < partition.replica_nodes.len())
+    };
+    internal.summary = match own_topics().count() {
         0 => "none exists yet".to_owned(),
         count if facts.brokers.len() < 2 => {
             format!("{} with at least 1 replica", pluralize(count, "topic"))
+        }
+        _ if own_topics().any(is_in_doubt) => {
+            internal.applies = false;
+            NOT_CONFIRMED.to_owned()
         }
         count => format!("{} with a replica to spare", pluralize(count, "topic")),
     };
@@ -72,24 +78,38 @@ pub(super) fn evaluate(facts: &Snapshot) -> (Check, Option<Check>) {
         check.warn("singleBroker", message, "add brokers until there are three");
     }
 
+    // Such a broker could be in any rack, so two replicas may fail together.
+    let mut without_rack: BTreeSet<i32> = facts.brokers.keys().copied().collect();
+    without_rack.retain(|id| facts.is_responding(*id) && !facts.racks.contains_key(id));
+    if !facts.racks.is_empty() && !without_rack.is_empty() {
+        let message = format!(
+            "broker.rack is not set on {}, but on the others",
+            format_brokers(&without_rack)
+        );
+        check.warn("rackMissing", message, "set it, and restart each");
+    }
+
     // What other checks report, or cannot know, must not be contradicted here.
     let is_unknown = facts.topics.iter().any(|topic| topic.min_isr.is_err());
-    let is_degraded = facts
-        .partitions()
-        .any(|(_, partition)| facts.in_sync(partition).count() < partition.replica_nodes.len());
     let has_all_voters = matches!(
         &facts.quorum,
         Quorum::Led(leader)
             if !leader.log.current_voters.iter().any(|voter| leader.is_silent(voter))
     );
-    if is_unknown || is_degraded || !has_all_voters || !internal.findings.is_empty() {
+    if facts.topics.iter().any(is_in_doubt) || !has_all_voters || !internal.findings.is_empty() {
         check.applies = false;
-        check.summary = "not confirmed; see the other checks".to_owned();
+        check.summary = NOT_CONFIRMED.to_owned();
     }
     if is_unknown {
         check.summary = "not checked, because min.insync.replicas is unknown".to_owned();
     }
     (internal, (nodes.len() > 1).then_some(check))
+}
+
+/// Returns a test for whether a topic belongs to the brokers or a service.
+pub(super) fn internal_topics(facts: &Snapshot) -> impl Fn(&str) -> bool {
+    let names: BTreeSet<&str> = facts.topics.iter().map(|topic| &*topic.name).collect();
+    move |topic: &str| TopicOwner::from_name(topic, &|name| names.contains(name)).is_some()
 }
 
 /// Returns whether the cluster's `min.insync.replicas` needs all of the usual replicas.

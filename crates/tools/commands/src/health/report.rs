@@ -139,6 +139,8 @@ pub(super) struct Check {
     /// The findings, most severe first.
     pub(super) findings: Vec<Finding>,
     pub(super) gaps: Vec<DataGap>,
+    /// The gaps that are shown, but leave the exit code alone.
+    pub(super) excused: Vec<DataGap>,
 }
 
 /// One kind of problem, with the affected items.
@@ -180,6 +182,7 @@ impl Check {
             applies: true,
             findings: Vec::new(),
             gaps: Vec::new(),
+            excused: Vec::new(),
         }
     }
 
@@ -321,9 +324,24 @@ impl Check {
         }
     }
 
+    /// Excuses what the cluster tells to nobody, or such a cluster could never be healthy.
+    pub(super) fn excuse_unserved(&mut self) {
+        self.excused = self.gaps.extract_if(.., |gap| gap.is_unserved).collect();
+        // The running brokers and those with replicas are known on every cluster.
+        if !self.excused.is_empty() && self.name != "nodes" {
+            self.applies = false;
+            self.summary = "not checked".to_owned();
+        }
+    }
+
     fn to_json(&self) -> Value {
         let findings: Vec<Value> = self.findings.iter().map(Finding::to_json).collect();
-        let reasons: Vec<&str> = self.gaps.iter().map(|gap| gap.reason.as_str()).collect();
+        let reasons: Vec<&str> = self
+            .gaps
+            .iter()
+            .chain(&self.excused)
+            .map(|gap| gap.reason.as_str())
+            .collect();
         let summary = (self.status() <= Status::Ok).then_some(&self.summary);
         json!({
             "name": self.name,

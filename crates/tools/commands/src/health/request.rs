@@ -28,7 +28,7 @@ pub(super) async fn send_once<R: Request>(
 ) -> Fetched<R::Response> {
     connection.send(request).await.map_err(|error| {
         if error.is_unsupported_version() {
-            DataGap::permanent(format!("the brokers do not serve {}", R::KEY.name()))
+            DataGap::unserved(format!("the brokers do not serve {}", R::KEY.name()))
         } else {
             DataGap::transient(error.to_string())
         }
@@ -44,8 +44,8 @@ pub(super) fn check_error_code(code: i16, permission: &str) -> Fetched<()> {
         | ErrorCode::TransactionalIdAuthorizationFailed => {
             Err(DataGap::permanent(format!("{DENIED_PREFIX} {permission}")))
         }
-        ErrorCode::UnsupportedVersion => {
-            Err(DataGap::permanent("the cluster does not serve the request"))
+        ErrorCode::UnsupportedVersion | ErrorCode::PolicyViolation => {
+            Err(DataGap::unserved("the cluster does not serve the request"))
         }
         other => Err(DataGap::transient(format!(
             "a broker answered {}",

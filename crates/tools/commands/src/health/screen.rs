@@ -79,12 +79,16 @@ pub(super) fn lines(report: &Report, width: Option<usize>, color: bool) -> Vec<S
 }
 
 fn summary_line(report: &Report) -> String {
+    let is_partial = report.checks.iter().any(|check| !check.excused.is_empty());
     match (report.node, report.status()) {
         (None, Status::Problem) => "The cluster has problems.".to_owned(),
         (None, Status::Unknown) => {
             "No problem was found, but not everything could be checked.".to_owned()
         }
         (None, Status::Warning) => "The cluster works, but needs attention.".to_owned(),
+        (None, _) if is_partial => {
+            "The cluster is healthy, as far as it can be checked.".to_owned()
+        }
         (None, _) => "The cluster is healthy.".to_owned(),
         (Some(node), Status::Ok) => format!("Node {node} can be stopped."),
         (Some(node), Status::Unknown) => {
@@ -125,15 +129,13 @@ fn add_check(
         texts.push((Some(check.status()), "see nodes".to_owned()));
     }
 
-    for gap in check
-        .gaps
-        .iter()
+    let gaps = check.gaps.iter().map(|gap| (Status::Unknown, gap));
+    let excused = check.excused.iter().map(|gap| (Status::NotApplicable, gap));
+    for (status, gap) in gaps
+        .chain(excused)
         .take(detail.entries.saturating_sub(check.findings.len()))
     {
-        texts.push((
-            Some(Status::Unknown),
-            format!("not checked, because {}", gap.reason),
-        ));
+        texts.push((Some(status), format!("not checked, because {}", gap.reason)));
     }
 
     if texts.is_empty() || check.status() == Status::Ok {

@@ -4,7 +4,8 @@ use ottla_log::internal::damage::report::DamageReport;
 use ottla_log::internal::quarantine::report::ReportedEntry;
 use ottla_security::tls::CertificateInfo;
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::notices::ABOUT_TO_STOP;
+use ottla_wire::internal::notices::{ABOUT_TO_STOP, EXPECTED_SERVICES};
+use ottla_wire::internal::service_report::{DROPPING, ServiceReport, State};
 use ottla_wire::protocol::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsTopic,
 };
@@ -337,7 +338,7 @@ fn filling_disk_is_a_warning_then_a_problem() {
             Status::Problem,
             Some("diskOffline"),
         ),
-        (disk(-1, -1), Status::Unknown, None),
+        (disk(-1, -1), Status::Ok, None),
     ] {
         let mut facts = healthy_snapshot();
         facts.brokers.insert(2, with_disks(Ok(vec![disk])));
@@ -990,5 +991,148 @@ fn can_stop_reports_the_nodes_reassignments() {
             && report.checks[1]
                 .summary
                 .contains("it takes part in 1 move,")
+    );
+}
+
+fn status_of(facts: &Snapshot, name: &str) -> Option<Status> {
+    let report = checks::check_cluster(facts);
+    let check = report.checks.iter().find(|check| check.name == name);
+    check.map(|check| check.status())
+}
+
+fn sql_service(queries: &[[&str; 2]]) -> ServiceReport {
+    ServiceReport {
+        name: "sql".to_owned(),
+        state: State::Running,
+        ends: 0,
+        last_end: None,
+        failed: Vec::new(),
+        queries: queries
+            .iter()
+            .map(|query| query.map(str::to_owned))
+            .collect(),
+    }
+}
+
+#[test]
+fn no_check_is_ok_without_its_partitions_or_brokers() {
+    let statuses = |facts: &Snapshot| {
+        ["internal topics", "services", "transactions"]
+            .map(|name| status_of(facts, name).expect("a check"))
+    };
+    let mut facts = healthy_snapshot();
+    facts.services.insert(sql_service(&[]));
+
+    facts.topics = vec![topic("__consumer_offsets", &[(ALL_NODES, ALL_NODES)])];
+    assert_eq!(statuses(&facts), [Status::Ok; 3]);
+
+    facts.topics.push(topic("t", &[(ALL_NODES, &[])]));
+    assert_eq!(statuses(&facts), [Status::Ok, Status::Ok, Status::Unknown]);
+
+    facts.topics = vec![topic("__consumer_offsets", &[(ALL_NODES, &[])])];
+    assert_eq!(statuses(&facts), [Status::Unknown; 3]);
+
+    facts.topics = vec![topic("__consumer_offsets", &[(ALL_NODES, &[1, 2])])];
+    facts.brokers.insert(3, Broker::Fenced);
+    assert_eq!(
+        statuses(&facts),
+        [Status::NotApplicable, Status::Unknown, Status::Unknown]
+    );
+}
+
+#[test]
+fn what_a_cluster_tells_nobody_is_named_but_blocks_only_can_stop() {
+    let gap = || DataGap::unserved("of its provider");
+    let mut facts = healthy_snapshot();
+    facts.unlisted_brokers = Some(gap());
+    facts.quorum = Quorum::Unknown(gap());
+    facts.brokers = BTreeMap::from([1, 2, 3].map(|id| (id, with_disks(Err(gap())))));
+
+    let report = checks::check_cluster(&facts);
+    assert_eq!(report.status(), Status::Ok);
+    assert_eq!(
+        screen::lines(&report, None, false)[..7],
+        [
+            "The cluster is healthy, as far as it can be checked.",
+            "",
+            "nodes            ok       3 brokers running",
+            "                 n/a      not checked, because of its provider",
+            "quorum           n/a      not checked, because of its provider",
+            "partitions       ok       1 partition in sync",
+            "disks            n/a      not checked, because of its provider",
+        ]
+    );
+    assert_eq!(
+        report.to_json()["checks"][1]["notChecked"][0],
+        "of its provider"
+    );
+    assert_eq!(can_stop::evaluate(&facts, 2).status(), Status::Unknown);
+
+    facts.topics = vec![topic("t", &[(ALL_NODES, &[1, 2])])];
+    assert_eq!(checks::check_cluster(&facts).status(), Status::Problem);
+}
+
+#[test]
+fn a_broker_without_a_rack_is_a_warning_only_if_others_have_one() {
+    let mut facts = healthy_snapshot();
+    facts.racks = [(1, "a"), (2, "b")]
+        .map(|(id, rack)| (id, rack.to_owned()))
+        .into();
+    let mut report = checks::check_cluster(&facts);
+    assert_eq!(
+        messages(&report),
+        ["broker.rack is not set on broker 3, but on the others"]
+    );
+    report.count_warnings_as_problems();
+    assert_eq!(report.status(), Status::Problem);
+
+    // The metadata has no rack for a fenced broker.
+    facts.brokers.insert(3, Broker::Fenced);
+    assert!(!kinds(&checks::check_cluster(&facts)).contains(&"rackMissing"));
+}
+
+#[test]
+fn a_service_is_absent_if_no_node_reports_it() {
+    let mut facts = healthy_snapshot();
+    facts
+        .notices
+        .insert([EXPECTED_SERVICES, "connect,sql", ""].map(str::to_owned));
+    assert_eq!(
+        messages(&checks::check_cluster(&facts)),
+        ["2 services not running: connect, sql"]
+    );
+
+    facts.services.insert(sql_service(&[]));
+    assert_eq!(
+        messages(&checks::check_cluster(&facts)),
+        ["1 service not running: connect"]
+    );
+
+    facts.brokers.insert(3, unreachable_broker());
+    assert!(!kinds(&checks::check_cluster(&facts)).contains(&"serviceAbsent"));
+}
+
+#[test]
+fn the_queries_of_all_nodes_are_merged() {
+    let mut facts = healthy_snapshot();
+    facts.services.extend([
+        sql_service(&[["ERROR", "A"], ["PAUSED", "C"]]),
+        sql_service(&[["ERROR", "A"], ["ERROR", "B"], [DROPPING, "D"]]),
+    ]);
+
+    let report = checks::check_cluster(&facts);
+
+    assert_eq!(
+        messages(&report),
+        [
+            "2 queries failed: A, B",
+            "1 query dropping or skipping records: D",
+            "1 query paused: C"
+        ]
+    );
+    assert_eq!(report.status(), Status::Warning);
+    assert!(
+        screen::lines(&report, None, false)
+            .contains(&"services         ok       sql running".to_owned())
     );
 }

@@ -114,7 +114,7 @@ async fn query_leader(leader: Connection, mut uploads: Vec<Upload>) -> Fetched<V
         .version_of::<ListOffsetsRequest>()
         .is_ok_and(|version| version >= 9)
     {
-        return Err(DataGap::permanent(
+        return Err(DataGap::unserved(
             "Kafka before 3.9 does not tell what it has uploaded",
         ));
     }

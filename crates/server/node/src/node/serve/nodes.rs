@@ -134,11 +134,16 @@ pub(super) fn run(options: &Options, count: u16, temporary: Option<&Path>) -> an
         .map(|secured| node_security(options, &secured.directory));
     format(&nodes, options.ephemeral)?;
 
+    let services = service_states::all();
+    let names: Vec<&str> = services.iter().map(|service| &*service.name).collect();
+    let expected = (!names.is_empty()).then(|| (service_states::EXPECTED_KEY, names.join(",")));
+
     let certificates = secured.as_ref().map(SecureSetup::path);
     for node in &nodes {
         stays_secure::update_marker(options, &node.data(), certificates.as_deref())?;
         let lines = node_properties(node, &nodes, options.listener_name(), &host)
             .into_iter()
+            .chain(expected.clone())
             .map(|(key, value)| (key.to_owned(), value))
             .chain(tiering.clone())
             .map(|(key, value)| format!("{key}={}\n", value.replace('\\', r"\\")));

@@ -279,7 +279,9 @@ impl Supervisor {
 
             match report {
                 Some(Report::Alive(used)) => used.iter().for_each(|logger| loggers().see(logger)),
-                Some(Report::FailedConnectors(names)) => service_states::set_failed(name, &names),
+                Some(Report::Findings(failed, queries)) => {
+                    service_states::set_findings(name, &failed, &queries)
+                }
                 Some(Report::Bound(bound)) => on_bound(&mut self.bound, context, bound),
                 Some(Report::Ready(ready)) => {
                     self.ready_at = Some(Instant::now());
