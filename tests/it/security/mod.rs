@@ -3,6 +3,7 @@
 mod aws_mock;
 mod commands;
 mod file_modes;
+mod file_owners;
 mod java_options;
 mod kerberos;
 mod listeners;

@@ -14,6 +14,10 @@ pub mod java {
     pub use crate::common::java::*;
 }
 
+pub mod ownership {
+    pub use crate::common::ownership::*;
+}
+
 pub mod process {
     pub use crate::common::process::*;
 }

@@ -19,6 +19,7 @@ use std::time::{Duration, Instant};
 
 use ottla_wire::common::random::Random;
 use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::ownership::{create_dirs, inherit_owner};
 use ottla_wire::internal::sync::Mutex;
 
 const EXTENSION: &str = "redb";
@@ -48,23 +49,22 @@ pub(super) fn default_root() -> PathBuf {
 impl Directory {
     /// Locks a folder for this process, and creates it if necessary.
     pub(super) fn lock(root: &Path, application_id: &str) -> io::Result<Arc<Directory>> {
-        let create = |path: &Path| DirBuilder::new().recursive(true).mode(0o700).create(path);
-        create(root)?;
-
-        if root == default_root()
-            && fs::symlink_metadata(root)?.uid() != rustix::process::geteuid().as_raw()
-        {
-            return Err(io::Error::new(
-                io::ErrorKind::PermissionDenied,
-                "the state directory belongs to another user",
-            ));
+        // The default is in a shared place, so it never inherits an owner.
+        if root == default_root() {
+            DirBuilder::new().recursive(true).mode(0o700).create(root)?;
+            if fs::symlink_metadata(root)?.uid() != rustix::process::geteuid().as_raw() {
+                return Err(io::Error::new(
+                    io::ErrorKind::PermissionDenied,
+                    "the state directory belongs to another user",
+                ));
+            }
         }
 
         let mut number = 0;
         loop {
             number += 1;
             let path = root.join(application_id).join(format!("ottla-{number}"));
-            create(&path)?;
+            create_dirs(&path, 0o700)?;
 
             let lock = File::options()
                 .read(true)
@@ -72,6 +72,8 @@ impl Directory {
                 .create(true)
                 .truncate(false)
                 .open(path.join("process"))?;
+            inherit_owner(&path.join("process"));
+
             match lock.try_lock() {
                 Ok(()) => {
                     let process_id = process_id(&lock)?;

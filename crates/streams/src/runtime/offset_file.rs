@@ -199,6 +199,7 @@ fn read(path: &Path) -> io::Result<Contents> {
 fn write(path: &Path, contents: &Contents) -> io::Result<()> {
     let draft = path.with_extension("new");
     fs::write(&draft, serde_json::to_vec(contents)?)?;
+    ottla_wire::internal::ownership::inherit_owner(&draft);
     fs::rename(draft, path)
 }
 

@@ -62,11 +62,11 @@ impl StateFile {
     }
 
     pub(super) fn create(path: &Path, cache_bytes: usize) -> FileResult<StateFile> {
-        Ok(StateFile(
-            Database::builder()
-                .set_cache_size(cache_bytes)
-                .create(path)?,
-        ))
+        let database = Database::builder()
+            .set_cache_size(cache_bytes)
+            .create(path)?;
+        ottla_wire::internal::ownership::inherit_owner(path);
+        Ok(StateFile(database))
     }
 
     /// Returns a snapshot of a store's table, or `None` if it was never written.

@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_wire::internal::ownership::inherit_owner;
 
 use crate::buffers::Buffer;
 use crate::error::{Error, Result, conflict, denied, not_found, too_large, unavailable};
@@ -125,6 +126,7 @@ impl Root {
             file: File::create_new(&path).map_err(convert_io_error)?,
             path,
         };
+        inherit_owner(&unfinished.path);
 
         // Use a new file's mtime as the current time: a file server's clock may be skewed.
         let now = unfinished
@@ -183,11 +185,13 @@ impl Root {
 
     /// Takes the cross-process lock for conditional writes, and checks the condition.
     fn lock_and_check_condition(&self, key: &str, condition: &Condition) -> Result<File> {
+        let path = self.0.join(WORK_DIR).join("lock");
         let lock = File::options()
             .append(true)
             .create(true)
-            .open(self.0.join(WORK_DIR).join("lock"))
+            .open(&path)
             .map_err(convert_io_error)?;
+        inherit_owner(&path);
         lock.lock().map_err(convert_io_error)?;
 
         // `Absent` depends only on whether the object exists, so it needs no content.
@@ -286,7 +290,8 @@ fn object(key: String, metadata: &Metadata) -> Object {
 }
 
 fn make_folder(folder: &Path) -> io::Result<()> {
-    fs::create_dir(folder).or_else(|error| {
+    let created = fs::create_dir(folder).inspect(|()| inherit_owner(folder));
+    created.or_else(|error| {
         if error.kind() == io::ErrorKind::AlreadyExists {
             Ok(())
         } else {

@@ -6,15 +6,16 @@
 //! - The CA, passwords and certificate ledger are persisted before files that depend on them.
 
 use std::collections::BTreeMap;
-use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, fchown};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
 use std::path::{Path, PathBuf};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ottla_wire::common::escape::shell_word;
 use ottla_wire::common::text;
+use ottla_wire::internal::ownership::{create_dirs, inherit_owner};
 use ring::digest::{SHA256, digest};
 
 use super::authority::{CertificatesError, Issued, Validity, first_certificate};
@@ -511,7 +512,7 @@ pub fn lock(path: &Path) -> Result<File, CertificatesError> {
 }
 
 fn create_folder(path: &Path) -> io::Result<()> {
-    DirBuilder::new().recursive(true).mode(0o700).create(path)
+    create_dirs(path, 0o700)
 }
 
 /// Creates a private folder, and atomically replaces the files whose content differs.
@@ -542,6 +543,7 @@ fn replace_file(path: &Path, content: &str) -> io::Result<()> {
         .open(&unfinished)?;
     // Preserve the file's owner, so that a service can still read it after root renews it.
     let _ = fs::metadata(path).and_then(|old| fchown(&file, Some(old.uid()), Some(old.gid())));
+    inherit_owner(&unfinished);
     file.write_all(content.as_bytes())?;
     file.sync_all()?;
     fs::rename(unfinished, path)

@@ -17,6 +17,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, mpsc};
 
+use ottla_wire::internal::ownership::{create_dirs, inherit_owner};
 use rustix::fs::FileType;
 
 use super::bad_blocks::split_into_blocks;
@@ -204,8 +205,9 @@ pub fn write(path: &Path, content: &[u8]) -> Result<(), StorageError> {
     faults::will_write(path);
     let granted = faults::grant(content.len());
     let _call = Call::begin_fast(path)?;
-    retry_on_fd_exhaustion(|| fs::write(path, &content[..granted]))
-        .map_err(to_storage_error(path))?;
+    let written = retry_on_fd_exhaustion(|| fs::write(path, &content[..granted]));
+    inherit_owner(path);
+    written.map_err(to_storage_error(path))?;
     check_fully_written(path, granted, content.len())
 }
 
@@ -285,10 +287,10 @@ pub fn sync_dir(dir: &Path) -> Result<(), StorageError> {
 pub fn create_dir(dir: &Path) -> Result<bool, StorageError> {
     faults::check(dir)?;
     let _call = Call::begin_fast(dir)?;
-    match fs::create_dir(dir) {
+    match fs::create_dir(dir).inspect(|()| inherit_owner(dir)) {
         Ok(()) => Ok(true),
         Err(error) if error.kind() == ErrorKind::AlreadyExists && dir.is_dir() => Ok(false),
-        Err(error) if error.kind() == ErrorKind::NotFound => fs::create_dir_all(dir)
+        Err(error) if error.kind() == ErrorKind::NotFound => create_dirs(dir, 0o777)
             .map(|()| true)
             .map_err(to_storage_error(dir)),
         Err(error) => Err(StorageError::new(dir, error)),
@@ -298,7 +300,7 @@ pub fn create_dir(dir: &Path) -> Result<bool, StorageError> {
 pub fn create_dir_all(dir: &Path) -> Result<(), StorageError> {
     faults::check(dir)?;
     let _call = Call::begin_fast(dir)?;
-    fs::create_dir_all(dir).map_err(to_storage_error(dir))
+    create_dirs(dir, 0o777).map_err(to_storage_error(dir))
 }
 
 /// Removes a file. Succeeds if the file does not exist.
@@ -456,6 +458,7 @@ pub fn open_or_create(path: &Path) -> Result<File, StorageError> {
             .truncate(false)
             .open(path)
     })
+    .inspect(|_| inherit_owner(path))
     .map_err(to_storage_error(path))
 }
 

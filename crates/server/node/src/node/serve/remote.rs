@@ -132,7 +132,7 @@ impl RemoteStartup<'_> {
                 );
             }
             // An empty directory is not yet a store, so this cannot hide a missing mount.
-            std::fs::create_dir_all(url)
+            ottla_wire::internal::ownership::create_dirs(Path::new(url), 0o777)
                 .and_then(|()| tempfile::tempfile_in(url))
                 .with_context(|| format!("cannot write in {url}"))?;
         }
