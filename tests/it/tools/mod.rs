@@ -65,6 +65,7 @@ mod script_names;
 mod searching;
 mod secrets;
 mod serve_secure;
+mod serve_secure_file;
 mod server;
 mod share_groups;
 mod short;

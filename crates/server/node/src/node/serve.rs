@@ -8,17 +8,20 @@ mod advice;
 pub(crate) mod check;
 mod command_line;
 mod environment;
+mod jmx;
 mod nodes;
 mod own_registry;
 mod private_data;
 mod remote;
 mod secure;
+mod secure_properties;
 mod services;
 mod stays_secure;
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io::Write;
+use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
@@ -56,6 +59,9 @@ use crate::service_states;
 
 /// How long the process waits for its other threads after the node has stopped.
 const RUNTIME_STOP_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The file that the systemd unit gives the node.
+const PACKAGE_FILE: &str = "/etc/ottla/server.properties";
 
 /// Runs a node with the arguments after `ottla serve`, until it ends.
 pub fn main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
@@ -219,9 +225,14 @@ fn check_properties(
     {
         warn!("{warning}");
     }
+    if !options.has_file() {
+        advice::warn_of_ignored_file(Path::new(PACKAGE_FILE), &config.log_dirs);
+    }
+
     if let Some(advice) = advice::data_dir_hint(&file.properties, &config.log_dirs) {
         bail!(advice);
     }
+    secure_properties::check_listeners(options, config)?;
     stays_secure::check_node(options, config)
 }
 

@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::bail;
 use ottla_control_plane::config::BrokerConfig;
+use ottla_log::storage::fs;
 use ottla_log::storage::meta_properties::{META_PROPERTIES, MetaProperties};
 use tracing::{info, warn};
 
@@ -50,6 +51,17 @@ pub(super) fn check(dirs: &[PathBuf], advice: &str) -> anyhow::Result<()> {
     let mounts = Mounts::read();
     let notes = LocationNotes::in_user_state_dir(dirs);
     for dir in dirs {
+        // This happens if a node of a cluster gets a single node's properties.
+        let mut inside = fs::list_dirs(dir).unwrap_or_default().into_iter();
+        if let Some(other) = inside.find(|other| other.join(META_PROPERTIES).exists()) {
+            bail!(
+                "{} is not formatted, but {} has a node's data; start that node with its own \
+                 properties, or move its data elsewhere",
+                dir.display(),
+                other.display()
+            );
+        }
+
         let noted = || notes.as_ref()?.read(dir)?.evidence(dir, &mounts);
         if let Some(evidence) = unmounted(dir, &mounts).or_else(noted) {
             bail!(

@@ -13,7 +13,7 @@ use ottla_log::storage::errors::StorageError;
 use ottla_log::storage::log_dirs::OpenError;
 use ottla_log::storage::meta_properties::META_PROPERTIES;
 use ottla_wire::common::escape::shell_quoted;
-use ottla_wire::common::properties::is_quoted;
+use ottla_wire::common::properties::{self, is_quoted};
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use crate::node::server::StartError;
@@ -77,6 +77,23 @@ pub(super) fn data_dir_hint(
     Some(format!(
         "log.dirs now means {new}, and the data is still in {old}; rename the directory: {command}"
     ))
+}
+
+/// Warns if a node without a properties file runs on the directory that `file` configures.
+pub(super) fn warn_of_ignored_file(file: &Path, log_dirs: &[PathBuf]) {
+    let bytes = std::fs::read(file).unwrap_or_default();
+    if let Ok(found) = properties::read(&bytes)
+        && let Some(list) = found.properties.get("log.dirs")
+        && list
+            .split(',')
+            .any(|dir| log_dirs.contains(&dir.trim().into()))
+    {
+        tracing::warn!(
+            "this node ignores {0}, which is for its data directory, so it may have another \
+             retention; add --config {0}, which also works with --secure",
+            file.display()
+        );
+    }
 }
 
 /// Adds a suggested fix to a startup error.
@@ -154,12 +171,13 @@ fn storage_error_hint(error: &StorageError) -> Option<String> {
         ErrorKind::PermissionDenied => {
             let user = rustix::process::geteuid().as_raw();
             Some(format!(
-                "{path}: permission denied for user id {user}; give it the directory, or choose \
-                 another with --data DIR"
+                "{path}: permission denied for user id {user}; give it the directory with chown \
+                 -R, or choose another with --data DIR"
             ))
         }
         ErrorKind::ReadOnlyFilesystem => Some(format!(
-            "{path} is on a read-only file system; choose another directory with --data DIR"
+            "{path} is on a read-only file system; under systemd, add its directory to \
+             ReadWritePaths with 'systemctl edit', and otherwise repair or remount its disk"
         )),
         _ => None,
     }
@@ -223,6 +241,21 @@ mod tests {
                 .to_string()
                 .starts_with("no active controller could be reached")
         );
+    }
+
+    #[test]
+    fn only_a_file_for_the_nodes_own_directory_counts_as_ignored() {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        std::fs::write(&file, "log.dirs=/a, /var/lib/ottla/\n").expect("written");
+        let warnings = |file: &Path, dir: &str| {
+            ottla_service::loggers::capture_warnings(&mut || {
+                warn_of_ignored_file(file, &[dir.into()]);
+            })
+        };
+
+        assert!(warnings(file.path(), "/var/lib/ottla")[0].starts_with("this node ignores "));
+        assert!(warnings(file.path(), "/home/ann/data").is_empty());
+        assert!(warnings("/no/such/file".as_ref(), "/var/lib/ottla").is_empty());
     }
 
     #[test]

@@ -11,7 +11,7 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 
 use anyhow::{Context, anyhow, bail};
-use ottla_control_plane::config::{BrokerConfig, DynamicConfig, SERVICES};
+use ottla_control_plane::config::{BrokerConfig, DynamicConfig, METRICS_LISTENER, SERVICES};
 use ottla_control_plane::quorum::refusal::Refusal;
 use ottla_control_plane::quorum::{Quorum, StoredMetadata};
 use ottla_control_plane::schema_validation::registry;
@@ -32,7 +32,7 @@ use ottla_wire::common::uuid::Uuid;
 use tracing::warn;
 
 use super::command_line::{EarlyExit, Options};
-use super::{advice, check_properties, parse_config, stays_secure};
+use super::{advice, check_properties, jmx, parse_config, secure_properties, stays_secure};
 use crate::metrics::endpoint::MetricsSources;
 use crate::net::endpoints;
 use crate::net::ports::host_and_port;
@@ -96,6 +96,12 @@ impl Check {
         self.found.node_id = Some(config.node_id);
         self.step(SETTINGS, || {
             registry::log_config_warnings(open_validator, config.originals());
+
+            let variable = |name: &str| std::env::var(name).unwrap_or_default();
+            let has_metrics = config.settings().text(METRICS_LISTENER).is_some();
+            for warning in jmx::warnings(variable, has_metrics) {
+                warn!("{warning}");
+            }
             Ok(())
         });
 
@@ -170,11 +176,29 @@ impl Check {
         let (options, mut file) = self.step(SETTINGS, || {
             let words = std::iter::once(format!("--config={file}"))
                 .chain(overrides.iter().map(|text| format!("--override={text}")));
-            let options = Options::parse(words.map(OsString::from)).map_err(|stop| match stop {
-                EarlyExit::Mistake(text) => anyhow!(text),
-                EarlyExit::Help(help) => help.into(),
-            })?;
+            let mut options =
+                Options::parse(words.map(OsString::from)).map_err(|stop| match stop {
+                    EarlyExit::Mistake(text) => anyhow!(text),
+                    EarlyExit::Help(help) => help.into(),
+                })?;
             let mut file = options.properties(None)?;
+
+            if let Ok(config) = parse_config(&file.properties)
+                && let Some(path) = stays_secure::required_certificates(&options, &config)
+            {
+                options.secure = true;
+                file = options.properties(None)?;
+                secure_properties::add_defaults(
+                    &options,
+                    &path.join("server"),
+                    &mut file.properties,
+                )?;
+                warn!(
+                    "this check assumes --secure {}, which secured the data; keep that option in \
+                     the node's command",
+                    path.display()
+                );
+            }
 
             // These settings are not the node's. Each service checks its own when it starts.
             if file.properties.contains_key(SERVICES) {
@@ -381,7 +405,7 @@ fn check_metadata(
 
     let stored = stored.map_err(|error| advice::with_advice(error.into()))?;
 
-    // This call is read-only here, because neither `--secure` nor `--insecure` is set.
+    // This call is read-only here, because it gets neither certificates nor `--insecure`.
     stays_secure::check_and_mark_node(options, config, &stored.image, None)?;
     parts.dynamic_config().update(&stored.image);
     parts.dynamic_config().log_config_warnings(&stored.image);

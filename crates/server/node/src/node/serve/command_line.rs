@@ -16,8 +16,8 @@ use ottla_service::rest_config::listeners::default_host;
 use ottla_wire::common::properties::{self, PropertiesFile};
 use ottla_wire::internal::address::{BracketMode, split_host_port};
 
-use super::remote;
 use super::services::{self, ChosenService};
+use super::{remote, secure_properties};
 
 const DEFAULT_LISTEN: &str = "localhost:9092";
 
@@ -152,12 +152,12 @@ pub fn command() -> Command {
                 .value_name("DIR")
                 .help(
                     "Require TLS, authentication and ACLs. Certificates and passwords are created \
-                     in DIR [default: next to the data]",
+                     in DIR [default: next to the data]. A properties file keeps its settings, and \
+                     its listener PLAINTEXT becomes SASL_SSL",
                 )
                 .num_args(0..=1)
                 .value_parser(value_parser!(PathBuf))
-                .value_hint(ValueHint::DirPath)
-                .conflicts_with_all(["config", "file"]),
+                .value_hint(ValueHint::DirPath),
         )
         .arg(
             Arg::new("insecure")
@@ -376,6 +376,9 @@ impl Options {
             None => PropertiesFile::default(),
         };
         let properties = &mut file.properties;
+        if self.secure {
+            secure_properties::secure_listeners(properties);
+        }
 
         if self.config.is_none() {
             // Kafka delays a group's first rebalance by 3 s so that more consumers can join. A new

@@ -4,7 +4,6 @@
 //! The nodes run in combined mode. The quorum is static, because ports may change on restart.
 
 use std::collections::BTreeMap;
-use std::fs::File;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -15,6 +14,7 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use ottla_control_plane::config::schema_validation::REGISTRY_URL;
 use ottla_log::metadata::format::{Formatting, NewDirectory, serve_bootstrap_records};
+use ottla_log::storage::fs;
 use ottla_log::storage::meta_properties::MetaProperties;
 use ottla_service::signals::StopSignals;
 use ottla_wire::common::escape::shell_word;
@@ -28,9 +28,9 @@ use tokio::process::ChildStdin;
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 
 use super::command_line::{MAX_NODES, Options};
-use super::secure::{SecureSetup, node_security};
+use super::secure::SecureSetup;
 use super::services::{Host, RunningServices, has_registry};
-use super::{own_registry, remote, stays_secure};
+use super::{own_registry, remote, secure_properties, stays_secure};
 use crate::net::ports::ChildPorts;
 use crate::node::missing_disk;
 use crate::service_states;
@@ -86,8 +86,8 @@ pub(super) fn run(options: &Options, count: u16, temporary: Option<&Path>) -> an
         missing_disk::check(&data, missing_disk::NEW_CLUSTER_HINT)?;
     }
 
-    std::fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
-    let lock = File::create(dir.join(".lock"))
+    fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
+    let lock = fs::open_or_create(&dir.join(".lock"))
         .with_context(|| format!("cannot write in {}", dir.display()))?;
     if lock.try_lock().is_err() {
         bail!("the cluster in {} runs already", dir.display());
@@ -129,9 +129,9 @@ pub(super) fn run(options: &Options, count: u16, temporary: Option<&Path>) -> an
         .secure
         .then(|| SecureSetup::cluster(options, &dir, &host, &data))
         .transpose()?;
-    let security = secured
-        .as_ref()
-        .map(|secured| node_security(options, &secured.directory));
+    let security = secured.as_ref().map(|secured| {
+        secure_properties::defaults(&secured.directory.server_folder(), &options.overridden())
+    });
     format(&nodes, options.ephemeral)?;
 
     let services = service_states::all();
@@ -148,7 +148,7 @@ pub(super) fn run(options: &Options, count: u16, temporary: Option<&Path>) -> an
             .chain(tiering.clone())
             .map(|(key, value)| format!("{key}={}\n", value.replace('\\', r"\\")));
         let text: String = lines.chain(security.clone()).collect();
-        std::fs::write(node.properties_file(), text)
+        fs::write(&node.properties_file(), text.as_bytes())
             .with_context(|| format!("cannot write {}", node.properties_file().display()))?;
     }
 
@@ -365,7 +365,7 @@ fn start(
         .with_context(|| format!("cannot start node {}", node.id))?;
     let pid = Pid::from_child(&child);
     let id_file = node.folder.join("process-id");
-    std::fs::write(&id_file, format!("{}\n", child.id()))
+    fs::write(&id_file, format!("{}\n", child.id()).as_bytes())
         .with_context(|| format!("cannot write {}", id_file.display()))?;
 
     let prefix = if options.json_log {

@@ -8,15 +8,13 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, anyhow, bail};
 use ottla_control_plane::config::endpoint;
 use ottla_control_plane::config::endpoint::is_wildcard;
-use ottla_security::acl::SUPER_USERS;
 use ottla_security::certificates::{ADMIN, Directory, Request};
-use ottla_security::internal::{INITIAL_USERS_FILE, NODE_USER, escape_property};
 use ottla_wire::common::escape::shell_word;
-use ottla_wire::common::properties;
 use tempfile::TempDir;
 use tracing::warn;
 
 use super::command_line::Options;
+use super::secure_properties;
 use super::stays_secure::{certificates_dir, is_marked};
 use crate::net::host_name;
 use crate::node::missing_disk;
@@ -29,7 +27,7 @@ pub(super) struct SecureSetup {
 }
 
 impl SecureSetup {
-    /// Adds security properties to `node`. Existing entries come from `--override` and are kept.
+    /// Creates or renews the certificates, and adds the security properties that `node` lacks.
     pub(super) fn node(
         options: &Options,
         node: &mut BTreeMap<String, String>,
@@ -72,20 +70,7 @@ impl SecureSetup {
         }
 
         let directory = ensure_certificates(options, &path, hosts.collect(), &data)?;
-        for (key, value) in properties::parse(&node_security(options, &directory))? {
-            node.entry(key).or_insert(value);
-        }
-        node.entry("inter.broker.listener.name".to_owned())
-            .or_insert_with(|| options.listener_name().to_owned());
-
-        // The services log in as the node, also if `super.users` is overridden.
-        let principal = format!("User:{NODE_USER}");
-        if let Some(users) = node.get_mut(SUPER_USERS)
-            && !options.services.is_empty()
-            && users.split(';').all(|user| user.trim() != principal)
-        {
-            *users = format!("{users};{principal}");
-        }
+        secure_properties::add_defaults(options, &directory.server_folder(), node)?;
 
         Ok(SecureSetup {
             directory,
@@ -130,30 +115,6 @@ impl SecureSetup {
         };
         let _ = writeln!(std::io::stdout(), "{line}");
     }
-}
-
-/// Returns a node's security properties. The revocation list covers only the generated CA, so other
-/// CAs in a user-supplied truststore do not need one.
-pub(super) fn node_security(options: &Options, directory: &Directory) -> String {
-    const REVOCATION_LIST: &str = "ssl.crl.location";
-
-    let stores = [
-        "ssl.truststore.location",
-        "ssl.truststore.certificates",
-        "ssl.ca.location",
-        "ssl.ca.pem",
-    ];
-    let logins = directory.server_folder().join("logins.properties");
-    let logins = escape_property(&logins.to_string_lossy());
-    let text = format!(
-        "{}{INITIAL_USERS_FILE}={logins}\n",
-        directory.node_security()
-    );
-    if options.overrides(REVOCATION_LIST) || !stores.into_iter().any(|key| options.overrides(key)) {
-        return text;
-    }
-
-    text + "ssl.crl.partial=true\n"
 }
 
 /// Creates or renews the certificates in `path`. `data` lists the nodes' data directories.

@@ -37,6 +37,14 @@ pub(super) fn check_node(options: &Options, config: &BrokerConfig) -> anyhow::Re
     }
 }
 
+/// Returns the directory of `--secure`, if the node cannot start without that option.
+pub(super) fn required_certificates(options: &Options, config: &BrokerConfig) -> Option<PathBuf> {
+    let marker = |dir: &PathBuf| std::fs::read_to_string(dir.join(MARKER_FILE)).ok();
+    let path = directories(config).find_map(marker)?;
+
+    is_unsecured(options, config).then(|| path.trim_end().into())
+}
+
 /// Checks data without a marker file, and writes or removes the marker. The node calls it when it
 /// has read its metadata, before it opens a port.
 pub(super) fn check_and_mark_node(
