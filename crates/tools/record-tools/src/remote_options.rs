@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use clap::{Arg, ValueHint};
 use ottla_cli::args::{Options, file, value};
 use ottla_cli::connect;
-use ottla_cli::exit::Failure;
+use ottla_cli::exit::{Failure, Usage};
 use ottla_cli::session::Session;
 use ottla_log::metadata::config::variables;
 use ottla_tiered_storage::{RemoteError, RemoteStorage};
@@ -34,13 +34,14 @@ impl RemoteOptions {
         let Some(url) = options.value("remote")? else {
             return Ok(None);
         };
-        RemoteOptions::from_url(session, url, options.value("remote-config")?).map(Some)
+        RemoteOptions::from_url(session, Some(url), options.value("remote-config")?).map(Some)
     }
 
-    /// Builds the options for a bucket URL. `config` is the path of a broker properties file.
+    /// Builds the options for a bucket URL. `config` is the path of a broker properties file,
+    /// whose URL is the default, and has the options for the same URL without any.
     pub fn from_url(
         session: &mut Session,
-        url: &str,
+        url: Option<&str>,
         config: Option<&str>,
     ) -> anyhow::Result<RemoteOptions> {
         let mut properties = match config {
@@ -51,10 +52,19 @@ impl RemoteOptions {
         retain_store_settings(&mut properties);
         config_providers::resolve(&mut properties)?;
         properties.retain(|name, _| !name.starts_with("config.providers"));
+
+        let configured = properties.get("rsm.config.storage.url");
+        let url = choose_url(url, configured.map(|url| url.trim())).ok_or_else(|| {
+            Usage::new("--from is missing, and no properties file has rsm.config.storage.url")
+        })?;
         Ok(RemoteOptions {
             url: url.to_owned(),
             properties,
         })
+    }
+
+    pub fn url(&self) -> &str {
+        &self.url
     }
 
     pub async fn open(&self, session: &mut Session) -> anyhow::Result<RemoteStorage> {
@@ -74,6 +84,17 @@ impl RemoteOptions {
                 .for_each(|warning| session.warn(warning));
         }
         Ok(storage)
+    }
+}
+
+fn choose_url<'a>(given: Option<&'a str>, configured: Option<&'a str>) -> Option<&'a str> {
+    let place = |url: &'a str| url.trim_end_matches('/');
+    let configured_place = configured.and_then(|url| url.split('?').next());
+
+    if given.is_none() || given.map(place) == configured_place.map(place) {
+        configured
+    } else {
+        given
     }
 }
 
@@ -140,6 +161,19 @@ mod tests {
             .collect();
         retain_store_settings(&mut properties);
         Vec::from_iter(properties.into_keys()).join(" ")
+    }
+
+    #[test]
+    fn the_files_url_is_the_default_and_completes_the_same_url() {
+        let file = Some("s3://b/p?endpoint=http://store");
+        for given in [None, Some("s3://b/p"), Some("s3://b/p/")] {
+            assert_eq!(choose_url(given, file), file, "{given:?}");
+        }
+        for given in [Some("s3://b/copy"), Some("s3://b/p?region=r")] {
+            assert_eq!(choose_url(given, file), given);
+            assert_eq!(choose_url(given, None), given);
+        }
+        assert_eq!(choose_url(None, None), None);
     }
 
     #[test]

@@ -32,6 +32,7 @@ pub(super) async fn run(
     session: &mut Session,
     options: &Options,
     store: &Store,
+    url: &str,
     target: &Target,
 ) -> anyhow::Result<Exit> {
     let is_dry = options.has("dry-run");
@@ -149,7 +150,7 @@ pub(super) async fn run(
 
     let exit = report(&plan, target, false).print(session)?;
     session.out.flush()?;
-    let next = next_step(options, target, &plan)?;
+    let next = next_step(options, url, target, &plan)?;
     session.warn(next);
     Ok(exit)
 }
@@ -345,10 +346,13 @@ fn report<'a>(plan: &'a RestorePlan, target: &Target, is_dry: bool) -> Report<'a
 }
 
 /// Returns the advice on how to start the restored nodes.
-fn next_step(options: &Options, target: &Target, plan: &RestorePlan) -> Result<String, Usage> {
-    let bucket = options
-        .value("from")?
-        .filter(|_| target.needs_remote_flag());
+fn next_step(
+    options: &Options,
+    url: &str,
+    target: &Target,
+    plan: &RestorePlan,
+) -> Result<String, Usage> {
+    let bucket = target.needs_remote_flag().then_some(url);
     if target.is_part {
         let id = &plan.cluster_id;
         let brokers = plan
@@ -360,6 +364,12 @@ fn next_step(options: &Options, target: &Target, plan: &RestorePlan) -> Result<S
         let flag = bucket
             .map(|url| format!(", this one with --remote {}", shell_word(url)))
             .unwrap_or_default();
+        if !options.has("cluster-id") && bucket.is_none() {
+            return Ok(format!(
+                "this node is restored; all controllers and the brokers {brokers} need the same \
+                 restore before the cluster {id} is complete"
+            ));
+        }
         return Ok(format!(
             "restore all controllers and the brokers {brokers} with --cluster-id {id}, then start \
              them{flag}"

@@ -40,7 +40,7 @@ pub(super) fn command() -> Command {
         "Restore a cluster or a deleted topic from a backup",
     )
     .args([
-        value("from", "URL", "Backup location: bucket URL or directory")
+        value("from", "URL", "Backup location: bucket URL or directory [default: rsm.config.storage.url of the file]")
             .value_hint(ValueHint::DirPath),
         file("config", "server.properties of the node to restore"),
         file(
@@ -142,7 +142,6 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     }
 
     session.warn_of_secrets(&options);
-    options.require("from")?;
     options.conflict("topic", &CLUSTER_FLAGS)?;
     options.conflict("read-only", &["cluster-id"])?;
     ["nodes", "read-only"]
@@ -167,11 +166,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
         .unwrap_or_default();
 
     let remote_config = options.value("remote-config")?.or(options.value("config")?);
-    let remote = RemoteOptions::from_url(
-        session,
-        options.value("from")?.unwrap_or_default(),
-        remote_config,
-    )?;
+    let remote = RemoteOptions::from_url(session, options.value("from")?, remote_config)?;
     if let Some(name) = options.value("topic")? {
         let config = connect::admin_config(session, &options, None)?;
         return connect::with_client(session, &config, async |session, admin| {
@@ -186,6 +181,6 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     let target = nodes::Target::read(&options, properties)?;
     runtime()?.block_on(async {
         let store = Store::new(remote.open(session).await?);
-        cluster::run(session, &options, &store, &target).await
+        cluster::run(session, &options, &store, remote.url(), &target).await
     })
 }
