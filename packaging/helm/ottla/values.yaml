@@ -20,7 +20,7 @@ moveThrottle: ""
 # super.users adds to its list.
 config: {}
 
-# Kubernetes does not let an upgrade change these.
+# Kubernetes does not let an upgrade change these. The manual shows how to grow the volumes.
 storage:
   size: 100Gi
   # By default, the cluster's default class.
@@ -51,7 +51,10 @@ tls:
   # NAME-N.NAMESPACE.svc, and external.host.
   existingSecret: ""
   # An issuer of cert-manager that fills ca.crt, such as {kind: ClusterIssuer, name: internal}.
+  # Clients need each new CA, so give it a duration of years. cert-manager's default is 90 days.
   issuerRef: {}
+  # For an issuer that requires a common name, as Vault does. Use NAME.NAMESPACE.svc.
+  commonName: ""
 
 admin:
   # Your own secret with the key "password". By default, the password is generated.

@@ -8,6 +8,7 @@ pub use crate::aws::region::region_of_host;
 pub use crate::aws::signature::{SignedRequest, Signer};
 pub use crate::aws::source::{AwsSource, Role as AwsRole};
 pub use crate::aws::sts::{sts_url, xml_text};
+pub use crate::certificates::authority::lifetime_days;
 pub use crate::certificates::directory::{hash as content_hash, lock as lock_folder, write_folder};
 pub use crate::certificates::files::{
     escape as escape_property, node_security_properties, service_lines, service_url_property,

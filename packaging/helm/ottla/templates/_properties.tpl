@@ -47,6 +47,8 @@ metadata.log.dir=/var/lib/kafka/data/metadata
 log.dirs=/var/lib/kafka/data/log
 default.replication.factor={{ $voters }}
 min.insync.replicas={{ min 2 $voters }}
+group.streams.min.session.timeout.ms=6000
+group.streams.min.heartbeat.interval.ms=1000
 {{- if eq $voters 1 }}
 offsets.topic.replication.factor=1
 {{- end }}

@@ -14,6 +14,9 @@ metadata: {{- include "ottla.metadata" (list $ "") | nindent 2 }}
 spec:
   secretName: {{ include "ottla.tlsSecret" $ }}
   issuerRef: {{ toJson . }}
+  {{- with $.Values.tls.commonName }}
+  commonName: {{ quote . }}
+  {{- end }}
   dnsNames: {{ toJson $names }}
   {{- with $addresses }}
   ipAddresses: {{ toJson . }}

@@ -108,11 +108,14 @@ subjects: [{kind: ServiceAccount, name: {{ $name }}-{{ $step }}, namespace: {{ q
 {{- $jobs = list (dict "name" $step "events" "post-install,post-upgrade" "release" $release) $rollback }}
 {{- end }}
 {{- range $jobs }}
+{{- /* "finish" may warn of the user's own CA. */}}
+{{- $hasOwnCa := and (eq .name "finish") (or $.Values.tls.existingSecret $.Values.tls.issuerRef) }}
+{{- $logPolicy := empty $hasOwnCa | ternary "hook-failed" "hook-failed,hook-succeeded" }}
 ---
 apiVersion: batch/v1
 kind: Job
 metadata: {{- include "ottla.metadata" (list $ (print "-" .name)) | nindent 2 }}
-  annotations: {{ merge (dict "helm.sh/hook" .events "helm.sh/hook-output-log-policy" "hook-failed") $hook | toJson }}
+  annotations: {{ merge (dict "helm.sh/hook" .events "helm.sh/hook-output-log-policy" $logPolicy) $hook | toJson }}
 spec:
   backoffLimit: 2
   activeDeadlineSeconds: 86400

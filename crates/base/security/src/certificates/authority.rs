@@ -165,6 +165,11 @@ pub(super) fn first_certificate(pem: &[u8]) -> Option<Certificate> {
         .next()
 }
 
+/// Returns for how many days the first certificate of a PEM file was issued.
+pub fn lifetime_days(pem: &[u8]) -> Option<i64> {
+    first_certificate(pem).map(|found| (found.not_after - found.not_before) / (24 * 3600))
+}
+
 pub(crate) fn new_key() -> Result<KeyPair, rcgen::Error> {
     KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
 }

@@ -5,7 +5,7 @@
 use anyhow::{Context, bail};
 use ottla_security::certificates::{Issued, Validity};
 use ottla_security::internal::{
-    NODE_USER, authority_from, new_root_certificate, random_hex, validate_host_name,
+    NODE_USER, authority_from, lifetime_days, new_root_certificate, random_hex, validate_host_name,
 };
 use ottla_tiered_storage::generate_private_key;
 use ottla_wire::common::random::Random;
@@ -115,6 +115,15 @@ pub(super) fn renew_certificate(
     Ok(())
 }
 
+/// Returns a warning if the CA lasts under a year, as with cert-manager's defaults.
+pub(super) fn short_lived_ca_warning(pem: &[u8]) -> Option<String> {
+    let days = lifetime_days(pem).filter(|days| *days < 365)?;
+    Some(format!(
+        "the CA lasts only {days} days, and clients fail after each renewal until they have the \
+         new one; give its Certificate a duration of years, such as 87600h"
+    ))
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::Value;
@@ -176,6 +185,22 @@ mod tests {
         fill_cluster_secret(&mut secret, &plain, true).expect("unchanged");
         let error = fill_cluster_secret(&mut secret, &secured, true).expect_err("fixed");
         assert!(error.to_string().contains("secure cannot change"));
+    }
+
+    #[test]
+    fn only_a_ca_that_lasts_under_a_year_gets_a_warning() {
+        let authority = authority_from(new_root_certificate().expect("a CA"));
+        let warning = |days: u32| {
+            let issued = authority.issue("CN=ca", &[], Validity::days(days));
+            short_lived_ca_warning(issued.expect("issued").certificate.as_bytes())
+        };
+
+        assert!(warning(90).is_some_and(|text| text.starts_with("the CA lasts only 9")));
+        assert_eq!(warning(365), None);
+        assert_eq!(
+            short_lived_ca_warning(authority.certificate().as_bytes()),
+            None
+        );
     }
 
     #[test]

@@ -124,6 +124,14 @@ async fn finish(session: &mut Session, options: &Options) -> anyhow::Result<()> 
     let release = &Release::from_environment(session)?;
     let config = connect::admin_config(session, options, None)?;
 
+    let ca = release
+        .ca_file
+        .as_ref()
+        .and_then(|file| std::fs::read(file).ok());
+    if let Some(warning) = ca.and_then(|pem| identity::short_lived_ca_warning(&pem)) {
+        session.warn(warning);
+    }
+
     // A broker that has once registered may be down now, which must not block a new user.
     let mut logged = String::new();
     let (admin, brokers) = loop {
