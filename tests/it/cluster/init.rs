@@ -200,7 +200,9 @@ fn a_new_id_reaches_edited_files_and_a_removed_host_leaves_no_folder() {
     let cluster = dir.path().join("c");
     let read = |name: &str| fs::read_to_string(cluster.join(name)).expect("readable");
     init(home, "c a b c d e --remote /b --data-dir /home/kafka");
-    assert!(read("nodes/a/ottla.service").contains("\nProtectHome=read-only\n"));
+    for file in ["nodes/a/ottla.service", "nodes/a/00-cluster.conf"] {
+        assert!(read(file).contains("\nProtectHome=read-only\n"), "{file}");
+    }
 
     let edited = "nodes/a/server.properties";
     fs::write(cluster.join(edited), read(edited) + "broker.rack=r\n").expect("written");
@@ -235,41 +237,6 @@ fn run_install(home: &Path, host: &str, options: &[&str]) -> String {
         .output()
         .expect("it runs");
     String::from_utf8_lossy(&output.stderr).into_owned()
-}
-
-#[test]
-fn install_can_restore_expired_records() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let home = dir.path();
-    let places = format!(
-        "--data-dir {0}/data --config-dir {0}/config --remote {0}/bucket",
-        home.display()
-    );
-    init(home, &format!("c a b c {places}"));
-
-    // The script ends at the restore, before it starts the node.
-    let restore = r#"case "$*" in *" restore "*) echo "$*" >&2; exit 1 ;; esac"#;
-    write_stand_ins(
-        home,
-        &[
-            ("id", "echo 0"),
-            ("uname", "echo a"),
-            ("ottla", ""),
-            ("install", ""),
-            ("cp", ""),
-            ("mv", ""),
-            ("setpriv", restore),
-        ],
-    );
-
-    for (options, text) in [
-        (&["--restore"][..], "--yes\n"),
-        (&["--restore", "--keep-expired"], "--yes --keep-expired\n"),
-        (&["--keep-expired"], "--keep-expired needs --restore"),
-    ] {
-        let said = run_install(home, "a", options);
-        assert!(said.contains(text), "{options:?}: {said}");
-    }
 }
 
 #[test]
@@ -329,12 +296,18 @@ fn nodes_format_themselves_and_the_first_returns_with_an_empty_disk() {
     let hosts = [1, 2, 3].map(|id| format!("127.{high}.{low}.{}", 100 + id));
     let folder = |id: usize| home.join("c/nodes").join(&hosts[id - 1]);
     let words = format!("c {} --config-dir {}", hosts.join(" "), folder(1).display());
+    // The external names are further loopback addresses.
+    let outside = [1, 2, 3].map(|id| format!("127.{high}.{low}.{}", 200 + id));
+    let external = (0..3).map(|at| format!(" --external {}={}", hosts[at], outside[at]));
+    let words = words + &String::from_iter(external);
     let cluster_id = init(home, &words)["clusterId"].clone();
 
     let data = |id: usize| home.join(format!("disk-{id}"));
     for id in 1..=3 {
         let text = fs::read_to_string(folder(id).join("server.properties")).expect("readable");
         let text = text.replace("/var/lib/ottla", &data(id).display().to_string());
+        let bound = |host: &str| format!("EXTERNAL://{host}:9094");
+        let text = text.replace(&bound(&hosts[id - 1]), &bound(&outside[id - 1]));
         fs::write(home.join(format!("{id}.properties")), text).expect("written");
     }
     let start = |id: usize| {
@@ -360,6 +333,20 @@ fn nodes_format_themselves_and_the_first_returns_with_an_empty_disk() {
         topics[0]["partitions"][0]["isr"].as_array().map(Vec::len) == Some(3)
     };
     wait_until("three replicas", is_in_sync);
+
+    // An external client learns only external addresses, and the certificate has their names.
+    let brokers = ok("cluster list-endpoints --command-config c/admin/external.properties");
+    for (host, name) in hosts.iter().zip(&outside) {
+        assert!(
+            brokers.contains(name) && !brokers.contains(host),
+            "{brokers}"
+        );
+    }
+    ok("consume orders --command-config c/admin/external.properties");
+
+    ok(
+        "configs --alter --group g --add-config streams.session.timeout.ms=8000,streams.heartbeat.interval.ms=1000",
+    );
 
     // The tool reaches the quorum with a profile, and with the node's file alone.
     let add = "metadata-quorum --command-config 2.properties add-controller --dry-run";

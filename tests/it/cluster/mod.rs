@@ -12,6 +12,8 @@ mod flush;
 mod health;
 mod hung_disks;
 mod init;
+#[cfg(target_os = "linux")]
+mod install;
 mod lost_disks;
 mod moves;
 mod placement;

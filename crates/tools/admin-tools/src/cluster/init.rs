@@ -37,7 +37,7 @@ const PLAN_FILE: &str = "cluster.json";
 const CERTIFICATES: &str = "certificates";
 const MAX_DAYS: u32 = 3650;
 
-pub(super) const FLAGS: [&str; 10] = [
+pub(super) const FLAGS: [&str; 11] = [
     "with",
     "remote",
     "remote-config",
@@ -48,9 +48,10 @@ pub(super) const FLAGS: [&str; 10] = [
     "new-id",
     "new-password",
     "remove-host",
+    "external",
 ];
 
-pub(super) fn args() -> [Arg; 10] {
+pub(super) fn args() -> [Arg; 11] {
     let [remote, remote_config] =
         remote_options::args("Bucket for tiered storage and encrypted backups (init)");
     [
@@ -93,6 +94,12 @@ pub(super) fn args() -> [Arg; 10] {
             "HOST",
             "Delete the folder of a host that is only a broker (init)",
         ),
+        value(
+            "external",
+            "HOST=NAME[:PORT]",
+            "Where clients on another network reach the port 9094 of HOST (init). Repeat it for \
+             each host; HOST= removes it",
+        ),
     ]
 }
 
@@ -112,6 +119,7 @@ pub(super) fn run(session: &mut Session, options: &Options) -> anyhow::Result<Ex
     let request = Request {
         hosts,
         removed_hosts: options.values("remove-host"),
+        external: options.values("external"),
         services: options.values("with"),
         remote: options.value("remote")?,
         config_dir: options.value("config-dir")?,
@@ -138,8 +146,10 @@ pub(super) fn run(session: &mut Session, options: &Options) -> anyhow::Result<Ex
 
     let defaults = certificates::Request::default();
     let validity = plan.days.map_or(defaults.validity, Validity::days);
+    let hosts = plan.nodes().map(|(_, host)| host);
+    let external_names = plan.external.values().map(|(name, _)| name.as_str());
     let request = certificates::Request {
-        hosts: plan.nodes().map(|(_, host)| host).collect(),
+        hosts: hosts.chain(external_names).collect(),
         validity,
         ..defaults
     };
@@ -350,6 +360,10 @@ fn write_all(
         if plan.hosts[id - 1].is_empty() && folder.exists() {
             fs::remove_dir_all(&folder).with_context(|| folder.display().to_string())?;
         }
+    }
+
+    if plan.external.is_empty() {
+        let _ = fs::remove_file(dir.join("admin").join(folders::EXTERNAL_CLIENT_FILE));
     }
 
     let mut edited = Vec::new();

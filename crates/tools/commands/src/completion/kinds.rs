@@ -149,7 +149,7 @@ fn kind_by_program(program: &str, name: &str, value: &str) -> Option<Kind> {
         ("ksql", "server" | "user" | "define" | "query-row-limit") => Kind::Free,
         ("sql", "sql-action") => Kind::Words(&["server", "test"]),
         ("client-metrics", "name") => Kind::Cluster(NameKind::ClientMetrics),
-        ("cluster", "name" | "remove-host") => Kind::Free,
+        ("cluster", "name" | "remove-host" | "external") => Kind::Free,
         ("cluster", "id") => Kind::Cluster(NameKind::Brokers),
         ("consumer-groups" | "share-groups" | "streams-groups", "topic" | "input-topic") => {
             Kind::TopicsWithPartitions

@@ -13,11 +13,24 @@ use ottla_security::internal::{
 use ottla_wire::common::escape::shell_word;
 use ottla_wire::common::scram::Mechanism;
 
-use super::plan::{Plan, VOTERS, is_loopback};
+use super::plan::{EXTERNAL_PORT, Plan, VOTERS, is_loopback};
 
 /// A copy of `packaging/ottla.service`, because a published crate has only its own files.
 const UNIT: &str = include_str!("ottla.service");
 const INSTALL_SCRIPT: &str = include_str!("install.sh");
+
+pub(super) const EXTERNAL_CLIENT_FILE: &str = "external.properties";
+
+/// The logins of the listener `EXTERNAL`. The nodes' own password is not among them.
+const EXTERNAL_LOGINS: &str = "
+# Clients on another network log in like all others.
+listener.name.external.plain.sasl.jaas.config=\
+org.apache.kafka.common.security.plain.PlainLoginModule required;
+listener.name.external.scram-sha-256.sasl.jaas.config=\
+org.apache.kafka.common.security.scram.ScramLoginModule required;
+listener.name.external.scram-sha-512.sasl.jaas.config=\
+org.apache.kafka.common.security.scram.ScramLoginModule required;
+";
 
 /// A list of (file name, content) pairs.
 pub(super) type Files = Vec<(&'static str, String)>;
@@ -29,12 +42,21 @@ pub(super) struct Folders<'a> {
 
 impl Folders<'_> {
     pub(super) fn of_admin(&self) -> anyhow::Result<Files> {
-        Ok(vec![
-            ("client.properties", self.client_properties(ADMIN)?),
+        let mut files = vec![
+            ("client.properties", self.internal_client(ADMIN)?),
             ("password", self.password(ADMIN)?.to_owned()),
             ("metrics-password", self.plan.metrics_password.clone()),
             self.issued("ca.pem")?,
-        ])
+        ];
+
+        let external = Vec::from_iter(self.plan.external.values().cloned());
+        if !external.is_empty() {
+            files.push((
+                EXTERNAL_CLIENT_FILE,
+                self.client_properties(ADMIN, &external)?,
+            ));
+        }
+        Ok(files)
     }
 
     pub(super) fn of_node(&self, id: usize, host: &str) -> anyhow::Result<Files> {
@@ -47,8 +69,9 @@ impl Folders<'_> {
         let mut files = vec![
             ("server.properties", self.server_properties(id, host)?),
             ("logins.properties", logins),
-            ("client.properties", self.client_properties(NODE_USER)?),
+            ("client.properties", self.internal_client(NODE_USER)?),
             ("ottla.service", self.unit()),
+            ("00-cluster.conf", self.drop_in()),
             ("install", self.install_script(id, host)),
             self.issued("ca.pem")?,
             self.issued("server.pem")?,
@@ -69,18 +92,26 @@ impl Folders<'_> {
         Ok(password.context("a password is missing")?.expose())
     }
 
-    fn client_properties(&self, user: &str) -> anyhow::Result<String> {
-        let mut hosts = self.plan.hosts.clone();
-        hosts.retain(|host| !host.is_empty());
+    /// Returns the client file for the nodes' own network.
+    fn internal_client(&self, user: &str) -> anyhow::Result<String> {
+        let brokers = self.plan.nodes().map(|(_, host)| (host.to_owned(), 9092));
+        self.client_properties(user, &Vec::from_iter(brokers))
+    }
+
+    fn client_properties(&self, user: &str, brokers: &[(String, u16)]) -> anyhow::Result<String> {
+        let servers = brokers.iter().map(|(host, port)| address(host, *port));
         let login = self.certificates.client_properties(user);
         let mut text = format!(
             "# Connects as {user}, who may do everything.\nbootstrap.servers={}\n{}",
-            addresses("", &hosts, 9092),
+            Vec::from_iter(servers).join(","),
             without_comments(&login.context("a password is missing")?)
         );
+
         for (name, port) in &self.plan.services {
-            let urls = addresses("https://", &hosts, *port);
-            let urls = Vec::from_iter(urls.split(','));
+            let url = |(host, _): &(String, u16)| format!("https://{}", address(host, *port));
+            let mut urls = Vec::from_iter(brokers.iter().map(url));
+            urls.dedup();
+            let urls = Vec::from_iter(urls.iter().map(String::as_str));
             text += &service_lines("#! ", &service_url_property(name), &urls);
         }
         Ok(text)
@@ -100,12 +131,25 @@ impl Folders<'_> {
         let bound = if is_loopback(host) { own.as_str() } else { "" };
         let metrics_host = if bound.is_empty() { "0.0.0.0" } else { bound };
 
+        let mut security = without_comments(&node_security_properties(Path::new(config_dir)));
+        let mut listeners = format!("SASL_SSL://{bound}:9092");
+        let mut advertised = format!("SASL_SSL://{own}:9092");
+        if let Some((name, port)) = self.plan.external.get(host) {
+            listeners += &format!(",EXTERNAL://{bound}:{EXTERNAL_PORT}");
+            advertised += &format!(",EXTERNAL://{}", address(name, *port));
+            security = security.replace(",CONTROLLER:SSL", ",CONTROLLER:SSL,EXTERNAL:SASL_SSL");
+            security += EXTERNAL_LOGINS;
+        }
+
+        let controllers = self.plan.hosts[..VOTERS].iter();
+        let controllers = Vec::from_iter(controllers.map(|host| address(host, 9093))).join(",");
+
         let role = if id <= VOTERS {
             format!(
                 "\
 process.roles=broker,controller
-listeners=SASL_SSL://{bound}:9092,CONTROLLER://{bound}:9093
-advertised.listeners=SASL_SSL://{own}:9092,CONTROLLER://{own}:9093
+listeners={listeners},CONTROLLER://{bound}:9093
+advertised.listeners={advertised},CONTROLLER://{own}:9093
 controller.quorum.auto.join.enable=true
 # With an empty disk, this voter starts a new cluster only if all others are empty too.
 controller.quorum.bootstrap.timeout.ms=-1
@@ -118,8 +162,8 @@ controller.quorum.bootstrap.timeout.ms=-1
             format!(
                 "\
 process.roles=broker
-listeners=SASL_SSL://{bound}:9092
-advertised.listeners=SASL_SSL://{own}:9092"
+listeners={listeners}
+advertised.listeners={advertised}"
             )
         };
 
@@ -141,6 +185,9 @@ metadata.log.dir={data_dir}/metadata
 log.dirs={data_dir}/data
 default.replication.factor=3
 min.insync.replicas=2
+# A streams group, such as a SQL query, may choose a short session, to move soon after a failure.
+group.streams.min.session.timeout.ms=6000
+group.streams.min.heartbeat.interval.ms=1000
 
 metrics.listener=https://{metrics_host}:9404
 metrics.username=prometheus
@@ -148,9 +195,7 @@ metrics.password={metrics_password}
 
 # Clients log in with a password, and controllers need the nodes' certificate.
 sasl.metadata.users.enable=true
-{security}",
-            controllers = addresses("", &self.plan.hosts[..VOTERS], 9093),
-            security = without_comments(&node_security_properties(Path::new(config_dir))),
+{security}"
         );
         text += &self.service_and_bucket_properties(bound);
 
@@ -226,10 +271,9 @@ rsm.config.encryption.key.pairs.k1.private.key.file={}/bucket.pem
         Ok(credentials.join(" "))
     }
 
-    /// Returns the systemd unit, adapted to the plan's directories.
-    fn unit(&self) -> String {
-        let data = &self.plan.data_dir;
-        let mut writable = data.clone();
+    /// Returns the directories that the node writes, and the value of `ProtectHome`.
+    fn sandbox(&self) -> (String, &'static str) {
+        let mut writable = self.plan.data_dir.clone();
         if let Some(dir) = self.plan.remote.as_ref().filter(|url| url.starts_with('/')) {
             // With the dash, the node also starts while the bucket's directory is missing.
             writable += &format!(" -{dir}");
@@ -248,12 +292,49 @@ rsm.config.encryption.key.pairs.k1.private.key.file={}/bucket.pem
             "true"
         };
 
+        (writable, protection)
+    }
+
+    /// Returns the whole systemd unit, for a machine on which no package has installed one.
+    fn unit(&self) -> String {
+        let (writable, protection) = self.sandbox();
+
         UNIT.replace("/etc/ottla", &self.plan.config_dir)
-            .replace("For=/var/lib/ottla", &format!("For={data}"))
+            .replace("For=/var/lib/ottla", &format!("For={}", self.plan.data_dir))
             .replace(
                 "\nProtectHome=true",
                 &format!("\nReadWritePaths={writable}\nProtectHome={protection}"),
             )
+    }
+
+    /// Returns the drop-in that gives the package's unit the plan's directories.
+    fn drop_in(&self) -> String {
+        let Plan {
+            config_dir,
+            data_dir,
+            ..
+        } = self.plan;
+        let (writable, protection) = self.sandbox();
+        let mut text = format!(
+            "\
+# From 'ottla cluster init'. Make your own changes with 'systemctl edit ottla'.
+[Unit]
+RequiresMountsFor={data_dir}
+
+[Service]
+ReadWritePaths={writable}
+"
+        );
+
+        if protection != "true" {
+            text += &format!("ProtectHome={protection}\n");
+        }
+        if config_dir != "/etc/ottla" {
+            text += &format!(
+                "ExecStart=\nExecStart=ottla serve --config {config_dir}/server.properties\n"
+            );
+        }
+        text
     }
 
     fn install_script(&self, id: usize, host: &str) -> String {
@@ -264,6 +345,7 @@ rsm.config.encryption.key.pairs.k1.private.key.file={}/bucket.pem
             .replace("@CLUSTER@", &self.plan.cluster_id)
             .replace("@CONFIG@", &self.plan.config_dir)
             .replace("@DATA@", &self.plan.data_dir)
+            .replace("@UNIT@\n", &self.unit())
             .replace("@REMOTE@", &remote)
     }
 }
@@ -276,12 +358,8 @@ fn in_brackets(host: &str) -> String {
     }
 }
 
-fn addresses(scheme: &str, hosts: &[String], port: u16) -> String {
-    let addresses: Vec<String> = hosts
-        .iter()
-        .map(|host| format!("{scheme}{}:{port}", in_brackets(host)))
-        .collect();
-    addresses.join(",")
+fn address(host: &str, port: u16) -> String {
+    format!("{}:{port}", in_brackets(host))
 }
 
 /// Removes the comments of `ottla certificates`, which describe its own directory.

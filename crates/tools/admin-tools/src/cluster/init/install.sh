@@ -1,12 +1,16 @@
 #!/bin/sh
 # Installs this folder on @HOST@, and starts the node unless it runs. Run it there as root.
+# It succeeds only if the node then runs, or waits for the other nodes.
+# With --clean-up, it deletes this copy of the folder, which has secrets, even after a failure.
 # With --restore, it first restores the node from the bucket. --keep-expired is passed on to that.
 # With --restore --dry-run, it installs the files and shows the backup, but starts nothing.
 # With --skip-host-check, it installs although this machine does not have that name or address.
 set -eu
 host=@HOST@ config=@CONFIG@ data=@DATA@ remote=@REMOTE@
+units=/etc/systemd/system state=/var/lib/ottla-state
 PATH=$PATH:/usr/local/bin:/usr/sbin
 cd "$(dirname "$0")"
+folder=$(pwd -P)
 
 fail() {
     echo "install: $*" >&2
@@ -26,26 +30,39 @@ is_this_machine() {
     return 1
 }
 
-restores='' keep_expired='' dry_run='' is_right_machine='' has_data=''
+# Succeeds unless this is the folder that `ottla cluster init` has written, or one with other files.
+is_copy() {
+    [ "${folder##*/}" = "$host" ] && [ ! -e "$folder/../../cluster.json" ] &&
+        [ "$folder" != "$(cd "$config" 2> /dev/null && pwd -P)" ] && [ -z "$(find "$folder" -mindepth 1 -type d)" ]
+}
+
+cleans_up='' restores='' keep_expired='' dry_run='' is_right_machine='' has_data=''
 for option; do
     case "$option" in
+        --clean-up) cleans_up=yes ;;
         --restore) restores=yes ;;
         --keep-expired) keep_expired=yes ;;
         --dry-run) dry_run=yes ;;
         --skip-host-check) is_right_machine=yes ;;
-        *) fail "unexpected argument '$option'; the options are --restore, --keep-expired, --dry-run and --skip-host-check" ;;
+        *) fail "unexpected argument '$option'; the options are --clean-up, --restore, --keep-expired, --dry-run and --skip-host-check" ;;
     esac
 done
+if [ -n "$cleans_up" ]; then
+    is_copy || fail "--clean-up deletes only a copy of nodes/$host, under that name; run this without it"
+    trap 'cd / && rm -r "$folder"' EXIT
+    trap 'exit 1' HUP INT TERM
+fi
 [ -z "$restores" ] || [ -n "$remote" ] || fail "this cluster has no bucket to restore from"
 [ -z "$keep_expired" ] || [ -n "$restores" ] || fail "--keep-expired needs --restore"
 [ -z "$dry_run" ] || [ -n "$restores" ] || fail "--dry-run needs --restore"
 [ "$(id -u)" = 0 ] || fail "this needs root; run it with sudo"
-for meta in "$data/meta.properties" "$data/metadata/meta.properties"; do
+for meta in "$data/metadata/meta.properties" "$data/meta.properties"; do
     [ -e "$meta" ] || continue
     if [ "$(grep -cxF -e node.id=@NODE@ -e cluster.id=@CLUSTER@ "$meta")" != 2 ]; then
         fail "$data belongs to another node or cluster; use that node's folder, or stop it and move the data away"
     fi
     is_right_machine=yes has_data=yes
+    break
 done
 # On an empty disk, another node's folder would start a second node with that id and that vote.
 [ -n "$is_right_machine" ] || is_this_machine ||
@@ -87,13 +104,18 @@ update() {
     rm -f "$target.new"
 }
 
+# A file without a node id is not an edit of the folder's, but a single node's.
+may_run=$has_data
+if [ -e "$config/server.properties" ] && ! grep -q '^ *node\.id *=' "$config/server.properties"; then
+    rm -f "$config/.server.properties.installed"
+    may_run=''
+fi
 for file in *.pem *.properties; do
     update "$file" "$config" 640
 done
-update ottla.service /etc/systemd/system 644
-if grep -E '^(node|format\.cluster)\.id=' "$config/server.properties" | grep -qvxF -e node.id=@NODE@ -e format.cluster.id=@CLUSTER@; then
-    fail "the edited $config/server.properties is for another node or cluster; set node.id=@NODE@ and format.cluster.id=@CLUSTER@ there"
-fi
+ids=$(tr -d ' \t\r' < "$config/server.properties" | grep -E '^(node|format\.cluster)\.id=' | LC_ALL=C sort -u | tr '\n' ' ')
+[ "$ids" = "format.cluster.id=@CLUSTER@ node.id=@NODE@ " ] ||
+    fail "the edited $config/server.properties is for another node or cluster; set node.id=@NODE@ and format.cluster.id=@CLUSTER@ there, or delete it"
 
 restore() {
     cd /
@@ -113,6 +135,82 @@ elif [ -n "$restores" ]; then
     echo @CLUSTER@ > "$config/.restored"
 fi
 
+generated_unit() {
+    cat << 'END'
+@UNIT@
+END
+}
+
+# Where a package has the unit, the folder only adds its paths, so upgrades bring the unit's fixes.
+convert=/usr/local/share/ottla/convert-unit unit=/usr/local/lib/systemd/system/ottla.service
+[ -x "$convert" ] || convert=/usr/share/ottla/convert-unit unit=/lib/systemd/system/ottla.service
+if [ -x "$convert" ]; then
+    if ! generated_unit | cmp -s - ottla.service; then
+        echo "The folder's ottla.service has edits, which reach a machine only once. Move them to the folder's 00-cluster.conf, delete ottla.service, and run 'ottla cluster init' again." >&2
+        [ -e "$units/ottla.service.d/01-earlier-unit.conf" ] || update ottla.service "$units" 644
+    fi
+    "$convert" "$unit"
+    install -d -m 755 "$units/ottla.service.d"
+    update 00-cluster.conf "$units/ottla.service.d" 644
+else
+    update ottla.service "$units" 644
+fi
+
+# The node refuses an empty directory if its data was on another disk, which may only be unmounted.
+# But a mounted disk without any file is a new one.
+if [ -z "$has_data" ] && disk=$(findmnt --noheadings --first-only --output TARGET --target "$data") &&
+    [ -z "$(find "$disk" -xdev -type f -print -quit)" ]; then
+    as_ottla rm -rf "$state/ottla/disks"
+fi
+
 systemctl daemon-reload
-systemctl enable --now ottla
-echo "Installed node @NODE@. 'journalctl -fu ottla' shows its log."
+systemctl enable ottla
+# Without this node's data and properties, whatever runs under the unit is another node.
+[ -n "$may_run" ] && systemctl --quiet is-active ottla || systemctl restart ottla
+
+property() { systemctl show --property "$1" --value ottla; }
+invocation=$(property InvocationID)
+if [ -z "$invocation" ] && systemctl --quiet is-active ottla; then
+    echo "Installed node @NODE@, but did not start it, because systemd does not run here."
+    exit
+fi
+property ExecStart | grep -qF "$config/server.properties" ||
+    echo "The unit's ExecStart does not name $config/server.properties. See 'systemctl cat ottla'." >&2
+
+log() { journalctl --quiet --no-pager --output cat "${1-_SYSTEMD_}INVOCATION_ID=$invocation"; }
+has_logged() { log | grep -qE "$1"; }
+
+# Prints the node's last lines, or systemd's if it could not run the node, and fails.
+fail_with_log() {
+    journalctl --sync || :
+    { log | grep . || log ''; } | tail -n 3 >&2
+    fail "node @NODE@ $1, for the reason above. Fix it, and run this again; 'journalctl -u ottla' has the whole log"
+}
+
+# Prints how long the node's process has run. An old one's first lines may have left the journal.
+age_seconds() {
+    echo $(($(cut -d . -f 1 /proc/uptime) - $(property ExecMainStartTimestampMonotonic) / 1000000))
+}
+
+seconds=0
+while :; do
+    [ "$(property InvocationID)" = "$invocation" ] && systemctl --quiet is-active ottla ||
+        fail_with_log "has exited"
+
+    if { [ -n "$may_run" ] && [ "$(age_seconds)" -gt 600 ]; } || has_logged '^ottla ready on '; then
+        outcome=runs
+        break
+    fi
+    # The last node to start waits too, for a moment.
+    if [ $seconds -ge 8 ] && has_logged 'is empty and waits for|no active controller can be reached' &&
+        ! has_logged 'registered as broker|refuses to register|previous session of|broker [0-9]+ waits'; then
+        outcome='waits for the other nodes'
+        break
+    fi
+
+    [ $((seconds += 1)) -le 180 ] || fail_with_log "is not ready after three minutes"
+    sleep 1
+done
+
+echo "Installed node @NODE@, which $outcome. 'journalctl -fu ottla' shows its log."
+[ -n "$cleans_up" ] || ! is_copy || echo "Delete $folder, which has secrets, or use --clean-up." >&2

@@ -9,10 +9,14 @@ use ottla_cli::exit::Usage;
 use ottla_security::internal::{random_hex, validate_host_name};
 use ottla_wire::common::random::Random;
 use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::address::{BracketMode, split_host_port};
 use serde::{Deserialize, Serialize};
 
 /// The first hosts are the voters. Further hosts are only brokers, so the quorum stays odd.
 pub(super) const VOTERS: usize = 3;
+
+/// The port on which the nodes listen for the clients of `--external`.
+pub(super) const EXTERNAL_PORT: u16 = 9094;
 
 const SERVICE_PORTS: [(&str, u16); 4] = [
     ("schema-registry", 8081),
@@ -34,6 +38,7 @@ const FIXED_VOTERS: &str = "The first three hosts are the voters, and keep their
 pub(super) struct Request<'a> {
     pub(super) hosts: &'a [String],
     pub(super) removed_hosts: Vec<&'a str>,
+    pub(super) external: Vec<&'a str>,
     pub(super) services: Vec<&'a str>,
     pub(super) remote: Option<&'a str>,
     pub(super) config_dir: Option<&'a str>,
@@ -53,6 +58,9 @@ pub(super) struct Plan {
     /// The hosts in the order of their node ids, which begin at 1. A removed host is empty, so that
     /// no other gets its id.
     pub(super) hosts: Vec<String>,
+    /// The name and port under which clients on another network reach each host, if they do.
+    #[serde(default)]
+    pub(super) external: BTreeMap<String, (String, u16)>,
     /// The name and port of each service.
     pub(super) services: Vec<(String, u16)>,
     pub(super) remote: Option<String>,
@@ -95,6 +103,7 @@ impl Plan {
             self.remove_host(host)?;
         }
         self.add_hosts(request.hosts)?;
+        self.choose_external(&request.external)?;
         self.choose_services(&request.services)?;
         self.choose_locations(&request)?;
         self.days = request.days.or(self.days);
@@ -129,6 +138,7 @@ impl Plan {
             Some(index) if index < VOTERS => format!("{host} cannot be removed. {FIXED_VOTERS}"),
             Some(index) => {
                 self.hosts[index].clear();
+                self.external.remove(&host);
                 return Ok(());
             }
         };
@@ -181,6 +191,38 @@ impl Plan {
             return Ok(());
         };
         Err(Usage::new(problem).into())
+    }
+
+    fn choose_external(&mut self, values: &[&str]) -> anyhow::Result<()> {
+        let malformed = || Usage::new("--external takes HOST=NAME or HOST=NAME:PORT");
+        for text in values {
+            let (host, address) = text.split_once('=').ok_or_else(malformed)?;
+            let host = validate_host_name(host)?;
+            if !self.hosts.contains(&host) {
+                return Err(Usage(format!("{host} is not a host of this cluster")).into());
+            }
+
+            if address.is_empty() {
+                self.external.remove(&host);
+            } else {
+                let address = external_address(address).ok_or_else(malformed)?;
+                self.external.insert(host, address);
+            }
+        }
+
+        // A client must reach each leader under an address of its own.
+        let mut taken = BTreeSet::new();
+        for (_, host) in self.nodes().filter(|_| !self.external.is_empty()) {
+            let address = self.external.get(host);
+            if address.is_none() || !taken.insert(address) {
+                return Err(Usage(format!(
+                    "{host} needs an external name or port of its own, because clients connect to \
+                     every node; add --external {host}=NAME:PORT"
+                ))
+                .into());
+            }
+        }
+        Ok(())
     }
 
     fn choose_services(&mut self, values: &[&str]) -> Result<(), Usage> {
@@ -242,6 +284,19 @@ impl Plan {
         self.remote = Some(url);
         Ok(())
     }
+}
+
+/// Parses `NAME` or `NAME:PORT`.
+fn external_address(text: &str) -> Option<(String, u16)> {
+    let (name, port) = match validate_host_name(text) {
+        Ok(name) => (name, EXTERNAL_PORT),
+        Err(_) => {
+            let (name, port) = split_host_port(text, BracketMode::Any)?;
+            (validate_host_name(name).ok()?, port.parse().ok()?)
+        }
+    };
+
+    (port != 0 && !name.starts_with('*')).then_some((name, port))
 }
 
 fn new_id() -> String {
@@ -374,6 +429,47 @@ mod tests {
         assert!(error("kafka-4", &["other"]).contains("is not a host of this cluster"));
         assert_eq!(apply(all, &["Kafak-4"]).expect("valid")[3..], ["5=kafka-4"]);
         assert_eq!(apply("kafka-1", &[]).expect("valid").len(), 4);
+    }
+
+    #[test]
+    fn each_node_or_none_has_an_external_address_of_its_own() {
+        let apply = |plan: &mut Plan, hosts: &[String], external: &'static str| {
+            let request = Request {
+                hosts,
+                external: external.split_whitespace().collect(),
+                ..Request::default()
+            };
+            plan.apply(request).map_err(|error| error.to_string())
+        };
+
+        let mut plan = first_run();
+        let all = "Kafka-1=nat:19092 10.0.0.2=NAT [fd00::3]=[2001:db8::3]:443";
+        apply(&mut plan, &[], all).expect("valid");
+        let addresses = plan.external.values();
+        let addresses = Vec::from_iter(addresses.map(|(name, port)| (name.as_str(), *port)));
+        assert_eq!(
+            addresses,
+            [("nat", 9094), ("2001:db8::3", 443), ("nat", 19092)]
+        );
+
+        for (external, cause) in [
+            ("kafka-1", "takes HOST=NAME"),
+            ("kafka-1=a:0", "takes HOST=NAME"),
+            ("kafka-1=a:65536", "takes HOST=NAME"),
+            ("kafka-1=0.0.0.0:1", "takes HOST=NAME"),
+            ("kafka-1=a,b", "takes HOST=NAME"),
+            ("other=a", "not a host of this cluster"),
+            ("kafka-1=nat", "name or port of its own"),
+            ("kafka-1=", "add --external kafka-1="),
+        ] {
+            let error = apply(&mut plan.clone(), &[], external).expect_err(external);
+            assert!(error.contains(cause), "{external}: {error}");
+        }
+        let error = apply(&mut plan.clone(), &words("kafka-4"), "").expect_err("it has none");
+        assert!(error.contains("add --external kafka-4="), "{error}");
+
+        apply(&mut plan, &[], "kafka-1= 10.0.0.2= fd00::3=").expect("valid");
+        assert!(plan.external.is_empty());
     }
 
     #[test]
