@@ -201,7 +201,7 @@ impl Reset<'_> {
                     let committed = fetch_committed(admin, &id).await?;
                     changes.old_offsets.record(&id, committed, &offsets);
                     changes.existing.push(group);
-                } else if !session.quiet() {
+                } else if !session.quiet() && !self.options.has("all-groups") {
                     let error = ErrorCode::GroupIdNotFound.into();
                     let reason = explain_error(admin, Kind::Consumer, &id, error).await;
                     session.warn(format_args!(

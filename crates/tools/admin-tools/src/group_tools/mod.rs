@@ -282,14 +282,16 @@ pub(crate) fn included<T>(
     Ok(kept)
 }
 
-/// Does the same as [`included`], but fails if the patterns match no group.
+/// Does the same as [`included`], but fails if the patterns match no group. With `--from-file`, they
+/// may still match a group in the file.
 pub(crate) fn require_included<T>(
     options: &Options,
     groups: Vec<T>,
     name: fn(&T) -> &str,
 ) -> anyhow::Result<Vec<T>> {
     let kept = included(options, groups, name)?;
-    if kept.is_empty() && !options.occurrences(&["include"]).is_empty() {
+    let has = |flag| !options.occurrences(&[flag]).is_empty();
+    if kept.is_empty() && has("include") && !has("from-file") {
         let failure = Failure::new("no group matches --include")
             .advise("the regular expression must match a whole name, as in 'billing-.*'");
         return Err(failure.into());

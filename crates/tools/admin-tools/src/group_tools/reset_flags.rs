@@ -70,6 +70,7 @@ pub(crate) fn by_duration() -> Arg {
 pub(crate) fn from_file() -> Arg {
     file("from-file", "Reset to the offsets in a CSV file").long_help(
         "Reset to the offsets in a CSV file with lines of TOPIC,PARTITION,OFFSET or \
-         GROUP,TOPIC,PARTITION,OFFSET",
+         GROUP,TOPIC,PARTITION,OFFSET. With --all-groups, it resets all groups in the file, also \
+         those that do not exist yet",
     )
 }

@@ -17,6 +17,7 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::behavior::Behavior;
+use super::included;
 use super::partitions::check_partitions;
 use super::plan_file::{self, Plan};
 use super::resets::NewOffsets;
@@ -154,24 +155,10 @@ impl ResetTarget {
         let Some(plan) = self.plan_to_check(behavior) else {
             return Ok(());
         };
+        check_typos(plan, groups, existing)?;
 
         let (selected, others): (Vec<_>, Vec<_>) =
             plan.iter().partition(|(group, _)| groups.contains(group));
-
-        for (other, rows) in others.iter().filter(|(other, _)| !existing.contains(other)) {
-            let intended = selected
-                .iter()
-                .find(|(group, offsets)| is_typo_of((other, rows), (group, offsets)));
-            if let Some((group, _)) = intended {
-                let failure = Failure::new(format!(
-                    "the file has rows for group '{other}' that group '{group}' lacks"
-                ));
-                return Err(failure.advise(format!(
-                    "did you mean '{group}'? Correct these rows, or remove them"
-                )));
-            }
-        }
-
         if !selected.is_empty()
             && let Some((first_other, _)) = others.first()
         {
@@ -188,7 +175,8 @@ impl ResetTarget {
         Ok(())
     }
 
-    /// Returns the groups to reset. With a file, `--all-groups` means all groups in the file.
+    /// Returns the groups to reset. With a file, `--all-groups` means all groups in the file, also
+    /// those that do not exist yet, but not those of another type.
     pub(crate) async fn groups(
         &self,
         session: &mut Session,
@@ -196,27 +184,34 @@ impl ResetTarget {
         options: &Options,
         admin: &Admin,
         mut groups: Vec<String>,
-    ) -> Result<Vec<String>, Failure> {
-        // List the cluster's groups only if a name looks like a typo, since it may be a real group.
-        if self.check_groups(session, behavior, &groups, &[]).is_err() {
-            let listed = admin
-                .list_groups(&ListGroupsFilter::default())
-                .await
-                .unwrap_or_default();
-            let existing: Vec<String> = listed
-                .groups
-                .into_iter()
-                .map(|group| group.group_id)
-                .collect();
-            self.check_groups(session, behavior, &groups, &existing)?;
+    ) -> anyhow::Result<Vec<String>> {
+        let Some(plan) = self.plan_to_check(behavior) else {
+            return Ok(groups);
+        };
+        let takes_all = options.has("all-groups");
+
+        // A name that looks like a typo may be a real group.
+        let mut existing = Vec::new();
+        if takes_all || check_typos(plan, &groups, &[]).is_err() {
+            let listed = admin.list_groups(&ListGroupsFilter::default()).await?;
+            existing.extend(listed.groups.into_iter().map(|group| group.group_id));
         }
 
-        if let Some(plan) = self.plan_to_check(behavior)
-            && options.has("all-groups")
-            && groups.iter().any(|group| plan.contains_key(group))
-        {
+        if takes_all {
+            check_typos(plan, &groups, &existing)?;
+
+            let new = plan.keys().filter(|group| !existing.contains(group));
             groups.retain(|group| plan.contains_key(group));
+            groups.extend(included(options, new.cloned().collect(), |id| id)?);
+            groups.sort();
+            groups.dedup();
+            if groups.is_empty() {
+                let failure = Failure::new("the file has no offsets for the selected groups");
+                return Err(failure.advise(groups_in(plan)).into());
+            }
         }
+
+        self.check_groups(session, behavior, &groups, &existing)?;
         Ok(groups)
     }
 
@@ -247,6 +242,28 @@ impl ResetTarget {
     pub(crate) fn needs_committed(&self) -> bool {
         matches!(self, ResetTarget::Current | ResetTarget::ShiftBy(_))
     }
+}
+
+/// Rejects a file with a group that is neither in `groups` nor in `existing`, and looks like a typo
+/// of one in `groups`.
+fn check_typos(plan: &Plan, groups: &[String], existing: &[String]) -> Result<(), Failure> {
+    let (selected, others): (Vec<_>, Vec<_>) =
+        plan.iter().partition(|(group, _)| groups.contains(group));
+
+    for (other, rows) in others.iter().filter(|(other, _)| !existing.contains(other)) {
+        let intended = selected
+            .iter()
+            .find(|(group, offsets)| is_typo_of((other, rows), (group, offsets)));
+        if let Some((group, _)) = intended {
+            let failure = Failure::new(format!(
+                "the file has rows for group '{other}' that group '{group}' lacks"
+            ));
+            return Err(failure.advise(format!(
+                "did you mean '{group}'? Correct these rows, or remove them"
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Returns whether the rows of a file for the group `other` were probably meant for `group`.
@@ -353,18 +370,22 @@ async fn planned(
         return Ok(offsets.clone());
     }
 
-    let advice = if plan.is_empty() {
-        "it is empty".to_owned()
-    } else {
-        let others: Vec<String> = plan
-            .keys()
-            .take(5)
-            .map(|name| format!("'{name}'"))
-            .collect();
-        format!("it has some for {}", others.join(", "))
-    };
     let failure = Failure::new(format!("the file has no offsets for group '{group}'"));
-    Err(failure.advise(advice).into())
+    Err(failure.advise(groups_in(plan)).into())
+}
+
+/// Says which groups a file has offsets for.
+fn groups_in(plan: &Plan) -> String {
+    if plan.is_empty() {
+        return "it is empty".to_owned();
+    }
+
+    let names: Vec<String> = plan
+        .keys()
+        .take(5)
+        .map(|name| format!("'{name}'"))
+        .collect();
+    format!("it has some for {}", names.join(", "))
 }
 
 async fn list_offsets(
