@@ -76,7 +76,7 @@ pub(super) const RESET: ShortCommand = ShortCommand {
     own_flags: || {
         vec![
             include_flag(),
-            partitions_flag("partition").help_heading("Groups and topics"),
+            partition_flag(),
             value(
                 "from",
                 "TIME",
@@ -98,6 +98,9 @@ pub(super) const RESET: ShortCommand = ShortCommand {
     ],
     translate: |args| {
         select_by_pattern(args)?;
+        if args.has("from-file") && !args.has("group") && args.peek().is_none() {
+            args.set("all-groups");
+        }
         take_one_group(args)?;
         select_partitions(args)?;
         for time in args.take("from") {
@@ -138,7 +141,7 @@ pub(super) const DELETE_OFFSETS: ShortCommand = ShortCommand {
     }],
     action: Some("delete-offsets"),
     flags: Flags::Only(&["group", "topic", "dry-run"]),
-    own_flags: || vec![partitions_flag("partition").help_heading("Groups and topics")],
+    own_flags: || vec![partition_flag()],
     examples: &[(
         "readers -t orders --dry-run",
         "--delete-offsets --group readers --topic orders --dry-run",
@@ -166,11 +169,26 @@ pub(super) const LAG: ShortCommand = ShortCommand {
             include_flag(),
             value("topic", "TOPIC", "Show only this topic's groups and lag")
                 .help_heading("Groups and topics"),
+            partition_flag(),
+            value(
+                "by",
+                "UNIT",
+                "Print a line for each group, topic or partition",
+            )
+            .long_help(
+                "Print a line for each group, for each group and topic, or for each partition. \
+                     'auto' is by group in a table without a named group, and otherwise by \
+                     partition",
+            )
+            .value_parser(["auto", "group", "topic", "partition"])
+            .default_value("auto")
+            .help_heading("List and describe"),
         ]
     },
     letters: &[
         ('g', "group"),
         ('t', "topic"),
+        ('p', "partition"),
         ('w', "watch"),
         ('v', "verbose"),
     ],
@@ -181,9 +199,15 @@ pub(super) const LAG: ShortCommand = ShortCommand {
             "--describe --group readers --max 1000 --max-age 5m",
         ),
         ("--watch", "--describe --all-groups --watch"),
+        ("--by topic", ""),
     ],
     translate: |args| {
         take_groups(args)?;
+        select_partitions(args)?;
+        if args.has("by") && args.has("watch") {
+            return Err(Usage::new("--by and --watch cannot be used together"));
+        }
+
         if !args.has_any(&["group", "all-groups"]) {
             args.set("all-groups");
         }
@@ -210,6 +234,10 @@ fn take_groups(args: &mut ShortArgs) -> Result<(), Usage> {
 fn include_flag() -> Arg {
     let help = "Select the groups whose whole name matches; can be repeated";
     value("include", "REGEX", help).help_heading("Groups and topics")
+}
+
+fn partition_flag() -> Arg {
+    partitions_flag("partition").help_heading("Groups and topics")
 }
 
 /// Applies `-p` to each topic, in the tool's syntax `TOPIC:0,1`.

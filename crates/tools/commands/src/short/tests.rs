@@ -217,6 +217,10 @@ fn short_commands_translate_to_tool_flags() {
         ("groups describe g -v", "--verbose --group=g --describe"),
         ("groups -v", "Kafka's"),
         (
+            "groups reset --from-file f",
+            "--from-file=f --all-groups --reset-offsets",
+        ),
+        (
             "groups describe --state =g",
             "--state --group==g --describe",
         ),
