@@ -101,6 +101,48 @@ fn a_group_is_not_ok_while_records_arrive_and_it_has_never_committed() {
 }
 
 #[test]
+fn a_partition_without_a_commit_makes_the_lag_a_range() {
+    let serve = Process::serve(&["--ephemeral", "--with", "ui"]);
+    let browser = Browser::open(&serve, None);
+    create_lagging_group(&serve, &browser, "g");
+    serve.tool(&["topics", "alter", "g", "--partitions", "2", "--yes"]);
+    eventually("the new partition has records", || {
+        let lines = "{\"partition\":1,\"value\":\"v\"}\n".repeat(5);
+        let topic = browser.post("topic", &json!({"topic": "g"})).json();
+        (topic["topic"]["partitions"] == 2)
+            .then(|| browser.change("records/import", json!({"topic": "g", "lines": lines})))
+    });
+
+    let with_bounds = |min: &str, max: &str| {
+        eventually("the lag has its bounds", || {
+            Some(browser.post("group", &json!({"group": "g"})).json())
+                .filter(|page| page["group"]["minLag"] == min && page["group"]["maxLag"] == max)
+        })
+    };
+    let last_in_chart =
+        |page: &serde_json::Value| page["history"]["lags"].as_array()?.last()?.as_f64();
+
+    let page = with_bounds("3", "8");
+    assert_eq!(
+        (last_in_chart(&page), &page["group"]["trend"]),
+        (None, &json!([]))
+    );
+
+    serve.tool(&[
+        "groups",
+        "reset",
+        "g",
+        "-t",
+        "g",
+        "-p",
+        "1",
+        "--to-latest",
+        "--execute",
+    ]);
+    assert_eq!(last_in_chart(&with_bounds("3", "3")), Some(3.0));
+}
+
+#[test]
 fn a_group_has_the_same_status_as_in_ottla_lag() {
     let serve = Process::serve(&["--ephemeral", "--with", "ui"]);
     let browser = Browser::open(&serve, None);

@@ -429,9 +429,11 @@ export const exportRecords = async (request, signal) => {
  * @property {string} state
  * @property {number|null} members
  * @property {string[]} topics The first ten.
- * @property {Long|null} lag
+ * @property {Long|null} lag The lag in the partitions that have a committed offset.
+ * @property {Long|null} minLag
+ * @property {Long|null} maxLag A partition without a committed offset counts in full. Null if there is no upper bound.
  * @property {number|null} lagSeconds The age of the oldest unread record.
- * @property {number|null} catchUpSeconds Null unless the lag shrinks.
+ * @property {number|null} catchUpSeconds Null unless the lag is known exactly and shrinks.
  * @property {number|null} rate Records per second that it reads.
  * @property {'caught-up'|'active'|'blocked'|'stalled'|'stopped'|'inactive'|'unknown'} status As in `ottla lag`.
  * @property {string} label `state`, or Running, Blocked, Stalled or Stopped.
@@ -447,7 +449,7 @@ export const groups = route('groups');
 /**
  * The record that a group is stuck at is `record({topic, partition, offset: firstUnread})`.
  * @typedef {{id: string, clientId: string, host: string, instanceId: string|null, assignment: {topic: string, partitions: number[]}[]}} Member
- * @typedef {{topic: string, partition: number, firstUnread: Long|null, committed: Long|null, end: Long|null, lag: Long|null, lagSeconds: number|null, deleted: Long, member: string|null}} GroupOffset
+ * @typedef {{topic: string, partition: number, firstUnread: Long|null, committed: Long|null, end: Long|null, lag: Long|null, maxLag: Long|null, lagSeconds: number|null, deleted: Long, member: string|null}} GroupOffset
  * @type {Route<{group: string}, Freshness & {
  *   group: GroupRow, members: Member[], offsets: GroupOffset[], notes: {severity: 'problem'|'warning'|'info', message: string, advice: string}[],
  *   history: {times: number[], lags: (number|null)[], seconds: (number|null)[]}, denied: string[]}>}
@@ -595,7 +597,7 @@ export const deleteSubject = route('subject/delete');
  * @typedef {{trace: string|null, lastError: {message: string, timeMs: number}|null}} Troubles
  * @typedef {{lag: Long|null, behindMs: number|null, behindAgeMs: number|null, recordAgeMs: number|null, commitTimeMs: number|null, heldPartitions: number}} Progress
  * @typedef {Troubles & {id: number, state: string, worker: string, progress: Progress}} Task
- * @typedef {Troubles & {name: string, type: string, class: string, state: string, tasks: Task[], lag: Long|null, lagSeconds: number|null, delayMs: number|null, deadLetterTopic: string|null, ledgerEntries: number, isJar: boolean, isDegraded: boolean}} ConnectorRow
+ * @typedef {Troubles & {name: string, type: string, class: string, state: string, tasks: Task[], lag: Long|null, minLag: Long|null, maxLag: Long|null, lagSeconds: number|null, delayMs: number|null, deadLetterTopic: string|null, ledgerEntries: number, isJar: boolean, isDegraded: boolean}} ConnectorRow
  * @type {Route<Paging, {rows: ConnectorRow[], total: number, all: number}>}
  */
 export const connectors = route('connectors');

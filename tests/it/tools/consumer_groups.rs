@@ -53,9 +53,9 @@ async fn offsets_are_set_shown_and_deleted() {
              ! kafka-consumer-groups: Consumer group 'readers' has no active members.\n\
              $ kafka-consumer-groups --describe --group readers --group none --output table\n\
              readers: Empty, lag 0\n\
-             TOPIC  PARTITION  CURRENT-OFFSET  LOG-END-OFFSET  LAG  MEMBER  HOST  CLIENT\n\
-             t              0               0               0    0  -       -     -\n\
-             t              1               0               0    0  -       -     -\n\
+             TOPIC  PARTITION  CURRENT-OFFSET  LOG-END-OFFSET  LAG  BEHIND\n\
+             t              0               0               0    0      0s\n\
+             t              1               0               0    0      0s\n\
              TOTAL                                               0\n\
              ! kafka-consumer-groups: group 'none' does not exist\n\
              exit code 1\n\
@@ -352,7 +352,8 @@ async fn a_group_with_an_unreadable_assignment_is_still_described() {
     let describe = "kafka-consumer-groups --describe --group g --output json";
     let described = session(&broker, &[describe, &format!("{describe} --state")]).await;
     assert!(
-        described.contains("\"totalLag\":0,\"partitions\":[{\"topic\":\"t\",\"partition\":0,"),
+        described.contains("\"totalLag\":0,")
+            && described.contains("\"partitions\":[{\"topic\":\"t\",\"partition\":0,"),
         "{described}"
     );
     assert!(described.contains("\"memberCount\":1"), "{described}");

@@ -135,7 +135,7 @@ async fn deleted_records_are_reported_and_a_pipe_keeps_kafkas_lag() {
 
     for columns in [80, 200] {
         let shown = on_terminal(
-            call_at(&broker, "ottla lag")
+            call_at(&broker, "ottla lag|g")
                 .variable("NO_COLOR", "1")
                 .command,
             columns,
@@ -261,7 +261,12 @@ async fn a_check_passes_only_if_the_lag_is_known_to_be_within_the_limits() {
             ("g|--max|7", 1, "has a lag of 8, more than --max 7"),
             ("g|--wait|1s", 1, "more than --max 0"),
             ("half|--max-age|1d", 1, "more than --max-age"),
-            ("half|--max|100", 3, "partitions with an unknown lag"),
+            ("half|--max|2", 0, ""),
+            ("half|--max|1", 3, "has a lag of 1 to 2, which may be more"),
+            ("half|--max|0", 1, "has a lag of 1 to 2, more than"),
+            ("half|-t|old|-p|0|--max|1", 0, ""),
+            ("half|-t|old|-p|2|--max|1", 3, "has no partition 2"),
+            ("half|-p|0", 2, "with the name of a topic"),
             ("half|-t|t|--max|0", 0, ""),
             ("g|-t|old|--max|100", 3, "unknown lag"),
             ("-t|t|--max|7", 1, "group 'g'"),
@@ -492,7 +497,7 @@ async fn catching_up_ignores_the_records_that_arrive_meanwhile() {
 }
 
 #[tokio::test]
-async fn a_check_names_a_topic_without_members_and_tolerates_a_quiet_partition() {
+async fn a_check_names_a_topic_without_members_and_counts_partitions_without_a_commit() {
     let (broker, admin) = start_with_lagging_group().await;
     broker.connect().create_topic("v2", 2);
     for partition in 0..2 {
@@ -507,11 +512,17 @@ async fn a_check_names_a_topic_without_members_and_tolerates_a_quiet_partition()
 
     let cases = [
         ("g|--max|7", 1, "no member reads topic 't'"),
-        ("g|--max|8|--max-age|1d", 0, ""),
-        ("g|-t|v2|--max|0", 0, ""),
-        ("g|-t|v2|--catch-up|1s", 0, ""),
-        ("partial|--max|100", 3, "partitions with an unknown lag"),
-        ("new|--max|100", 3, "has an unknown lag"),
+        ("g|--max|8", 3, "has a lag of 8 to 9"),
+        ("g|--max|9|--max-age|1d", 0, ""),
+        ("g|-t|v2|--max|0", 3, "never committed in 1 partition"),
+        ("g|-t|v2|--wait|1s", 3, "has a lag of 0 to 1"),
+        ("g|-t|v2|--max-age|0s", 3, "older than --max-age"),
+        ("g|-t|v2|--catch-up|1s", 3, "may not have reached offset 1"),
+        ("g|-t|v2|-p|0|--catch-up|1s", 0, ""),
+        ("partial|--max|1", 0, ""),
+        ("partial|--max|0", 3, "has a lag of 0 to 1"),
+        ("new|--max|2", 0, ""),
+        ("new|--max|1", 3, "has a lag of 0 to 2"),
     ];
     assert_checks(&broker, &cases).await;
 }
@@ -556,6 +567,79 @@ async fn compacted_records_count_as_lag_but_aborted_ones_do_not() {
 }
 
 #[tokio::test]
+async fn a_table_has_a_line_for_each_group_with_the_largest_lag_first() {
+    let (broker, admin) = start_with_lagging_group().await;
+    broker.connect().create_topic("u", 2);
+    run_ok(call_at(&broker, "ottla produce|u|-p|1").input(&b"x\n".repeat(20))).await;
+    for (group, topic, offset) in [("done", "t", 10), ("new", "t", 9), ("new", "u", 0)] {
+        commit(&admin, group, topic, offset).await;
+    }
+
+    let columns = async |words: &str, count: usize| {
+        let shown = run_ok(call_at(&broker, words)).await;
+        let cells = |line: &str| Vec::from_iter(line.split_whitespace().take(count)).join(" ");
+        Vec::from_iter(shown.lines().skip(1).map(cells))
+    };
+    assert_eq!(
+        columns("ottla lag|--output|table", 4).await,
+        ["new Empty 0 1..21", "g Empty 0 8", "done Empty 0 0"]
+    );
+    assert_eq!(
+        columns("ottla lag|new|g|--by|topic", 5).await,
+        ["new u Empty 0 0..20", "g t Empty 0 8", "new t Empty 0 1"]
+    );
+    for words in [
+        "lag|new",
+        "lag|--by|partition",
+        "groups|describe|--all-groups",
+    ] {
+        let shown = run_ok(call_at(&broker, &format!("ottla {words}|--output|table"))).await;
+        assert!(
+            shown.contains("PARTITION") && shown.contains("BEHIND"),
+            "{shown}"
+        );
+    }
+
+    // A pipe gets every field without --status.
+    let piped = run_ok(call_at(&broker, "ottla lag|new|--output|json")).await;
+    let group = &serde_json::from_str::<Value>(&piped).expect("JSON")[0];
+    assert!(
+        group["unread"] == 1 && group["maxUnread"] == 21 && group["lagSeconds"].is_number(),
+        "{group}"
+    );
+}
+
+#[tokio::test]
+async fn a_file_restores_groups_that_do_not_exist_yet() {
+    let (broker, _) = start_with_lagging_group().await;
+    run_ok(call_at(
+        &broker,
+        "kafka-share-groups|--reset-offsets|--group|queue|--topic|t|--to-earliest|--execute",
+    ))
+    .await;
+    let folder = tempfile::tempdir().expect("a folder");
+    let path = folder.path().join("offsets.csv");
+    let restore = |words: &str, text: &str| {
+        std::fs::write(&path, text).expect("written");
+        call_at(&broker, &format!("{words}|--execute|--yes|--from-file"))
+            .argument(path.to_str().expect("UTF-8"))
+    };
+    let all = "kafka-consumer-groups|--reset-offsets|--all-groups";
+
+    let rows = "billing,t,0,4\nshipping,t,0,7\nqueue,t,0,1\n";
+    run_ok(restore("ottla groups|reset|--include|ship.*", rows)).await;
+    assert_eq!(status(&broker, "shipping").await["unread"], 3);
+    assert_fails(call_at(&broker, "ottla lag|billing"), "does not exist").await;
+
+    let said = restore(all, rows).transcript().await;
+    assert!(said.contains("such as 'queue', and not used"), "{said}");
+    for (group, unread) in [("billing", 6), ("g", 8), ("queue", 10)] {
+        assert_eq!(status(&broker, group).await["unread"], unread, "{said}");
+    }
+    assert_fails(restore(all, ""), "it is empty").await;
+}
+
+#[tokio::test]
 async fn a_group_with_an_empty_id_is_checked_like_the_others() {
     let (broker, admin) = start_with_lagging_group().await;
     commit(&admin, "", "t", 1).await;
@@ -581,7 +665,7 @@ async fn a_negative_offset_is_shown_as_no_offset() {
     }
     assert_checks(
         &broker,
-        &[("--max|8", 0, ""), ("reset|--max|8", 3, "unknown lag")],
+        &[("--max|8", 0, ""), ("reset|--max|8", 3, "a lag of 0 to 10")],
     )
     .await;
 }

@@ -40,6 +40,7 @@ mod health;
 mod help;
 mod keys;
 mod lag;
+mod lag_bounds;
 mod leader_election;
 mod levels;
 mod log_dirs;

@@ -35,6 +35,22 @@ export function seconds(it) {
   return `${count(Math.round(it < 10 * size ? (it / size) * 10 : it / size) / (it < 10 * size ? 10 : 1))} ${unit}`;
 }
 
+/** @typedef {{minLag: Long|null, maxLag: Long|null}} LagBounds */
+
+export const isExact = (/** @type {LagBounds} */ { minLag, maxLag }) => (minLag ?? '0') === maxLag;
+
+/**
+ * Returns a lag as "12", as "12 to 40", or as "12+" if it has no upper bound.
+ * @param {LagBounds} it
+ */
+export function lagRange(it) {
+  if (it.maxLag === null) return it.minLag === null ? UNKNOWN : `${count(it.minLag)}+`;
+  return isExact(it) ? count(it.maxLag) : `${count(it.minLag ?? 0)} to ${count(it.maxLag)}`;
+}
+
+/** Returns the age of the oldest unread record, with "+" if there may be an older one. */
+export const lagAge = (/** @type {LagBounds & {lagSeconds: number|null}} */ it) => `${seconds(it.lagSeconds)}${it.lagSeconds === null || isExact(it) ? '' : '+'}`;
+
 export const millis = (/** @type {number|null} */ it) => seconds(it === null ? null : it / 1000);
 
 /**

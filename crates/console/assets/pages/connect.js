@@ -3,7 +3,7 @@
 import { h } from 'preact';
 import * as api from '../api.js';
 import { action, change, dialogs, mistake, pairs, rowAction, whole } from '../lib/change.js';
-import { UNKNOWN, count, counted, millis, moment, seconds, words } from '../lib/format.js';
+import { UNKNOWN, count, counted, lagAge, lagRange, millis, moment, words } from '../lib/format.js';
 import { html } from '../lib/html.js';
 import { useLoad } from '../lib/load.js';
 import { badge, empty, failure, faint, figures, heading, link, loaded, note, section, state, tabs, withCommands } from '../lib/parts.js';
@@ -36,7 +36,7 @@ const measured = (delay, age) => ((age ?? 0) > STALE_MS ? faint(`was ${millis(de
 
 /** @param {api.ConnectorRow} it */
 function behind(it) {
-  if (it.type !== 'source') return seconds(it.lagSeconds);
+  if (it.type !== 'source') return lagAge(it);
   const delay = ofTasks(it, 'behindMs', Math.max);
   return it.delayMs === null ? measured(delay, ofTasks(it, 'behindAgeMs', Math.max)) : millis(Math.max(it.delayMs, delay ?? 0));
 }
@@ -49,7 +49,7 @@ function ofTasks(row, name, pick) {
 
 /** @type {(row: api.ConnectorRow) => [string, import('../lib/html.js').View][]} Only a sink has lag, and only a mirror has heartbeats. */
 function delays(row) {
-  if (row.type !== 'source') return [['Lag', count(row.lag)], ['Behind', behind(row)]];
+  if (row.type !== 'source') return [['Lag', lagRange(row)], ['Behind', behind(row)]];
   return row.delayMs === null ? [['Behind', behind(row)]] : [['Behind', behind(row)], ['Age of the last heartbeat', millis(row.delayMs)]];
 }
 
@@ -131,7 +131,7 @@ export function Connectors() {
       ['Ledger', (it) => it.ledgerEntries > 0 && html`<a href=${href(['connectors', it.name, 'ledger'])}>${count(it.ledgerEntries)}</a>`, 'number wide'],
       ['Age of last record', (it) => millis(ofTasks(it, 'recordAgeMs', Math.min)), 'number wide'],
       ['Behind', behind, 'number wide'],
-      ['Lag', (it) => count(it.lag), 'number'],
+      ['Lag', lagRange, 'number'],
     ], none))}
     ${dialogs({ create: () => h(Create, {}) })}`;
 }

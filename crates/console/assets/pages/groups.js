@@ -4,7 +4,7 @@ import { h } from 'preact';
 import * as api from '../api.js';
 import { action, change, dialogs, needs, wholes } from '../lib/change.js';
 import { chart, SECOND_STEPS, trend } from '../lib/chart.js';
-import { compact, count, counted, moment, rate, seconds, UNKNOWN } from '../lib/format.js';
+import { compact, count, counted, isExact, lagAge, lagRange, moment, rate, seconds, UNKNOWN } from '../lib/format.js';
 import { html } from '../lib/html.js';
 import { useLoad } from '../lib/load.js';
 import { badge, commas, empty, faint, figures, heading, link, loaded, note, section, select, state, tabs, toggle } from '../lib/parts.js';
@@ -38,8 +38,8 @@ export function groupColumns(isSorted) {
     ['Type', (it) => faint(it.protocol === 'sr' ? 'registry' : it.protocol && it.protocol !== 'consumer' ? it.protocol : it.type), 'wide', by('type')],
     ['Members', (it) => count(it.members), 'number wide', by('members')],
     ['Topics', topicsOf, 'wrap wide'],
-    ['Behind', (it) => seconds(it.lagSeconds), 'number wide', by('lagSeconds')],
-    ['Lag', (it) => trend(count(it.lag), it.trend), 'number', by('lag')],
+    ['Behind', lagAge, 'number wide', by('lagSeconds')],
+    ['Lag', (it) => trend(lagRange(it), it.trend), 'number', by('lag')],
   ];
 }
 
@@ -57,10 +57,11 @@ export function Groups() {
 }
 
 /** @param {Answer} answer */
-function progress({ group: { status, idle, lag, lagSeconds, keepsUp, catchUpSeconds }, offsets }) {
+function progress({ group, offsets }) {
+  const { status, idle, lag, lagSeconds, keepsUp, catchUpSeconds } = group;
   if (lag === null) return null;
   if (status === 'caught-up') return offsets.every((it) => it.deleted === '0') && note('ok', 'This group is caught up.');
-  const behind = `${counted(lag, 'record')}${lagSeconds ? ` and ${seconds(lagSeconds)}` : ''} behind`;
+  const behind = `${isExact(group) ? '' : 'at least '}${counted(lag, 'record')}${lagSeconds ? ` and ${seconds(lagSeconds)}` : ''} behind`;
   if (status === 'inactive' || status === 'stopped') return html`<p class="remark">This group has no members, and is ${behind}.</p>`;
   if (status !== 'active' || idle) return null;
   if (keepsUp) return note('ok', 'This group is keeping up.');
@@ -119,7 +120,7 @@ function lagTab({ group, offsets, members, history: { times, lags, seconds: ages
       [group.type === 'share' ? 'Start offset' : 'Committed', (it) => (it.committed === null ? UNKNOWN : html`<a href=${recordsFrom({ ...it, offset: it.committed })}>${it.committed}</a>`), 'number mono'],
       ['End', (it) => it.end ?? UNKNOWN, 'number mono wide'],
       ['Behind', (it) => seconds(it.lagSeconds), 'number wide'],
-      ['Lag', (it) => count(it.lag), 'number'],
+      ['Lag', (it) => lagRange({ minLag: it.lag, maxLag: it.maxLag }), 'number'],
     ]))}`;
 }
 
@@ -169,7 +170,7 @@ export function Group({ name, tab }) {
     ${loaded(load, (it) => html`
       ${diagnosis(it)}
       ${figures([
-        ['Lag', count(it.group.lag)], ['Behind', seconds(it.group.lagSeconds)], ['Reads per second', rate(it.group.rate)],
+        ['Lag', lagRange(it.group)], ['Behind', lagAge(it.group)], ['Reads per second', rate(it.group.rate)],
         ['Catches up in', seconds(it.group.catchUpSeconds)], ['Members', count(it.group.members)], ['Type', it.group.type],
       ])}
       ${tabs(['groups', name], TABS, current)}

@@ -2,7 +2,7 @@
 
 import * as api from '../api.js';
 import { chart, trend } from '../lib/chart.js';
-import { bytes, compact, count, counted, rate, seconds, words } from '../lib/format.js';
+import { bytes, compact, count, counted, lagAge, lagRange, rate, words } from '../lib/format.js';
 import { html } from '../lib/html.js';
 import { icon } from '../lib/icons.js';
 import { useLoad } from '../lib/load.js';
@@ -56,8 +56,8 @@ const activity = ({ history, busiest, furthestBehind, groups }) => html`
       ? empty(groups === 0 ? 'No consumer groups yet' : 'No group is behind')
       : table('Groups furthest behind', furthestBehind, [
         ['Group', (it) => link('groups', it.name), 'main'],
-        ['Behind', (it) => seconds(it.lagSeconds), 'number wide'],
-        ['Lag', (it) => trend(count(it.lag), it.trend), 'number'],
+        ['Behind', lagAge, 'number wide'],
+        ['Lag', (it) => trend(lagRange(it), it.trend), 'number'],
       ]))}
   </div>`;
 

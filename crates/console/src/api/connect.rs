@@ -14,6 +14,7 @@ use ottla_connect_cli::internal::{
     encode_segment, has_only_references, is_connection_key, is_named_as_secret, ledger_entries,
     mask_url_passwords, sink_group_id, snapshots_of, state_of,
 };
+use ottla_tools::internal::group_status::Lag;
 use ottla_wire::common::escape::shell_word;
 use serde_json::{Map, Value, json};
 use tokio::time::timeout;
@@ -114,30 +115,24 @@ fn sink_group<'a>(info: &Value, snapshot: Option<&'a Snapshot>) -> Option<&'a Gr
         .group(&sink_group_id(info))
 }
 
-/// Returns a sink's lag. As in `ottla connect status`, a partition without a commit counts in full.
-fn sink_lag(info: &Value, snapshot: Option<&Snapshot>) -> Option<i64> {
+/// Returns the lag of a sink's group, including subscribed topics that the group lacks so far.
+fn sink_lag(info: &Value, snapshot: Option<&Snapshot>) -> Option<Lag> {
     let group = sink_group(info, snapshot)?;
     let subscription = Subscription::from_info(info);
-    let committed: BTreeSet<(&str, i32)> = group
-        .partitions
-        .iter()
-        .filter(|(_, status)| status.position.committed.is_some())
-        .map(|(name, _)| (name.topic.as_str(), name.partition))
-        .collect();
 
-    let mut lag = group.lag();
-    for topic in snapshot?
+    let new_topics = snapshot?
         .topics
         .iter()
-        .filter(|topic| subscription.has(topic.name()))
-    {
-        for (index, log) in (0..).zip(&topic.partitions) {
-            if !committed.contains(&(topic.name(), index)) {
-                lag = Some(lag.unwrap_or(0).saturating_add(log.end? - log.start?));
-            }
-        }
-    }
-    lag
+        .filter(|topic| subscription.has(topic.name()) && !group.reads(topic.name()));
+    let uncommitted = new_topics
+        .flat_map(|topic| &topic.partitions)
+        .map(|log| Lag {
+            total: None,
+            max: log.end.zip(log.start).map(|(end, start)| end - start),
+        });
+
+    let own = (!group.partitions.is_empty()).then(|| group.lag());
+    Some(Lag::sum(uncommitted.chain(own)))
 }
 
 /// Returns the last non-fatal error of a connector or task. Only ottla's workers report it.
@@ -207,6 +202,7 @@ async fn connector_row(
         })
     };
     let group = sink_group(info, snapshot);
+    let lag = sink_lag(info, snapshot).unwrap_or_default();
     let delay = async { mirror_delay(call, snapshot?, &info["config"]).await }.await;
     json!({
         "name": info["name"],
@@ -215,7 +211,9 @@ async fn connector_row(
         "state": state_of(status),
         "trace": trace(&status["connector"]),
         "tasks": array_or_empty(&status["tasks"]).iter().map(task).collect::<Value>(),
-        "lag": long_as_string(sink_lag(info, snapshot)),
+        "lag": long_as_string(lag.worst()),
+        "minLag": long_as_string(lag.total),
+        "maxLag": long_as_string(lag.max),
         "lagSeconds": group.and_then(|group| group.seconds.last()),
         "delayMs": delay,
         "deadLetterTopic": dead_letter_topic(info).ok(),
@@ -300,7 +298,9 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
         str_or_empty(&one["info"]["name"]).cmp(str_or_empty(&other["info"]["name"]))
     });
     for connector in &mut all {
-        connector["lag"] = sink_lag(&connector["info"], snapshot.as_deref()).into();
+        connector["lag"] = sink_lag(&connector["info"], snapshot.as_deref())
+            .and_then(Lag::worst)
+            .into();
     }
 
     let page = list::paginate(call, all.iter().collect(), |connector, field| {

@@ -36,7 +36,7 @@ fn sort_key<'a>(group: &'a Group, field: &str) -> Option<SortKey<'a>> {
             .topics()
             .next()
             .map_or(SortKey::Unknown, SortKey::Text),
-        "lag" => SortKey::from_number(group.lag().map(|lag| lag as f64)),
+        "lag" => SortKey::from_number(group.lag().worst().map(|lag| lag as f64)),
         "lagSeconds" => SortKey::from_number(group.seconds.last()),
         "catchUpSeconds" => SortKey::from_number(group.catch_up_seconds()),
         "rate" => SortKey::from_number(group.rates().consumed_per_second),
@@ -107,6 +107,7 @@ pub(crate) async fn details(call: &ApiCall) -> Result<Value> {
             "committed": long_as_string(position.committed),
             "end": long_as_string(position.log.end),
             "lag": long_as_string(position.committed.and(position.unread())),
+            "maxLag": long_as_string(current.lag_in(position).max.filter(|max| *max >= 0)),
             "firstUnread": long_as_string(position.first_unread()),
             "member": current.member_of(status).map(|member| &member.id),
             "lagSeconds": position

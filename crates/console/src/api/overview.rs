@@ -511,9 +511,9 @@ pub(crate) async fn overview(call: &ApiCall) -> Result<Value> {
     let mut groups: Vec<&Group> = snapshot
         .groups
         .iter()
-        .filter(|group| group.lag() > Some(0))
+        .filter(|group| group.lag().worst() > Some(0))
         .collect();
-    groups.sort_by_cached_key(|group| std::cmp::Reverse(group.lag()));
+    groups.sort_by_cached_key(|group| std::cmp::Reverse(group.lag().worst()));
 
     let mut answer = view.add_freshness(json!({
         "status": status,

@@ -192,7 +192,7 @@ pub(super) async fn full_snapshot(
         let lags = Series::next(
             old.map(|old| &old.lags),
             &kept,
-            current.unread().map(|lag| lag as f64),
+            current.lag().exact().map(|lag| lag as f64),
         );
         let seconds = Series::next(
             old.map(|old| &old.seconds),

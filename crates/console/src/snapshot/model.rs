@@ -215,10 +215,6 @@ impl Group {
         topic_owner::is_service_group(&self.protocol)
     }
 
-    pub(crate) fn lag(&self) -> Option<i64> {
-        self.unread()
-    }
-
     pub(crate) fn catch_up_seconds(&self) -> Option<f64> {
         self.rates()
             .seconds_to_catch_up
@@ -228,6 +224,7 @@ impl Group {
 
     pub(crate) fn row(&self) -> Value {
         let (status, rates) = (self.status(), self.rates());
+        let lag = self.lag();
         // The pages show `idle` instead of these two labels, which are part of the API.
         let label = match status {
             Status::Stalled => "Stalled",
@@ -241,12 +238,14 @@ impl Group {
             "state": self.state.name(),
             "members": self.members.as_ref().map(Vec::len),
             "topics": self.topics().take(10).collect::<Value>(),
-            "lag": long_as_string(self.lag()),
+            "lag": long_as_string(self.unread()),
+            "minLag": long_as_string(lag.total),
+            "maxLag": long_as_string(lag.max),
             "lagSeconds": self.seconds.last(),
             "catchUpSeconds": self.catch_up_seconds(),
             "rate": rates.consumed_per_second,
             "isStalled": status == Status::Stalled,
-            "trend": self.lags.trend(),
+            "trend": if lag.is_partial() { json!([]) } else { self.lags.trend() },
             "isInternal": self.is_internal(),
             "status": status.name(),
             "label": label,

@@ -7,11 +7,12 @@ use std::collections::BTreeSet;
 
 use ottla_cli::args::Options;
 use ottla_cli::exit::Exit;
+use ottla_cli::output::Format;
 use ottla_cli::session::Session;
 use ottla_client::admin::{Admin, ConsumerGroupDescription};
 use ottla_wire::protocol::error_code::ErrorCode;
 
-use super::report::{print_members, print_offsets, print_states};
+use super::report::{print_lag, print_members, print_states};
 use super::rows::{self, GroupMembers, Member};
 use super::selection::GroupSelection;
 use crate::group_tools::behavior::Behavior;
@@ -60,7 +61,10 @@ pub(super) async fn run(
         let groups = session
             .with_progress("Reading offsets", selection.sample_groups(groups))
             .await?;
-        print_offsets(session, behavior, &groups, verbose)?;
+        print_lag(session, behavior, options, &groups)?;
+        if ids.is_empty() && session.format() == Format::Table && !session.quiet() {
+            session.warn("there are no consumer groups");
+        }
     }
 
     Ok(exit)

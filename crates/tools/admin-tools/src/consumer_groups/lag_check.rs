@@ -1,9 +1,8 @@
 //! Runs `--status`, and checks lag against `--max` and `--max-age`. `--wait` repeats the check, and
 //! so does `--catch-up`, which adds the end offsets of the first sample as a limit.
 //!
-//! Invariant: the exit code is 0 only if the lag is known to be within the limits. The exception is
-//! a partition that has a member but no committed offset, because librdkafka never commits in a
-//! partition that has given it no record.
+//! Invariant: the exit code is 0 only if the upper bound of the lag is within the limits, and 1
+//! only if the lower bound is not. Otherwise it is 3.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -11,18 +10,19 @@ use std::time::Duration;
 
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Usage, is_broken_pipe, one_line};
-use ottla_cli::output::{Format, printable};
+use ottla_cli::output::printable;
 use ottla_cli::session::Session;
 use ottla_cli::time;
 use ottla_client::admin::Admin;
+use ottla_client::internal::lag::Position;
 use ottla_client::internal::with_latency_allowance;
 use ottla_wire::common::topic_partition::TopicPartition;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use super::report::print_offsets;
-use super::rows;
-use super::selection::{GroupSelection, STATUS_FLAGS};
-use crate::group_status::compaction::count_compacted;
+use super::report::print_lag;
+use super::selection::GroupSelection;
+use crate::counts::pluralize;
+use crate::group_status::counting::count_offsets;
 use crate::group_status::{GroupStatus, PartitionStatus, duration_text};
 use crate::group_tools::behavior::Behavior;
 
@@ -77,11 +77,30 @@ impl LagLimits {
         selection: &mut GroupSelection<'_>,
     ) -> anyhow::Result<Vec<GroupStatus>> {
         let mut groups = selection.sample().await?;
-        for group in &mut groups {
-            count_compacted(admin, group).await;
+        selection
+            .sampler
+            .lookups
+            .first_records(admin, &mut groups)
+            .await;
 
-            for (partition, status) in &group.partitions {
-                if let (Some(targets), Some(end)) = (&mut self.targets, status.position.log.end) {
+        let mut failures = 0;
+        for group in &mut groups {
+            // Further failures change neither the exit code nor the messages, so need no fetch.
+            let is_thorough = failures < MAX_FAILURES_SHOWN
+                && self.exceeded_max(group.offset_lag().min()).is_some();
+            count_offsets(admin, group, is_thorough).await;
+            failures += usize::from(self.excess_records(group).is_some());
+
+            let listed = group
+                .partitions
+                .iter()
+                .map(|(partition, status)| (partition, status.position.log.end));
+            let uncommitted = group
+                .uncommitted
+                .iter()
+                .map(|(partition, position)| (partition, position.log.end));
+            for (partition, end) in listed.chain(uncommitted) {
+                if let (Some(targets), Some(end)) = (&mut self.targets, end) {
                     targets.entry(partition.clone()).or_insert(end);
                 }
             }
@@ -89,41 +108,37 @@ impl LagLimits {
         Ok(groups)
     }
 
-    /// Returns a violation if the group's lag exceeds a limit or is unknown.
-    fn violation(&self, group: &GroupStatus, is_final: bool) -> Option<Violation> {
+    /// Returns a violation if the group's lag exceeds a limit or may do so.
+    fn violation(&self, group: &GroupStatus) -> Option<Violation> {
         let exceeded = self
             .excess_records(group)
             .or_else(|| self.excess_age(group))
-            .or_else(|| self.missed_target(group));
+            .or_else(|| self.missed_target(group, |status| !status.may_have_transactions()));
         let (exit, reason) = match exceeded {
             Some(reason) => (Exit::FAILURE, reason),
-            None => (EXIT_UNKNOWN, self.unknown_lag(group, is_final)?.to_owned()),
+            None => (EXIT_UNKNOWN, self.possible_excess(group)?),
         };
 
         let mut reason = format!("group '{}' {reason}", group.name);
+        if exit == EXIT_UNKNOWN && !group.uncommitted.is_empty() {
+            let partitions = pluralize(group.uncommitted.len(), "partition");
+            reason += &format!("; it has never committed in {partitions} with records");
+        }
         if let Some(text) = group.unassigned_topic_text() {
             reason += &format!("; {text}, and 'ottla lag' can check the others with -t");
         }
         Some(Violation { exit, reason })
     }
 
-    /// Describes a lag above `--max`, if there is one.
-    fn excess_records(&self, group: &GroupStatus) -> Option<String> {
-        // Count removed records as lag, so that neither retention nor compaction can make a failing
-        // check pass.
-        let compacted = compacted(group);
-        let removed = group.deleted().saturating_add(compacted);
-        let records = removed.saturating_add(group.unread().unwrap_or(0));
-        let max = self.records.filter(|max| records.unsigned_abs() > *max)?;
+    /// Returns `--max` if this lag is higher.
+    fn exceeded_max(&self, records: i64) -> Option<u64> {
+        self.records.filter(|max| records.unsigned_abs() > *max)
+    }
 
-        let including = match (removed, compacted) {
-            (0, _) => "",
-            (_, 0) => " including deleted records",
-            _ => " including compacted records",
-        };
-        Some(format!(
-            "has a lag of {records}{including}, more than --max {max}"
-        ))
+    /// Describes a lag whose lower bound is above `--max`, if there is one.
+    fn excess_records(&self, group: &GroupStatus) -> Option<String> {
+        let max = self.exceeded_max(group.unread_records().min())?;
+        Some(format!("{}, more than --max {max}", records_text(group)))
     }
 
     fn excess_age(&self, group: &GroupStatus) -> Option<String> {
@@ -139,16 +154,23 @@ impl LagLimits {
         ))
     }
 
-    /// Names a partition in which the group has not reached the target of `--catch-up`.
-    fn missed_target(&self, group: &GroupStatus) -> Option<String> {
-        group.partitions.iter().find_map(|(partition, status)| {
-            let target = *self.targets.as_ref()?.get(partition)?;
-            let position = &status.position;
+    /// Returns the end offset that `--catch-up` waits for.
+    fn target(&self, partition: &TopicPartition) -> Option<i64> {
+        self.targets.as_ref()?.get(partition).copied()
+    }
 
-            // A consumer need not commit past markers and aborted records, so those count as read.
-            let mut reached = position.committed?;
-            if status.compacted == 0 && position.deleted() == 0 {
-                reached = position.log.end? - position.unread()?;
+    /// Names a partition in which the group has not reached the target of `--catch-up`. Removed
+    /// records count as unread in the partitions that `counts_removed` selects.
+    fn missed_target(
+        &self,
+        group: &GroupStatus,
+        counts_removed: fn(&PartitionStatus) -> bool,
+    ) -> Option<String> {
+        group.partitions.iter().find_map(|(partition, status)| {
+            let target = self.target(partition)?;
+            let mut reached = status.position.committed?;
+            if status.removed_records() == 0 || !counts_removed(status) {
+                reached = reached_offset(&status.position)?;
             }
             (reached < target).then(|| {
                 format!("is at offset {reached} of {partition}, and has to reach {target}")
@@ -156,46 +178,64 @@ impl LagLimits {
         })
     }
 
-    /// Returns why the group cannot be shown to be within the limits.
-    fn unknown_lag(&self, group: &GroupStatus, is_final: bool) -> Option<&'static str> {
-        if group.lag().is_partial {
-            if group.unread().is_none() {
-                return Some("has an unknown lag");
-            }
-            if !lacks_only_quiet_partitions(group) {
-                return Some("has partitions with an unknown lag");
-            }
-            // A new group may not have come to these partitions yet, so it gets the whole wait.
-            if !is_final {
-                return Some("has partitions without a committed offset");
+    /// Describes an upper bound that is unknown or not within the limits, if there is one.
+    fn possible_excess(&self, group: &GroupStatus) -> Option<String> {
+        let Some(records) = group.unread_records().max else {
+            let reason = match group.unread() {
+                Some(_) => "has partitions with an unknown lag",
+                None => "has an unknown lag",
+            };
+            return Some(reason.to_owned());
+        };
+
+        if let Some(max) = self.exceeded_max(records) {
+            return Some(format!(
+                "{}, which may be more than --max {max}",
+                records_text(group)
+            ));
+        }
+        for (partition, position) in &group.uncommitted {
+            if let Some(target) = self.target(partition)
+                && reached_offset(position) < Some(target)
+            {
+                return Some(format!(
+                    "may not have reached offset {target} of {partition}"
+                ));
             }
         }
+        self.missed_target(group, |_| true)
+            .or_else(|| self.possible_excess_age(group).map(str::to_owned))
+    }
 
+    fn possible_excess_age(&self, group: &GroupStatus) -> Option<&'static str> {
         let max_ms = self.age_ms?;
-        let has_unknown_age = group.positions().any(|position| {
-            position.committed.is_some() && position.lag_ms(group.sampled_ms).is_none()
-        });
+        let may_be_older = |position: &Position| {
+            position
+                .lag_ms(group.sampled_ms)
+                .is_none_or(|ms| ms > max_ms)
+        };
+        let mut committed = group.positions().filter(|it| it.committed.is_some());
+
         // Compaction also overtakes a running consumer between two commits.
         let is_running = !group.members().is_empty()
             || group.last_commit_age_ms().is_some_and(|ms| ms <= max_ms);
 
-        if group.deleted() > 0 {
+        if has_deleted(group) {
             Some("has missed deleted records of unknown age")
-        } else if compacted(group) > 0 && !is_running {
+        } else if has_compacted(group) && !is_running {
             Some("has missed compacted records of unknown age")
+        } else if committed.any(may_be_older) {
+            Some("has unread records of unknown age")
+        } else if group.uncommitted.iter().any(|(_, it)| may_be_older(it)) {
+            Some("may have unread records older than --max-age")
         } else {
-            has_unknown_age.then_some("has unread records of unknown age")
+            None
         }
     }
 
     /// Returns violations, exceeded limits first. Skips groups without offsets and assignments
-    /// unless `are_named`. `is_final` is false while there is time for another sample.
-    fn violations(
-        &self,
-        groups: &[GroupStatus],
-        are_named: bool,
-        is_final: bool,
-    ) -> Vec<Violation> {
+    /// unless `are_named`.
+    fn violations(&self, groups: &[GroupStatus], are_named: bool) -> Vec<Violation> {
         let is_used = |(_, status): &(_, PartitionStatus)| {
             status.member.is_some() || status.position.committed.is_some()
         };
@@ -210,34 +250,48 @@ impl LagLimits {
             }];
         }
 
-        let mut violations: Vec<_> = checked
-            .filter_map(|group| self.violation(group, is_final))
-            .collect();
+        let mut violations: Vec<_> = checked.filter_map(|group| self.violation(group)).collect();
         violations.sort_by_key(|violation| violation.exit.0);
         violations
     }
 }
 
-fn compacted(group: &GroupStatus) -> i64 {
+/// Returns the offset up to which everything has been read. A consumer need not commit past markers
+/// and aborted records, so those count as read.
+fn reached_offset(position: &Position) -> Option<i64> {
+    Some(position.log.end? - position.unread()?)
+}
+
+fn has_deleted(group: &GroupStatus) -> bool {
     group
         .partitions
         .iter()
-        .map(|(_, status)| status.compacted)
-        .sum()
+        .any(|(_, it)| it.deleted_records() > 0)
 }
 
-/// Returns whether the lag is unknown only where a member has never committed, and no record has
-/// been seen to arrive.
-fn lacks_only_quiet_partitions(group: &GroupStatus) -> bool {
-    let mut quiet = 0;
-    for (_, status) in &group.partitions {
-        match (status.position.offset_lag(), status.position.log.end) {
-            (Some(..0), _) | (_, None) => return false,
-            (None, _) if status.member.is_some() && !status.position.log.is_empty() => quiet += 1,
-            _ => {}
-        }
-    }
-    group.uncommitted.values().sum::<usize>() == quiet && group.uncommitted_partition().is_none()
+fn has_compacted(group: &GroupStatus) -> bool {
+    group
+        .partitions
+        .iter()
+        .any(|(_, it)| it.counts.compacted > 0)
+}
+
+/// Returns a string such as `has a lag of 3 to 8 including deleted records`.
+fn records_text(group: &GroupStatus) -> String {
+    let lag = group.unread_records();
+    let range = match lag.max {
+        Some(max) if lag.is_partial() => format!("{} to {max}", lag.min()),
+        _ => lag.text(),
+    };
+
+    let including = if has_compacted(group) {
+        " including compacted records"
+    } else if has_deleted(group) {
+        " including deleted records"
+    } else {
+        ""
+    };
+    format!("has a lag of {range}{including}")
 }
 
 fn parse_duration_ms(options: &Options, flag: &str) -> Result<Option<i64>, Usage> {
@@ -266,7 +320,8 @@ pub(super) async fn run(
         }
     };
 
-    if let Err(error) = print(session, behavior, options, &groups) {
+    let printed = print_lag(session, behavior, options, &groups);
+    if let Err(error) = printed.and_then(|()| Ok(session.out.flush()?)) {
         if !is_broken_pipe(&error) {
             return Err(error);
         }
@@ -285,7 +340,7 @@ pub(super) async fn run(
         return Ok(Exit::SUCCESS);
     };
 
-    let violations = limits.violations(&groups, has_named_groups, true);
+    let violations = limits.violations(&groups, has_named_groups);
     for violation in violations.iter().take(MAX_FAILURES_SHOWN) {
         session.warn(&violation.reason);
     }
@@ -319,11 +374,7 @@ async fn wait_for_limits(
         .await;
     while Instant::now() < deadline {
         let reason = match &sample {
-            Ok(groups) => match limits
-                .violations(groups, are_named, false)
-                .into_iter()
-                .next()
-            {
+            Ok(groups) => match limits.violations(groups, are_named).into_iter().next() {
                 Some(violation) => violation.reason,
                 None => break,
             },
@@ -343,21 +394,4 @@ async fn wait_for_limits(
         }
     }
     sample
-}
-
-fn print(
-    session: &mut Session,
-    behavior: Behavior,
-    options: &Options,
-    groups: &[GroupStatus],
-) -> anyhow::Result<()> {
-    if session.format() == Format::Plain && STATUS_FLAGS.iter().any(|flag| options.has(flag)) {
-        for group in groups {
-            let text = rows::status_text(group, None, false);
-            session.out.write_all(text.as_bytes())?;
-        }
-    } else {
-        print_offsets(session, behavior, groups, options.has("verbose"))?;
-    }
-    Ok(session.out.flush()?)
 }

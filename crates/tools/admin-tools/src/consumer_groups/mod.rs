@@ -29,7 +29,7 @@ use ottla_client::admin::Admin;
 use serde_json::json;
 
 use super::group_tools::behavior::Behavior;
-use super::group_tools::partitions::no_such_topic;
+use super::group_tools::partitions::{check_existence, named_partitions};
 use super::group_tools::target::ResetTarget;
 use super::group_tools::{self, Kind, connection};
 use lag_check::LagLimits;
@@ -103,7 +103,11 @@ async fn describe(
     admin: &Admin,
     limits: Option<LagLimits>,
 ) -> anyhow::Result<Exit> {
-    check_topics(behavior, options, admin).await?;
+    // A misspelled topic would otherwise look like one that no group reads.
+    if options.has("topic") {
+        let named = named_partitions(behavior, options, admin, &options.values("topic")).await?;
+        check_existence(behavior, admin, &named).await?;
+    }
 
     if options.has("watch") {
         watch::run(session, behavior, options, admin).await
@@ -112,17 +116,6 @@ async fn describe(
     } else {
         describe::run(session, behavior, options, admin).await
     }
-}
-
-/// Fails for a misspelled topic, which would otherwise look like one that no group reads.
-async fn check_topics(behavior: Behavior, options: &Options, admin: &Admin) -> anyhow::Result<()> {
-    for topic in options.values("topic") {
-        let mut described = admin.describe_topics(&[topic.to_owned()]).await;
-        if let Some(Err(error)) = described.remove(topic) {
-            return Err(no_such_topic(behavior, admin, topic, error).await);
-        }
-    }
-    Ok(())
 }
 
 fn validate_regex(

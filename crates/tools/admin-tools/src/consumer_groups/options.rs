@@ -95,14 +95,14 @@ pub(crate) fn command() -> Command {
         .next_help_heading("Check the lag")
         .args([
             flag("status", "Print the status in a pipe too").long_help(
-                "Print each group's status in a pipe too, instead of Kafka's columns, and add it \
-                 to JSON. This includes share groups and streams groups. The other options of this \
-                 section imply it",
+                "Print each group's status in a pipe too, instead of Kafka's columns. This \
+                 includes share groups and streams groups. The other options of this section imply \
+                 it",
             ),
             value("max", "RECORDS", "Exit with 1 if a group's lag is higher").long_help(
-                "Exit with 1 if a group's total lag exceeds this number, and with 3 if the lag \
-                 cannot be determined. Records that were deleted or compacted unread count as \
-                 lag",
+                "Exit with 1 if a group's total lag exceeds this number, and with 3 if it may do \
+                 so. A partition without a committed offset adds between nothing and its size. \
+                 Records that were deleted or compacted unread count as lag",
             ),
             value(
                 "max-age",

@@ -2,15 +2,61 @@
 
 use std::io::{self, Write};
 
+use ottla_cli::args::Options;
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
 use ottla_client::admin::GroupState;
 
 use super::rows::{self, GroupMembers, GroupOffsets};
+use super::selection::STATUS_FLAGS;
 use crate::group_status::GroupStatus;
 use crate::group_tools::behavior::Behavior;
 
-pub(super) fn print_offsets(
+/// Prints the lag of the groups: their totals, their status, or their partitions.
+pub(super) fn print_lag(
+    session: &mut Session,
+    behavior: Behavior,
+    options: &Options,
+    groups: &[GroupStatus],
+) -> anyhow::Result<()> {
+    let format = session.format();
+    let verbose = options.has("verbose");
+
+    // Only `ottla lag` has `--by`.
+    let unit = options.value_if_defined("by")?;
+    let is_by_topic = unit == Some("topic");
+    let prints_totals = match unit {
+        Some("auto") => format == Format::Table && !options.has("group") && !verbose,
+        Some("group" | "topic") => format != Format::Json,
+        _ => false,
+    };
+
+    let parts: Vec<_>;
+    let mut groups = groups;
+    if is_by_topic {
+        parts = groups
+            .iter()
+            .flat_map(GroupStatus::split_by_topic)
+            .collect();
+        groups = &parts;
+    }
+
+    if prints_totals {
+        if !groups.is_empty() {
+            rows::totals_table(groups, is_by_topic).print(session)?;
+        }
+    } else if format == Format::Plain && STATUS_FLAGS.iter().any(|flag| options.has(flag)) {
+        for group in groups {
+            let text = rows::status_text(group, None, false);
+            session.out.write_all(text.as_bytes())?;
+        }
+    } else {
+        print_offsets(session, behavior, groups, verbose)?;
+    }
+    Ok(())
+}
+
+fn print_offsets(
     session: &mut Session,
     behavior: Behavior,
     groups: &[GroupStatus],
@@ -29,8 +75,13 @@ pub(super) fn print_offsets(
             for (index, group) in groups.iter().enumerate() {
                 let gap = if index > 0 { "\n" } else { "" };
                 let partitions = rows::partitions(group, kafkas_order);
-                let table =
-                    rows::offsets_table(group, &partitions, session.width(), session.color());
+                let table = rows::offsets_table(
+                    group,
+                    &partitions,
+                    verbose,
+                    session.width(),
+                    session.color(),
+                );
                 write!(session.out, "{gap}{table}")?;
             }
         }
@@ -49,8 +100,7 @@ pub(super) fn print_offsets(
 
     // Kafka's columns count deleted records as lag, and cannot show that they were deleted.
     for group in groups {
-        let is_deletion_shown = group.is_inspected && session.format() != Format::Plain;
-        if !is_deletion_shown
+        if session.format() == Format::Plain
             && !session.quiet()
             && let Some(text) = group.deleted_records_text()
         {
@@ -68,7 +118,7 @@ pub(super) fn print_members(
 ) -> anyhow::Result<()> {
     match session.format() {
         Format::Json => print_json(session, &groups)?,
-        Format::Table => rows::members_table(groups).print(session)?,
+        Format::Table => rows::members_table(groups, verbose).print(session)?,
         Format::Plain => {
             for group in groups {
                 print_state_notice(session, behavior, &group.group, &group.state)?;
@@ -88,7 +138,7 @@ pub(super) fn print_states(
 ) -> anyhow::Result<()> {
     match session.format() {
         Format::Json => print_json(session, &groups)?,
-        Format::Table => rows::state_table(groups).print(session)?,
+        Format::Table => rows::state_table(groups, verbose).print(session)?,
         Format::Plain => {
             for group in groups {
                 let exists = print_state_notice(session, behavior, &group.group, &group.state)?;

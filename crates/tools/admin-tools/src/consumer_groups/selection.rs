@@ -1,6 +1,6 @@
 //! Selects the groups and level of detail of a lag report, and samples them repeatedly.
 //!
-//! Invariant: piped output has Kafka's values and only consumer groups, unless an ottla-only flag
+//! Invariant: plain output has Kafka's values and only consumer groups, unless an ottla-only flag
 //! requests the status.
 
 use std::collections::BTreeSet;
@@ -13,6 +13,7 @@ use ottla_cli::output::Format;
 use ottla_cli::session::Session;
 use ottla_client::ClientError;
 use ottla_client::admin::{Admin, ConsumerGroupDescription};
+use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use crate::group_status::{DetailLevel, GroupSampler, GroupStatus, load};
@@ -20,6 +21,7 @@ use crate::group_tools::behavior::Behavior;
 use crate::group_tools::{
     Kind, describe_existing, explain_error, require_included, selected_group_ids,
 };
+use crate::topic_partitions::topic_partitions;
 
 /// The flags that print a group's status even in a pipe.
 pub(super) const STATUS_FLAGS: [&str; 5] = ["status", "max", "max-age", "wait", "catch-up"];
@@ -46,8 +48,8 @@ impl<'a> GroupSelection<'a> {
         options: &'a Options,
         admin: &'a Admin,
     ) -> GroupSelection<'a> {
-        let is_for_terminal = session.terminals.stdout && session.format() != Format::Plain;
-        let detail = if wants_status(options) || is_for_terminal {
+        let has_totals = matches!(options.value_if_defined("by"), Ok(Some("group" | "topic")));
+        let detail = if wants_status(options) || has_totals || session.format() != Format::Plain {
             DetailLevel::Status
         } else if options.is_short() {
             DetailLevel::StartOffsets
@@ -128,12 +130,26 @@ impl<'a> GroupSelection<'a> {
         };
         loaded.context("cannot describe the groups")?;
 
-        let topics: BTreeSet<&str> = options.values("topic").into_iter().collect();
-        if !topics.is_empty() {
-            groups.retain_mut(|group| group.retain_topics(&topics) || are_named);
+        if !options.has("topic") {
+            self.sampler.sample(admin, &mut groups).await;
+            return Ok(groups);
         }
 
+        let topics = options.values("topic");
+        let mut partitions = BTreeSet::new();
+        for topic in topics.iter().filter(|topic| topic.contains(':')) {
+            partitions.extend(topic_partitions(options, topic)?);
+        }
+        let is_selected = |partition: &TopicPartition| {
+            topics.contains(&partition.topic.as_str()) || partitions.contains(partition)
+        };
+
+        // The sample adds the partitions without a committed offset, so select again after it.
+        groups.retain_mut(|group| group.retain(&is_selected) || are_named);
         self.sampler.sample(admin, &mut groups).await;
+        for group in &mut groups {
+            group.retain(&is_selected);
+        }
         Ok(groups)
     }
 

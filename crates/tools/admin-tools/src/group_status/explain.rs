@@ -159,6 +159,13 @@ impl GroupStatus {
         summary
     }
 
+    /// Formats the age of the oldest unread record: `4m 10s`, or `4m 10s+` if there may be an older
+    /// one in a partition whose lag is unknown.
+    pub fn behind_text(&self) -> String {
+        let more = if self.lag().is_partial() { "+" } else { "" };
+        or_dash(&self.lag_ms().map(|ms| duration_text(ms) + more))
+    }
+
     /// Formats the estimated catch-up time, or a dash if the lag is not shrinking.
     pub fn eta_text(&self) -> String {
         match self.rates().seconds_to_catch_up {
@@ -285,11 +292,12 @@ impl GroupStatus {
             ));
         }
 
-        if let Some(topic) = self.uncommitted.keys().next()
+        if let Some((first, _)) = self.uncommitted.first()
             && self.unread().is_some()
         {
-            let partitions = pluralize(self.uncommitted.values().sum(), "partition");
-            let others = if self.uncommitted.len() > 1 {
+            let topic = &first.topic;
+            let partitions = pluralize(self.uncommitted.len(), "partition");
+            let others = if self.uncommitted.iter().any(|(it, _)| it.topic != *topic) {
                 " and other topics"
             } else {
                 ""
@@ -363,11 +371,12 @@ impl GroupStatus {
         Some(format!("{subject}; {effect}"))
     }
 
-    /// Returns the fields that `--status` adds to a group in JSON.
+    /// Returns the fields that a group has in JSON besides Kafka's.
     pub(crate) fn json(&self) -> Value {
         json!({
             "status": self.status().name(),
             "unread": self.lag().total,
+            "maxUnread": self.lag().max,
             "lagSeconds": ms_to_seconds(self.lag_ms()),
             "secondsBehindNewest": ms_to_seconds(self.behind_newest_ms),
             "deletedUnread": self.deleted(),
@@ -377,7 +386,7 @@ impl GroupStatus {
         })
     }
 
-    /// Returns the fields that `--status` adds to a partition in JSON.
+    /// Returns the fields that a partition has in JSON besides Kafka's.
     pub(crate) fn partition_json(&self, partition: &PartitionStatus) -> Value {
         let position = &partition.position;
         let blocked_by = position.is_blocked().then(|| {
@@ -394,6 +403,7 @@ impl GroupStatus {
         json!({
             "logStartOffset": position.log.start,
             "unread": position.unread(),
+            "maxUnread": self.lag_in(position).max.filter(|max| *max >= 0),
             "lagSeconds": ms_to_seconds(position.lag_ms(self.sampled_ms)),
             "deletedUnread": position.deleted(),
             "blockedBy": blocked_by,

@@ -1,9 +1,9 @@
 //! A snapshot of one group's members, offsets and lag, with totals.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use ottla_client::admin::{ConsumerGroupDescription, GroupState, GroupType};
-use ottla_client::internal::lag::Position;
+use ottla_client::internal::lag::{LogOffsets, Position};
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::topic_partition::TopicPartition;
 
@@ -36,6 +36,20 @@ pub(super) struct StallPeriod {
     pub(super) first_end: Option<i64>,
 }
 
+/// What the batch headers show about a partition's unread offsets. Only lag checks look it up.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct OffsetCounts {
+    /// The offsets before the next record, if compaction has removed some of them.
+    pub(crate) compacted: i64,
+    /// The offsets before the next record, if their batches could not be fetched.
+    pub(super) unexplained: i64,
+    /// The offsets after the next record that compaction has removed.
+    pub(super) missing: i64,
+    /// The markers and aborted records after the next record.
+    pub(super) non_records: i64,
+    pub(super) has_transactions: bool,
+}
+
 #[derive(Clone, Debug, Default)]
 pub struct PartitionStatus {
     pub position: Position,
@@ -47,9 +61,7 @@ pub struct PartitionStatus {
     pub(super) stall: Option<StallPeriod>,
     /// When records first arrived while the partition had a member but no committed offset.
     pub(super) uncommitted_since_ms: Option<i64>,
-    /// The number of offsets before the next record, if compaction has removed some of them. Only
-    /// lag checks look it up.
-    pub(crate) compacted: i64,
+    pub(crate) counts: OffsetCounts,
 }
 
 #[derive(Clone, Debug)]
@@ -63,8 +75,9 @@ pub struct GroupStatus {
     pub members: Option<Vec<Member>>,
     /// The partitions that have a member or a stored offset, even a negative one, in order.
     pub partitions: Vec<(TopicPartition, PartitionStatus)>,
-    /// For each topic, the number of partitions that may have records but have no committed offset.
-    pub(crate) uncommitted: BTreeMap<String, usize>,
+    /// The partitions of its topics that may have records but have no committed offset, in order.
+    /// Each has the position of a consumer that starts at the beginning, which is the worst case.
+    pub(crate) uncommitted: Vec<(TopicPartition, Position)>,
     /// Whether the first unread records were fetched. If false, only offsets are known.
     pub(crate) is_inspected: bool,
     pub sampled_ms: i64,
@@ -118,7 +131,7 @@ impl GroupStatus {
             state,
             members: None,
             partitions: Vec::new(),
-            uncommitted: BTreeMap::new(),
+            uncommitted: Vec::new(),
             is_inspected: false,
             sampled_ms: SystemClock::new().now_ms(),
             empty_since_ms: None,
@@ -162,20 +175,35 @@ impl GroupStatus {
             .is_ok()
     }
 
-    /// Drops the partitions of all other topics. Returns whether any partition is left.
-    pub(crate) fn retain_topics(&mut self, topics: &BTreeSet<&str>) -> bool {
-        self.partitions
-            .retain(|(partition, _)| topics.contains(partition.topic.as_str()));
-        self.uncommitted
-            .retain(|topic, _| topics.contains(topic.as_str()));
+    /// Drops all other partitions. Returns whether any partition is left.
+    pub(crate) fn retain(&mut self, is_kept: &dyn Fn(&TopicPartition) -> bool) -> bool {
+        self.partitions.retain(|(partition, _)| is_kept(partition));
+        self.uncommitted.retain(|(partition, _)| is_kept(partition));
         !self.partitions.is_empty()
     }
 
     /// Returns this status restricted to one topic, or `None` if the group does not consume it.
     pub(crate) fn for_topic(&self, topic: &str) -> Option<GroupStatus> {
         let mut group = self.reads(topic).then(|| self.clone())?;
-        group.retain_topics(&[topic].into());
+        group.retain(&|partition| partition.topic == topic);
         Some(group)
+    }
+
+    /// Returns this status restricted to each of its topics, without the members' assignments.
+    pub(crate) fn split_by_topic(&self) -> Vec<GroupStatus> {
+        // Copying all partitions for each topic would take quadratic time.
+        let mut shared = self.clone();
+        shared.retain(&|_| false);
+        for member in shared.members.iter_mut().flatten() {
+            member.assignment.clear();
+        }
+
+        let part = |topic| GroupStatus {
+            partitions: of_topic(&self.partitions, topic),
+            uncommitted: of_topic(&self.uncommitted, topic),
+            ..shared.clone()
+        };
+        self.topics().map(part).collect()
     }
 
     /// Returns the total lag as Kafka's tool computes it.
@@ -189,31 +217,41 @@ impl GroupStatus {
         Lag::sum(self.positions().map(lag))
     }
 
-    /// Returns the sum of the lags that [`GroupStatus::lag_in`] returns.
+    /// Returns the bounds of the group's lag. A partition without a committed offset adds between
+    /// nothing and its size, because only the consumer knows where it starts.
     pub fn lag(&self) -> Lag {
         if !self.is_inspected {
             return self.offset_lag();
         }
 
-        let is_unknown = |position: &Position| {
-            position.unread().is_none() || position.offset_lag().is_some_and(i64::is_negative)
+        let is_unbounded = |position: &Position| {
+            position.log.end.is_none() || position.offset_lag().is_some_and(i64::is_negative)
         };
-        let is_partial = self.partitions.is_empty()
-            || !self.uncommitted.is_empty()
-            || self.positions().any(is_unknown);
+        let known = self.unread();
+        let mut max = None;
+        if !self.partitions.is_empty() && !self.positions().any(is_unbounded) {
+            let mut sizes = self.uncommitted.iter().map(|(_, worst)| worst.unread());
+            max = sizes.try_fold(known.unwrap_or(0), |sum, size| {
+                Some(sum.saturating_add(size?))
+            });
+        }
+
         Lag {
-            total: self.unread().or((!is_partial).then_some(0)),
-            is_partial,
+            total: known.or(max.filter(|max| *max == 0)),
+            max,
         }
     }
 
     /// Returns the lag to display: the unread offsets if they were looked up, otherwise Kafka's
     /// lag.
-    pub fn lag_in(&self, position: &Position) -> Option<i64> {
-        if self.is_inspected && position.offset_lag()? >= 0 {
-            position.unread()
-        } else {
-            position.offset_lag()
+    pub fn lag_in(&self, position: &Position) -> Lag {
+        match position.offset_lag() {
+            Some(0..) if self.is_inspected => position.unread().into(),
+            None => Lag {
+                total: None,
+                max: from_start(position.log).unread(),
+            },
+            lag => lag.into(),
         }
     }
 
@@ -258,4 +296,19 @@ impl GroupStatus {
     pub fn lag_graph(&self) -> String {
         self.trend.graph()
     }
+}
+
+/// Returns the position of a consumer that starts at the beginning of the log.
+pub(super) fn from_start(log: LogOffsets) -> Position {
+    Position {
+        committed: Some(log.start.unwrap_or(0)),
+        log,
+        ..Position::default()
+    }
+}
+
+fn of_topic<T: Clone>(sorted: &[(TopicPartition, T)], topic: &str) -> Vec<(TopicPartition, T)> {
+    let start = sorted.partition_point(|(partition, _)| *partition.topic < *topic);
+    let end = sorted.partition_point(|(partition, _)| *partition.topic <= *topic);
+    sorted[start..end].to_vec()
 }

@@ -2,8 +2,9 @@
 //! `browse`, `topics describe`, resets, `copy` and the console all use it.
 //!
 //! `load` reads members and offsets, and `update` adds data from record fetches and earlier
-//! samples. `status` classifies the group, and `explain` formats the result. Per-partition lag is
-//! computed in the client crate, which the broker's metrics use too.
+//! samples. `group` computes the bounds of the lag, which `counting` refines for checks. `status`
+//! classifies the group, and `explain` formats the result. Per-partition lag is computed in the
+//! client crate, which the broker's metrics use too.
 //!
 //! Invariant: only Kafka's protocol is used, and a value that cannot be determined is `None`.
 //!
@@ -12,7 +13,7 @@
 
 pub mod commit_log;
 pub mod commits;
-pub(crate) mod compaction;
+pub(crate) mod counting;
 pub mod explain;
 pub mod group;
 pub mod load;
@@ -22,6 +23,9 @@ pub mod tests;
 pub mod trend;
 pub mod update;
 
+use std::collections::BTreeSet;
+
+pub use crate::group_tools::lag::Lag;
 use anyhow::Context;
 pub use explain::{Note, duration_text};
 pub use group::{GroupStatus, Member, PartitionStatus};
@@ -39,8 +43,8 @@ pub async fn load_for_topics(admin: &Admin, topics: &[String]) -> anyhow::Result
     }
 
     load::load_members_and_offsets(admin, &mut groups).await?;
-    let topics = topics.iter().map(String::as_str).collect();
-    groups.retain_mut(|group| group.retain_topics(&topics));
+    let topics: BTreeSet<&String> = topics.iter().collect();
+    groups.retain_mut(|group| group.retain(&|partition| topics.contains(&partition.topic)));
 
     GroupSampler::new(DetailLevel::Status)
         .sample(admin, &mut groups)

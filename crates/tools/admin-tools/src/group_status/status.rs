@@ -162,8 +162,8 @@ impl GroupStatus {
     /// Classifies the group. The first rule that applies decides.
     pub fn status(&self) -> Status {
         let lag = self.lag();
-        if lag.total.unwrap_or(0) == 0 {
-            return if lag.is_partial {
+        if lag.min() == 0 {
+            return if lag.is_partial() {
                 Status::Unknown
             } else {
                 Status::CaughtUp

@@ -308,6 +308,31 @@ fn a_first_commit_and_an_offline_partition_are_not_progress() {
 }
 
 #[test]
+fn a_range_has_no_estimate_until_every_partition_has_a_commit() {
+    let last_sample = |other: Option<i64>| {
+        let mut previous = None;
+        for second in 0..60 {
+            let mut group = group("g", &[(Some(second * 3), 500), (other, 20_000)]);
+            group.is_inspected = true;
+            previous = Some(finish_sample(group, previous.as_ref(), second));
+        }
+        previous.unwrap()
+    };
+
+    let partial = last_sample(None);
+    assert_eq!(
+        partial.lag().range_text(|lag| lag.to_string()),
+        "323..20323"
+    );
+    assert_eq!(partial.rates().consumed_per_second, Some(3.0));
+    assert_eq!(
+        (&*partial.eta_text(), partial.lag_graph().trim()),
+        ("-", "")
+    );
+    assert_eq!(last_sample(Some(20_000)).eta_text(), "1m 48s");
+}
+
+#[test]
 fn durations_have_two_units() {
     assert_eq!(
         [200, 40_000, 65_000, 7_500_000, 180_000_000].map(duration_text),

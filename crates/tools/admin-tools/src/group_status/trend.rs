@@ -31,6 +31,7 @@ pub(super) struct Sample {
     /// The sums of the committed offsets and of the end offsets.
     pub(super) consumed: Option<i64>,
     pub(super) produced: Option<i64>,
+    /// `None` unless the lag is known exactly.
     pub(super) lag: Option<i64>,
 }
 

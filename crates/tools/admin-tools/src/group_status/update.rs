@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use ottla_client::ClientError;
 use ottla_client::admin::{Admin, GroupType, IsolationLevel, ListTransactionsFilter, OffsetSpec};
-use ottla_client::internal::lag::{LogOffsets, NextRecord, Position, Scanner};
+use ottla_client::internal::lag::{NextRecord, Position, Scanner};
 use ottla_client::internal::with_latency_allowance;
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::topic_name::CONSUMER_OFFSETS;
@@ -18,7 +18,7 @@ use tokio::time::timeout;
 
 use super::commit_log;
 use super::commits::MIN_TIMEOUT_MS;
-use super::group::{GroupStatus, OpenTransaction, StallPeriod};
+use super::group::{GroupStatus, OpenTransaction, StallPeriod, from_start};
 use super::load::{self, LogOffsetsByTopic};
 use super::trend::Sample;
 
@@ -49,16 +49,10 @@ pub async fn update(
         .map(|group| (group.name.as_str(), *group))
         .collect::<BTreeMap<_, _>>();
     let now_ms = SystemClock::new().now_ms();
-    let count_non_empty = |logs: &[LogOffsets]| logs.iter().filter(|log| !log.is_empty()).count();
-    let non_empty = logs
-        .iter()
-        .map(|(topic, logs)| (topic.as_str(), count_non_empty(logs)))
-        .collect::<BTreeMap<_, _>>();
 
     for group in groups.iter_mut() {
         group.is_inspected = lookups.is_some();
         group.set_log_offsets(logs, previous.get(group.name.as_str()).copied(), now_ms);
-        group.count_uncommitted(&non_empty);
     }
 
     if let Some(lookups) = lookups {
@@ -143,6 +137,27 @@ impl LookupLimits {
         let mut scanner = Scanner::new(admin.cluster(), limit, self.max_bytes, &mut self.denied);
         scanner.find_next_records(&mut first).await;
         scanner.find_next_records(&mut rest).await;
+    }
+
+    /// Fetches the first records of the partitions without a committed offset. That gives an upper
+    /// bound for the age of the unread records.
+    pub(crate) async fn first_records(&mut self, admin: &Admin, groups: &mut [GroupStatus]) {
+        let mut positions: Vec<_> = groups
+            .iter_mut()
+            .flat_map(|group| &mut group.uncommitted)
+            .map(|(partition, position)| (&*partition, position))
+            .collect();
+        let topics = positions.iter().map(|(partition, _)| &*partition.topic);
+        self.check_read_access(admin, topics.collect()).await;
+
+        Scanner::new(
+            admin.cluster(),
+            self.timeout,
+            self.max_bytes,
+            &mut self.denied,
+        )
+        .find_next_records(&mut positions)
+        .await;
     }
 
     /// Reads the last commit times of the groups without members that are due for a check.
@@ -295,6 +310,10 @@ impl GroupStatus {
             }
         }
 
+        if self.is_inspected {
+            self.find_uncommitted(logs);
+        }
+
         self.sampled_ms = now_ms;
         self.behind_newest_ms = previous
             .filter(|previous| previous.positions().eq(self.positions()))
@@ -317,27 +336,20 @@ impl GroupStatus {
         }
     }
 
-    /// Counts the partitions that may have records but have no committed offset. `non_empty` is the
-    /// number of partitions that may have records in each topic.
-    fn count_uncommitted(&mut self, non_empty: &BTreeMap<&str, usize>) {
-        let by_topic = self
-            .partitions
-            .chunk_by(|(one, _), (other, _)| one.topic == other.topic);
-        for partitions in by_topic {
-            let topic = &partitions[0].0.topic;
-            let committed = partitions
-                .iter()
-                .filter(|(_, state)| {
-                    state.position.committed.is_some() && !state.position.log.is_empty()
-                })
-                .count();
-
-            if let Some(&total) = non_empty.get(topic.as_str())
-                && total > committed
-            {
-                self.uncommitted.insert(topic.clone(), total - committed);
+    /// Finds the partitions that may have records but have no committed offset. The group's own
+    /// list lacks those without a member, such as the ones that were added while it was stopped.
+    fn find_uncommitted(&mut self, logs: &LogOffsetsByTopic) {
+        let mut uncommitted = Vec::new();
+        for topic in self.topics() {
+            for (number, log) in (0..).zip(logs.get(topic).into_iter().flatten()) {
+                let partition = TopicPartition::new(topic, number);
+                let status = self.partition(&partition);
+                if !log.is_empty() && status.and_then(|it| it.position.committed).is_none() {
+                    uncommitted.push((partition, from_start(*log)));
+                }
             }
         }
+        self.uncommitted = uncommitted;
     }
 
     /// Updates stall durations, and adds this sample to the trend.
@@ -382,13 +394,11 @@ impl GroupStatus {
                 .filter_map(offset)
                 .reduce(i64::saturating_add)
         };
-        let lag = self.lag();
-        let lag = lag.total.filter(|total| *total > 0 || !lag.is_partial);
         let sample = Sample {
             at_ms: now_ms,
             consumed: sum(|position| position.committed),
             produced: sum(|position| position.log.end),
-            lag,
+            lag: self.lag().exact(),
         };
         self.trend.add(sample);
     }

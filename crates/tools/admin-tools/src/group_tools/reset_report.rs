@@ -21,7 +21,8 @@ pub(crate) fn should_print_summary(
     behavior: Behavior,
     options: &Options,
 ) -> bool {
-    behavior.summarizes_resets && (options.is_short() || session.terminals.stdout)
+    let is_for_people = session.terminals.stdout || session.format() == Format::Table;
+    behavior.summarizes_resets && (options.is_short() || is_for_people)
 }
 
 /// The offsets before a reset, by group. Recorded only if [`should_print_summary`] is true.
@@ -55,9 +56,7 @@ impl OldOffsets {
                 session.out.write_all(csv.as_bytes())?;
             }
             Format::Json => print_json(session, &resets::reset_rows(new))?,
-            Format::Table if session.terminals.stdout && !self.0.is_empty() => {
-                self.table(new).print(session)?
-            }
+            Format::Table if !self.0.is_empty() => self.table(new).print(session)?,
             Format::Table => resets::reset_table(new).print(session)?,
             Format::Plain => session.out.write_all(plain(new).as_bytes())?,
         }

@@ -3,8 +3,8 @@
 use std::collections::HashMap;
 
 use ottla_admin_tools::group_status::{GroupStatus, Member, duration_text};
-use ottla_admin_tools::group_tools::lag::{Lag, lag_tone};
-use ottla_cli::output::{Elide, MISSING, TableCell, Tone, or_dash};
+use ottla_admin_tools::group_tools::lag::Lag;
+use ottla_cli::output::{Elide, TableCell, Tone, or_dash};
 use ratatui::layout::Rect;
 use tokio::sync::watch;
 
@@ -127,7 +127,7 @@ impl Groups {
         let known = &self.known;
         let is_by_lag = self.is_by_lag;
         self.catalog.arrange(names, &|name| {
-            known.get(name).filter(|_| is_by_lag)?.0.lag().total
+            known.get(name).filter(|_| is_by_lag)?.0.lag().worst()
         });
     }
 
@@ -286,16 +286,9 @@ impl Groups {
     }
 }
 
-fn lag_text(lag: Lag) -> String {
-    lag.total.map_or_else(
-        || MISSING.to_owned(),
-        |total| count(total) + if lag.is_partial { "+" } else { "" },
-    )
-}
-
 impl Group {
     fn lag(&self) -> TableCell {
-        TableCell::with_tone(lag_text(self.0.lag()), self.0.tone())
+        TableCell::with_tone(self.0.lag().range_text(count), self.0.tone())
     }
 
     /// Returns a group's statistics cells. The sparkline shows the last `width` lag samples.
@@ -317,7 +310,7 @@ impl Group {
             ),
             lag.clone(),
             TableCell::with_tone(format!("{graph:width$}"), lag.tone),
-            or_dash(&self.0.lag_ms().map(duration_text)).into(),
+            self.0.behind_text().into(),
             rate(rates.consumed_per_second),
             TableCell::with_tone(
                 self.0.eta_text(),
@@ -376,7 +369,7 @@ impl Group {
                     .iter()
                     .filter(|(partition, _)| member.assignment.contains(partition));
                 let lag = Lag::sum(own.map(|(_, row)| self.0.lag_in(&row.position)));
-                let lag = TableCell::with_tone(lag_text(lag), lag_tone(lag.total));
+                let lag = TableCell::with_tone(lag.range_text(count), lag.tone());
                 vec![
                     (&member.id).into(),
                     (&member.client_id).into(),
@@ -404,7 +397,7 @@ impl Group {
 
         let max_lag = partitions
             .iter()
-            .filter_map(|(_, row)| self.0.lag_in(&row.position))
+            .filter_map(|(_, row)| self.0.lag_in(&row.position).total)
             .max()
             .unwrap_or(0)
             .max(1);
@@ -413,19 +406,21 @@ impl Group {
             .iter()
             .map(|(partition, row)| -> Vec<TableCell> {
                 let lag = self.0.lag_in(&row.position);
-                let bar = (lag.unwrap_or(0).max(0) as f64 / max_lag as f64 * LAG_BAR_WIDTH as f64)
-                    .ceil() as usize;
+                let bar = (lag.min().max(0) as f64 / max_lag as f64 * LAG_BAR_WIDTH as f64).ceil()
+                    as usize;
                 vec![
                     (&partition.topic).into(),
                     partition.partition.into(),
                     or_dash(&row.position.committed).into(),
                     or_dash(&row.position.log.end).into(),
                     TableCell::with_tone(
-                        lag.filter(|lag| *lag > 0)
-                            .map_or_else(|| or_dash(&lag), count),
-                        lag_tone(lag),
+                        match lag.total {
+                            Some(negative @ ..0) => negative.to_string(),
+                            _ => lag.range_text(count),
+                        },
+                        lag.tone(),
                     ),
-                    TableCell::with_tone("▪".repeat(bar), lag_tone(lag)),
+                    TableCell::with_tone("▪".repeat(bar), lag.tone()),
                     or_dash(&row.position.lag_ms(self.0.sampled_ms).map(duration_text)).into(),
                     or_dash(&self.0.member_of(row).map(|member| &member.id)).into(),
                 ]

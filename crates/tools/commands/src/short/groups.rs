@@ -177,8 +177,8 @@ pub(super) const LAG: ShortCommand = ShortCommand {
             )
             .long_help(
                 "Print a line for each group, for each group and topic, or for each partition. \
-                     'auto' is by group in a table without a named group, and otherwise by \
-                     partition",
+                 'auto' is by group in a table without a named group, and otherwise by \
+                 partition",
             )
             .value_parser(["auto", "group", "topic", "partition"])
             .default_value("auto")

@@ -119,7 +119,7 @@ pub(crate) fn members_plain(group: &GroupMembers, verbose: bool) -> String {
     lines
 }
 
-pub(crate) fn members_table(groups: &[GroupMembers]) -> Table {
+pub(crate) fn members_table(groups: &[GroupMembers], verbose: bool) -> Table {
     let mut table = member_columns(number("PARTITIONS").or("COUNT"));
 
     for group in groups {
@@ -146,6 +146,14 @@ pub(crate) fn members_table(groups: &[GroupMembers]) -> Table {
                 member.assignment.len().into(),
                 assignment_text(&member.assignment).into(),
             ]);
+            if verbose {
+                table.note(&format!(
+                    "epoch {}, target epoch {}, target assignment {}",
+                    or_dash(&member.current_epoch),
+                    or_dash(&member.target_epoch),
+                    assignment_text(&member.target_assignment)
+                ));
+            }
         }
     }
     table

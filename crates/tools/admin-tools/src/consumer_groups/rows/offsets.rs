@@ -3,24 +3,27 @@
 //! Source: `ConsumerGroupCommand.printOffsets`.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 use ottla_cli::output::{
-    Elide, MISSING, Table, TableCell, Tone, max_width, number, or_dash, paint, printable,
+    Column, Elide, MISSING, TableCell, Tone, max_width, number, or_dash, paint, printable,
     split_by_width, text, wrap_words,
 };
 use ottla_wire::common::topic_partition::TopicPartition;
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::group_status::{GroupStatus, PartitionStatus, duration_text};
-use crate::group_tools::columns::pad_columns;
-use crate::group_tools::lag::{heading, lag_tone};
+use crate::group_status::{GroupStatus, Member, PartitionStatus, duration_text};
+use crate::group_tools::columns::{pad_columns, table_of};
+use crate::group_tools::lag::heading;
 
 /// A group's offsets and lag, as Kafka's tool reports them.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct GroupOffsets<'a> {
     group: &'a str,
+    /// Set if all partitions are of one topic, as with `--by topic`.
+    topic: Option<&'a str>,
     state: &'a str,
     /// `None` if some partitions have unknown lag and the rest have zero lag.
     total_lag: Option<i64>,
@@ -70,9 +73,13 @@ impl GroupOffsets<'_> {
 
         GroupOffsets {
             group: &group.name,
+            topic: group
+                .topics()
+                .next()
+                .filter(|_| group.topics().count() == 1),
             state: group.state.name(),
             total_lag: group.offset_lag().total,
-            lag_is_partial: group.lag().is_partial && group.lag().total.is_some(),
+            lag_is_partial: group.lag().is_partial() && group.lag().total.is_some(),
             status: group.is_inspected.then(|| group.json()),
             partitions: partitions.collect(),
         }
@@ -174,10 +181,27 @@ pub(crate) fn status_text(group: &GroupStatus, width: Option<usize>, color: bool
     text
 }
 
+/// Returns the columns CLIENT and MEMBER. A narrow table keeps them only if they tell apart members
+/// on the same host.
+fn client_columns(members: &[Member]) -> [Column; 2] {
+    let hosts: BTreeSet<_> = members.iter().map(|it| &it.host).collect();
+    let clients: BTreeSet<_> = members.iter().map(|it| (&it.host, &it.client_id)).collect();
+
+    [
+        ("CLIENT", clients.len() > hosts.len()),
+        ("MEMBER", members.len() > clients.len()),
+    ]
+    .map(|(heading, is_needed)| {
+        let column = text(heading).cut(Elide::Front);
+        if is_needed { column } else { column.optional() }
+    })
+}
+
 /// Formats a group's status, and a table of these partitions.
 pub(crate) fn offsets_table(
     group: &GroupStatus,
     rows: &[&(TopicPartition, PartitionStatus)],
+    verbose: bool,
     width: Option<usize>,
     color: bool,
 ) -> String {
@@ -187,6 +211,7 @@ pub(crate) fn offsets_table(
 
     let has_deleted = group.is_inspected && group.deleted() > 0;
     let has_members = !group.is_inspected || !group.members().is_empty();
+    let [client, member] = client_columns(group.members());
     let columns = [
         (true, text("TOPIC").cut(Elide::Middle)),
         (true, number("PARTITION").or("PART")),
@@ -195,63 +220,51 @@ pub(crate) fn offsets_table(
         (true, number("LAG")),
         (group.is_inspected, number("BEHIND")),
         (has_deleted, number("DELETED-UNREAD").or("DELETED")),
-        (has_members, text("MEMBER").cut(Elide::Front)),
-        (has_members, text("HOST").optional()),
-        (has_members, text("CLIENT").optional()),
+        (verbose, number("LEADER-EPOCH").or("EPOCH")),
+        (has_members, text("HOST")),
+        (has_members, client),
+        (has_members, member),
     ];
 
-    let shown_columns: Vec<_> = columns
-        .iter()
-        .filter_map(|&(is_shown, column)| is_shown.then_some(column))
-        .collect();
-    let mut table = Table::new(shown_columns);
-    let mut add_row = |cells: [TableCell; 10]| {
-        let shown_cells: Vec<_> = cells
-            .into_iter()
-            .zip(columns)
-            .filter_map(|(cell, (is_shown, _))| is_shown.then_some(cell))
-            .collect();
-        table.row(shown_cells);
-    };
-
+    let mut cells = Vec::new();
     for (partition, status) in rows {
         let lag = group.lag_in(&status.position);
-        let behind_ms = lag.and(status.position.lag_ms(group.sampled_ms));
+        let behind_ms = lag.total.and(status.position.lag_ms(group.sampled_ms));
         let member = group.member_of(status);
-        add_row([
+        cells.push([
             (&partition.topic).into(),
             partition.partition.into(),
             or_dash(&status.position.committed).into(),
             or_dash(&status.position.log.end).into(),
-            TableCell::with_tone(or_dash(&lag), lag_tone(lag)),
+            lag.cell(lag.tone()),
             or_dash(&behind_ms.map(duration_text)).into(),
             status.position.deleted().into(),
-            or_dash(&member.map(|member| &member.id)).into(),
+            or_dash(&status.leader_epoch).into(),
             or_dash(&member.map(|member| &member.host)).into(),
             or_dash(&member.map(|member| &member.client_id)).into(),
+            or_dash(&member.map(|member| &member.id)).into(),
         ]);
     }
 
-    if rows.len() > 1 {
+    if rows.len() > 1 || !group.uncommitted.is_empty() {
         // The indexes are those of TOPIC, LAG and DELETED-UNREAD in `columns`.
-        let mut total: [TableCell; 10] = Default::default();
+        let mut total: [TableCell; 11] = Default::default();
         total[0] = TableCell::with_tone("TOTAL", Tone::Quiet);
-        total[4] = TableCell::with_tone(group.lag().text(), lag_tone(group.lag().total));
+        total[4] = group.lag().cell(group.lag().tone());
         total[6] = group.deleted().into();
-        add_row(total);
+        cells.push(total);
     }
 
-    status_text(group, width, color) + &table.render(width, color)
+    status_text(group, width, color) + &table_of(columns, cells).render(width, color)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::group_status::Member;
     use crate::group_status::tests::group;
 
     fn table(group: &GroupStatus, width: Option<usize>) -> String {
-        offsets_table(group, &partitions(group, false), width, false)
+        offsets_table(group, &partitions(group, false), false, width, false)
     }
 
     fn add_member(group: &mut GroupStatus, id: &str, partitions: &[usize]) {
@@ -310,9 +323,9 @@ mod tests {
         assert_eq!(
             shown,
             "g: Empty, lag 8\n\
-             TOPIC  PARTITION  CURRENT-OFFSET  LOG-END-OFFSET  LAG  MEMBER  HOST  CLIENT\n\
-             t              0               4              10    6  -       -     -\n\
-             t              1               1               3    2  -       -     -\n\
+             TOPIC  PARTITION  CURRENT-OFFSET  LOG-END-OFFSET  LAG  HOST  CLIENT  MEMBER\n\
+             t              0               4              10    6  -     -       -\n\
+             t              1               1               3    2  -     -       -\n\
              TOTAL                                               8\n"
         );
     }
@@ -341,6 +354,30 @@ mod tests {
             table(&group("g", &[]), None),
             "g: Empty, no committed offsets\n"
         );
+    }
+
+    #[test]
+    fn a_narrow_table_keeps_the_host_and_what_tells_members_apart() {
+        let mut group = group("g", &[(Some(123_456), 123_999); 2]);
+        for (partition, _) in &mut group.partitions {
+            partition.topic = "com.example.shop.order-events.v1".to_owned();
+        }
+        add_member(&mut group, "app-6ae64fdb-5cd4-4b25-8ab3-1111", &[0]);
+        add_member(&mut group, "app-6ae64fdb-5cd4-4b25-8ab3-2222", &[1]);
+
+        let mut other_host = group.clone();
+        other_host.members.as_mut().unwrap()[1].host = "/192.168.100.101".into();
+        group.members.as_mut().unwrap()[1].client_id = "app-7d9f8c6b5-x2kqp".into();
+
+        for width in [80, 100, 120] {
+            let shown = table(&other_host, Some(width));
+            assert!(shown.contains("/192.168.100.101"), "{shown}");
+            let shown = table(&group, Some(width));
+            assert!(
+                shown.contains("/192.168.100.100") && shown.contains("x2kqp"),
+                "{shown}"
+            );
+        }
     }
 
     #[test]

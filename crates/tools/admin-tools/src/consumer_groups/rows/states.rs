@@ -80,7 +80,7 @@ pub(crate) fn state_plain(group: &GroupState, verbose: bool) -> String {
     lines
 }
 
-pub(crate) fn state_table(groups: &[GroupState]) -> Table {
+pub(crate) fn state_table(groups: &[GroupState], verbose: bool) -> Table {
     let mut table = Table::new([
         text("GROUP").cut(Elide::Middle),
         text("COORDINATOR").optional(),
@@ -102,6 +102,13 @@ pub(crate) fn state_table(groups: &[GroupState]) -> Table {
             TableCell::with_tone(&group.state, tone),
             group.member_count.into(),
         ]);
+        if verbose {
+            table.note(&format!(
+                "group epoch {}, target assignment epoch {}",
+                or_dash(&group.group_epoch),
+                or_dash(&group.target_assignment_epoch)
+            ));
+        }
     }
     table
 }

@@ -47,6 +47,7 @@ pub(super) async fn run(
     let mut screen: Option<Screen> = None;
     let mut view = View::default();
     view.kafkas_order = behavior.orders_partitions_by_member;
+    view.verbose = options.has("verbose");
 
     loop {
         selection.suggests_names = view.is_new();
@@ -112,14 +113,11 @@ pub(super) async fn run(
 
 /// Appends one refresh to the output, as a line of JSON or a block of text.
 fn print_refresh(session: &mut Session, options: &Options, view: &View) -> anyhow::Result<()> {
-    if session.format() == Format::Json {
-        return print_json(session, &view.json());
-    }
-
-    let block = if options.has("status") {
-        view.status_block()
-    } else {
-        view.block(options.has("verbose"))
+    let block = match session.format() {
+        Format::Json => return print_json(session, &view.json()),
+        Format::Table => view.table_block(session.color()),
+        Format::Plain if options.has("status") => view.status_block(),
+        Format::Plain => view.block(),
     };
     Ok(session.out.write_all(block.as_bytes())?)
 }

@@ -10,7 +10,7 @@ use ottla_cli::output::{
 use serde::Serialize;
 
 use crate::consumer_groups::rows::{self, GroupOffsets};
-use crate::group_status::{GroupStatus, Rates, Status, duration_text};
+use crate::group_status::{GroupStatus, Lag, Rates, Status, duration_text};
 use crate::rate_meter::Meter;
 
 /// The state of the groups at the last refresh.
@@ -20,6 +20,7 @@ pub(super) struct View {
     groups: Vec<GroupStatus>,
     /// Whether partitions are ordered by member, as in Kafka's tool.
     pub(super) kafkas_order: bool,
+    pub(super) verbose: bool,
     /// Measures the total produce rate. A topic consumed by several groups counts once.
     produced: Meter,
     /// Why the last refresh failed.
@@ -72,7 +73,7 @@ impl View {
     }
 
     /// Formats one refresh for piped output: rates as comment lines, then Kafka's columns.
-    pub(super) fn block(&self, verbose: bool) -> String {
+    pub(super) fn block(&self) -> String {
         let mut block = format!("# {}\n", self.time);
         for group in &self.groups {
             let rates = group.rates();
@@ -95,8 +96,10 @@ impl View {
 
         for group in &self.groups {
             if !group.partitions.is_empty() {
-                block +=
-                    &rows::offsets_plain(&GroupOffsets::new(group, self.kafkas_order), verbose);
+                block += &rows::offsets_plain(
+                    &GroupOffsets::new(group, self.kafkas_order),
+                    self.verbose,
+                );
             }
         }
         block + "\n"
@@ -109,6 +112,12 @@ impl View {
             block += &rows::status_text(group, None, false);
         }
         block + "\n"
+    }
+
+    /// Formats one refresh as the tables of the screen, for piped output.
+    pub(super) fn table_block(&self, color: bool) -> String {
+        let tables = self.screen(Duration::ZERO, None, color);
+        format!("# {}\n{}\n\n", self.time, tables[2..].join("\n"))
     }
 
     /// Returns the lines of the screen: first the totals of the groups, then their partitions, with
@@ -136,7 +145,7 @@ impl View {
             .iter()
             .filter(|group| is_single || group.status() != Status::CaughtUp || group.deleted() > 0)
             .collect();
-        shown.sort_by_cached_key(|group| (Reverse(group.lag().total), &group.name));
+        shown.sort_by_cached_key(|group| (Reverse(group.lag().worst()), &group.name));
 
         if !shown.is_empty() {
             let totals = self.totals(&shown).render(width, color);
@@ -150,10 +159,11 @@ impl View {
 
         for group in shown {
             let mut partitions = rows::partitions(group, self.kafkas_order);
-            partitions.retain(|(_, status)| is_single || group.lag_in(&status.position) != Some(0));
-            partitions.sort_by_key(|(_, status)| Reverse(group.lag_in(&status.position)));
+            partitions
+                .retain(|(_, status)| is_single || group.lag_in(&status.position).max != Some(0));
+            partitions.sort_by_key(|(_, status)| Reverse(group.lag_in(&status.position).worst()));
 
-            let table = rows::offsets_table(group, &partitions, width, color);
+            let table = rows::offsets_table(group, &partitions, self.verbose, width, color);
             lines.push(String::new());
             lines.extend(table.lines().map(str::to_owned));
         }
@@ -178,8 +188,8 @@ impl View {
             table.row([
                 TableCell::from(&group.name),
                 group.label().into(),
-                TableCell::with_tone(group.lag().text(), group.tone()),
-                or_dash(&group.lag_ms().map(duration_text)).into(),
+                group.lag().cell(group.tone()),
+                group.behind_text().into(),
                 rate_text(rates.consumed_per_second).into(),
                 rate_text(rates.produced_per_second).into(),
                 group.eta_text().into(),
@@ -195,17 +205,7 @@ impl View {
 
     /// Returns the sums over all groups, including those that are not shown.
     fn total_row(&self) -> [TableCell; 8] {
-        let known_lag: i64 = self
-            .groups
-            .iter()
-            .filter_map(|group| group.lag().total)
-            .sum();
-        let is_partial = self.groups.iter().any(|group| group.lag().is_partial);
-        let lag = match known_lag {
-            0 if is_partial => MISSING.to_owned(),
-            lag if is_partial => format!("{lag}+"),
-            lag => lag.to_string(),
-        };
+        let lag = Lag::sum(self.groups.iter().map(GroupStatus::lag));
 
         let consumed: Vec<f64> = self
             .groups
@@ -217,7 +217,7 @@ impl View {
         [
             TableCell::with_tone("TOTAL", Tone::Quiet),
             "".into(),
-            lag.into(),
+            lag.cell(Tone::Normal),
             "".into(),
             rate_text(consumed).into(),
             rate_text(self.produced.per_second()).into(),
@@ -284,12 +284,12 @@ mod tests {
              1 group has caught up\n\
              \n\
              c: Stable, lag 12\n\
-             TOPIC  PARTITION  CURRENT-OFFSET  LOG-END-OFFSET  LAG  MEMBER  HOST  CLIENT\n\
-             t              1               2              14   12  -       -     -\n\
+             TOPIC  PARTITION  CURRENT-OFFSET  LOG-END-OFFSET  LAG  HOST  CLIENT  MEMBER\n\
+             t              1               2              14   12  -     -       -\n\
              \n\
              b: Stable, lag 8\n\
-             TOPIC  PARTITION  CURRENT-OFFSET  LOG-END-OFFSET  LAG  MEMBER  HOST  CLIENT\n\
-             t              0               6              14    8  -       -     -"
+             TOPIC  PARTITION  CURRENT-OFFSET  LOG-END-OFFSET  LAG  HOST  CLIENT  MEMBER\n\
+             t              0               6              14    8  -     -       -"
         );
     }
 
@@ -308,7 +308,7 @@ mod tests {
     fn a_group_that_committed_nothing_has_not_caught_up() {
         let groups = vec![group("a", &[None], 5063), group("b", &[Some(5)], 5)];
         let shown = screen(std::slice::from_ref(&groups));
-        assert!(shown.contains("a      Stable    -"), "{shown}");
+        assert!(shown.contains("a      Stable  0..5063"), "{shown}");
         assert!(
             !shown.contains("caught up in 0s") && shown.contains("\n1 group has caught up"),
             "{shown}"
@@ -317,7 +317,7 @@ mod tests {
         let mut view = View::default();
         view.update("NOW".to_owned(), 0, groups);
         assert!(
-            view.block(false)
+            view.block()
                 .contains("# a: Stable, lag -, - consumed/s, - produced/s, caught up in -\n")
         );
 

@@ -1,0 +1,176 @@
+//! Finds out how many of a group's unread offsets are records, for lag checks.
+//!
+//! A dead consumer of a compacted topic seems to keep up, because newer records replace its unread
+//! ones. A consumer of transactions seems further behind than it is, because markers and aborted
+//! records have offsets. The batch headers tell these cases apart. Offsets beyond one fetch count
+//! as records, as in Kafka's lag.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use ottla_client::admin::{Admin, IsolationLevel};
+use ottla_client::internal::lag::{Fetcher, NextRecord};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::batch::Batches;
+use ottla_wire::protocol::messages::fetch_request::FetchPartition;
+use ottla_wire::protocol::messages::fetch_response::AbortedTransaction;
+use tokio::time::Instant;
+
+use super::group::{GroupStatus, OffsetCounts, PartitionStatus};
+use crate::group_tools::lag::Lag;
+
+const FETCH_BYTES: i32 = 1 << 20;
+
+impl PartitionStatus {
+    /// Returns whether offsets that are gone may have been markers and aborted records.
+    pub(crate) fn may_have_transactions(&self) -> bool {
+        self.counts.has_transactions
+            || self.position.is_blocked()
+            || self.position.unread() == Some(0)
+    }
+
+    /// Returns the largest number of records that were deleted unread. An application that commits
+    /// the offset after its last record is one marker behind, and must pass when that is deleted.
+    pub(crate) fn deleted_records(&self) -> i64 {
+        match self.position.deleted() {
+            1 if self.may_have_transactions() => 0,
+            deleted => deleted,
+        }
+    }
+
+    /// Returns the largest number of records that were deleted or compacted before the next one.
+    pub(crate) fn removed_records(&self) -> i64 {
+        self.deleted_records().saturating_add(self.counts.compacted)
+    }
+}
+
+impl GroupStatus {
+    /// Returns the lag that a check compares with its limit. Removed records count, so that neither
+    /// retention nor compaction can make a failing check pass.
+    pub(crate) fn unread_records(&self) -> Lag {
+        let lag = self.lag();
+        let mut min = lag.min();
+        let mut max = lag.max;
+
+        for (_, status) in &self.partitions {
+            let counts = status.counts;
+            let removed = status.removed_records();
+            let to_min = match status.position.next {
+                // Without Read on the topic, a last offset cannot be told from a marker.
+                NextRecord::Unknown if status.position.unread() == Some(1) => -1,
+                _ if status.may_have_transactions() => -counts.missing,
+                _ => removed,
+            };
+            let to_max = removed.saturating_add(counts.unexplained);
+
+            min = min.saturating_add(to_min - counts.non_records);
+            max = max.map(|max| max.saturating_add(to_max - counts.non_records));
+        }
+
+        Lag {
+            total: Some(min.max(0)),
+            max,
+        }
+    }
+}
+
+/// Sets `counts` in the partitions whose next records are known. Unless `is_thorough`, it fetches
+/// only where records may have been removed.
+pub(crate) async fn count_offsets(admin: &Admin, group: &mut GroupStatus, is_thorough: bool) {
+    let mut pending = BTreeMap::new();
+    let mut wanted = Vec::new();
+    for (partition, status) in &mut group.partitions {
+        let position = status.position;
+        let (NextRecord::Readable(next), Some(first), Some(end), None) = (
+            position.next,
+            position.first_unread(),
+            position.log.end,
+            position.share_lag,
+        ) else {
+            continue;
+        };
+
+        // A gap of one offset is not worth a request: every transaction leaves one.
+        let has_gap = next.offset - first > 1;
+        if has_gap {
+            status.counts.unexplained = next.offset - first;
+        }
+        if has_gap || is_thorough || position.deleted() == 1 {
+            let fetch = FetchPartition {
+                partition: partition.partition,
+                fetch_offset: first,
+                partition_max_bytes: FETCH_BYTES,
+                ..Default::default()
+            };
+            wanted.push((partition.topic.clone(), fetch));
+            pending.insert(&*partition, (first..next.offset, end, &mut status.counts));
+        }
+    }
+
+    let cluster = admin.cluster();
+    let deadline = Instant::now() + cluster.call_timeout();
+    for topic in cluster
+        .fetch(wanted, IsolationLevel::ReadCommitted, deadline)
+        .await
+    {
+        for data in topic.partitions {
+            let partition = TopicPartition::new(&topic.topic, data.partition_index);
+            if let Some((gap, end, counts)) = pending.remove(&partition)
+                && let Some(bytes) = data.records.as_ref().and_then(|records| records.as_bytes())
+                && !bytes.is_empty()
+            {
+                let aborted = data.aborted_transactions.unwrap_or_default();
+                *counts = count_in_batches(bytes, aborted, gap, end);
+            }
+        }
+    }
+}
+
+/// Counts the offsets up to `end` in batches that were fetched from the start of `gap`, which ends
+/// at the group's next record.
+fn count_in_batches(
+    batches: &[u8],
+    mut aborted: Vec<AbortedTransaction>,
+    gap: Range<i64>,
+    end: i64,
+) -> OffsetCounts {
+    aborted.sort_by_key(|transaction| transaction.first_offset);
+    let mut aborted = aborted.iter().peekable();
+    let mut aborting_producers = BTreeSet::new();
+
+    let mut counts = OffsetCounts::default();
+    let mut expected = gap.start;
+    for batch in Batches::new(batches).flatten() {
+        let header = batch.header();
+        if header.base_offset >= end {
+            break;
+        }
+
+        while let Some(transaction) =
+            aborted.next_if(|transaction| transaction.first_offset <= header.last_offset())
+        {
+            aborting_producers.insert(transaction.producer_id);
+        }
+        if header.is_control() {
+            aborting_producers.remove(&header.producer_id);
+        }
+        counts.has_transactions |= header.is_transactional();
+
+        let missing_before = (header.base_offset - expected).max(0);
+        let missing_within = header.count_from_offsets() - i64::from(header.record_count);
+        if expected < gap.end && missing_before + missing_within > 0 {
+            counts.compacted = gap.end - gap.start;
+        }
+        if header.base_offset > gap.end {
+            counts.missing += missing_before;
+        }
+        if header.last_offset() >= gap.end {
+            counts.missing += missing_within;
+            if header.is_control() || aborting_producers.contains(&header.producer_id) {
+                counts.non_records += i64::from(header.record_count);
+            }
+        }
+        expected = header.next_offset();
+    }
+    counts
+}
