@@ -1,6 +1,7 @@
 //! End-to-end tests of tiered storage.
 
 mod buckets;
+mod declared;
 mod elections;
 mod expiry;
 pub(crate) mod fixture;

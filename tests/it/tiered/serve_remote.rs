@@ -3,14 +3,12 @@
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use ottla::protocol::messages::AlterConfigsRequest;
-use ottla::protocol::messages::alter_configs_request::AlterConfigsResource;
 use test_support::broker::{Broker, command};
 use test_support::programs::{program, tool};
 use test_support::records::batch;
 use test_support::wait::wait_until;
 
-use super::fixture::{TieredCluster, files};
+use super::fixture::files;
 
 fn serve(dir: &Path, options: &str) -> Command {
     let mut node = command(&["--listen", "127.0.0.1:0", "--until-stdin-ends"]);
@@ -131,6 +129,7 @@ fn new_topics_are_tiered_unless_they_say_otherwise_or_are_compacted() {
                 "--bootstrap-server",
                 &node.address.to_string(),
                 "--describe",
+                "--all",
                 "--topic",
                 topic,
             ],
@@ -145,75 +144,6 @@ fn new_topics_are_tiered_unless_they_say_otherwise_or_are_compacted() {
     wait_until("a backup", || {
         dir.path().join("store/ottla/backup").exists()
     });
-}
-
-#[test]
-#[ignore = "slow"]
-fn a_tool_that_deletes_undeclared_overrides_leaves_a_topic_tiered() {
-    let tiered = TieredCluster::start(
-        1,
-        &[
-            "log.remote.storage.enable=true",
-            "log.local.retention.ms=3600000",
-        ],
-    );
-    tiered.tool("kafka-topics --create --topic t --config retention.ms=1000");
-
-    let has = |config: &str| {
-        tiered
-            .tool("kafka-configs --describe --topic t")
-            .contains(&format!(" {config} "))
-    };
-    let alter = "kafka-configs --alter --topic t --delete-config \
-                 remote.storage.enable,local.retention.ms --add-config";
-    tiered.tool(&format!(
-        "{alter} retention.ms=2000,remote.log.delete.on.disable=true"
-    ));
-    assert_eq!(
-        [
-            "retention.ms=2000",
-            "remote.storage.enable=true",
-            "local.retention.ms=-2"
-        ]
-        .map(has),
-        [true; 3]
-    );
-
-    let resources = vec![AlterConfigsResource {
-        resource_type: 2,
-        resource_name: "t".to_owned(),
-        ..Default::default()
-    }];
-    assert!(
-        tiered
-            .node(1)
-            .connect()
-            .errors(
-                &AlterConfigsRequest {
-                    resources,
-                    ..Default::default()
-                },
-                2
-            )
-            .is_empty()
-    );
-    assert_eq!(
-        [
-            "retention.ms=2000",
-            "remote.storage.enable=true",
-            "local.retention.ms=-2"
-        ]
-        .map(has),
-        [false, true, false]
-    );
-
-    // The default does not cover compacted topics.
-    let compact = "kafka-configs --alter --topic t --delete-config remote.storage.enable \
-                   --add-config cleanup.policy=compact";
-    assert!(!tiered.try_tool(compact).status.success());
-
-    tiered.tool(&format!("{compact},remote.log.delete.on.disable=true"));
-    assert!(!has("remote.storage.enable=true"));
 }
 
 #[test]

@@ -10,6 +10,7 @@ use ottla_log::metadata::record::{MetadataRecord, VersionedRecord};
 use ottla_log::metadata::schema::EffectiveConfig;
 use ottla_tiered_storage::records::is_tiering_topic;
 use ottla_wire::internal::java::trim;
+use ottla_wire::protocol::messages::ConfigRecord;
 
 use super::Controller;
 use super::api_error::ApiError;
@@ -56,6 +57,37 @@ enum RiskyChange {
     Loss(String),
 }
 
+/// Returns the `configs` of `resource` with its changes in `records` applied.
+pub(super) fn configs_after(
+    configs: &Configs,
+    resource: &ConfigResource,
+    records: &[VersionedRecord],
+) -> Configs {
+    let mut configs = configs.clone();
+    for change in changes_of(resource, records) {
+        match &change.value {
+            Some(value) => configs.insert(change.name.clone(), value.clone()),
+            None => configs.remove(&change.name),
+        };
+    }
+    configs
+}
+
+/// Returns the config changes among the `records` of one resource, without those of its backup.
+pub(super) fn changes_of<'a>(
+    resource: &ConfigResource,
+    records: &'a [VersionedRecord],
+) -> impl Iterator<Item = &'a ConfigRecord> {
+    records
+        .iter()
+        .filter_map(move |record| match &record.record {
+            MetadataRecord::Config(change) if change.resource_type == resource.type_.code() => {
+                Some(change)
+            }
+            _ => None,
+        })
+}
+
 impl Controller {
     pub(super) fn check_policy_of_new_configs(
         &self,
@@ -90,29 +122,10 @@ impl Controller {
             return Ok(());
         }
 
-        let after = self.configs_after(resource, records);
+        let after = configs_after(self.configs_of(resource), resource, records);
         self.check_policy_of_change(resource, &after, accepted)?;
         accepted.configs.insert(resource.clone(), after);
         Ok(())
-    }
-
-    /// Returns a resource's configs with the config changes in `records` applied.
-    pub(super) fn configs_after(
-        &self,
-        resource: &ConfigResource,
-        records: &[VersionedRecord],
-    ) -> Configs {
-        let mut configs = self.configs_of(resource).clone();
-        for record in records {
-            let MetadataRecord::Config(change) = &record.record else {
-                continue;
-            };
-            match &change.value {
-                Some(value) => configs.insert(change.name.clone(), value.clone()),
-                None => configs.remove(&change.name),
-            };
-        }
-        configs
     }
 
     fn accepted_configs<'a>(

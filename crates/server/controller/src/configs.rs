@@ -15,7 +15,7 @@ use ottla_wire::protocol::messages::*;
 
 use super::api_error::{ApiError, to_api_error};
 use super::config_names::{LOG_REMOTE_STORAGE_ENABLE, MIN_ISR};
-use super::config_policy::PendingConfigs;
+use super::config_policy::{PendingConfigs, changes_of};
 use super::{Controller, ControllerResult, MAX_RECORDS_PER_OPERATION};
 
 const DEAD_LETTER_QUEUE: &str = "errors.deadletterqueue.topic.name";
@@ -204,7 +204,7 @@ impl Controller {
         resource: &ConfigResource,
         changes: &BTreeMap<&str, (AlterOperation, Option<&str>)>,
     ) -> Result<Vec<VersionedRecord>, ApiError> {
-        let current = self.configs_of(resource);
+        let current = self.declared_configs(resource);
         let mut records = Vec::new();
         for (&name, &(operation, value)) in changes {
             let current_value = current.get(name);
@@ -236,7 +236,7 @@ impl Controller {
             }
         }
 
-        self.keep_tiering_default(resource, &mut records);
+        let records = self.with_automatic_overrides(resource, records)?;
         self.validate_changes(resource, &records, false)?;
         Ok(records)
     }
@@ -246,7 +246,7 @@ impl Controller {
         resource: &ConfigResource,
         wanted: &BTreeMap<String, Option<String>>,
     ) -> Result<Vec<VersionedRecord>, ApiError> {
-        let current = self.configs_of(resource);
+        let current = self.declared_configs(resource);
         let set = wanted.iter().filter(|(name, value)| {
             is_effective_change(resource, name, current.get(*name), value.as_ref())
         });
@@ -257,7 +257,7 @@ impl Controller {
         let unset = current.keys().filter(|name| !wanted.contains_key(*name));
         records.extend(unset.map(|name| config_record(resource, name, None)));
 
-        self.keep_tiering_default(resource, &mut records);
+        let records = self.with_automatic_overrides(resource, records)?;
         self.validate_changes(resource, &records, false)?;
         Ok(records)
     }
@@ -276,10 +276,7 @@ impl Controller {
             .map(|(name, value)| (name.clone(), Some(value.clone())))
             .collect();
 
-        for record in records {
-            let MetadataRecord::Config(record) = &record.record else {
-                continue;
-            };
+        for record in changes_of(resource, records) {
             if resource.type_ == ConfigResourceType::Broker {
                 self.validate_broker_change(resource, record)?;
             }

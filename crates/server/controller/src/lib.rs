@@ -43,7 +43,8 @@ mod restored_topic;
 pub mod schema_validation;
 pub mod scram;
 pub mod sessions;
-mod tiering_default;
+#[doc(hidden)]
+pub mod tiering_default;
 pub mod tokens;
 #[doc(hidden)]
 pub mod topic_policy;

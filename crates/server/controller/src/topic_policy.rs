@@ -19,6 +19,7 @@ use tracing::warn;
 
 use super::api_error::ApiError;
 use super::config_names::LOG_REMOTE_STORAGE_ENABLE;
+use super::config_source::{DYNAMIC_BROKER, DYNAMIC_DEFAULT_BROKER, STATIC_BROKER};
 
 const MIN_REPLICAS: &str = "topic.policy.min.replication.factor";
 const MIN_ISR: &str = "topic.policy.min.insync.replicas";
@@ -144,20 +145,18 @@ impl TopicPolicy {
         self.min_isr.is_some() || self.protected.is_some() || self.can_tier
     }
 
-    /// Resolves `log.remote.storage.enable` with the per-broker and cluster-wide dynamic configs.
-    pub(super) fn tiers_new_topics(
+    /// Returns the config source of `log.remote.storage.enable`, if that is true.
+    pub(super) fn tiering_default_source(
         &self,
         broker: &BTreeMap<String, String>,
         cluster: &BTreeMap<String, String>,
-    ) -> bool {
-        let set = broker
-            .get(LOG_REMOTE_STORAGE_ENABLE)
-            .or_else(|| cluster.get(LOG_REMOTE_STORAGE_ENABLE));
-        if set.is_some() {
-            is_true(set)
-        } else {
-            self.tiers_new_topics
+    ) -> Option<i8> {
+        for (layer, source) in [(broker, DYNAMIC_BROKER), (cluster, DYNAMIC_DEFAULT_BROKER)] {
+            if let set @ Some(_) = layer.get(LOG_REMOTE_STORAGE_ENABLE) {
+                return is_true(set).then_some(source);
+            }
         }
+        self.tiers_new_topics.then_some(STATIC_BROKER)
     }
 
     /// Rejects a change that would lose remote log metadata. The error includes `consequence`.
@@ -297,7 +296,7 @@ fn ends_in_wildcard(part: &str) -> bool {
         .is_some_and(|rest| !rest.ends_with('\\'))
 }
 
-fn is_true(text: Option<&String>) -> bool {
+pub(super) fn is_true(text: Option<&String>) -> bool {
     text.is_some_and(|text| text.trim().eq_ignore_ascii_case("true"))
 }
 

@@ -203,12 +203,13 @@ impl Controller {
     ) -> Result<CreatableTopicResult, ApiError> {
         self.validate_new_name(&topic.name)?;
 
-        let mut configs = requested_configs(topic)?;
-        self.maybe_tier_new_topic(&topic.name, &mut configs);
+        let mut declared = requested_configs(topic)?;
         // `ottla restore` passes its request as a config, which is not stored.
-        let restore = configs.remove(CommitRestoreRequest::CONFIG);
+        let restore = declared.remove(CommitRestoreRequest::CONFIG);
+        let overrides = self.overrides_of_new_topic(&topic.name, declared);
+        let configs = &overrides.stored;
         let resource = ConfigResource::topic(&topic.name);
-        let config_records = self.new_topic_config_records(&resource, &configs)?;
+        let mut config_records = self.new_topic_config_records(&resource, configs)?;
 
         let mut partitions = self.new_partitions(topic)?;
         let restored_id = restore
@@ -222,16 +223,29 @@ impl Controller {
             .first()
             .map_or(0, |partition| partition.replicas.len());
         self.topic_policy.check_replicas(&topic.name, replicas)?;
-        self.check_policy_of_new_configs(&topic.name, &configs, accepted)?;
+        self.check_policy_of_new_configs(&topic.name, configs, accepted)?;
         apply_quota(quota, partitions.len())?;
 
         let topic_id = restored_id.unwrap_or_else(|| Uuid::random(&mut self.random));
 
-        if cache.overrides.as_ref() != Some(&configs) {
+        // A restore passes the automatic overrides too, so they must not count as declared.
+        if restored_id.is_none() {
+            config_records.extend(self.list_record(&topic.name, topic_id, &overrides));
+        }
+
+        if cache.overrides.as_ref() != Some(configs) {
             *cache = ResponseConfigCache {
-                configs: self.response_configs(&configs),
-                overrides: Some(configs),
+                configs: self.response_configs(configs),
+                overrides: Some(configs.clone()),
             };
+        }
+
+        let mut response_configs = cache.configs.clone();
+        if let Some(source) = self.tiering_default_source(&topic.name) {
+            response_configs
+                .iter_mut()
+                .filter(|config| overrides.automatic.contains_key(&config.name))
+                .for_each(|config| config.config_source = source);
         }
 
         let result = CreatableTopicResult {
@@ -243,7 +257,7 @@ impl Controller {
             replication_factor: partitions
                 .first()
                 .map_or(-1, |partition| partition.replicas.len() as i16),
-            configs: Some(cache.configs.clone()),
+            configs: Some(response_configs),
             ..Default::default()
         };
 

@@ -26,6 +26,8 @@ use super::Controller;
 use super::configs::config_record;
 
 const BACKUP_KEY_PREFIX: &str = "ottla.topic.";
+/// The entry that lists a topic's [automatic overrides](super::tiering_default). It is no config.
+pub(super) const AUTOMATIC_OVERRIDES: &str = "automatic.overrides";
 
 /// Returns the pseudo-broker resource for a topic's backup. Topics are spread over many, because
 /// replaying a record copies all of a resource's configs. Kafka's controller needs an `i32` name.
@@ -49,7 +51,7 @@ fn is_negative_broker_id(broker: &str) -> bool {
     broker.parse::<i32>().is_ok_and(|id| id < 0)
 }
 
-fn backup_record(topic_id: Uuid, name: &str, value: Option<String>) -> VersionedRecord {
+pub(super) fn backup_record(topic_id: Uuid, name: &str, value: Option<String>) -> VersionedRecord {
     config_record(
         &backup_resource(topic_id),
         &format!("{BACKUP_KEY_PREFIX}{topic_id}.{name}"),
@@ -74,7 +76,8 @@ fn backup_entries<'a>(
         .flat_map(|configs| configs.iter())
         .filter_map(|(key, value)| {
             let (topic_id, name) = key.strip_prefix(BACKUP_KEY_PREFIX)?.split_once('.')?;
-            validation_configs::contains(name).then_some(BackupEntry {
+            let is_known = validation_configs::contains(name) || name == AUTOMATIC_OVERRIDES;
+            is_known.then_some(BackupEntry {
                 topic_id: topic_id.parse().ok()?,
                 name,
                 value,
@@ -88,6 +91,15 @@ fn topic_backup_entries(
 ) -> impl Iterator<Item = BackupEntry<'_>> {
     backup_entries(image, &backup_resource(topic_id))
         .filter(move |entry| entry.topic_id == topic_id)
+}
+
+pub(super) fn backup_value<'a>(
+    image: &'a MetadataImage,
+    topic_id: Uuid,
+    name: &str,
+) -> Option<&'a str> {
+    let entry = topic_backup_entries(image, topic_id).find(|entry| entry.name == name)?;
+    Some(entry.value)
 }
 
 /// Returns whether the backup has each of a topic's own configs, with the same value.
@@ -120,7 +132,7 @@ pub fn topic_configs<'a>(
     };
 
     for entry in topic_backup_entries(image, topic.id) {
-        if !configs.contains_key(entry.name) {
+        if entry.name != AUTOMATIC_OVERRIDES && !configs.contains_key(entry.name) {
             configs
                 .to_mut()
                 .insert(entry.name.to_owned(), entry.value.to_owned());
@@ -211,7 +223,8 @@ impl Controller {
             return Some(backup_record(entry.topic_id, entry.name, None));
         };
         let resource = ConfigResource::topic(&topic.name);
-        let is_lost = self.image.configs.value(&resource, entry.name).is_none();
+        let is_lost = entry.name != AUTOMATIC_OVERRIDES
+            && self.image.configs.value(&resource, entry.name).is_none();
         is_lost.then(|| config_record(&resource, entry.name, Some(entry.value.to_owned())))
     }
 

@@ -25,6 +25,8 @@ pub(super) struct ConfigHistory {
     reported: BTreeSet<String>,
 }
 
+const TIERING: &str = "remote.storage.enable";
+
 /// A config set on the remote topic that differs from the source's static broker config.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct DivergentConfig {
@@ -53,8 +55,9 @@ fn mirrored_configs<'a>(
 /// Keeps the tiered storage configs of a copy that is tiered although its source is not.
 fn keep_tiered(wanted: &mut DesiredConfigs, source: &[ConfigEntry], copy: Option<&[ConfigEntry]>) {
     let is_tiered = |entries: &[ConfigEntry]| {
-        topic_level_value(entries, "remote.storage.enable")
-            .is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+        let entry = entries.iter().find(|entry| entry.name == TIERING);
+        let value = entry.and_then(|entry| entry.value.as_deref());
+        value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
     };
     match copy {
         _ if is_tiered(source) => {}
@@ -83,7 +86,8 @@ impl ConfigHistory {
         let mut wanted = DesiredConfigs::new();
         for entry in mirrored_configs(flow, source) {
             let name = &entry.name;
-            if entry.source != ConfigSource::StaticBrokerConfig {
+            // ottla's default tiers a topic as an override does, so its copy must be tiered too.
+            if entry.source != ConfigSource::StaticBrokerConfig || name == TIERING {
                 let value = entry
                     .value
                     .clone()

@@ -6,7 +6,7 @@ use ottla_controller::config_source::{
     CLIENT_METRICS, DEFAULT, DYNAMIC_BROKER, DYNAMIC_BROKER_LOGGER, DYNAMIC_DEFAULT_BROKER,
     DYNAMIC_TOPIC, GROUP, STATIC_BROKER,
 };
-use ottla_controller::validation_backup;
+use ottla_controller::{tiering_default, validation_backup};
 use ottla_log::internal::settings::{self, Setting};
 use ottla_log::metadata::config::{self, ConfigType, ConfigValue, Definition, synonyms};
 use ottla_log::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
@@ -104,7 +104,10 @@ impl Describer<'_> {
                 if image.topics.topic(name).is_none() {
                     return Err((ErrorCode::UnknownTopicOrPartition, Some(String::new())));
                 }
-                Ok(self.topic(&validation_backup::topic_configs(image, name)))
+
+                let mut entries = self.topic(&validation_backup::topic_configs(image, name));
+                self.attribute_to_tiering_default(image, name, &mut entries);
+                Ok(entries)
             }
             ConfigResourceType::Broker if name.is_empty() => Ok(self.broker_defaults()),
             ConfigResourceType::Broker => {
@@ -164,6 +167,30 @@ impl Describer<'_> {
                 .unwrap_or_default()
         };
         self.describe_with_overrides(config::topic(), set, DYNAMIC_TOPIC, inherited, synonyms)
+    }
+
+    /// Describes the overrides that the controller has stored for `log.remote.storage.enable` with
+    /// the source of that default.
+    fn attribute_to_tiering_default(
+        &self,
+        image: &MetadataImage,
+        topic: &str,
+        entries: &mut [DescribeConfigsResourceResult],
+    ) {
+        const TIERING_DEFAULT: &str = "log.remote.storage.enable";
+        if self.snapshot.current.value(TIERING_DEFAULT).as_bool() != Some(true) {
+            return;
+        }
+
+        let automatic = tiering_default::automatic_overrides(image, topic);
+        let source = source_of(&self.broker_synonyms(TIERING_DEFAULT, false));
+        for entry in entries
+            .iter_mut()
+            .filter(|entry| automatic.contains_key(&entry.name))
+        {
+            entry.config_source = source;
+            entry.synonyms = vec![synonym(&entry.name, entry.value.clone(), source)];
+        }
     }
 
     fn group(&self, set: &Properties) -> Vec<DescribeConfigsResourceResult> {
