@@ -294,3 +294,33 @@ fn an_older_protocol_worker_does_not_disable_request_signing() {
         "{status} {body}"
     );
 }
+
+#[test]
+fn an_identical_config_restarts_only_a_connector_that_refers_to_secrets() {
+    let broker = Broker::start();
+    let worker = Worker::distributed(
+        &broker,
+        &[
+            "config.providers=env",
+            "config.providers.env.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider",
+        ],
+    );
+    let config_records = || broker.tool(&["get-offsets", "--topic", "connect-configs"]);
+
+    for (name, password, restarts) in [("a", "hunter2", false), ("b", "${env:KAFKA_LOG}", true)] {
+        let mut config = sink(name);
+        config["consumer.override.ssl.key.password"] = json!(password);
+        worker.put(name, &config);
+        worker.wait_for_state(name, "RUNNING", 1);
+        let before = config_records();
+
+        worker.put(name, &config);
+        worker.put(name, &config);
+
+        assert_eq!(config_records() != before, restarts, "{name}");
+    }
+
+    let warnings = || worker.log().matches("rest.hide.passwords=false").count();
+    eventually("the warning", || (warnings() > 0).then_some(()));
+    assert_eq!(warnings(), 1);
+}

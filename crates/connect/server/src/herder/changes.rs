@@ -3,15 +3,16 @@
 //! Source: `DistributedHerder`, `StandaloneHerder`.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use ottla_connect_api::Properties;
 use ottla_connect_core::config::{config_for_display, restore_secrets, validate};
 use ottla_connect_core::storage::{
-    ConfigRecord, Job, RestartRequest, State, StoredConnector, properties,
+    ConfigRecord, ConfigState, Job, RestartRequest, State, StoredConnector, properties,
 };
 use ottla_connect_rest::bodies::TargetState;
+use ottla_connect_rest::secrets::is_reference;
 use ottla_connect_worker::OffsetChanges;
 use serde_json::Value;
 use tokio::time::timeout;
@@ -54,6 +55,9 @@ impl Core {
 
             let mut config = edit(stored.as_ref().map(|stored| &stored.config))?;
             if let Some(stored) = &stored {
+                if may_replace && stored.config == config {
+                    self.maybe_warn_of_hidden_passwords(name, &config);
+                }
                 restore_secrets(self.worker.plugins(), &mut config, &stored.config);
             }
 
@@ -82,20 +86,26 @@ impl Core {
         let state_records =
             Vec::from_iter(sets_state.then(|| ConfigRecord::TargetState(name.to_owned(), state)));
 
-        // An unchanged config only restarts the connector, as in Java. Writing it would force a
-        // rewrite of the task configs, and so restart the tasks.
-        let record = match stored
+        // Writing an unchanged config would force a rewrite of the task configs, and so restart the
+        // tasks.
+        let is_unchanged = stored
             .as_ref()
-            .is_some_and(|stored| stored.config == config)
-        {
-            true => ConfigRecord::Restart(RestartRequest {
-                connector: name.to_owned(),
-                include_tasks: false,
-                only_failed: false,
-            }),
-            false => ConfigRecord::Connector(name.to_owned(), Some(config.clone())),
+            .is_some_and(|stored| stored.config == config);
+        let record = if is_unchanged {
+            self.restart_for_unchanged_config(&change.configs, name, &config)
+        } else {
+            Some(ConfigRecord::Connector(
+                name.to_owned(),
+                Some(config.clone()),
+            ))
         };
-        change.write(vec![state_records, vec![record]]).await?;
+        if record.is_some() || sets_state {
+            change
+                .write(vec![state_records, Vec::from_iter(record)])
+                .await?;
+        } else {
+            drop(change);
+        }
 
         let _ = timeout(STATUS_WAIT, self.wait_for_status(name)).await;
 
@@ -116,6 +126,50 @@ impl Core {
                 task_count,
             },
         ))
+    }
+
+    /// Returns a restart if it can have an effect: the connector has failed, or the secrets that it
+    /// refers to may have changed. Differs: Java always restarts the connector.
+    fn restart_for_unchanged_config(
+        &self,
+        configs: &ConfigState,
+        name: &str,
+        config: &Properties,
+    ) -> Option<ConfigRecord> {
+        let status = self.connector_status(configs, name);
+        let has_failed = status.is_some_and(|status| status.connector.state == State::Failed);
+        let has_references = config
+            .values()
+            .flat_map(|value| value.split_inclusive('}'))
+            .any(|piece| {
+                piece
+                    .rfind("${")
+                    .is_some_and(|at| is_reference(&piece[at..]))
+            });
+
+        (has_failed || has_references).then(|| {
+            ConfigRecord::Restart(RestartRequest {
+                connector: name.to_owned(),
+                include_tasks: false,
+                only_failed: false,
+            })
+        })
+    }
+
+    /// Explains once why a tool may keep writing `config`, although it is already stored.
+    fn maybe_warn_of_hidden_passwords(&self, name: &str, config: &Properties) {
+        static WARNING: Once = Once::new();
+        if config_for_display(self.worker.config(), self.worker.plugins(), config) == *config {
+            return;
+        }
+
+        WARNING.call_once(|| {
+            tracing::warn!(
+                "connector {name:?} was given the config that it already has; a tool that compares \
+                 configs sees its passwords as [hidden], so use a config provider for them, or set \
+                 rest.hide.passwords=false"
+            );
+        });
     }
 
     async fn validate(&self, name: &str, config: &Properties) -> Result<()> {
