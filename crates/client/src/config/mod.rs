@@ -468,6 +468,12 @@ impl ClientConfig {
             values.insert(definition.name.to_owned(), (value, source));
         }
 
+        // `ottla copy` produces through an admin client, which otherwise ignores this property.
+        if let Some((key, (text, source))) = merged.get_key_value("max.request.size") {
+            let unparsed = (Value::Text(text.clone()), *source);
+            values.entry(key.clone()).or_insert(unparsed);
+        }
+
         let mut config = ClientConfig {
             kind,
             of_share_group,

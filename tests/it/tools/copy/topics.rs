@@ -437,3 +437,51 @@ async fn the_target_gets_no_login_of_the_source() {
     );
     assert_fails(run("--to-profile login"), "profile 'login' has no address").await;
 }
+
+#[tokio::test]
+async fn requests_and_batches_keep_the_targets_max_request_size() {
+    // The target closes the connection at a larger request, as Azure Event Hubs does.
+    let source = Broker::start();
+    let target = Broker::with_properties(&["socket.request.max.bytes=20000"]);
+    let dir = tempfile::tempdir().unwrap();
+    let file = format!(
+        "bootstrap.servers={}\nmax.request.size=20000",
+        target.address
+    );
+    std::fs::write(dir.path().join("target.properties"), file).unwrap();
+
+    let mut from = source.connect();
+    from.create_topic_with("t", 6, &[UNLIMITED_RETENTION]);
+    for partition in 0..6 {
+        let count = if partition == 0 { 60 } else { 8 };
+        write(
+            &mut from,
+            ("t", partition),
+            0..count,
+            1000,
+            Compression::None,
+        );
+    }
+    let run = || {
+        copy(
+            dir.path(),
+            &source,
+            "t t --to-command-config target.properties --yes",
+        )
+    };
+
+    run_ok(run()).await;
+
+    for partition in 0..6 {
+        let expected = read(&mut from, "t", partition, 0);
+        assert_has(&mut target.connect(), "t", partition, &expected);
+    }
+
+    write(&mut from, ("t", 0), 0..1, 30_000, Compression::None);
+    let refused = run().output().await;
+    let said = String::from_utf8_lossy(&refused.stderr);
+    assert!(
+        !refused.status.success() && said.contains("max.request.size"),
+        "{said}"
+    );
+}

@@ -24,7 +24,20 @@ pub(super) struct ClusterConnection {
     pub(super) label: String,
     /// The flags that connect a suggested command to this cluster.
     pub(super) flags: String,
+    /// The `max.request.size` of the client config. Without one, only the topic limits batches.
+    pub(super) max_request_bytes: usize,
     _notices: Rc<NoticeGuard>,
+}
+
+fn max_request_bytes(config: &ClientConfig) -> anyhow::Result<usize> {
+    const KEY: &str = "max.request.size";
+    if !config.is_set(KEY) {
+        return Ok(usize::MAX);
+    }
+
+    let text = config.string(KEY).unwrap_or_default().trim();
+    let invalid = |_| Usage(format!("{KEY}={text} is invalid; give a number of bytes"));
+    Ok(text.parse::<usize>().map_err(invalid)?)
 }
 
 impl ClusterConnection {
@@ -94,6 +107,7 @@ impl ClusterConnection {
         config: &ClientConfig,
         is_target: bool,
     ) -> anyhow::Result<ClusterConnection> {
+        let max_request_bytes = max_request_bytes(config)?;
         let admin = connect::connect_with_retry::<Admin>(session, config).await?;
         let label = config
             .profile()
@@ -112,6 +126,7 @@ impl ClusterConnection {
         Ok(ClusterConnection {
             flags,
             label,
+            max_request_bytes,
             _notices: Rc::new(report_lost(session, admin.cluster())),
             admin,
         })

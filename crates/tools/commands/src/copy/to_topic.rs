@@ -62,9 +62,10 @@ fn journal_path(dir: &Path, source: &Description, target: &Description) -> PathB
     dir.join(format!("{}.{}.journal", source.key(), target.key()))
 }
 
-fn write_options(options: &Options, values: &Configs) -> WriteOptions {
+fn write_options(options: &Options, side: &ClusterConnection, values: &Configs) -> WriteOptions {
     WriteOptions {
         max_batch_bytes: configs::max_batch_bytes(values),
+        max_request_bytes: side.max_request_bytes,
         appends: options.has("append"),
         allows_gaps: options.has("allow-gaps"),
     }
@@ -243,7 +244,7 @@ impl Target {
         };
 
         let mut backoff = RetryBackoff::new(&topic);
-        let mut sink = TopicSink::new(topic, journal, write_options(options, &values));
+        let mut sink = TopicSink::new(topic, journal, write_options(options, side, &values));
         while let Err(error) = sink.settle().await {
             backoff.pause(error).await?;
         }
@@ -500,7 +501,7 @@ impl Target {
         Ok(TopicSink::new(
             topic,
             journal,
-            write_options(options, &self.values),
+            write_options(options, side, &self.values),
         ))
     }
 }

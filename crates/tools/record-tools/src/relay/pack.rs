@@ -129,7 +129,10 @@ impl PackedBatches {
                  the target's limit is {max_batch_bytes}"
             );
             return Err(Failure::new(text)
-                .advise("raise the target's max.message.bytes, and run this again")
+                .advise(
+                    "raise the target's max.message.bytes or its client's max.request.size, and \
+                     run this again",
+                )
                 .into());
         }
         self.batches.push(batch);

@@ -15,6 +15,7 @@
 //!    and then bumps the epoch to fence older requests. If a late request slips in between, the
 //!    next batch's offset reveals it and the copy fails.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 
@@ -43,13 +44,31 @@ use super::topic::{RetriableError, Topic};
 const MAX_IN_FLIGHT_REQUESTS: usize = 32;
 const RESTART_ADVICE: &str = "copy again to a new topic";
 
-/// The target topic's batch size limit, and the user's options for writing to it.
+/// Upper bounds for the bytes of a Produce request beside its batches: once, and for each batch.
+const REQUEST_OVERHEAD_BYTES: usize = 512;
+const BATCH_OVERHEAD_BYTES: usize = 16;
+
+/// The target's size limits, and the user's options for writing to it.
 #[derive(Clone, Copy, Debug)]
 pub struct WriteOptions {
     pub max_batch_bytes: usize,
+    pub max_request_bytes: usize,
     /// Whether other producers may also write to the target.
     pub appends: bool,
     pub allows_gaps: bool,
+}
+
+impl WriteOptions {
+    /// Returns the bytes that a request has for its batches and their overhead.
+    fn request_room(&self) -> usize {
+        self.max_request_bytes
+            .saturating_sub(REQUEST_OVERHEAD_BYTES)
+    }
+
+    fn batch_limit(&self) -> usize {
+        let alone = self.request_room().saturating_sub(BATCH_OVERHEAD_BYTES);
+        self.max_batch_bytes.min(alone)
+    }
 }
 
 pub struct TopicSink {
@@ -71,8 +90,14 @@ pub struct TopicSink {
 /// The queue of batches to send for each partition.
 type Queues = BTreeMap<i32, VecDeque<(BatchHeader, Bytes)>>;
 
-/// The batches of one request, and their partitions and headers.
-type RequestBatches = (Vec<PartitionProduceData>, Vec<(i32, BatchHeader)>);
+/// The batches of one request.
+#[derive(Default)]
+struct RequestBatches {
+    data: Vec<PartitionProduceData>,
+    /// The partition and header of each batch.
+    headers: Vec<(i32, BatchHeader)>,
+    size_bytes: usize,
+}
 
 /// Returns the parts of the ranges that lie within `limits`.
 fn clamp_ranges<'a>(
@@ -387,7 +412,7 @@ impl TopicSink {
         let mut queues = Queues::new();
         for piece in pieces {
             let partition = piece.partition;
-            let packed = pack(&piece, self.writing.max_batch_bytes)?;
+            let packed = pack(&piece, self.writing.batch_limit())?;
             let partition_state = self.journal.partition_state(partition);
             // Unconfirmed records can be resent only if the source still has exactly those offsets.
             if clamp_ranges(&packed.offsets, 0..partition_state.read)
@@ -460,7 +485,7 @@ impl TopicSink {
     async fn send(&mut self, queues: &mut Queues) -> anyhow::Result<()> {
         // A request has at most one batch for each partition.
         // The key is the leader, and the batch's position in its partition's queue.
-        let mut requests: BTreeMap<(i32, usize), RequestBatches> = BTreeMap::new();
+        let mut turns: BTreeMap<(i32, usize), Vec<RequestBatches>> = BTreeMap::new();
         for (&index, queue) in queues {
             let (leader, _) = self.topic.leader(index)?;
             // Pipeline only after the partition has acknowledged a batch in this attempt.
@@ -471,30 +496,42 @@ impl TopicSink {
             };
 
             for (turn, (header, bytes)) in queue.drain(..count).enumerate() {
-                let (data, headers) = requests.entry((leader, turn)).or_default();
-                data.push(PartitionProduceData {
+                let needed = bytes.len() + BATCH_OVERHEAD_BYTES;
+                let requests = turns.entry((leader, turn)).or_default();
+                let mut request = requests
+                    .pop_if(|last| last.size_bytes + needed <= self.writing.request_room())
+                    .unwrap_or_default();
+
+                request.size_bytes += needed;
+                request.data.push(PartitionProduceData {
                     index,
                     records: Some(bytes.into()),
                     ..Default::default()
                 });
-                headers.push((index, header));
+                request.headers.push((index, header));
+                requests.push(request);
             }
+        }
+
+        let mut requests = Vec::new();
+        for ((leader, _), turn) in turns {
+            requests.extend(turn.into_iter().map(|batches| (leader, batches)));
         }
 
         let cluster = self.topic.admin.cluster().clone();
         let timeout_ms = i32::try_from(cluster.request_timeout().as_millis()).unwrap_or(i32::MAX);
         let mut connections = BTreeMap::new();
         let mut pending = Vec::new();
-        for ((leader, turn), (partition_data, headers)) in requests {
+        for (leader, batches) in requests {
             // Requests stay in order only if they use the same connection.
-            if turn == 0 {
-                connections.insert(leader, cluster.connection(leader, Use::General).await?);
+            if let Entry::Vacant(entry) = connections.entry(leader) {
+                entry.insert(cluster.connection(leader, Use::General).await?);
             }
 
             let topic = TopicProduceData {
                 name: self.topic.name.clone(),
                 topic_id: self.topic.id,
-                partition_data,
+                partition_data: batches.data,
                 ..Default::default()
             };
             let request = ProduceRequest {
@@ -513,7 +550,7 @@ impl TopicSink {
                 connection
                     .start_at(&request, version, self.topic.response_timeout(), true)
                     .map_err(ClientError::from)?,
-                headers,
+                batches.headers,
             ));
         }
 
