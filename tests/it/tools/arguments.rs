@@ -216,6 +216,104 @@ async fn the_version_begins_with_kafkas() {
 }
 
 #[tokio::test]
+async fn arguments_that_make_a_command_do_nothing_are_reported() {
+    for (line, expected) in [
+        (
+            "kafka-console-producer SERVER --topic t -v",
+            "-v cannot be used with other arguments",
+        ),
+        (
+            "kafka-transactions SERVER list -v",
+            "-v cannot be used with other arguments",
+        ),
+        (
+            "ottla topics create t SERVER --ver",
+            "--ver cannot be used with other arguments",
+        ),
+        (
+            "kafka-features SERVER upgrade --version 4.0",
+            "--version only prints the version",
+        ),
+        (
+            "ottla health -h localhost:1",
+            "-h takes no value and only prints the help",
+        ),
+        ("kafka-leader-election -d", "-d is read as --dry-run"),
+        (
+            "kafka-topics --partition 0",
+            "--partition is read as --partition-size-limit",
+        ),
+        (
+            "kafka-topics --create --topic --dry-run",
+            "--dry-run is read as the value of --topic",
+        ),
+        (
+            "kafka-topics --describe orders",
+            "'orders' ignored; did you mean --topic orders?",
+        ),
+        (
+            "kafka-get-offsets --offsets 1",
+            "--offsets has no effect: each partition",
+        ),
+        (
+            "kafka-consumer-groups --reset-offsets --partition 0",
+            "select partitions with --topic TOPIC:0,1",
+        ),
+        (
+            "kafka-consumer-groups --describe --max-messages 1",
+            "unknown option --max-messages\n",
+        ),
+        (
+            "kafka-consumer-groups --describe --to-earliest",
+            "--to-earliest has no effect without --reset-offsets",
+        ),
+        (
+            "kafka-acls --list --operation Read",
+            "--operation has no effect with --list",
+        ),
+        ("ottla profile list --force", "--force has no effect"),
+    ] {
+        let transcript = call(&line.replace("SERVER", SERVER)).transcript().await;
+        assert!(transcript.contains(expected), "{transcript}");
+    }
+
+    // Alone, `-v` still prints the version, and the usual forms get no notice.
+    for line in [
+        "kafka-topics -v",
+        "ottla topics -v",
+        "ottla ui -v",
+        "ottla check --version",
+        "ottla topics create orders -h",
+    ] {
+        let output = call(line).output().await;
+        assert!(
+            output.status.success() && output.stderr.is_empty(),
+            "{line}: {output:?}"
+        );
+    }
+}
+
+#[test]
+fn the_rules_about_ineffective_flags_name_flags_that_exist() {
+    const RULES: &str = include_str!("../../../crates/tools/cli/src/args/ineffective.txt");
+
+    for (commands, rule) in RULES.lines().filter_map(|line| line.split_once(" | ")) {
+        for name in commands.split(", ") {
+            let help = help_of(&format!("ottla {name}"));
+            let flags = rule
+                .split([' ', ',', '='])
+                .filter(|word| word.starts_with("--"));
+            // The help omits deprecated flags.
+            let deprecated = ["--property", "--max-partition-memory-bytes"];
+            for flag in flags.filter(|flag| !deprecated.contains(flag)) {
+                let is_listed = |line: &str| line.split([' ', '[']).any(|word| word == flag);
+                assert!(help.lines().any(is_listed), "{name} has no {flag}");
+            }
+        }
+    }
+}
+
+#[tokio::test]
 async fn compat_mode_uses_kafkas_output_streams_and_exit_codes() {
     let compat = |line: &str| call(line).variable("KAFKA_CLI_COMPAT", "4.3").transcript();
     let help = compat("kafka-topics --list --help").await;

@@ -695,6 +695,14 @@ async fn properties_and_operands_without_effect_are_reported() {
             "print.value has no effect on --output json",
         ),
         (
+            "ottla produce --partitioner crc32 -p 0 -k a",
+            "--partitioner has no effect with --partition",
+        ),
+        (
+            "kafka-avro-console-consumer --exit-at-end --decode never --key-deserializer long",
+            "--key-deserializer has no effect without --verbose",
+        ),
+        (
             "kafka-e2e-latency --num-records 1 --producer-acks 1 --record-size 1 extra",
             "unexpected argument 'extra' ignored",
         ),
