@@ -2,6 +2,8 @@
 
 use test_support::call::call;
 
+use super::json_samples::help_of;
+
 const SERVER: &str = "--bootstrap-server localhost:1";
 
 #[tokio::test]
@@ -240,7 +242,7 @@ async fn arguments_that_make_a_command_do_nothing_are_reported() {
         ),
         ("kafka-leader-election -d", "-d is read as --dry-run"),
         (
-            "kafka-topics --partition 0",
+            "ottla topics describe --partition x SERVER",
             "--partition is read as --partition-size-limit",
         ),
         (
@@ -306,8 +308,12 @@ fn the_rules_about_ineffective_flags_name_flags_that_exist() {
             // The help omits deprecated flags.
             let deprecated = ["--property", "--max-partition-memory-bytes"];
             for flag in flags.filter(|flag| !deprecated.contains(flag)) {
+                let is_hidden = ["--property", "--max-partition-memory-bytes"].contains(&flag);
                 let is_listed = |line: &str| line.split([' ', '[']).any(|word| word == flag);
-                assert!(help.lines().any(is_listed), "{name} has no {flag}");
+                assert!(
+                    is_hidden || help.lines().any(is_listed),
+                    "{name} has no {flag}"
+                );
             }
         }
     }
