@@ -53,7 +53,7 @@ fn describe(connection: &mut Connection) -> streams_group_describe_response::Des
     connection.call(&request, 0).groups.swap_remove(0)
 }
 
-fn join_request() -> StreamsGroupHeartbeatRequest {
+pub(crate) fn join_request() -> StreamsGroupHeartbeatRequest {
     let subtopology = Subtopology {
         subtopology_id: "0".to_owned(),
         source_topics: vec!["in".to_owned()],

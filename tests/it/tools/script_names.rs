@@ -203,6 +203,26 @@ async fn profiles_still_guard_their_clusters() {
 }
 
 #[tokio::test]
+async fn only_the_script_name_prints_already_exists_on_standard_output() {
+    let dir = links().await;
+    let broker = Broker::start();
+    broker.connect().create_topic("t", 1);
+
+    for (name, expected) in [
+        (
+            "kafka-topics.sh",
+            "Error while executing topic command : Topic 't' already exists.\n",
+        ),
+        ("kafka-topics", ""),
+    ] {
+        let line = format!("./{name} --create --topic t -b {}", broker.address);
+        let output = in_dir(dir.path(), &line).output().await;
+        assert_eq!(output.status.code(), Some(1));
+        assert_eq!(String::from_utf8_lossy(&output.stdout), expected);
+    }
+}
+
+#[tokio::test]
 async fn a_signal_reaches_the_tool() {
     let dir = links().await;
     let broker = Broker::start();

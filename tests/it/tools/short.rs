@@ -169,7 +169,7 @@ async fn topic_arguments_are_literal_names_and_not_patterns() {
         .await;
         fails(
             ottla(&broker, &format!("topics {verb} a.*")),
-            "is not a valid topic name; for a pattern use 'ottla topics --",
+            "is not a valid topic name; for a pattern use '--include REGEX'",
         )
         .await;
     }

@@ -1,6 +1,7 @@
 //! Tests `kafka-streams-groups` against a broker with an application.
 
 use ottla::protocol::messages::StreamsGroupTopologyDescriptionUpdateRequest;
+use ottla::protocol::messages::streams_group_heartbeat_request::{Subtopology, TopicInfo};
 use ottla::protocol::messages::streams_group_topology_description_update_request::{
     TopologyDescriptionGlobalStore, TopologyDescriptionNode, TopologyDescriptionSubtopology,
 };
@@ -8,7 +9,8 @@ use test_support::broker::Broker;
 use test_support::files::data_dir;
 use test_support::records::batch;
 
-use super::session;
+use super::json_samples::assert_matches_sample;
+use super::{call_at, run_ok, session};
 use crate::streams;
 
 #[tokio::test]
@@ -66,6 +68,12 @@ async fn an_application_is_described_reset_and_deleted() {
          stop its member first\n\
          exit code 1\n"
     );
+
+    let described = call_at(
+        &broker,
+        "kafka-streams-groups|--describe|--group|app|--output|json",
+    );
+    assert_matches_sample("kafka-streams-groups", &run_ok(described).await);
 
     streams::leave(&mut connection);
     let stopped = session(
@@ -305,4 +313,50 @@ async fn a_groups_configs_are_checked_and_reach_its_members() {
         connection.call(&description(), 0).error_code,
         ottla::protocol::error_code::ErrorCode::UnsupportedVersion.code()
     );
+}
+
+#[tokio::test]
+async fn more_partitions_cause_a_warning_unless_the_state_is_behind_a_repartition() {
+    let (_keep, dir) = data_dir();
+    let broker = streams::start_in(&dir);
+    let mut connection = streams::connect(&broker);
+    connection.create_topic("in", 2);
+    connection.create_topic("clicks", 2);
+
+    // Beside the store on `in`, the application groups `clicks` by another key.
+    let internal = |name: &str| {
+        vec![TopicInfo {
+            name: name.to_owned(),
+            ..Default::default()
+        }]
+    };
+    let mut request = streams::join_request();
+    let topology = request.topology.as_mut().expect("a topology");
+    topology.subtopologies.extend([
+        Subtopology {
+            subtopology_id: "1".to_owned(),
+            source_topics: vec!["clicks".to_owned()],
+            repartition_sink_topics: vec!["app-page-repartition".to_owned()],
+            ..Default::default()
+        },
+        Subtopology {
+            subtopology_id: "2".to_owned(),
+            repartition_source_topics: internal("app-page-repartition"),
+            state_changelog_topics: internal("app-page-changelog"),
+            ..Default::default()
+        },
+    ]);
+    assert_eq!(connection.call(&request, 0).error_code, 0);
+
+    let warns = async |topic: &str| {
+        let alter = format!("ottla topics alter|{topic}|-p|4|--dry-run");
+        let transcript = call_at(&broker, &alter).transcript().await;
+        assert!(!transcript.contains("exit code"), "{transcript}");
+        transcript.contains("is the input of 'app'")
+    };
+    assert!(warns("in").await);
+    assert!(!warns("clicks").await);
+
+    streams::leave(&mut connection);
+    assert!(!warns("in").await);
 }

@@ -379,6 +379,47 @@ async fn a_single_node_reads_a_mounted_directory_of_production_files() {
 }
 
 #[tokio::test]
+async fn subdirectories_are_read_on_request_and_otherwise_reported() {
+    let broker = Broker::start();
+    run_ok(topics(&broker, "create audit")).await;
+
+    let dir = tempfile::tempdir().expect("a directory");
+    for name in ["all/payments/eu", "all/docs", "all/.git"] {
+        std::fs::create_dir_all(dir.path().join(name)).expect("room");
+    }
+    write(&dir.path().join("all"), "- name: audit");
+    write(&dir.path().join("all/payments/eu"), "- name: refunds");
+    write(&dir.path().join("all/.git"), "- name: hidden");
+    std::os::unix::fs::symlink("..", dir.path().join("all/payments/cycle")).expect("a link");
+    let check = |words: &str| {
+        topics(&broker, &format!("apply {words} --check"))
+            .within(dir.path())
+            .transcript()
+    };
+
+    let flat = check("all/").await;
+    assert!(
+        flat.ends_with(
+            "skipped 1 file in subdirectories, such as all/payments/eu/topics.yaml; add \
+             --recursive to include them\n"
+        ),
+        "{flat}"
+    );
+
+    for words in [
+        "all -R",
+        "all all/payments/eu",
+        "all/topics.yaml all/payments/eu/topics.yaml",
+    ] {
+        let both = check(words).await;
+        assert!(
+            both.ends_with("+ refunds\n1 to create, 0 to alter, 1 unchanged.\nexit code 1\n"),
+            "{both}"
+        );
+    }
+}
+
+#[tokio::test]
 async fn the_values_of_a_diff_apply_without_changes() {
     let broker = Broker::start();
     let configs = "{retention.ms: 9223372036854775807, retention.bytes: -1, segment.ms: 1y, \
