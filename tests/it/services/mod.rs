@@ -1,5 +1,6 @@
 //! End-to-end tests of the `ottla serve --with` services. This file has the shared fixtures.
 
+mod every_command;
 mod guards;
 mod inherited;
 #[cfg(target_os = "linux")]

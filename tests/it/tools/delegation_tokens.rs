@@ -10,6 +10,7 @@ use ottla::protocol::messages::{
 use test_support::broker::Broker;
 use test_support::call::call;
 
+use super::json_samples::assert_matches_sample;
 use super::session;
 use crate::client::fake_broker::{Action, FakeBrokerBuilder, metadata, metadata_for};
 
@@ -115,8 +116,9 @@ async fn a_token_is_created_shown_and_ended() {
         "{created}"
     );
 
-    let described: serde_json::Value =
-        serde_json::from_str(&said("--describe --output json").await).expect("JSON");
+    let described = said("--describe --output json").await;
+    assert_matches_sample("kafka-delegation-tokens", &described);
+    let described: serde_json::Value = serde_json::from_str(&described).expect("JSON");
     assert_eq!(
         (&described[0]["tokenId"], &described[0]["hmac"]),
         (&"token".into(), &"aGk=".into())

@@ -82,6 +82,14 @@ async fn a_broker_is_left_running_and_stopped_by_its_id() {
         "{stopped}"
     );
     assert!(stop(&line).await.ends_with(none));
+
+    for (tool, transcript) in [
+        ("kafka-server-start", started),
+        ("kafka-server-stop", stopped),
+    ] {
+        let json = transcript.lines().find(|line| line.starts_with(['{', '[']));
+        super::json_samples::assert_matches_sample(tool, json.expect("JSON"));
+    }
 }
 
 #[tokio::test]

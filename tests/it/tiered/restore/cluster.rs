@@ -94,6 +94,7 @@ fn three_brokers_under_transactional_load_lose_all_disks_and_come_back_twice() {
     writers.iter().for_each(|writer| writer.abort());
 
     let dry = restore(&tiered, "--dry-run");
+    crate::tools::json_samples::assert_matches_sample("ottla restore", &dry.to_string());
     let report = restore_and_start(&mut tiered, &all);
     assert_eq!(
         (

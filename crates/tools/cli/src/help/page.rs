@@ -1,11 +1,13 @@
 //! The content of a command's help, shared by `-h`, `--help` and the man page. It combines the clap
-//! definition with the command's entry in `pages.txt`, which describes its own format.
+//! definition with the command's entry in `pages.txt`, which describes its own format, and with its
+//! sample of JSON in `samples.txt`.
 
 use std::collections::BTreeMap;
 
 use clap::Command;
 
 const PAGES: &str = include_str!("pages.txt");
+const SAMPLES: &str = include_str!("samples.txt");
 
 /// Everything in a command's help except its flags.
 #[derive(Default)]
@@ -25,13 +27,13 @@ pub struct Page {
     pub examples: Vec<String>,
 }
 
-/// Looks up a `pages.txt` entry. `kafka-topics`, `ottla topics` and `topics` share an entry.
-fn entry(name: &str) -> Option<&'static str> {
+/// Looks up an entry of `file`. `kafka-topics`, `ottla topics` and `topics` share an entry.
+fn entry(file: &'static str, name: &str) -> Option<&'static str> {
     fn key(name: &str) -> &str {
         name.trim_start_matches("kafka-")
             .trim_start_matches("ottla ")
     }
-    let mut entries = PAGES
+    let mut entries = file
         .split("\n# ")
         .skip(1)
         .filter_map(|entry| entry.split_once('\n'));
@@ -43,7 +45,7 @@ fn entry(name: &str) -> Option<&'static str> {
 impl Page {
     /// Returns whether `pages.txt` has an entry for the command.
     pub fn exists(command: &Command) -> bool {
-        entry(command.get_name()).is_some()
+        entry(PAGES, command.get_name()).is_some()
     }
 
     /// Builds the page. `program` is the command as users type it, such as `ottla topics create`.
@@ -62,7 +64,8 @@ impl Page {
             ..Page::default()
         };
 
-        let entry = entry(command.get_name()).unwrap_or_default();
+        let sample = entry(SAMPLES, command.get_name()).unwrap_or_default();
+        let entry = entry(PAGES, command.get_name()).unwrap_or_default();
         let mut prose = String::new();
         for line in entry.lines() {
             match line
@@ -105,6 +108,7 @@ impl Page {
         }
 
         page.add_paragraphs(&prose);
+        page.add_paragraphs(sample);
         page.add_paragraphs(
             &command
                 .get_after_help()
