@@ -183,9 +183,7 @@ impl Check {
                 })?;
             let mut file = options.properties(None)?;
 
-            if let Ok(config) = parse_config(&file.properties)
-                && let Some(path) = stays_secure::required_certificates(&options, &config)
-            {
+            if let Some(path) = stays_secure::required_certificates(&file.properties) {
                 options.secure = true;
                 file = options.properties(None)?;
                 secure_properties::add_defaults(

@@ -3,6 +3,7 @@
 //! Secured data has a marker file that Kafka ignores. Older releases wrote no marker, so their data
 //! is recognised by the listeners in the broker's last registration.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
@@ -37,12 +38,20 @@ pub(super) fn check_node(options: &Options, config: &BrokerConfig) -> anyhow::Re
     }
 }
 
-/// Returns the directory of `--secure`, if the node cannot start without that option.
-pub(super) fn required_certificates(options: &Options, config: &BrokerConfig) -> Option<PathBuf> {
-    let marker = |dir: &PathBuf| std::fs::read_to_string(dir.join(MARKER_FILE)).ok();
-    let path = directories(config).find_map(marker)?;
+/// Returns the directory of `--secure`, if that option has secured the data, and the properties
+/// have not taken its place.
+pub(super) fn required_certificates(properties: &BTreeMap<String, String>) -> Option<PathBuf> {
+    let own_security = [
+        "authorizer.class.name",
+        "sasl.mechanism.inter.broker.protocol",
+    ];
+    if own_security.iter().any(|key| properties.contains_key(*key)) {
+        return None;
+    }
 
-    is_unsecured(options, config).then(|| path.trim_end().into())
+    let list = properties.get("log.dirs").or(properties.get("log.dir"))?;
+    let marker = |dir: &str| std::fs::read_to_string(Path::new(dir.trim()).join(MARKER_FILE)).ok();
+    Some(list.split(',').find_map(marker)?.trim_end().into())
 }
 
 /// Checks data without a marker file, and writes or removes the marker. The node calls it when it
