@@ -11,9 +11,10 @@ use bytes::Bytes;
 use ottla_wire::common::escape;
 use ottla_wire::protocol::batch::RecordHeader;
 
+use crate::barriers::Barriers;
 use crate::buffer::{KeyRange, State};
 use crate::byte_store::{Blob, ByteStore};
-use crate::description::{Changelog, Description, StoreKind};
+use crate::description::{Changelog, Description, StoreKind, StreamClock};
 use crate::error::{BoxError, Stage, StreamsError, Unavailable};
 use crate::layout::{changelog_key, split_timestamp};
 use crate::queue::SourceBytes;
@@ -81,7 +82,10 @@ pub(crate) struct Cx {
     pub calls: Vec<PendingAsyncCall>,
     pub counters: Counters,
     pub now_ms: i64,
+    /// The largest timestamp that the task has read.
     pub stream_time: i64,
+    /// Present if the task holds back its operators' stream times.
+    pub barriers: Option<Box<Barriers>>,
     /// Whether the committed offsets carry the operators' stream times in their metadata.
     pub knows_times: bool,
     /// The timestamp that the source gave the current record.
@@ -119,6 +123,7 @@ impl Cx {
             counters: Counters::default(),
             now_ms: 0,
             stream_time: -1,
+            barriers: None,
             knows_times: false,
             arrived: -1,
             advanced_by: ("".into(), -1),
@@ -144,6 +149,32 @@ impl Cx {
             self.advanced_by.1 = self.record.offset;
         }
         Ok(())
+    }
+
+    #[inline]
+    pub(crate) fn holds_time(&self) -> bool {
+        self.barriers.is_some()
+    }
+
+    /// Notes that a timestamp has reached an operator, and returns the operator's stream time.
+    #[inline]
+    pub(crate) fn observe(&mut self, clock: StreamClock, timestamp: i64) -> i64 {
+        if self.holds_time() {
+            self.state.raise(clock.seen, timestamp);
+            self.state.register(clock.time)
+        } else {
+            self.state.raise(clock.time, timestamp)
+        }
+    }
+
+    /// Advances an idle operator's stream time, but not past `latest` or a lagging upstream task.
+    pub(crate) fn advance_idle(&mut self, clock: StreamClock, by_ms: i64, latest: i64) {
+        let limit = self
+            .barriers
+            .as_ref()
+            .map_or(latest, |barriers| barriers.idle_limit.min(latest));
+        let time = self.state.register(clock.time).saturating_add(by_ms);
+        self.state.raise(clock.time, time.min(limit));
     }
 
     /// Runs `work` as if the record had this timestamp.

@@ -1,6 +1,6 @@
 //! A topology's topics and stores without its closures, for the group protocol and the runtime.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
 
 use ottla_wire::common::pattern::Pattern;
@@ -36,6 +36,8 @@ pub(crate) struct Subtopology {
     pub stores: Vec<usize>,
     /// Groups of indexes into `inputs` that must have the same number of partitions.
     pub copartitioned: Vec<Vec<usize>>,
+    /// How far behind their stream time the operators upstream of its repartition topics emit.
+    pub delay_ms: i64,
 }
 
 #[derive(Clone, Debug)]
@@ -160,6 +162,8 @@ pub(crate) struct StoreDescription {
     pub slack_ms: i64,
     /// The highest timestamp in any of the store's keys.
     pub time: Register,
+    /// Behind a repartition, the held-back `time` by which rows expire.
+    pub expiry_time: Register,
     /// A lower bound on the timestamps in the time index.
     pub oldest: Register,
 }
@@ -194,6 +198,14 @@ impl StoreDescription {
 /// Identifies a per-task `i64` of an operator, by its index in `Description::registers`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Register(pub usize);
+
+/// An operator's stream time, which `barriers.rs` may hold back.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct StreamClock {
+    pub time: Register,
+    /// The largest timestamp that has reached the operator while its task held back stream time.
+    pub seen: Register,
+}
 
 #[derive(Clone, Debug)]
 pub(crate) struct RegisterDescription {
@@ -267,6 +279,34 @@ impl Description {
         }
 
         Ok(counts)
+    }
+
+    pub(crate) fn has_repartitions(&self) -> bool {
+        self.sinks.iter().any(|sink| sink.internal)
+    }
+
+    /// Returns the sub-topologies that write the repartition topics of `readers`.
+    pub(crate) fn writers_of(&self, readers: &BTreeSet<usize>) -> BTreeSet<usize> {
+        let is_read = |sink: &usize| {
+            let mut inputs = readers
+                .iter()
+                .flat_map(|id| &self.subtopologies[*id].inputs);
+            inputs.any(|input| input.internal && input.name == self.sinks[*sink].name)
+        };
+        (0..self.subtopologies.len())
+            .filter(|id| self.subtopologies[*id].sinks.iter().any(is_read))
+            .collect()
+    }
+
+    /// Returns the sub-topology that reads each topic, and whether it is a repartition topic.
+    pub(crate) fn readers_by_topic(&self) -> BTreeMap<String, (usize, bool)> {
+        let mut readers = BTreeMap::new();
+        for (id, subtopology) in self.subtopologies.iter().enumerate() {
+            for input in &subtopology.inputs {
+                readers.insert(input.name.clone(), (id, input.internal));
+            }
+        }
+        readers
     }
 
     /// The indexes of the store with this name, and of its sub-topology.

@@ -31,6 +31,14 @@ pub enum KeyWindowing {
 }
 
 impl KeyWindowing {
+    /// How long before its window's end a result's timestamp can be. A session's is its end.
+    pub(crate) fn window_ms(self) -> i64 {
+        match self {
+            KeyWindowing::Time(size) => size,
+            KeyWindowing::Plain | KeyWindowing::Session => 0,
+        }
+    }
+
     pub(crate) fn size_bytes(self) -> usize {
         match self {
             KeyWindowing::Plain => 0,

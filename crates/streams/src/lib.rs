@@ -43,6 +43,7 @@ mod topology;
 
 // The implementation.
 mod background;
+mod barriers;
 mod buffer;
 mod byte_store;
 mod context;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::context::{Cx, Flow};
-use crate::description::{Description, Register};
+use crate::description::{Description, Register, StreamClock};
 use crate::record::{FramingHeaders, RecordContext};
 
 /// Processes a source record's raw key and value.
@@ -30,15 +30,21 @@ pub(crate) struct Timer {
     pub by_clock: bool,
     pub interval_ms: i64,
     pub next: Register,
+    /// Used only while the task holds back stream time.
+    pub clock: StreamClock,
     /// Called with the stream time or the wall-clock time.
     pub fire: TimeHook,
 }
 
-/// An operator that buffers rows until stream time reaches them.
+/// An operator, store or timer that waits for stream time.
 pub(crate) struct BufferingHook {
+    pub clock: StreamClock,
+    /// The stores below this index may be upstream, with cached changes that it has yet to see.
+    pub first_store: usize,
     /// How long the task must be idle before wall-clock time advances the operator.
     pub idle_ms: Option<i64>,
-    /// Advances time by the given ms and emits what is due. Called with 0 when a task starts.
+    /// Advances time by the given ms and emits what is due. Called with 0 when a task starts,
+    /// and after a barrier has raised the clock.
     pub advance: TimeHook,
 }
 

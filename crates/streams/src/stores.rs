@@ -84,9 +84,12 @@ pub(crate) fn expiry_cutoff(cx: &Cx, store: usize) -> i64 {
     } else {
         description.slack_ms
     };
-    cx.state
-        .register(description.time)
-        .saturating_sub(description.retention_ms + slack_ms)
+
+    let mut time = cx.state.register(description.time);
+    if cx.holds_time() {
+        time = time.min(cx.state.register(description.expiry_time));
+    }
+    time.saturating_sub(description.retention_ms + slack_ms)
 }
 
 /// The live rows of one key, with a time from `first` to `last`.

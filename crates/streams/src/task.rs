@@ -9,7 +9,11 @@
 //! 4. To commit, call `flush` and send `outputs` until it returns true; commit `offsets`; then
 //!    apply `take_writes` to the `ByteStore`, before the next `process`.
 //!
+//! An owner that runs tasks at different speeds also calls the methods in `held_time`.
+//!
 //! After an error or an aborted transaction, drop the task and make a new one.
+
+mod held_time;
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -21,6 +25,7 @@ use ottla_wire::protocol::batch::Record;
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 
+use crate::barriers::HELD_TIME_ENTRY;
 use crate::byte_store::{ByteStore, StoreWrites};
 use crate::context::{Cx, DeferredWork, Flow, Panic, PendingAsyncCall};
 use crate::description::{Changelog, Register, StoreDescription, StoreKind};
@@ -72,6 +77,12 @@ impl Input {
         }
     }
 
+    /// Returns the offset of the next record to process.
+    fn next_offset(&self) -> Option<i64> {
+        let first = self.queue.first();
+        first.map(|(record, _)| record.offset).or(self.position)
+    }
+
     /// Frees an empty queue's buffers, unless more records are expected.
     fn trim(&mut self) {
         if self.lag.is_none_or(|lag| lag == 0) {
@@ -121,6 +132,8 @@ pub(crate) struct Task {
     busy_at: i64,
     /// The idle time already applied to each buffering operator.
     idle_given: Vec<i64>,
+    /// The buffering operators whose clocks a barrier allows to rise, and the times, in order.
+    due_times: VecDeque<(usize, i64)>,
 }
 
 impl Task {
@@ -157,6 +170,7 @@ impl Task {
             started: false,
             changed: false,
             busy_at: 0,
+            due_times: VecDeque::new(),
         }
     }
 
@@ -266,16 +280,13 @@ impl Task {
             .into_iter()
             .flat_map(|(_, numbers)| numbers)
         {
-            let is_named = |store: &&StoreDescription| {
-                description.registers[store.time.0].name.as_ref() == Some(&name)
-            };
-            if let Some(store) = description
-                .stores
-                .iter()
-                .filter(|store| store.kind.expires())
-                .find(is_named)
-            {
-                self.cx.state.raise(store.time, time);
+            for store in &description.stores {
+                let newest = Some(store.time).filter(|_| store.kind.expires());
+                for register in newest.into_iter().chain([store.expiry_time]) {
+                    if description.registers[register.0].name.as_ref() == Some(&name) {
+                        self.cx.state.raise(register, time);
+                    }
+                }
             }
         }
         self.cx.state.keep();
@@ -439,7 +450,11 @@ impl Task {
             for waiting in &plan.entries[self.subtopology].waiting {
                 self.step_without_record(self.cx.stream_time, |cx| (waiting.advance)(cx, 0))?;
             }
+            self.cx.knows_times = true;
+            // The previous owner may have committed a held time that is out of date.
+            self.changed |= self.cx.holds_time();
         }
+        self.pass_barriers();
 
         // Suppression defers its changelog writes even when caching is off, so keep a limit.
         let cache_bytes = if self.cx.settings.cache_bytes == 0 {
@@ -457,14 +472,23 @@ impl Task {
             let may_have_work = !self.cx.deferred.is_empty() || !self.calls.is_empty();
             let has_continued = may_have_work && self.continue_work()?;
             if !has_continued {
-                let is_at_call_limit = self
-                    .calls
-                    .iter()
-                    .any(|calls| calls.running.len() >= calls.limit.max(1));
-                let Some(input) = (!is_at_call_limit).then(|| self.choose(&plan)).flatten() else {
+                if self.due_times.is_empty() {
+                    let is_at_call_limit = self
+                        .calls
+                        .iter()
+                        .any(|calls| calls.running.len() >= calls.limit.max(1));
+                    let Some(input) = (!is_at_call_limit).then(|| self.choose(&plan)).flatten()
+                    else {
+                        break;
+                    };
+                    self.take_record(&plan, input)?;
+                } else if self.is_unfinished() {
+                    // Records from before the barrier are still in `map_async`.
                     break;
-                };
-                self.take_record(&plan, input)?;
+                } else {
+                    self.raise_next_clock(&plan)?;
+                }
+
                 if has_stream_time_timers {
                     self.fire_timers(&plan, false)?;
                 }
@@ -591,17 +615,13 @@ impl Task {
                 Some((register.name.as_deref()?, number)).filter(|_| number != register.initial)
             });
 
-        let numbers: Vec<_> = registers.collect();
+        let held_time = self.held_time().map(|time| (HELD_TIME_ENTRY, time));
+        let numbers: Vec<_> = registers.chain(held_time).collect();
         let offset = |(at, input): (usize, &Input)| {
-            let offset = input
-                .queue
-                .first()
-                .map(|(record, _)| record.offset)
-                .or(input.position)?;
+            let offset = input.next_offset()?;
 
             // Missing stream times are recovered from the stores only once the task has started.
-            let has_times = self.started || self.cx.knows_times;
-            let metadata = if has_times {
+            let metadata = if self.cx.knows_times {
                 offset_metadata::encode(input.time, &numbers)
             } else {
                 String::new()
@@ -786,6 +806,10 @@ impl Task {
 
     /// Flushes the `turn`-th end-of-input operator. The previous one must be fully processed.
     pub(crate) fn end_input(&mut self, turn: usize) -> Result<(), StreamsError> {
+        if let Some(barriers) = &mut self.cx.barriers {
+            barriers.idle_limit = i64::MAX;
+        }
+
         let plan = self.plan.clone();
         let mut hooks = plan.entries[self.subtopology]
             .endings
@@ -857,6 +881,8 @@ impl Task {
         if let Some(deferred) = self.cx.deferred.pop_front() {
             self.cx.record = deferred.record;
             self.cx.source = SourceBytes::default();
+            // The held time, which is committed, depends on whether deferred work is left.
+            self.changed |= self.cx.holds_time();
             return self.step(deferred.work).map(|()| true);
         }
 
@@ -892,22 +918,27 @@ impl Task {
 
     /// Fires the due wall-clock timers if `by_clock`, and otherwise the due stream-time timers.
     fn fire_timers(&mut self, plan: &Plan, by_clock: bool) -> Result<(), StreamsError> {
-        let now = if by_clock {
-            self.cx.now_ms
-        } else {
-            self.cx.stream_time
-        };
         let timers = plan.entries[self.subtopology]
             .timers
             .iter()
             .filter(|timer| timer.by_clock == by_clock);
-        let mut due: Vec<_> = timers
-            .map(|timer| (self.cx.state.register(timer.next), timer))
-            .filter(|(next, _)| *next <= now)
-            .collect();
-        due.sort_by_key(|(next, _)| *next);
+        let mut due = Vec::new();
+        for timer in timers {
+            let now = if by_clock {
+                self.cx.now_ms
+            } else if self.cx.holds_time() {
+                self.cx.observe(timer.clock, self.cx.stream_time)
+            } else {
+                self.cx.stream_time
+            };
+            let next = self.cx.state.register(timer.next);
+            if next <= now {
+                due.push((next, now, timer));
+            }
+        }
+        due.sort_by_key(|(next, ..)| *next);
 
-        for (next, timer) in due {
+        for (next, now, timer) in due {
             if next < 0 {
                 // The timer is not scheduled yet.
                 self.cx
@@ -956,37 +987,47 @@ impl Task {
 
     /// Logs and forwards the cached changes, which may in turn fill downstream caches.
     fn flush_cache(&mut self) -> Result<(), StreamsError> {
-        let plan = self.plan.clone();
         while self.cx.state.has_cached_changes() {
-            for &store in &plan.description.subtopologies[self.subtopology].stores {
-                let kind = plan.description.stores[store].kind;
-                for (key, held) in self.cx.state.release(store) {
-                    let old = held.old.as_deref();
-                    let new = held.new.as_deref();
-                    if old.is_none() && new.is_none() && kind != StoreKind::Suppression {
-                        continue;
-                    }
-
-                    self.cx.record = held.record;
-                    self.cx.log(store, &key, new)?;
-
-                    if let Some(forward) = &plan.stores[store].forward {
-                        let value = new
-                            .map(split_timestamp)
-                            .transpose()?
-                            .map(|(_, value)| value);
-                        self.cx
-                            .attempt(Some((&changelog_key(kind, &key)?, value)), |cx| {
-                                forward(cx, &key, old, new)
-                            })?;
-                    }
-                    self.finish_step()?;
-                }
-            }
+            self.flush_stores_below(usize::MAX)?;
         }
 
         self.cx.state.held_bytes = 0;
         Ok(())
+    }
+
+    /// Flushes the caches of the stores below an index once. Returns whether they had changes.
+    fn flush_stores_below(&mut self, end: usize) -> Result<bool, StreamsError> {
+        let plan = self.plan.clone();
+        let stores = &plan.description.subtopologies[self.subtopology].stores;
+        let mut had_changes = false;
+        for &store in stores.iter().filter(|store| **store < end) {
+            let kind = plan.description.stores[store].kind;
+            for (key, held) in self.cx.state.release(store) {
+                had_changes = true;
+                let old = held.old.as_deref();
+                let new = held.new.as_deref();
+                if old.is_none() && new.is_none() && kind != StoreKind::Suppression {
+                    continue;
+                }
+
+                self.cx.record = held.record;
+                self.cx.log(store, &key, new)?;
+
+                if let Some(forward) = &plan.stores[store].forward {
+                    let value = new
+                        .map(split_timestamp)
+                        .transpose()?
+                        .map(|(_, value)| value);
+                    self.cx
+                        .attempt(Some((&changelog_key(kind, &key)?, value)), |cx| {
+                            forward(cx, &key, old, new)
+                        })?;
+                }
+                self.finish_step()?;
+            }
+        }
+
+        Ok(had_changes)
     }
 }
 

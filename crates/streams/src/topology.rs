@@ -12,10 +12,11 @@ use ottla_wire::common::topic_name;
 
 use crate::description::{
     Changelog, Description, Register, RegisterDescription, StoreDescription, StoreKind,
-    Subtopology, TopicDescription,
+    StreamClock, Subtopology, TopicDescription,
 };
 use crate::error::StreamsError;
 use crate::plan::{BufferingHook, EntryPoints, Plan, Source, StoreHooks, Timer};
+use crate::stores::expire;
 
 /// A flag that downstream operators can set while the topology is being built.
 #[derive(Clone, Default)]
@@ -48,6 +49,8 @@ pub(crate) struct Node {
     leader: usize,
     /// Set if a downstream left or outer join needs null-key records.
     pub keeps_null_keys: Flag,
+    /// How far behind its stream time the timestamps of all its results can be.
+    pub delay_ms: i64,
     uncached: bool,
 }
 
@@ -234,6 +237,13 @@ impl Builder {
         )
     }
 
+    pub(crate) fn clock(&mut self, owner: &str, role: &str) -> StreamClock {
+        StreamClock {
+            time: self.durable_register(owner, role, -1),
+            seen: self.durable_register(owner, &format!("{role} seen"), -1),
+        }
+    }
+
     /// Adds a store with its own changelog to the operator `node`, and returns its index.
     pub(crate) fn store(
         &mut self,
@@ -252,6 +262,7 @@ impl Builder {
             retention_ms,
             slack_ms: i64::from(kind == StoreKind::Versioned),
             time: self.durable_register(name, "store", -1),
+            expiry_time: self.durable_register(name, "expiry", -1),
             oldest: self.volatile_register(i64::MIN),
         };
 
@@ -383,6 +394,14 @@ impl Builder {
             groups.extend(Some(group).filter(|group| group.len() > 1));
         }
 
+        for input in &self.inputs {
+            let upstream = self.ancestors(input.node, true).into_iter();
+            let delay_ms =
+                upstream.fold(0, |sum, node| self.nodes[node].delay_ms.saturating_add(sum));
+            let longest_ms = &mut subtopologies[subtopology_of[input.node]].delay_ms;
+            *longest_ms = delay_ms.max(*longest_ms);
+        }
+
         let mut entries: Vec<_> = leaders.iter().map(|_| EntryPoints::default()).collect();
         for Input {
             node,
@@ -420,6 +439,14 @@ impl Builder {
             subtopologies[subtopology_of[store.node]]
                 .stores
                 .extend(store.used.is_set().then_some(at));
+
+            // These hooks come last, because operators need the rows for their results.
+            let kind = store.description.kind;
+            if store.used.is_set() && (kind.expires() || kind == StoreKind::Versioned) {
+                let hook = expiry_hook(at, &store.description);
+                entries[subtopology_of[store.node]].waiting.push(hook);
+            }
+
             store.description.cached &= !self.nodes[store.node].uncached;
             stores.push(store.description);
             hooks.push(store.hooks);
@@ -444,6 +471,24 @@ impl Builder {
             stores: hooks,
             endings,
         })
+    }
+}
+
+/// Returns the hook that expires a store's rows while its task holds back stream time.
+fn expiry_hook(store: usize, description: &StoreDescription) -> BufferingHook {
+    BufferingHook {
+        clock: StreamClock {
+            time: description.expiry_time,
+            seen: description.time,
+        },
+        first_store: store,
+        idle_ms: None,
+        advance: Box::new(move |cx, _| {
+            if cx.holds_time() {
+                expire(cx, store)?;
+            }
+            Ok(())
+        }),
     }
 }
 

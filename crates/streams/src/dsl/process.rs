@@ -14,7 +14,7 @@ use crate::description::StoreKind;
 use crate::error::{BoxError, StreamsError};
 use crate::key_range::{ScanRange, encode_bound};
 use crate::layout::TimedKey;
-use crate::plan::Timer;
+use crate::plan::{BufferingHook, Timer};
 use crate::query::inclusive_bounds;
 use crate::record::{RecordContext, headers};
 use crate::stores::{self, Cursor};
@@ -466,11 +466,21 @@ impl<S: Stores, K: Clone + 'static, V: Clone + 'static> Processed<S, K, V> {
         }
 
         // The interval is part of the timer's identity, so changing it resets the schedule.
-        let next = builder.durable_register(
-            &self.name,
-            &format!("timer {} {by_clock} {interval_ms}", self.timers),
-            if by_clock { -1 } else { 0 },
-        );
+        let role = format!("timer {} {by_clock} {interval_ms}", self.timers);
+        let next = builder.durable_register(&self.name, &role, if by_clock { -1 } else { 0 });
+
+        let clock = builder.clock(&self.name, &format!("{role} time"));
+        if !by_clock {
+            let hook = BufferingHook {
+                clock,
+                first_store: builder.stores.len(),
+                idle_ms: None,
+                // The task fires the timers whenever it has raised a clock.
+                advance: Box::new(|_, _| Ok(())),
+            };
+            builder.waiting.push((self.stream.node, hook));
+        }
+
         let out = self.stream.out.clone();
         let stores = self.stores.clone();
         let fire = Box::new(move |cx: &mut Cx, time| {
@@ -485,6 +495,7 @@ impl<S: Stores, K: Clone + 'static, V: Clone + 'static> Processed<S, K, V> {
                 by_clock,
                 interval_ms,
                 next,
+                clock,
                 fire,
             },
         ));

@@ -10,7 +10,7 @@ use super::table::{Change, Table, UpstreamRequirement};
 use crate::buffer::KeyRange;
 use crate::codec::Data;
 use crate::context::{Cx, Flow, MAX_ROWS_PER_STEP};
-use crate::description::{Register, StoreKind};
+use crate::description::{Register, StoreKind, StreamClock};
 use crate::error::StreamsError;
 use crate::format::Windowed;
 use crate::layout::{INDEX, leading_time, malformed, prefix_range, time_range};
@@ -76,7 +76,7 @@ impl Buffer {
 struct Suppression<K, V> {
     rows: TypedStore<K, V>,
     buffer: Buffer,
-    time: Register,
+    clock: StreamClock,
     wait_ms: i64,
     /// How much earlier Java emits: it releases sliding windows and sessions while still open.
     early_ms: i64,
@@ -93,7 +93,7 @@ impl<K: Data, V: Data> Suppression<K, V> {
             return cx.drop_null();
         };
 
-        cx.state.raise(self.time, cx.record.timestamp);
+        cx.observe(self.clock, cx.record.timestamp);
         let old = self.rows.value_bytes(change.old.as_ref())?;
         let new = self.rows.value_bytes(change.new.as_ref())?;
         let was = cx.get(store, &buffered_key(&key))?;
@@ -125,7 +125,7 @@ impl<K: Data, V: Data> Suppression<K, V> {
     fn release(self: &Arc<Self>, cx: &mut Cx) -> Flow {
         let store = self.rows.store;
         let oldest = cx.description.stores[self.rows.store].oldest;
-        let due = cx.state.register(self.time) - self.wait_ms
+        let due = cx.state.register(self.clock.time) - self.wait_ms
             + if cx.settings.compat { self.early_ms } else { 0 };
         if cx.state.register(oldest) > due && !self.is_over_limit(cx)? {
             return Ok(());
@@ -198,13 +198,7 @@ impl<K: Data, V: Data> Suppression<K, V> {
             .pop()
             .ok_or_else(malformed)?;
         let all_due = leading_time(&newest.0)?.saturating_add(self.wait_ms);
-        cx.state.raise(
-            self.time,
-            cx.state
-                .register(self.time)
-                .saturating_add(by_ms)
-                .min(all_due),
-        );
+        cx.advance_idle(self.clock, by_ms, all_due);
         self.release(cx)
     }
 }
@@ -245,11 +239,13 @@ impl<K: Data, V: Data> Table<K, V> {
             formats,
         );
 
-        let time = builder.durable_register(name, "suppression", -1);
+        let window_ms = end.map_or(0, |_| rows.key.shape.window_ms());
+        builder.nodes[changes.node].delay_ms = wait_ms.saturating_add(window_ms);
+
         let this = Arc::new(Suppression {
             rows,
             buffer,
-            time,
+            clock: builder.clock(name, "suppression"),
             wait_ms,
             early_ms,
             is_final: end.is_some(),
@@ -262,6 +258,8 @@ impl<K: Data, V: Data> Table<K, V> {
         builder.waiting.push((
             changes.node,
             BufferingHook {
+                clock: this.clock,
+                first_store: this.rows.store,
                 idle_ms: buffer.idle_ms,
                 advance: Box::new(move |cx, by_ms| idle.advance(cx, by_ms)),
             },
@@ -327,7 +325,7 @@ impl<K: Data, V: Data> Table<Windowed<K>, V> {
 /// Java's `RocksDBTimeOrderedKeyValueBuffer`. A key is `00 timestamp:8 key sequence:4`.
 struct Sorter<K, V> {
     rows: TypedStore<K, V>,
-    time: Register,
+    clock: StreamClock,
     sequence: Register,
     grace_ms: i64,
     out: Outlet<K, V>,
@@ -346,7 +344,7 @@ impl<K: Data, V: Data> Sorter<K, V> {
             .zip(self.rows.value_bytes(Some(&value))?);
 
         let Some((bytes, new)) =
-            bytes.filter(|_| timestamp >= cx.state.raise(self.time, timestamp) - self.grace_ms)
+            bytes.filter(|_| timestamp >= cx.observe(self.clock, timestamp) - self.grace_ms)
         else {
             return self.out.emit(cx, key, value);
         };
@@ -387,7 +385,7 @@ impl<K: Data, V: Data> Sorter<K, V> {
     fn release(self: &Arc<Self>, cx: &mut Cx) -> Flow {
         let oldest = cx.description.stores[self.rows.store].oldest;
         let first = cx.state.register(oldest).max(0);
-        let due = cx.state.register(self.time) - self.grace_ms;
+        let due = cx.state.register(self.clock.time) - self.grace_ms;
         if first > due {
             return Ok(());
         }
@@ -452,16 +450,19 @@ impl<K: Data, V: Data> Stream<K, V> {
                 StoreKind::KeyValue,
                 formats,
             ),
-            time: builder.durable_register(name, "order", -1),
+            clock: builder.clock(name, "order"),
             sequence: builder.durable_register(name, "order sequence", 0),
             grace_ms: millis(grace),
             out: sorted.out.clone(),
         });
 
+        builder.nodes[sorted.node].delay_ms = this.grace_ms;
         let started = this.clone();
         builder.waiting.push((
             sorted.node,
             BufferingHook {
+                clock: this.clock,
+                first_store: this.rows.store,
                 idle_ms: None,
                 advance: Box::new(move |cx, _| started.release(cx)),
             },

@@ -11,7 +11,7 @@ use crate::buffer::KeyRange;
 use crate::byte_store::Blob;
 use crate::codec::Data;
 use crate::context::{Cx, Flow};
-use crate::description::Register;
+use crate::description::{Register, StreamClock};
 use crate::format::Windowed;
 use crate::layout::{INDEX, TimedKey, leading_time, prefix_range, split_timestamp, time_range};
 use crate::stores::{self, Cursor};
@@ -32,7 +32,7 @@ pub(super) struct Windows<K, V, A> {
     pub grace: i64,
     pub rows: TypedStore<K, A>,
     pub aggregator: Aggregator<K, V, A>,
-    pub time: Register,
+    pub clock: StreamClock,
     /// The close time up to which final results have been emitted, or -1.
     pub emitted: Register,
     pub updates: Outlet<Windowed<K>, Change<A>>,
@@ -54,7 +54,7 @@ impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
     pub(super) fn close_time(&self, cx: &Cx) -> i64 {
         // Offsets committed by Java do not include the operator's stream time.
         let emitted = Some(cx.state.register(self.emitted)).filter(|emitted| *emitted >= 0);
-        (cx.state.register(self.time) - self.grace).max(emitted.unwrap_or(i64::MIN))
+        (cx.state.register(self.clock.time) - self.grace).max(emitted.unwrap_or(i64::MIN))
     }
 
     pub(super) fn window<B>(&self, key: K, row: &TimedKey<B>) -> Windowed<K> {
@@ -374,7 +374,7 @@ impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
         };
         let newest = leading_time(&index)?;
         cx.stream_time = cx.stream_time.max(newest);
-        cx.state.raise(self.time, newest);
+        cx.state.raise(self.clock.time, newest);
         cx.state.raise(self.emitted, newest - self.grace);
         Ok(())
     }
@@ -385,18 +385,17 @@ impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
             .state
             .register(cx.description.stores[self.rows.store].time);
         if by_ms == 0 {
-            return self.recover_time(cx);
+            self.recover_time(cx)?;
+            return if cx.holds_time() {
+                self.close(cx)
+            } else {
+                Ok(())
+            };
         } else if newest < 0 {
             return Ok(());
         }
         let all_closed = newest.saturating_add(self.grace - self.last_closed(0));
-        cx.state.raise(
-            self.time,
-            cx.state
-                .register(self.time)
-                .saturating_add(by_ms)
-                .min(all_closed),
-        );
+        cx.advance_idle(self.clock, by_ms, all_closed);
         self.close(cx)
     }
 

@@ -391,7 +391,7 @@ impl<K: Data, V: Data> PendingAggregation<K, V> {
             grace,
             rows: TypedStore::new(&mut builder, updates.node, store, store_kind, retention),
             aggregator,
-            time: builder.durable_register(&name, "time", -1),
+            clock: builder.clock(&name, "time"),
             emitted: builder.named(name.clone(), -1),
             updates: updates.out.clone(),
             finals: finals.out.clone(),
@@ -409,11 +409,14 @@ impl<K: Data, V: Data> PendingAggregation<K, V> {
         builder.waiting.push((
             updates.node,
             BufferingHook {
+                clock: this.clock,
+                first_store: this.rows.store,
                 idle_ms,
                 advance: Box::new(move |cx, by_ms| idle.advance(cx, by_ms)),
             },
         ));
 
+        builder.nodes[finals.node].delay_ms = grace.saturating_add(shape.window_ms());
         drop(builder);
 
         let holder = updates.node;
@@ -458,7 +461,7 @@ impl<K: Data, V: Data> PendingAggregation<K, V> {
             };
 
             let timestamp = cx.record.timestamp;
-            cx.state.raise(this.time, timestamp);
+            cx.observe(this.clock, timestamp);
             let record = InputRecord {
                 key: &key,
                 bytes: &bytes,

@@ -9,7 +9,7 @@ use super::stream::Stream;
 use crate::byte_store::Blob;
 use crate::codec::Data;
 use crate::context::{Cx, Flow, MAX_ROWS_PER_STEP};
-use crate::description::{Register, StoreKind};
+use crate::description::{Register, StoreKind, StreamClock};
 use crate::layout::{
     FieldReader, TimedKey, leading_time, malformed, prepend_timestamp, put_sized, split_timestamp,
     time_range,
@@ -116,7 +116,7 @@ struct Join<K, V, W, R> {
     grace_ms: i64,
     until_end: bool,
     unmatched: Option<usize>,
-    time: Register,
+    clock: StreamClock,
     /// Java's `minTime`, which may hold results back long after they are due.
     java_oldest: Register,
     out: Outlet<K, R>,
@@ -133,7 +133,7 @@ impl<K: Data, V: Data, W: Data, R: Clone + 'static> Join<K, V, W, R> {
         join: impl Fn(&A, Option<&B>) -> Option<R>,
     ) -> Flow {
         let timestamp = cx.record.timestamp;
-        let stream_time = cx.state.raise(self.time, timestamp);
+        let stream_time = cx.observe(self.clock, timestamp);
         let emit = |cx: &mut Cx, partner: Option<&B>| {
             join(&value, partner).map_or(Ok(()), |result| self.out.emit(cx, key.clone(), result))
         };
@@ -263,7 +263,7 @@ impl<K: Data, V: Data, W: Data, R: Clone + 'static> Join<K, V, W, R> {
     /// Returns the latest timestamp whose join window has closed, as `[right, left]`.
     fn due(&self, cx: &Cx) -> [i64; 2] {
         [self.right.ahead_ms, self.left.ahead_ms]
-            .map(|ahead_ms| cx.state.register(self.time) - ahead_ms - self.grace_ms - 1)
+            .map(|ahead_ms| cx.state.register(self.clock.time) - ahead_ms - self.grace_ms - 1)
     }
 
     /// Emits the unmatched records whose join window has closed.
@@ -306,7 +306,7 @@ impl<K: Data, V: Data, W: Data, R: Clone + 'static> Join<K, V, W, R> {
             .state
             .register(self.java_oldest)
             .wrapping_add(ahead_ms + self.grace_ms)
-            >= cx.state.register(self.time)
+            >= cx.state.register(self.clock.time)
         {
             return Ok(());
         }
@@ -345,13 +345,7 @@ impl<K: Data, V: Data, W: Data, R: Clone + 'static> Join<K, V, W, R> {
         }
         let all_due =
             newest.saturating_add(self.left.ahead_ms.max(self.right.ahead_ms) + self.grace_ms + 1);
-        cx.state.raise(
-            self.time,
-            cx.state
-                .register(self.time)
-                .saturating_add(by_ms)
-                .min(all_due),
-        );
+        cx.advance_idle(self.clock, by_ms, all_due);
         self.release(cx)
     }
 }
@@ -581,7 +575,7 @@ impl<K: Data, V: Data> Stream<K, V> {
             until_end,
             unmatched: (keeps_left && !eager)
                 .then(|| builder.store(node, &unmatched_name, StoreKind::Unmatched, 0)),
-            time: builder.durable_register(&left_name, "time", -1),
+            clock: builder.clock(&left_name, "time"),
             java_oldest: builder.volatile_register(i64::MAX),
             out: joined.out.clone(),
         });
@@ -599,6 +593,8 @@ impl<K: Data, V: Data> Stream<K, V> {
         builder.waiting.push((
             node,
             BufferingHook {
+                clock: this.clock,
+                first_store: this.left.rows.store,
                 idle_ms,
                 advance: Box::new(move |cx, by_ms| idle.advance(cx, by_ms)),
             },

@@ -52,6 +52,8 @@ pub(super) struct ThreadTasks {
     pub(super) writer: Option<Writer>,
     /// The next offset for the in-memory queues that replace repartition topics when groupless.
     pub(super) local_offset: i64,
+    /// The committed offsets of those queues.
+    pub(super) local_commits: Offsets,
 }
 
 impl ThreadTasks {
@@ -351,6 +353,12 @@ impl ThreadTasks {
             for offset in work.task.offsets() {
                 let Some(input) = work.inputs.iter().find(|input| input.index == offset.input)
                 else {
+                    let next = OffsetAndMetadata {
+                        metadata: offset.metadata,
+                        ..offset.offset.into()
+                    };
+                    self.local_commits
+                        .insert(work.task.partition_of(offset.input), next);
                     continue;
                 };
 

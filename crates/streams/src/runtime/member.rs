@@ -18,8 +18,10 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::application::{Application, MemberStatus, Mode};
 use super::commit::ThreadTasks;
 use super::fault::from_consumer_error;
+use super::job::Job;
 use super::membership::{self, MemberLink, Tasks};
 use super::opening::{self, TaskOpener};
+use super::progress::ProgressPoller;
 use super::stalls::Restarts;
 use super::state::SYNC_INTERVAL;
 use super::status::{TaskId, TaskRole};
@@ -43,30 +45,6 @@ impl Wake for WakeMember {
     }
 }
 
-/// A background job on the I/O threads. Wakes the member when done; cancelled on drop.
-struct Job<T>(oneshot::Receiver<T>);
-
-impl<T: Send + 'static> Job<T> {
-    fn start(wake: &Arc<Notify>, work: impl Future<Output = T> + Send + 'static) -> Job<T> {
-        let wake = Arc::clone(wake);
-        let (mut sender, receiver) = oneshot::channel();
-        tokio::spawn(async move {
-            tokio::select! {
-                () = sender.closed() => {}
-                outcome = work => drop(sender.send(outcome)),
-            }
-            wake.notify_one();
-        });
-        Job(receiver)
-    }
-
-    fn finished(job: &mut Option<Job<T>>) -> Option<T> {
-        let outcome = job.as_mut()?.0.try_recv().ok()?;
-        *job = None;
-        Some(outcome)
-    }
-}
-
 struct MaintenanceResult {
     /// The committed offsets that standbys follow.
     committed: Offsets,
@@ -87,6 +65,7 @@ struct Member {
     target: Option<Tasks>,
     opening: Option<Job<Result<Vec<OpenTask>, StreamsError>>>,
     maintenance: Option<Job<MaintenanceResult>>,
+    progress: ProgressPoller,
     input: Arc<PartitionReader>,
     /// The changelog reader, present while there are restoring or standby tasks.
     changelogs: Option<Arc<PartitionReader>>,
@@ -147,6 +126,7 @@ pub(super) async fn run(
             all: BTreeMap::new(),
             writer: None,
             local_offset: 0,
+            local_commits: Offsets::new(),
         },
         app: Arc::clone(&app),
         number,
@@ -154,6 +134,7 @@ pub(super) async fn run(
         target: None,
         opening: None,
         maintenance: None,
+        progress: ProgressPoller::new(),
         input,
         changelogs: None,
         committed_at: None,
@@ -254,6 +235,10 @@ impl Member {
 
         if let Some(opened) = Job::finished(&mut self.opening) {
             opened?.into_iter().try_for_each(|work| self.add(work))?;
+            // The new tasks may be those of new upstream partitions.
+            for work in self.works.all.values_mut() {
+                work.task.hold_time_if_needed(&self.app.status().partitions);
+            }
             is_busy = true;
             self.has_updates = true;
         }
@@ -321,6 +306,7 @@ impl Member {
 
         is_busy |= self.works.update_local_lags();
         is_busy |= self.commit_if_due().await?;
+        is_busy |= self.progress.run(&mut self.works);
         if self.next_maintenance_at <= Instant::now()
             && self.target.is_some()
             && self.opening.is_none()
@@ -336,7 +322,7 @@ impl Member {
         Ok(self.handle_reached_ends(is_busy)? || is_busy)
     }
 
-    /// Returns when an idle thread must next wake up: for a task, a commit or maintenance.
+    /// Returns when an idle thread must next wake up: for a task, a commit, a poll or maintenance.
     fn next_deadline(&self) -> Instant {
         let now = Instant::now();
         let now_ms = self.app.clock.now_ms();
@@ -358,6 +344,7 @@ impl Member {
             .map(|at| at + self.commit_interval());
         commit
             .into_iter()
+            .chain(self.progress.deadline(&self.works))
             .chain(Some(self.next_maintenance_at).filter(|at| *at > now))
             .fold(now + wait, Instant::min)
     }
@@ -693,8 +680,10 @@ impl Member {
             self.has_updates |= self.failures.take().is_some();
 
             // Records that were repartitioned in memory may still wait for `max.task.idle.ms`.
-            let is_at_end = self.app.mode == Mode::UntilEnd
-                && !self.works.all.values().any(|work| work.task.has_records());
+            let is_waiting =
+                |work: &OpenTask| work.task.has_records() || work.task.held_time().is_some();
+            let is_at_end =
+                self.app.mode == Mode::UntilEnd && !self.works.all.values().any(is_waiting);
             if is_at_end && self.endings < self.app.plan.endings {
                 self.works
                     .all
@@ -854,8 +843,10 @@ impl Member {
                 );
             }
 
-            // Without a group, new partitions must be discovered here.
-            drop(opening::fetch_topic_metadata(&app, is_global, app.mode == Mode::Alone).await);
+            // Without a group, new partitions must be discovered here. So must a second writer of
+            // a repartition topic, whose readers then hold back stream time.
+            let must_be_fresh = app.mode == Mode::Alone || app.description().has_repartitions();
+            drop(opening::fetch_topic_metadata(&app, is_global, must_be_fresh).await);
 
             let may_have_backup_group = must_delete_backup_group
                 && !topology_change::delete_backup_group(&app)
@@ -929,6 +920,7 @@ impl Member {
         let app = Arc::clone(&self.app);
         let metadata = self.app.cluster.metadata();
         for work in self.works.all.values_mut() {
+            work.task.hold_time_if_needed(&app.status().partitions);
             for log in work
                 .logs
                 .iter_mut()

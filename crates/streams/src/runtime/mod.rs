@@ -10,7 +10,8 @@
 //! | `builder`, `config`, `handle`, `status` | the public configuration and status API |
 //! | `pool`, `application` | state shared between applications, and between threads |
 //! | `supervisor` | thread startup and shutdown |
-//! | `member`, `commit` | a thread's main loop and commits |
+//! | `member`, `commit`, `job` | a thread's main loop, commits and background jobs |
+//! | `progress` | the progress of upstream tasks, for stream time behind a repartition |
 //! | `membership`, `group_topology`, `topology_change`, `offsets` | the streams group |
 //! | `patterns`, `matched` | pattern subscriptions |
 //! | `internal_topics`, `leftovers` | internal topics from earlier topology versions |
@@ -34,6 +35,7 @@ mod first_start;
 mod group_topology;
 mod handle;
 mod internal_topics;
+mod job;
 mod leftovers;
 mod lost_offsets;
 mod matched;
@@ -46,6 +48,7 @@ mod offsets;
 mod opening;
 mod patterns;
 mod pool;
+mod progress;
 mod restore;
 mod sorter;
 mod stalls;

@@ -323,10 +323,12 @@ impl TaskOpener {
             }
         }
 
-        // Standbys need offsets only for source changelogs or, without EOS, for stream times.
+        // Standbys need offsets only for source changelogs, and for stream times that they cannot
+        // take from the changelogs: without EOS, or behind a repartition.
         for work in works
             .iter_mut()
             .filter(|work| work.role == TaskRole::Standby && self.app.config.exactly_once)
+            .filter(|work| !work.task.holds_time())
         {
             work.inputs
                 .retain(|input| work.logs.iter().any(|log| log.partition == input.partition));
@@ -540,6 +542,8 @@ impl TaskOpener {
             state.clone(),
             global,
         );
+
+        task.hold_time_if_needed(&app.status().partitions);
 
         let mut inputs = Vec::new();
         for (index, input) in patterns::inputs(app, id.subtopology, &mut task) {

@@ -484,6 +484,7 @@ mod tests {
             retention_ms: 0,
             slack_ms: 0,
             time: Register(0),
+            expiry_time: Register(0),
             oldest: Register(0),
         };
         Arc::new(Description {
