@@ -68,6 +68,14 @@ impl Panic {
     }
 }
 
+/// Converts a panic to an error. Infallible closures can signal one by unwinding with a `BoxError`.
+pub(crate) fn error_of_panic(payload: Box<dyn std::any::Any + Send>) -> BoxError {
+    payload.downcast::<BoxError>().map_or_else(
+        |payload| Panic::from_payload(payload).into(),
+        |error| *error,
+    )
+}
+
 pub(crate) struct Cx {
     pub description: Arc<Description>,
     pub settings: Arc<Settings>,
@@ -421,11 +429,7 @@ impl Cx {
                     .map_or(Ok(()), |fatal| Err(fatal.clone()));
             }
             Ok(Err(error)) => error,
-            // Infallible closures can signal an error by unwinding with a `BoxError`.
-            Err(payload) => payload.downcast::<BoxError>().map_or_else(
-                |payload| Panic::from_payload(payload).into(),
-                |error| *error,
-            ),
+            Err(payload) => error_of_panic(payload),
         };
 
         if let Some(fatal) = &self.fatal {
@@ -477,6 +481,13 @@ impl Cx {
     ) -> Result<(), StreamsError> {
         if error.is::<Unavailable>() {
             return Err(self.stop(StreamsError::Unavailable(error.to_string())));
+        }
+
+        // The store is at fault, so skipping would lose every record that needs the same row.
+        if stage == Stage::Processing
+            && let Some(error @ StreamsError::State(_)) = error.downcast_ref::<StreamsError>()
+        {
+            return Err(self.stop(error.clone()));
         }
 
         let source = self.source.clone();

@@ -35,7 +35,7 @@ pub enum StreamsError {
         /// The error message.
         message: String,
     },
-    /// A store cannot be read or written, or is full.
+    /// A store cannot be read or written, or is full. No error handler can skip this.
     #[error("{0}")]
     State(String),
     /// A dependency is unreachable. A retry may succeed.

@@ -1,11 +1,15 @@
 //! Typed access to a store through its key and value formats.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
+
+use ottla_wire::common::escape;
 
 use crate::byte_store::Blob;
 use crate::codec::Data;
-use crate::context::Flow;
+use crate::context::{Flow, error_of_panic};
 use crate::description::StoreKind;
+use crate::error::{StreamsError, Unavailable};
 use crate::format::Format;
 use crate::layout::{malformed, split_timestamp};
 use crate::topic::Store;
@@ -64,6 +68,7 @@ fn has_json_in_random_order(type_name: &str) -> bool {
 #[derive(Clone)]
 pub(crate) struct TypedStore<K, V> {
     pub store: usize,
+    name: Arc<str>,
     pub topic: Arc<str>,
     pub key: Format<K>,
     pub value: Format<V>,
@@ -129,6 +134,7 @@ impl<K: Data, V: Data> TypedStore<K, V> {
 
         TypedStore {
             store: at,
+            name: spec.description.name.as_str().into(),
             topic: spec.description.format_topic.as_str().into(),
             key,
             value,
@@ -172,16 +178,26 @@ impl<K: Data, V: Data> TypedStore<K, V> {
     }
 
     pub(crate) fn read_key(&self, bytes: &[u8]) -> Flow<K> {
-        Ok(self
-            .key
-            .decode(&self.topic, Some(bytes))?
-            .ok_or_else(malformed)?)
+        Ok(self.decode(&self.key, bytes)?.ok_or_else(malformed)?)
     }
 
     pub(crate) fn read_value(&self, bytes: Option<&[u8]>) -> Flow<Option<V>> {
-        bytes.map_or(Ok(None), |bytes| {
-            self.value.decode(&self.topic, Some(bytes))
-        })
+        bytes.map_or(Ok(None), |bytes| self.decode(&self.value, bytes))
+    }
+
+    /// Deserializes stored bytes. A failure is the store's, so that no handler can skip it.
+    fn decode<T: Data>(&self, format: &Format<T>, bytes: &[u8]) -> Flow<Option<T>> {
+        let decoded = catch_unwind(AssertUnwindSafe(|| format.decode(&self.topic, Some(bytes))));
+        match decoded.unwrap_or_else(|payload| Err(error_of_panic(payload))) {
+            Err(error) if !error.is::<Unavailable>() => Err(StreamsError::State(format!(
+                "cannot read a row of the store {}: {}; use a type that can read the stored rows, \
+                 or reset the application",
+                self.name,
+                escape::line(&error.to_string())
+            ))
+            .into()),
+            decoded => decoded,
+        }
     }
 
     /// Serializes a value and timestamp for the store. Returns `None` for null.

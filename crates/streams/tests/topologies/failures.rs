@@ -386,3 +386,42 @@ fn a_topology_that_cannot_run_is_refused_with_the_reason() {
             .contains("other has 1")
     );
 }
+
+#[test]
+fn no_handler_skips_a_record_for_an_unreadable_row() {
+    fn totals<A: ottla_streams::Data>(app: &Topology, store: Store<String, A>, initial: A) {
+        app.stream(IN)
+            .group_by_key()
+            .fold(store, initial, |_, _| {});
+    }
+
+    let panics = Format::new(|_, _: &i64, _| Ok(()), |_, _| panic!("too short"));
+    let upgrades: [(Box<dyn FnOnce(&Topology)>, _); 2] = [
+        (
+            Box::new(|app| totals(app, "totals".into(), 0_i32)),
+            "an i32 has 4 bytes",
+        ),
+        (
+            Box::new(|app| totals(app, Store::named("totals").value_format(panics), 0)),
+            "too short",
+        ),
+    ];
+
+    for (upgrade, cause) in upgrades {
+        let original = |app: &Topology| totals(app, "totals".into(), 7_i64);
+        let mut test = driver_skipping_errors(original, Stage::Processing)
+            .on_error(Stage::Deserialization, |_| Response::Resume);
+        test.send(IN, "k", 1);
+        test.upgrade(upgrade).unwrap();
+
+        let error = test.pipe("in", record(&[0; 8], 0)).unwrap_err();
+        let StreamsError::State(message) = &error else {
+            panic!("{error:?}")
+        };
+        assert!(
+            message.contains("the store totals") && message.contains(cause),
+            "{message}"
+        );
+        assert!(test.records("dead").is_empty());
+    }
+}
