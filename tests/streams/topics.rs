@@ -13,6 +13,7 @@ use test_support::wait::wait_until_async;
 
 use crate::fixture::{
     CHANGELOG, Fixture, WORDS, assert_contains, run_until_error, start_and_wait, wait_for_error,
+    word_count,
 };
 use crate::group::count_by_key;
 
@@ -188,6 +189,39 @@ async fn a_grown_input_gets_more_tasks_unless_state_is_partitioned_by_it() {
         &wait_for_error(&counts).await,
         "If an input topic has grown",
     );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_grown_input_keeps_the_state_behind_a_repartition() {
+    let kafka = Fixture::new(1).await;
+    let first = start_and_wait(kafka.streams(word_count)).await;
+    let second = start_and_wait(kafka.streams(word_count).property("num.stream.threads", 2)).await;
+    kafka.say("a").await;
+    assert_eq!(kafka.counts(1).await, "a1");
+
+    grow(&kafka, "words").await;
+    let say_in = async |partition| {
+        let record = ProducerRecord {
+            topic: "words",
+            partition: Some(partition),
+            value: Some(b"a"),
+            ..Default::default()
+        };
+        kafka.send([record]).await;
+    };
+    say_in(1).await;
+    assert_eq!(kafka.counts(2).await, "a1 a2");
+    assert_eq!((first.error(), second.error()), (None, None));
+
+    // A new process joins the group as it now is, both with other members and without.
+    let third = start_and_wait(kafka.streams(word_count)).await;
+    for app in [first, second, third] {
+        app.stop().await.expect("stopped");
+    }
+    let _fourth = start_and_wait(kafka.streams(word_count)).await;
+    say_in(0).await;
+    say_in(1).await;
+    assert_eq!(kafka.counts(4).await, "a1 a2 a3 a4");
 }
 
 #[tokio::test]

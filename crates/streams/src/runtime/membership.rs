@@ -7,6 +7,10 @@
 //! lost its tasks rejoins only after dropping them all. Until then it commits with its old epoch,
 //! which the coordinator rejects.
 //!
+//! Brokers derive the partition count of a repartition topic from the inputs, and reject the topic
+//! once an input has grown. The members then pin the existing counts in their topology, which
+//! replaces the group. They do so no earlier, because Java and older releases could not join.
+//!
 //! Differs: the member verifies its assignment after a failed heartbeat. Kafka's coordinator sends
 //! each assignment only once, so Java's member never learns of the tasks in a lost response.
 //!
@@ -60,6 +64,16 @@ pub(super) struct Tasks {
     pub(super) standby: BTreeSet<TaskId>,
 }
 
+/// Whether a member's topology has the partition counts of its repartition topics.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Pinning {
+    Off,
+    /// The group has rejected the topology without them, perhaps because it has them.
+    Tried,
+    /// The group cannot run without them.
+    Required,
+}
+
 /// The state that a member shares with its heartbeat task.
 pub(super) struct MemberLink {
     group_id: String,
@@ -80,6 +94,7 @@ pub(super) struct LinkState {
     /// Why the member lost its tasks. Heartbeats pause until it has dropped them.
     pub(super) lost: Option<String>,
     must_rejoin: bool,
+    pinning: Pinning,
     /// When the member last polled this state.
     pub(super) seen_at: Instant,
 }
@@ -92,6 +107,7 @@ impl MemberLink {
             owned: Tasks::default(),
             lost: None,
             must_rejoin: false,
+            pinning: Pinning::Off,
             seen_at: Instant::now(),
         };
         MemberLink {
@@ -142,6 +158,8 @@ struct Membership {
     epoch: i32,
     /// The tasks in the last heartbeat; `None` if the coordinator may not know them.
     reported: Option<Tasks>,
+    /// Whether the member last joined with pinned partition counts.
+    is_pinned: bool,
     /// Whether the last heartbeat failed. The coordinator may still have processed it.
     has_failed: bool,
     endpoints_epoch: i32,
@@ -163,6 +181,7 @@ pub(super) async fn run(app: Arc<Application>, link: Arc<MemberLink>, leave: imp
         link: Arc::clone(&link),
         epoch: 0,
         reported: None,
+        is_pinned: false,
         has_failed: false,
         endpoints_epoch: -1,
         waits_since: None,
@@ -173,15 +192,30 @@ pub(super) async fn run(app: Arc<Application>, link: Arc<MemberLink>, leave: imp
 
     let mut heartbeats = Heartbeats::new(app.cluster.clone(), app.id.clone(), membership);
     let stay = async {
-        for refusals in 0.. {
+        let mut is_sure = false;
+        loop {
             heartbeats.work().await;
             if !has_other_topology.swap(false, Ordering::Relaxed) {
                 break;
             }
-            if let Err(error) = topology_change::replace_group(&app, refusals % 2 == 1).await {
+
+            let pinning = match link.state().pinning {
+                Pinning::Off if patterns::can_pin(&app) => Pinning::Tried,
+                Pinning::Off | Pinning::Tried => Pinning::Off,
+                Pinning::Required => Pinning::Required,
+            };
+            link.state().pinning = pinning;
+            if pinning == Pinning::Tried {
+                continue;
+            }
+
+            let others_will_leave = pinning == Pinning::Required;
+            let replacing = topology_change::replace_group(&app, is_sure, others_will_leave);
+            if let Err(error) = replacing.await {
                 app.fail(error);
                 break;
             }
+            is_sure = !is_sure;
             tokio::time::sleep(MIN_HEARTBEAT_INTERVAL).await;
         }
         std::future::pending::<()>().await;
@@ -239,6 +273,13 @@ impl HeartbeatProtocol for Membership {
         while self.link.state().lost.is_some() {
             self.link.wake_heartbeats.notified().await;
         }
+
+        self.is_pinned = self.link.state().pinning != Pinning::Off;
+        if self.is_pinned
+            && let Err(error) = patterns::refresh_partitions(&self.app).await
+        {
+            self.app.fail(error);
+        }
         WakeReason::Join
     }
 
@@ -255,6 +296,18 @@ impl HeartbeatProtocol for Membership {
             );
             return MemberAction::Leave;
         }
+
+        // The coordinator revokes all tasks first, so they are committed by now.
+        let must_pin = state.pinning == Pinning::Required && !self.is_pinned;
+        if must_pin && state.owned == Tasks::default() {
+            tracing::warn!(
+                application = self.app.id,
+                "the topics' partition counts have changed: rejoining the group with those of the \
+                 existing repartition topics"
+            );
+            return MemberAction::Leave;
+        }
+
         MemberAction::Stay {
             has_changes: self.reported.as_ref() != Some(&state.owned),
             subscription: state.owned.clone(),
@@ -300,7 +353,7 @@ impl HeartbeatProtocol for Membership {
                 .collect(),
             );
 
-            request.topology = Some(patterns::group_topology(&self.app));
+            request.topology = Some(patterns::group_topology(&self.app, self.is_pinned));
             request.rebalance_timeout_ms =
                 i32::try_from(config.max_poll_interval.as_millis()).unwrap_or(i32::MAX);
             request.process_id = Some(self.app.directory.process_id.to_string());
@@ -542,6 +595,10 @@ impl Membership {
                 self.app.config.task_timeout.max(2 * interval),
                 "The brokers have not created them.",
             ),
+            INCORRECTLY_PARTITIONED_TOPICS if !self.is_pinned && patterns::can_pin(&self.app) => {
+                self.link.state().pinning = Pinning::Required;
+                return;
+            }
             INCORRECTLY_PARTITIONED_TOPICS => (
                 Duration::ZERO,
                 "Topics that are joined need the same number of partitions. If an input topic has \

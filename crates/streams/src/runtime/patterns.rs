@@ -156,15 +156,29 @@ async fn list_matches(app: &Application) -> Result<MatchSnapshot, StreamsError> 
     Ok(found)
 }
 
+/// Whether pinning the partition counts of repartition topics changes the group's topology.
+pub(super) fn can_pin(app: &Application) -> bool {
+    let description = app.description();
+    let is_derived = |sink: &TopicDescription| sink.internal && sink.partitions.is_none();
+    description.patterns().next().is_none() && description.sinks.iter().any(is_derived)
+}
+
+/// Fetches the partition counts to pin, for a topology without patterns.
+pub(super) async fn refresh_partitions(app: &Application) -> Result<(), StreamsError> {
+    let found = list_matches(app).await?;
+    *app.patterns.found() = found;
+    Ok(())
+}
+
 /// Returns the group's topology, with each pattern expanded to its matching topics.
 ///
-/// Repartition topics get a fixed partition count. Otherwise brokers would derive it from the
-/// largest input, and fail the application when a topic with more partitions appears.
-pub(super) fn group_topology(app: &Application) -> Topology {
+/// With patterns or `is_pinned`, repartition topics get a fixed partition count. Otherwise brokers
+/// derive it from the largest input, and fail the application when that has more partitions.
+pub(super) fn group_topology(app: &Application, is_pinned: bool) -> Topology {
     let description = app.description();
     let found = app.patterns.found();
     let mut topology = app.group_topology.clone();
-    if description.patterns().next().is_none() {
+    if !is_pinned && description.patterns().next().is_none() {
         return topology;
     }
 
@@ -257,7 +271,7 @@ pub(super) async fn back_off_if_matches_differ(
     }
 
     app.patterns.request_refresh();
-    let ours: BTreeSet<String> = group_topology(app)
+    let ours: BTreeSet<String> = group_topology(app, true)
         .subtopologies
         .into_iter()
         .flat_map(|part| part.source_topics)

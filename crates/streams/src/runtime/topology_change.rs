@@ -8,6 +8,7 @@
 //! safe, and several processes may make the change concurrently.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use ottla_client::consumer::OffsetAndMetadata;
 use ottla_client::protocol::messages::StreamsGroupHeartbeatRequest;
@@ -16,6 +17,9 @@ use ottla_client::{Admin, ClientError, ErrorCode, TopicPartition};
 use super::application::Application;
 use super::{fault, leftovers, patterns};
 use crate::error::StreamsError;
+
+/// How often to check whether the other members have left the group.
+const LEAVE_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(super) type Offsets = BTreeMap<TopicPartition, OffsetAndMetadata>;
 
@@ -69,8 +73,13 @@ async fn delete(admin: &Admin, group: &str) -> Result<(), ClientError> {
 }
 
 /// Recreates the empty group with its offsets but no topology, so that the caller can rejoin.
-/// `is_sure` means that the join was rejected twice.
-pub(super) async fn replace_group(app: &Application, is_sure: bool) -> Result<(), StreamsError> {
+/// `is_sure` means that the join was rejected twice. With `others_will_leave`, the group's members
+/// are making the same change.
+pub(super) async fn replace_group(
+    app: &Application,
+    is_sure: bool,
+    others_will_leave: bool,
+) -> Result<(), StreamsError> {
     let Ok(_one_thread_at_a_time) = app.changing_topology.try_lock() else {
         // Another thread is replacing the group, so only wait for it.
         drop(app.changing_topology.lock().await);
@@ -102,8 +111,11 @@ pub(super) async fn replace_group(app: &Application, is_sure: bool) -> Result<()
         .members
         .iter()
         .partition(|member| member.process_id == app.directory.process_id.to_string());
-    if !is_sure && !described.members.is_empty() {
+    if (!is_sure || others_will_leave) && !described.members.is_empty() {
         // Other members may have replaced the group since the rejection.
+        if others_will_leave {
+            tokio::time::sleep(LEAVE_POLL_INTERVAL).await;
+        }
         return Ok(());
     }
 
