@@ -8,6 +8,7 @@ mod group;
 mod offsets;
 mod proxy;
 mod refusals;
+mod repartitions;
 mod routing;
 mod stalls;
 mod state;
