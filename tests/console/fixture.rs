@@ -422,7 +422,7 @@ impl Ksql {
                     ),
                     text if !needs_login && text.contains("SHOW QUERIES") => (
                         200,
-                        r#"[{"queries":[{"id":"CSAS_A_1","statusCount":{"ERROR":1}}]}]"#,
+                        r#"[{"queries":[{"id":"CSAS_A_1","statusCount":{"ERROR":1}},{"id":"CTAS_B_2","recentlyDropped":{"late":3}}]}]"#,
                     ),
                     text if text.contains("EXPLAIN") => (
                         200,

@@ -203,6 +203,12 @@ fn lists_are_searched_sorted_and_paged_and_have_lag_in_records_and_seconds() {
             .contains("1 query failed or stalled: CSAS_A_1")
             .then_some(())
     });
+    eventually("the dropped records are reported", || {
+        let overview = browser.post("overview", &json!({})).body;
+        overview
+            .contains("1 query dropping or skipping records: CTAS_B_2")
+            .then_some(())
+    });
     assert_eq!(
         explained["rows"][1],
         json!(["overriddenProperties", r#"{"sasl.jaas.config":"[hidden]"}"#])

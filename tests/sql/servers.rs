@@ -107,6 +107,39 @@ fn a_pull_query_gives_all_rows_or_an_error_while_a_server_dies() {
 }
 
 #[test]
+fn each_server_shows_the_status_and_the_skipped_records_of_all_servers() {
+    let broker = Broker::start();
+    let servers = [
+        broker.server(&SHORT_SESSIONS),
+        broker.server(&SHORT_SESSIONS),
+    ];
+    servers[0].run(&format!("{CLICKS} {TOTALS}"));
+    let await_field = |server: usize, field: &str, expected: Value| {
+        eventually(format!("{field} to be {expected}"), || {
+            (servers[server].listed("queries", field)[0] == expected).then_some(())
+        })
+    };
+    await_field(0, "statusCount", json!({ "RUNNING": 2 }));
+    await_field(0, "recentlyDropped", json!({}));
+
+    broker.tool("produce clicks", "not JSON\n");
+    for server in 0..2 {
+        await_field(server, "recentlyDropped", json!({ "unreadable": 1 }));
+    }
+    eventually("both servers in EXPLAIN", || {
+        let id = servers[1].listed("queries", "id");
+        let explained = servers[1].run(&format!("EXPLAIN {};", id[0].as_str()?));
+        let hosts = explained["queryDescription"]["ksqlHostQueryStatus"].as_object()?;
+        (hosts.len() == 2).then_some(())
+    });
+
+    // A dead server counts only until its session ends.
+    servers[1].process.signal(Signal::KILL);
+    await_field(0, "statusCount", json!({ "RUNNING": 1 }));
+    await_field(0, "state", json!("RUNNING"));
+}
+
+#[test]
 fn a_pull_query_that_waits_for_a_frozen_server_follows_its_partitions() {
     let broker = Broker::start();
     let patient = "ksql.query.pull.forwarding.timeout.ms=3600000";

@@ -648,7 +648,7 @@ export const replay = route('connector/replay');
 
 // SQL
 
-/** @type {Route<{}, {sources: {name: string, type: 'STREAM'|'TABLE', topic: string, format: string}[], queries: {id: string, state: string, text: string, sinks: string[]}[]}>} */
+/** @type {Route<{}, {sources: {name: string, type: 'STREAM'|'TABLE', topic: string, format: string}[], queries: {id: string, state: string, dropsRecords: boolean, text: string, sinks: string[]}[]}>} */
 export const sqlCatalog = route('sql/catalog');
 
 /**

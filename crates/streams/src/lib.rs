@@ -101,7 +101,7 @@ pub use self::topology::{Topology, TopologyDescription};
 pub mod internal {
     pub use crate::dsl::shortcut::{FastPathContext, shortcut};
     pub use crate::host::Host;
-    pub use crate::runtime::{hosted, stall_of};
+    pub use crate::runtime::{hosted, recent_drops_of, stall_of};
     pub use crate::settings::dropped_by_reason;
 }
 

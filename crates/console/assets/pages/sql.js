@@ -7,7 +7,7 @@ import { change, dialogs } from '../lib/change.js';
 import { endless } from '../lib/endless.js';
 import { html, submitted, withValue } from '../lib/html.js';
 import { useLoad, useWork } from '../lib/load.js';
-import { empty, failure, faint, heading, loaded, section, state, toggle } from '../lib/parts.js';
+import { badge, empty, failure, faint, heading, loaded, section, state, toggle } from '../lib/parts.js';
 import { go, hereWith, param } from '../lib/place.js';
 import { emit, session } from '../lib/state.js';
 import { table } from '../lib/table.js';
@@ -33,7 +33,10 @@ function Catalog({ suggest }) {
         ]))}
       ${section('Running queries', queries.length === 0
         ? empty('No queries are running', 'CREATE TABLE … AS SELECT starts a persistent query.')
-        : table('Running queries', queries, [['Query', (it) => suggestion(it.id, `EXPLAIN ${it.id};`), 'main'], ['State', (it) => state(it.state)]]))}
+        : table('Running queries', queries, [
+          ['Query', (it) => suggestion(it.id, `EXPLAIN ${it.id};`), 'main'],
+          ['State', (it) => html`${state(it.state)} ${it.dropsRecords && badge('Drops records', 'warning')}`],
+        ]))}
     </div>`);
 }
 

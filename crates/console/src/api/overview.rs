@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use tokio::time::timeout;
 
 use super::connect::is_degraded;
+use super::sql::drops_records;
 use crate::call::ApiCall;
 use crate::fields::{Fields, array_or_empty, str_or_empty};
 use crate::plan::pluralize;
@@ -21,6 +22,8 @@ const MAX_SEARCH_RESULTS: usize = 30;
 const TOP_LIST_LEN: usize = 5;
 /// The timeout for service requests, so that a slow service cannot delay cached results.
 const SERVICE_TIMEOUT: Duration = Duration::from_secs(1);
+/// A SQL server waits 2 s for another server's status of the queries.
+const QUERIES_TIMEOUT: Duration = Duration::from_secs(3);
 /// The health statuses from best to worst, as in `ottla health`.
 const STATUSES: [&str; 5] = ["n/a", "ok", "warning", "unknown", "problem"];
 /// Marks a finding that a broker's outage explains, with the text to add to that finding.
@@ -405,7 +408,7 @@ async fn queries_check(call: &ApiCall) -> Option<(Value, Vec<String>)> {
             .await
     };
 
-    let (answer, not_checked) = match timeout(SERVICE_TIMEOUT, ask).await {
+    let (answer, not_checked) = match timeout(QUERIES_TIMEOUT, ask).await {
         Ok(Ok(answer)) => (answer, Vec::new()),
         Ok(Err(problem)) if matches!(problem.cause, Cause::Absent | Cause::Denied) => return None,
         Ok(Err(problem)) => (Value::Null, vec![problem.message]),
@@ -440,6 +443,14 @@ async fn queries_check(call: &ApiCall) -> Option<(Value, Vec<String>)> {
 
     let has_error = |query: &Value| query["statusCount"]["ERROR"].as_u64() > Some(0);
     mark_effect(&mut check, !all.iter().any(has_error));
+
+    let dropping = all.iter().filter(|query| drops_records(query));
+    let dropping = Vec::from_iter(dropping.map(|query| str_or_empty(&query["id"])));
+    let words = [
+        "dropping or skipping records",
+        "EXPLAIN has the counts by reason, and the server's log has the causes.",
+    ];
+    add_warning(&mut check, finding("warning", "query", &dropping, words));
     Some((check, failed.into_iter().map(str::to_owned).collect()))
 }
 

@@ -177,6 +177,10 @@ fn print_one(screen: &mut Screen, entity: &Value) -> io::Result<()> {
                 .concat(),
             )?;
 
+            for query in items(&entity["queries"]) {
+                warn_about_drops(screen, query)?;
+            }
+
             screen.line("For detailed information on a Query run: EXPLAIN <Query ID>;")
         }
         "properties" => print_properties(screen, entity),
@@ -482,7 +486,21 @@ fn print_source(screen: &mut Screen, source: &Value) -> io::Result<()> {
     Ok(())
 }
 
+/// Warns on stderr, because scripts read the tables.
+fn warn_about_drops(screen: &mut Screen, query: &Value) -> io::Result<()> {
+    let dropped = text(&query["recentlyDropped"]);
+    if dropped.is_empty() {
+        return Ok(());
+    }
+    screen.warn(&format!(
+        "{} has dropped or skipped records in the last minute ({dropped}). The servers' logs have \
+         the causes.",
+        text(&query["id"])
+    ))
+}
+
 fn print_query(screen: &mut Screen, query: &Value) -> io::Result<()> {
+    warn_about_drops(screen, query)?;
     for (label, member) in [
         ("ID", "id"),
         ("Query Type", "queryType"),

@@ -332,13 +332,16 @@ fn summary(id: &str, text: &str, sink: Option<&Arc<Source>>, state: &str, kind: 
 }
 
 fn running_query(node: &Node, query: &PersistentQuery) -> Value {
-    summary(
+    let status = node.persistent.seen(&query.id);
+    let mut summary = summary(
         &query.id,
         &query.statement,
         query.sink.as_ref(),
-        node.persistent.seen(&query.id).state(),
+        status.state(),
         "PERSISTENT",
-    )
+    );
+    summary["recentlyDropped"] = status.recent_drops().into_iter().collect();
+    summary
 }
 
 pub(crate) fn find_source<'a>(engine: &'a Engine, name: &Identifier) -> Result<&'a Arc<Source>> {
@@ -725,6 +728,10 @@ fn persistent_query(node: &Node, query: &PersistentQuery) -> Value {
                 .streams_properties()
                 .remove("processing.guarantee")
                 .into(),
+        ),
+        (
+            "recentlyDropped",
+            status.recent_drops().into_iter().collect(),
         ),
         ("streamTime", stream_time(&status).into()),
         ("processedRecords", status.counters().processed.into()),

@@ -10,6 +10,7 @@ use hyper::Request;
 use ottla_service::colocated::child::QUERY_FINDINGS;
 use ottla_service::exposition::{Exposition, Format, Labels};
 use ottla_streams::internal::dropped_by_reason;
+use ottla_wire::internal::service_report::DROPPING;
 use serde_json::{Map, Value, json};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -90,6 +91,15 @@ pub(crate) fn status(node: &Node, id: &str) -> Result<Value> {
     Ok(json!({ "status": "SUCCESS", "message": status.message, "queryId": status.query_id }))
 }
 
+/// Formats a group member's endpoint like [`Node::address`].
+pub(crate) fn address_of(host: &str, port: impl std::fmt::Display) -> String {
+    if host.contains(':') {
+        format!("[{host}]:{port}")
+    } else {
+        format!("{host}:{port}")
+    }
+}
+
 /// Lists the servers in the queries' groups, and the partitions assigned to each.
 pub(crate) async fn cluster_status(node: &Node) -> Value {
     let queries: BTreeMap<_, _> = node
@@ -125,11 +135,7 @@ pub(crate) async fn cluster_status(node: &Node) -> Value {
             let Some((host, port)) = member.user_endpoint else {
                 continue;
             };
-            let address = if host.contains(':') {
-                format!("[{host}]:{port}")
-            } else {
-                format!("{host}:{port}")
-            };
+            let address = address_of(&host, port);
             let held = servers.entry(address).or_default().entry(id).or_default();
 
             for (held, tasks) in held
@@ -227,7 +233,12 @@ pub(crate) async fn report_queries(node: &Node) {
     loop {
         let mut findings = Vec::new();
         for query in node.view().engine.queries() {
-            let state = node.persistent.seen(&query.id).state();
+            let status = node.persistent.seen(&query.id);
+            if !status.recent_drops().is_empty() {
+                findings.push([DROPPING.to_owned(), query.id.clone()]);
+            }
+
+            let state = status.state();
             if state != "RUNNING" {
                 findings.push([state.to_owned(), query.id.clone()]);
             }

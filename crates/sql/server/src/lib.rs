@@ -8,7 +8,7 @@
 //! |---|---|
 //! | `server`, `config`, `headless` | startup, shutdown and configuration |
 //! | `rest`, `health`, `api_error`, `session` | routes, errors, and what a request sets |
-//! | `statements`, `describe`, `windows`, `connectors`, `assertions`, `termination` | what `/ksql` does |
+//! | `statements`, `describe`, `peer_status`, `windows`, `connectors`, `assertions`, `termination` | what `/ksql` does |
 //! | `select`, `plans`, `pull`, `look_up`, `forwarded`, `push`, `print`, `outbox`, `query_response`, `json`, `inserts` | rows out and in |
 //! | `node`, `commands`, `ledger` | shared state, the command topic, and its state machine |
 //! | `persistent`, `lag`, `leftovers`, `processing_log`, `kafka` | running queries, and cleaning up after them |
@@ -51,6 +51,7 @@ mod look_up;
 mod node;
 mod outbox;
 mod owners;
+mod peer_status;
 mod permissions;
 mod persistent;
 mod plans;

@@ -9,7 +9,7 @@ use ottla_resource_limits::{Jobs, Quarantine, run_blocking};
 use ottla_service::cluster_users::ClusterUsers;
 use ottla_sql::{Engine, PersistentQuery, ProcessingLog, Properties, SCHEMA_MISMATCH_KEY, Source};
 use ottla_sql_formats::SchemaRegistry;
-use ottla_streams::internal::{hosted, stall_of};
+use ottla_streams::internal::{hosted, recent_drops_of, stall_of};
 use ottla_streams::{
     Counters, OffsetReset, RunningStreams, Streams, StreamsError, StreamsPool, StreamsState,
 };
@@ -246,6 +246,14 @@ impl QueryStatus {
     /// Returns the reason if the query is stalled but has not failed.
     pub(crate) fn stall(&self) -> Option<String> {
         stall_of(self.streams.as_ref()?)
+    }
+
+    /// Returns the records that were dropped or skipped in the last minute, by reason.
+    pub(crate) fn recent_drops(&self) -> Vec<(&'static str, u64)> {
+        self.streams
+            .as_deref()
+            .map(recent_drops_of)
+            .unwrap_or_default()
     }
 
     pub(crate) fn counters(&self) -> Counters {

@@ -15,6 +15,8 @@ use serde_json::Value;
 use crate::api_error::{ApiError, BAD_REQUEST, BAD_STATEMENT, Result};
 use crate::config::{Config, STREAMS_PREFIX, SUBSTITUTION_KEY};
 
+/// The request property that asks for this server's own status of the queries, as in ksqlDB.
+pub(crate) const LOCAL_PROPERTY: &str = "request.ksql.internal.request";
 const MAX_STATEMENTS: usize = 10_000;
 const MAX_VARIABLES_BYTES: usize = 16 << 20;
 
@@ -119,6 +121,8 @@ pub(crate) struct Session {
     pub(crate) caller: Caller,
     pub(crate) properties: Properties,
     pub(crate) variables: Variables,
+    /// Whether the request has [`LOCAL_PROPERTY`].
+    pub(crate) is_local: bool,
     /// Whether variables are substituted. `None` uses the server's setting.
     substitutes: Option<bool>,
     /// The total size of DEFINE values, which can grow exponentially by substitution.
@@ -131,8 +135,11 @@ impl Session {
         config: &Config,
         caller: Caller,
     ) -> Result<Session> {
+        let mut request_properties = stringify_values(&arguments.request_properties);
         let mut session = Session {
             caller,
+            is_local: request_properties
+                .any(|(name, value)| name == LOCAL_PROPERTY && value == "true"),
             ..Session::default()
         };
         for (name, value) in stringify_values(&arguments.properties) {

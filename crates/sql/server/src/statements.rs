@@ -8,7 +8,7 @@ use std::time::Duration;
 use ottla_resource_limits::poll_blocking;
 use ottla_service::caller::Caller;
 use ottla_sql::{AppliedCommand, DryRunTopics, Engine, PersistentQuery, Plan, QueryStartParams};
-use ottla_sql_language::ast::Statement;
+use ottla_sql_language::ast::{Listing, Statement};
 use ottla_sql_language::mask_secrets;
 use serde_json::{Value, json};
 use tokio::runtime::Handle;
@@ -25,7 +25,7 @@ use crate::ledger::{Action, EntryOutcome};
 use crate::node::Node;
 use crate::persistent::declared_topics;
 use crate::session::{Arguments, Session, read_body, split_statements};
-use crate::{assertions, describe, first_offsets, inserts, owners, permissions};
+use crate::{assertions, describe, first_offsets, inserts, owners, peer_status, permissions};
 
 /// How long a statement waits for its query to start consuming.
 const START_WAIT: Duration = Duration::from_secs(5);
@@ -276,6 +276,10 @@ async fn execute_parsed(
                 .await
                 .map(|()| None);
         }
+        Statement::List(listing @ Listing::Queries { .. }) => {
+            let own = describe::list(node, listing, session).await?;
+            peer_status::add_to(own, node, session).await
+        }
         Statement::List(listing) => describe::list(node, listing, session).await?,
         Statement::Describe { name, extended } => {
             describe::describe_source(node, caller, &name, extended).await?
@@ -285,7 +289,9 @@ async fn execute_parsed(
         }
         Statement::DescribeFunction(name) => describe::describe_function(&name)?,
         Statement::DescribeConnector(name) => describe::connector(node, caller, &name.name).await?,
-        Statement::ExplainQuery(id) => describe::query(node, caller, &id)?,
+        Statement::ExplainQuery(id) => {
+            peer_status::add_to(describe::query(node, caller, &id)?, node, session).await
+        }
         Statement::Explain { statement, text } => {
             let engine = node.engine_of(caller, &node.view().engine)?;
             let topics = node.kafka.topics();

@@ -23,6 +23,7 @@ use super::first_start::InitialPartitionCounts;
 use super::matched::Patterns;
 use super::offset_file::OffsetFile;
 use super::pool::Pool;
+use super::recent_drops::RecentDrops;
 use super::stalls::{Restarts, Stalls};
 use super::state::TaskState;
 use super::status::{Endpoint, StreamsState, TaskId, TaskRole, TaskStatus};
@@ -69,6 +70,7 @@ pub(super) struct MemberStatus {
 pub(super) struct Status {
     pub(super) members: Vec<MemberStatus>,
     pub(super) counters: Counters,
+    pub(super) recent_drops: RecentDrops,
     /// The number of partitions of each topic, as last seen.
     pub(super) partitions: BTreeMap<String, usize>,
     pub(super) first_start: InitialPartitionCounts,
@@ -259,6 +261,7 @@ impl Application {
 
         status.members[member] = published;
         status.counters += counters;
+        status.recent_drops.add(Instant::now(), counters);
         let state = match &status.members {
             members if members.iter().any(|member| member.assigned.is_none()) => {
                 StreamsState::Rebalancing

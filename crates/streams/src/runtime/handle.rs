@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use ottla_client::producer::partition_for_key;
+use tokio::time::Instant;
 
 use super::application::Application;
 use super::status::{Owner, StreamsState, TaskId, TaskStatus};
@@ -22,6 +23,11 @@ pub struct RunningStreams(pub(super) Arc<Application>);
 /// Returns why an application is [`StreamsState::Stalled`].
 pub fn stall_of(streams: &RunningStreams) -> Option<String> {
     streams.0.status().stall()
+}
+
+/// Returns how many records this process has dropped or skipped in the last minute, by reason.
+pub fn recent_drops_of(streams: &RunningStreams) -> Vec<(&'static str, u64)> {
+    streams.0.status().recent_drops.by_reason(Instant::now())
 }
 
 impl RunningStreams {

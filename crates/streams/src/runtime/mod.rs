@@ -18,7 +18,7 @@
 //! | `opening`, `restore`, `work`, `writer` | task initialization, restoration, input and output |
 //! | `first_start`, `offset_file`, `lost_offsets` | starting without committed offsets |
 //! | `topic_rules` | client-side record validation |
-//! | `watch`, `stalls`, `metrics` | stall detection and monitoring |
+//! | `watch`, `stalls`, `recent_drops`, `metrics` | stall detection and monitoring |
 //! | `state`, `state_file`, `sorter`, `directory` | committed state, in memory and on disk |
 //!
 //! Invariant: task state contains only committed data, checkpointed by changelog offset. So all
@@ -49,6 +49,7 @@ mod opening;
 mod patterns;
 mod pool;
 mod progress;
+mod recent_drops;
 mod restore;
 mod sorter;
 mod stalls;
@@ -64,6 +65,6 @@ mod writer;
 
 pub use builder::{Streams, hosted};
 pub use config::OffsetReset;
-pub use handle::{RunningStreams, stall_of};
+pub use handle::{RunningStreams, recent_drops_of, stall_of};
 pub use pool::StreamsPool;
 pub use status::{Endpoint, InputStatus, Owner, StreamsState, TaskId, TaskRole, TaskStatus};

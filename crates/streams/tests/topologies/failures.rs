@@ -396,7 +396,8 @@ fn no_handler_skips_a_record_for_an_unreadable_row() {
     }
 
     let panics = Format::new(|_, _: &i64, _| Ok(()), |_, _| panic!("too short"));
-    let upgrades: [(Box<dyn FnOnce(&Topology)>, _); 2] = [
+    type Upgrade = Box<dyn FnOnce(&Topology)>;
+    let upgrades: [(Upgrade, _); 2] = [
         (
             Box::new(|app| totals(app, "totals".into(), 0_i32)),
             "an i32 has 4 bytes",

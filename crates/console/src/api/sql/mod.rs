@@ -12,5 +12,5 @@ mod topics;
 
 pub(crate) use self::changes::execute;
 pub(crate) use self::query::{query, script_kind};
-pub(crate) use self::server::catalog;
+pub(crate) use self::server::{catalog, drops_records};
 pub(crate) use self::statements::preview_query;

@@ -33,6 +33,12 @@ async fn describe(rest: &RestClient, text: &str) -> Result<Value> {
     Ok(array_or_empty(&answer).first().cloned().unwrap_or_default())
 }
 
+/// Whether a query of SHOW QUERIES has dropped or skipped records in the last minute.
+pub(crate) fn drops_records(query: &Value) -> bool {
+    let counts = query["recentlyDropped"].as_object();
+    counts.is_some_and(|counts| !counts.is_empty())
+}
+
 pub(crate) async fn catalog(call: &ApiCall) -> Result<Value> {
     let rest = call.clients().sql().await?;
     let (streams, tables, queries) = tokio::try_join!(
@@ -58,6 +64,7 @@ pub(crate) async fn catalog(call: &ApiCall) -> Result<Value> {
         json!({
             "id": query["id"],
             "state": str_or_empty(&query["state"]),
+            "dropsRecords": drops_records(query),
             "text": mask_url_passwords(str_or_empty(&query["queryString"])),
             "sinks": array_or_empty(&query["sinks"]),
         })
