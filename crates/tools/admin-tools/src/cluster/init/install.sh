@@ -165,6 +165,7 @@ fi
 
 systemctl daemon-reload
 systemctl enable ottla
+sync -f "$config" "$units"
 # Without this node's data and properties, whatever runs under the unit is another node.
 [ -n "$may_run" ] && systemctl --quiet is-active ottla || systemctl restart ottla
 
