@@ -34,11 +34,24 @@ impl Team {
         )
         .replace("ini\n[Service]\nExecStart=\nExecStart=", "sh\n")
         .replace("/var/lib/ottla-state/", "")
-        .replace("/var/lib/ottla", "kafka");
+        .replace("/etc/ottla/", "");
 
         for (port, address) in PORTS.iter().zip(&addresses) {
-            page = page.replace(&format!("kafka.example.com:{port}"), address);
+            page = page
+                .replace(&format!("kafka.example.com:{port}"), address)
+                .replace(&format!("=:{port}"), &format!("={address}"));
         }
+
+        let mut blocks = page.split("```properties\n");
+        let secured = blocks.find(|block| block.starts_with("listeners=SASL_SSL"));
+        let (lines, _) = secured.expect("a block").split_once("```").expect("an end");
+        let file = include_str!("../../../packaging/server.properties")
+            .replace("/var/lib/ottla", "kafka")
+            .replace(
+                "\nlisteners=PLAINTEXT://localhost:9092\n",
+                &format!("\n{lines}"),
+            );
+        std::fs::write(dir.path().join("server.properties"), file).expect("written");
 
         let steps = page
             .split("```")
