@@ -116,8 +116,8 @@ jobs:
           tar -C target/earlier --strip-components=1 -xzf target/earlier/*.tar.gz
           echo 'EARLIER=target/earlier/bin/ottla' >> "$GITHUB_ENV"
       # A container has no PowerShell, not every kernel can make a file system fail, and counts of
-      # instructions are compared only under the compiler that recorded them. The step kubernetes is
-      # left out, because it needs cgroup v1.
+      # instructions are compared only under the compiler that recorded them. The steps kubernetes
+      # and machines are left out, because they need cgroup v1.
       - run: >-
           packaging/release ${EARLIER:+--earlier "$EARLIER"}
           --allow-skip "pwsh is not installed|no trigger_fs_error|the comparison: counted with${EARLIER_SKIP-}"

@@ -101,6 +101,12 @@ class Release(Scratch):
         parts = re.findall(r"--only (\S+)", self.calls)
         for name in ("pair-a-to-b", "security-acls", "connect", "sql-python", "cuts-ottla", "kill-9-lz4", "a-new-one"):
             self.assertEqual(sum(bool(re.search(part, name)) for part in parts), 1, name)
+        for name in ("three-machines", "three-machines-packages", "three-machines-page-is-short"):
+            self.assertEqual(sum(bool(re.search(part, name)) for part in parts), 1, name)
+
+    def test_the_machines_get_the_packages_of_the_release(self):
+        self.release(0, "machines", ACT='echo "machines have $OTTLA_PACKAGES"')
+        self.assertIn(f"machines have {self.repo}/target/dist/packages\n", self.said)
 
     def test_the_rolling_upgrade_gets_the_earlier_program(self):
         self.release(0, "interop-rest", "--earlier", "tools/ottla", ACT='echo "earlier: $OTTLA_EARLIER"')

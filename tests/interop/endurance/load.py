@@ -26,15 +26,9 @@ from confluent_kafka import (
     TopicPartition,
 )
 from confluent_kafka.admin import AdminClient, NewTopic
-from operations.three_machines import (
-    CONNECT,
-    CONSOLE,
-    METRICS,
-    REGISTRY,
-    SQL,
-    Site,
-    retry,
-)
+from operations.desk import CONNECT, CONSOLE, METRICS, REGISTRY, SQL, retry
+
+from endurance.nodes import Site
 
 #: Only a hang reaches this.
 LIMIT_SECONDS = 240
@@ -114,7 +108,7 @@ class Load:
     def __init__(self, site: Site, say: Callable[[str], None]) -> None:
         self.site, self.say = site, say
         self.passwords = {"admin": site.password(), "alice": site.password("alice.properties")}
-        logging.basicConfig(filename=site.shared / "clients.log", format="%(asctime)s %(message)s")
+        logging.basicConfig(filename=site.logs / "clients.log", format="%(asctime)s %(message)s")
 
         self.admin = AdminClient(self.settings())
         for topic in (NUMBERS, TRANSACTIONS, VISITS, VIEWS):

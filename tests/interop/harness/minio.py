@@ -32,9 +32,9 @@ def install_minio(suite: Suite) -> Path:
 class Minio:
     """One server with one empty bucket. It keeps its objects from `stop` to `start`."""
 
-    def __init__(self, suite: Suite, name: str, bucket: str = "records") -> None:
+    def __init__(self, suite: Suite, name: str, bucket: str = "records", host: str = "127.0.0.1") -> None:
         self.suite, self.dir, self.bucket = suite, Path(suite.folder(name)), bucket
-        self.port = free_port()
+        self.host, self.port = host, free_port()
         self.url = f"http://127.0.0.1:{self.port}"
         #: The environment in which `s3://BUCKET` means this server.
         self.env = without_aws(str(self.dir)) | {
@@ -50,7 +50,7 @@ class Minio:
         env = self.env | {"MINIO_ROOT_USER": KEY_ID, "MINIO_ROOT_PASSWORD": SECRET}
         env |= {"MINIO_UPDATE": "off", "MINIO_BROWSER": "off"}
         words = [str(install_minio(self.suite)), "server", str(self.dir / "data")]
-        words += ["--address", f"127.0.0.1:{self.port}", "--certs-dir", str(self.dir / "certs")]
+        words += ["--address", f"{self.host}:{self.port}", "--certs-dir", str(self.dir / "certs")]
         self.process = self.suite.start(words, f"{self.dir}.log", env)
         wait_for(lambda: self.process.poll() is not None or self.is_ready(), "MinIO", 180, 0.1)
         assert self.process.poll() is None, Path(f"{self.dir}.log").read_text()[-1500:]
