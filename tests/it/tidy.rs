@@ -4,6 +4,7 @@ mod broker_configs;
 mod code;
 mod imports;
 mod manual;
+mod monitoring;
 mod platforms;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -67,7 +67,7 @@ def hold(cluster, name, truth, nodes=None, **labels):
         found, wanted = sum(values) if values else None, truth() if callable(truth) else truth
         if found == wanted or (isinstance(wanted, tuple) and values and wanted[0] <= found <= wanted[1]):
             held[name].add(found)
-            if (meter := name.replace("_total", "persec")) != name and meter in WANTED:
+            if (meter := re.sub("_total$", "persec", name)) != name and meter in WANTED:
                 hold(cluster, meter, truth, nodes, **labels)
             return found
         assert time.monotonic() < end, f"{name} {labels} is {found}, but the truth is {wanted}"

@@ -5,7 +5,9 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
+use ottla::protocol::api_key::Api;
 use ottla::protocol::codec::Reader;
+use ottla::protocol::error_code::ErrorCode;
 use ottla::protocol::frame::decode_request_header;
 use test_support::broker::{Broker, command};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, copy, copy_bidirectional};
@@ -27,6 +29,8 @@ pub(crate) enum ProxyMode {
     Say(&'static [u8]),
     /// Truncates the broker's responses after this many bytes.
     Cut(u64),
+    /// Denies DescribeQuorum and DescribeLogDirs to everybody, as managed clusters do.
+    Managed,
 }
 
 pub(crate) struct RecordedRequest {
@@ -119,7 +123,10 @@ async fn serve(
         }
     }
 
-    let (ProxyMode::Forward | ProxyMode::Record | ProxyMode::Cut(_), Some(broker)) = (mood, broker)
+    let (
+        ProxyMode::Forward | ProxyMode::Record | ProxyMode::Cut(_) | ProxyMode::Managed,
+        Some(broker),
+    ) = (mood, broker)
     else {
         return;
     };
@@ -128,6 +135,11 @@ async fn serve(
     };
     if mood == ProxyMode::Forward {
         let _ = copy_bidirectional(&mut client, &mut upstream).await;
+        return;
+    }
+
+    if mood == ProxyMode::Managed {
+        let _ = deny_cluster_requests(&mut client, &mut upstream).await;
         return;
     }
 
@@ -147,6 +159,32 @@ async fn serve(
     tokio::select! {
         _ = copy(&mut answers, &mut to_client) => {}
         _ = forwarding => {}
+    }
+}
+
+/// Forwards one request at a time, and overwrites the error code of some responses.
+async fn deny_cluster_requests(client: &mut TcpStream, broker: &mut TcpStream) -> io::Result<()> {
+    loop {
+        let mut request = vec![0; client.read_u32().await? as usize];
+        client.read_exact(&mut request).await?;
+        broker.write_u32(request.len() as u32).await?;
+        broker.write_all(&request).await?;
+
+        let mut response = vec![0; broker.read_u32().await? as usize];
+        broker.read_exact(&mut response).await?;
+        // The header has five bytes, and one response begins with the throttle time.
+        let position = match Api::from_code(i16::from_be_bytes([request[0], request[1]])) {
+            Some(Api::DescribeQuorum) => Some(5),
+            Some(Api::DescribeLogDirs) => Some(9),
+            _ => None,
+        };
+        if let Some(at) = position {
+            let denied = ErrorCode::ClusterAuthorizationFailed.code();
+            response[at..at + 2].copy_from_slice(&denied.to_be_bytes());
+        }
+
+        client.write_u32(response.len() as u32).await?;
+        client.write_all(&response).await?;
     }
 }
 

@@ -357,7 +357,7 @@ fn health_reports_a_failed_task_until_its_connector_is_deleted() {
 }
 
 #[test]
-fn health_names_a_query_until_it_runs_again() {
+fn health_names_a_query_that_is_paused_or_skips_records() {
     let node = Node::start("sql", &[]);
     let run = |statements: &str| {
         let request = format!("POST /ksql {}", serde_json::json!({ "ksql": statements }));
@@ -381,4 +381,9 @@ fn health_names_a_query_until_it_runs_again() {
 
     run("RESUME ALL;");
     await_health("queries ", false);
+
+    // The value is not JSON.
+    let mut connection = Connection::open(node.urls["ottla"].parse().expect("an address"));
+    assert_eq!(connection.produce("t", 0, batch(&["{"]), -1).error_code, 0);
+    await_health("1 query dropping or skipping records: CSAS_COPY_", true);
 }

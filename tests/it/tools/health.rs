@@ -278,3 +278,23 @@ async fn producers_are_listed_only_where_a_transaction_is_open() {
     );
     assert_ne!(requests().await, 0);
 }
+
+#[tokio::test]
+async fn a_managed_cluster_is_judged_by_what_it_shows() {
+    let (proxy, _broker) = Proxy::with_broker(&[]).await;
+    proxy.turn(ProxyMode::Managed);
+
+    let said = health(&format!("-b {} --wait 30s", proxy.address)).await;
+    assert_has(
+        &said,
+        &[
+            "quorum           n/a      not checked, because the cluster forbids it",
+            "disks            n/a      not checked, because the cluster forbids it",
+            "partitions       ok",
+        ],
+    );
+    assert!(!said.contains("exit code"), "{said}");
+
+    let said = health(&format!("-b {} --can-stop 1", proxy.address)).await;
+    assert_has(&said, &["It is not known whether", "exit code 3"]);
+}
