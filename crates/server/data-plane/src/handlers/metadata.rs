@@ -10,6 +10,9 @@
 //!   LISTENER_NOT_FOUND from version 6 on, and LEADER_NOT_AVAILABLE before.
 //! - A topic that the client may not describe is left out of the list of all topics. If the request
 //!   names it, the response does not tell whether it exists, nor the name that belongs to an id.
+//!
+//! Differs: if all brokers are fenced, as while the last one stops, all are listed. Kafka lists
+//! none, and librdkafka then forgets its brokers and never connects again (its issue 5301).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -154,7 +157,7 @@ async fn handle(
     }
 
     let mut response = MetadataResponse {
-        brokers: alive_brokers(&image, &ctx.listener_name),
+        brokers: listed_brokers(&image, &ctx.listener_name),
         cluster_id: Some(broker.cluster_id.clone()),
         controller_id: image
             .cluster
@@ -181,13 +184,14 @@ fn missing_topic_error(name: &str) -> ErrorCode {
     }
 }
 
-fn alive_brokers(image: &MetadataImage, listener_name: &str) -> Vec<MetadataResponseBroker> {
-    let alive = image
-        .cluster
-        .brokers
+/// Returns the unfenced brokers, or all if there is none.
+fn listed_brokers(image: &MetadataImage, listener_name: &str) -> Vec<MetadataResponseBroker> {
+    let brokers = &image.cluster.brokers;
+    let are_all_fenced = brokers.values().all(|broker| broker.fenced);
+
+    brokers
         .values()
-        .filter(|broker| !broker.fenced);
-    alive
+        .filter(|broker| !broker.fenced || are_all_fenced)
         .filter_map(|broker| {
             let endpoint = broker.listener(listener_name)?;
             Some(MetadataResponseBroker {
@@ -282,5 +286,41 @@ fn topic_error(error: ErrorCode, name: Option<&str>, topic_id: Uuid) -> Metadata
         topic_id,
         is_internal: name.is_some_and(topic_name::is_internal),
         ..Default::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_log::metadata::image::{BrokerRegistration, Endpoint};
+
+    use super::*;
+
+    fn listed_ids(are_fenced: &[bool]) -> Vec<i32> {
+        let mut image = MetadataImage::default();
+        for (id, &fenced) in (1..).zip(are_fenced) {
+            let endpoint = Endpoint {
+                name: "PLAINTEXT".to_owned(),
+                host: format!("kafka-{id}"),
+                port: 9092,
+                security_protocol: 0,
+            };
+            let broker = BrokerRegistration {
+                id,
+                fenced,
+                listeners: vec![endpoint],
+                ..Default::default()
+            };
+            image.cluster.brokers.insert(id, Arc::new(broker));
+        }
+
+        let listed = listed_brokers(&image, "PLAINTEXT");
+        listed.iter().map(|broker| broker.node_id).collect()
+    }
+
+    #[test]
+    fn fenced_brokers_are_listed_only_in_place_of_an_empty_list() {
+        assert_eq!(listed_ids(&[true, false, true]), [2]);
+        assert_eq!(listed_ids(&[true, true, true]), [1, 2, 3]);
+        assert_eq!(listed_ids(&[true]), [1]);
     }
 }
