@@ -2,8 +2,8 @@
 //!
 //! A dead consumer of a compacted topic seems to keep up, because newer records replace its unread
 //! ones. A consumer of transactions seems further behind than it is, because markers and aborted
-//! records have offsets. The batch headers tell these cases apart. Offsets beyond one fetch count
-//! as records, as in Kafka's lag.
+//! records have offsets. The batch headers tell these cases apart. Offsets beyond the fetched ones
+//! count as records, as in Kafka's lag.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -19,7 +19,9 @@ use tokio::time::Instant;
 use super::group::{GroupStatus, OffsetCounts, PartitionStatus};
 use crate::group_tools::lag::Lag;
 
-const FETCH_BYTES: i32 = 1 << 20;
+/// A fetch ends at the end of a segment, so a partition's megabyte is read in several of them.
+const MAX_FETCHES: usize = 4;
+const FETCH_BYTES: i32 = 256 << 10;
 
 impl PartitionStatus {
     /// Returns whether offsets that are gone may have been markers and aborted records.
@@ -74,17 +76,25 @@ impl GroupStatus {
     }
 }
 
+/// A pass over the batch headers of one partition.
+struct Scan<'a> {
+    /// The offsets that are left to look at.
+    offsets: Range<i64>,
+    /// The offsets from the first unread one to the group's next record.
+    gap: Range<i64>,
+    counts: &'a mut OffsetCounts,
+}
+
 /// Sets `counts` in the partitions whose next records are known. Unless `is_thorough`, it fetches
 /// only where records may have been removed.
 pub(crate) async fn count_offsets(admin: &Admin, group: &mut GroupStatus, is_thorough: bool) {
-    let mut pending = BTreeMap::new();
-    let mut wanted = Vec::new();
+    let mut scans = BTreeMap::new();
     for (partition, status) in &mut group.partitions {
         let position = status.position;
         let (NextRecord::Readable(next), Some(first), Some(end), None) = (
             position.next,
             position.first_unread(),
-            position.log.end,
+            position.readable_end(),
             position.share_lag,
         ) else {
             continue;
@@ -96,81 +106,90 @@ pub(crate) async fn count_offsets(admin: &Admin, group: &mut GroupStatus, is_tho
             status.counts.unexplained = next.offset - first;
         }
         if has_gap || is_thorough || position.deleted() == 1 {
-            let fetch = FetchPartition {
-                partition: partition.partition,
-                fetch_offset: first,
-                partition_max_bytes: FETCH_BYTES,
-                ..Default::default()
+            let scan = Scan {
+                offsets: first..if is_thorough { end } else { next.offset + 1 },
+                gap: first..next.offset,
+                counts: &mut status.counts,
             };
-            wanted.push((partition.topic.clone(), fetch));
-            pending.insert(&*partition, (first..next.offset, end, &mut status.counts));
+            scans.insert(partition.clone(), scan);
         }
     }
 
     let cluster = admin.cluster();
     let deadline = Instant::now() + cluster.call_timeout();
-    for topic in cluster
-        .fetch(wanted, IsolationLevel::ReadCommitted, deadline)
-        .await
-    {
-        for data in topic.partitions {
-            let partition = TopicPartition::new(&topic.topic, data.partition_index);
-            if let Some((gap, end, counts)) = pending.remove(&partition)
-                && let Some(bytes) = data.records.as_ref().and_then(|records| records.as_bytes())
-                && !bytes.is_empty()
-            {
-                let aborted = data.aborted_transactions.unwrap_or_default();
-                *counts = count_in_batches(bytes, aborted, gap, end);
+    for _ in 0..MAX_FETCHES {
+        let wanted = scans.iter().map(|(partition, scan)| {
+            let fetch = FetchPartition {
+                partition: partition.partition,
+                fetch_offset: scan.offsets.start,
+                partition_max_bytes: FETCH_BYTES,
+                ..Default::default()
+            };
+            (partition.topic.clone(), fetch)
+        });
+
+        let fetched = cluster.fetch(wanted.collect(), IsolationLevel::ReadCommitted, deadline);
+        for topic in fetched.await {
+            for data in topic.partitions {
+                let partition = TopicPartition::new(&topic.topic, data.partition_index);
+                if let Some(scan) = scans.get_mut(&partition)
+                    && let Some(bytes) = data.records.as_ref().and_then(|it| it.as_bytes())
+                {
+                    scan.add(bytes, data.aborted_transactions.unwrap_or_default());
+                }
             }
         }
+        scans.retain(|_, scan| !scan.offsets.is_empty());
     }
 }
 
-/// Counts the offsets up to `end` in batches that were fetched from the start of `gap`, which ends
-/// at the group's next record.
-fn count_in_batches(
-    batches: &[u8],
-    mut aborted: Vec<AbortedTransaction>,
-    gap: Range<i64>,
-    end: i64,
-) -> OffsetCounts {
-    aborted.sort_by_key(|transaction| transaction.first_offset);
-    let mut aborted = aborted.iter().peekable();
-    let mut aborting_producers = BTreeSet::new();
+impl Scan<'_> {
+    /// Counts the offsets in batches that were fetched from the start of `offsets`.
+    fn add(&mut self, batches: &[u8], mut aborted: Vec<AbortedTransaction>) {
+        let Scan {
+            offsets,
+            gap,
+            counts,
+        } = self;
+        aborted.sort_by_key(|transaction| transaction.first_offset);
+        let mut aborted = aborted.iter().peekable();
+        let mut aborting_producers = BTreeSet::new();
 
-    let mut counts = OffsetCounts::default();
-    let mut expected = gap.start;
-    for batch in Batches::new(batches).flatten() {
-        let header = batch.header();
-        if header.base_offset >= end {
-            break;
-        }
-
-        while let Some(transaction) =
-            aborted.next_if(|transaction| transaction.first_offset <= header.last_offset())
-        {
-            aborting_producers.insert(transaction.producer_id);
-        }
-        if header.is_control() {
-            aborting_producers.remove(&header.producer_id);
-        }
-        counts.has_transactions |= header.is_transactional();
-
-        let missing_before = (header.base_offset - expected).max(0);
-        let missing_within = header.count_from_offsets() - i64::from(header.record_count);
-        if expected < gap.end && missing_before + missing_within > 0 {
-            counts.compacted = gap.end - gap.start;
-        }
-        if header.base_offset > gap.end {
-            counts.missing += missing_before;
-        }
-        if header.last_offset() >= gap.end {
-            counts.missing += missing_within;
-            if header.is_control() || aborting_producers.contains(&header.producer_id) {
-                counts.non_records += i64::from(header.record_count);
+        for batch in Batches::new(batches).flatten() {
+            let header = batch.header();
+            if header.base_offset >= offsets.end {
+                break;
             }
+
+            while let Some(transaction) =
+                aborted.next_if(|transaction| transaction.first_offset <= header.last_offset())
+            {
+                aborting_producers.insert(transaction.producer_id);
+            }
+            if header.is_control() {
+                aborting_producers.remove(&header.producer_id);
+            }
+            counts.has_transactions |= header.is_transactional();
+
+            let missing_before = (header.base_offset - offsets.start).max(0);
+            let missing_within = header.count_from_offsets() - i64::from(header.record_count);
+            if offsets.start < gap.end && missing_before + missing_within > 0 {
+                counts.compacted = gap.end - gap.start;
+            }
+            if header.base_offset > gap.end {
+                counts.missing += missing_before;
+            }
+            if header.last_offset() >= gap.end {
+                counts.missing += missing_within;
+                if header.is_control() || aborting_producers.contains(&header.producer_id) {
+                    counts.non_records += i64::from(header.record_count);
+                }
+            }
+            offsets.start = header.next_offset();
         }
-        expected = header.next_offset();
+
+        if offsets.start >= gap.end || counts.compacted > 0 {
+            counts.unexplained = 0;
+        }
     }
-    counts
 }

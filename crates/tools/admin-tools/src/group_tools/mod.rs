@@ -282,8 +282,8 @@ pub(crate) fn included<T>(
     Ok(kept)
 }
 
-/// Does the same as [`included`], but fails if the patterns match no group. With `--from-file`, they
-/// may still match a group in the file.
+/// Does the same as [`included`], but fails if the patterns match no group. With `--from-file`,
+/// they may still match a group in the file.
 pub(crate) fn require_included<T>(
     options: &Options,
     groups: Vec<T>,
