@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_wire::internal::ownership::inherit_owner;
+use ottla_wire::internal::ownership::{create_dirs, inherit_owner};
 
 use crate::buffers::Buffer;
 use crate::error::{Error, Result, conflict, denied, not_found, too_large, unavailable};
@@ -53,7 +53,7 @@ impl Root {
             .ancestors()
             .take_while(|folder| !folder.exists())
             .count();
-        fs::create_dir_all(&work)
+        create_dirs(&work, 0o777)
             .and_then(|()| work.ancestors().skip(1).take(missing).try_for_each(sync))
             .map_err(convert_io_error)
     }
