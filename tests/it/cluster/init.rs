@@ -132,6 +132,10 @@ fn overrides_are_checked_and_an_empty_one_removes_a_generated_line() {
     let valid = "c a b c --with all --remote /b --override connect.group.id=g \
                  --override metrics.password=${file:/only/there:password}";
     assert_eq!(warnings(valid), "");
+    assert_eq!(
+        warnings("c --external a=x --external b=y --external c=z"),
+        ""
+    );
     assert!(warnings("c --override num.partitons=3").contains("did you mean 'num.partitions'"));
 
     let said = warnings("c --override num.partitons= --override ssl.crl.location= --with sql");

@@ -54,6 +54,7 @@ impl Machine {
 
         let script = machine
             .read("c/nodes/a/install")
+            .replace("-le 180", "-le 10")
             .replace("=/etc/systemd", "=$ROOT/etc/systemd")
             .replace("state=/var", "state=$ROOT/var")
             .replace("convert=/usr", "convert=$ROOT/usr")
@@ -187,6 +188,8 @@ fn install_writes_a_whole_unit_only_if_no_package_has_one() {
 #[test]
 fn the_edits_of_a_folders_unit_reach_a_machine_with_the_package() {
     let machine = Machine::with_package();
+    // The script looks for the properties below DPKG_ROOT.
+    std::os::unix::fs::symlink("../config", machine.path("etc/ottla")).expect("linked");
     let unit = machine.read("c/nodes/a/ottla.service");
     machine.write(
         "c/nodes/a/ottla.service",

@@ -67,6 +67,7 @@ fn a_secured_node_keeps_its_data_and_the_settings_of_its_file() {
 
         let report = output_of(&mut ottla(dir, "check --config server.properties"));
         assert!(report.contains("this check assumes --secure "), "{report}");
+        assert!(!report.contains("has no effect"), "{report}");
         assert!(failure(dir, "serve server.properties").contains("would now let everybody in"));
     }
 }

@@ -66,10 +66,15 @@ const GENERATED_USER: &str = "User:ottla-node";
 /// Warns about, or rejects, each setting that applies to no listener.
 pub(super) fn check(config: &BrokerConfig) -> Result<Vec<String>, ConfigError> {
     let mut warnings = Vec::new();
-    let is_generated = config
-        .originals()
-        .get("listener.security.protocol.map")
-        .is_some_and(|map| map.trim() == GENERATED_PROTOCOL_MAP);
+    let map = config.originals().get("listener.security.protocol.map");
+    let is_generated = map.is_some_and(|map| {
+        // `--external` and a file under `--secure` add entries.
+        let has = |entry: &str| map.split(',').any(|own| own.trim() == entry);
+        let is_extended = GENERATED_PROTOCOL_MAP.split(',').all(has)
+            && is_stale_generated_setting(config, GENERATED_OPTIONAL_CONFIG);
+
+        map.trim() == GENERATED_PROTOCOL_MAP || is_extended
+    });
 
     for (name, value) in &config.originals {
         if is_generated && name == GENERATED_OPTIONAL_CONFIG {
