@@ -324,4 +324,7 @@ async fn a_terminal_shows_which_of_several_topics_a_record_is_from() {
         assert_eq!(sorted(shown), expected, "{flags}");
     }
     assert_eq!(run_ok(consume("left right")).await, "1\n1\n");
+
+    let piped = run_ok(consume("left right --output table")).await;
+    assert_eq!(sorted(piped), ["left  1", "right  1"]);
 }

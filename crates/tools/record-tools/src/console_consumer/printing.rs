@@ -160,12 +160,6 @@ fn read_formatter(
         return Ok(Formatter::Json);
     }
 
-    if options.last("output") == Some("table") && options.has("output") {
-        let text = "--output table is not supported for records; use --output json, or add columns \
-                    with --formatter-property print.key=true";
-        return Err(Usage::new(text).into());
-    }
-
     // The share consumer does not define these flags.
     let has = |flag| !options.occurrences(&[flag]).is_empty();
     if has("verbose") {
