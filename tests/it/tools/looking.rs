@@ -328,3 +328,36 @@ async fn a_terminal_shows_which_of_several_topics_a_record_is_from() {
     let piped = run_ok(consume("left right --output table")).await;
     assert_eq!(sorted(piped), ["left  1", "right  1"]);
 }
+
+#[tokio::test]
+async fn a_terminal_is_told_of_the_other_members_of_a_share_group() {
+    let broker = start();
+    produce(&broker, "t", "a\n").await;
+    set_reset_to_earliest(&broker, "g").await;
+    let line = "kafka-console-share-consumer --topic t --group g";
+    let visit = || {
+        on_terminal(
+            call_at(&broker, &format!("{line} --max-messages 0")).command,
+            200,
+            "",
+        )
+    };
+
+    let alone = visit().await;
+    assert!(!alone.contains("joining"), "{alone}");
+
+    let mut member = call_at(&broker, line).command;
+    let mut member = member
+        .stdout(Stdio::piped())
+        .kill_on_drop(true)
+        .spawn()
+        .expect("starts");
+    let mut lines = BufReader::new(member.stdout.take().expect("a pipe")).lines();
+    assert_eq!(lines.next_line().await.expect("text").as_deref(), Some("a"));
+
+    let shown = visit().await;
+    assert!(
+        shown.contains("joining share group 'g', which has other"),
+        "{shown}"
+    );
+}

@@ -35,6 +35,7 @@ use super::writer::Writer;
 // The share consumer's read loop uses these too.
 pub(crate) use super::format_error::with_record_position;
 pub(crate) use super::outcome::EndReason;
+pub(crate) use notices::LOOKUP_TIMEOUT;
 
 pub(super) struct ReadLoop<'a> {
     request: &'a ConsumerArgs,

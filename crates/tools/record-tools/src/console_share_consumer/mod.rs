@@ -35,7 +35,7 @@ use tokio::time::Instant;
 
 use super::console_consumer::decoding::RecordDecoder;
 use super::console_consumer::progress::Progress;
-use super::console_consumer::reading::{EndReason, with_record_position};
+use super::console_consumer::reading::{EndReason, LOOKUP_TIMEOUT, with_record_position};
 use super::console_consumer::stop::{StopReason, StopSignal};
 use super::console_consumer::writer::Writer;
 use super::console_consumer::{CLOSE_TIMEOUT, QUICK_CLOSE_TIMEOUT, report_outcome};
@@ -112,6 +112,10 @@ async fn consume(
         }
     };
 
+    if session.terminals.stderr && !session.quiet() && !session.compat() {
+        report_other_members(session, &consumer, &request.group).await;
+    }
+
     let _lost_broker_notices = session.report_lost_brokers(consumer.cluster());
     let mut writer = Writer::start(std::mem::replace(&mut session.out, Box::new(io::sink())));
 
@@ -157,6 +161,23 @@ async fn consume(
     }
 
     report_outcome(session, request.systest_events, count, end)
+}
+
+/// Tells the user, before this member joins, that it will take records from other members.
+async fn report_other_members(session: &mut Session, consumer: &ShareConsumer, name: &str) {
+    let limit = with_latency_allowance(consumer.cluster(), LOOKUP_TIMEOUT);
+    let admin = Admin::new(consumer.cluster().until(Instant::now() + limit));
+    let described = admin
+        .describe_share_groups(&[name.to_owned()])
+        .await
+        .remove(name);
+
+    if matches!(described, Some(Ok(group)) if !group.members.is_empty()) {
+        session.warn(format_args!(
+            "joining share group '{name}', which has other members and shares its records with \
+             this command; to only look, use kafka-console-consumer"
+        ));
+    }
 }
 
 struct ReadLoop<'a> {

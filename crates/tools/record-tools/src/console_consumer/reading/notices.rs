@@ -24,7 +24,7 @@ use crate::console_consumer::transactions::Counts;
 
 /// How often an idle consumer checks for notices, and the delay before it explains empty output.
 pub(super) const INTERVAL: Duration = Duration::from_secs(1);
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 /// The delay before a terminal is told of a slow rebalance. An ordinary first one takes 3 seconds.
 const REBALANCE_NOTICE_DELAY: Duration = Duration::from_secs(10);
 
