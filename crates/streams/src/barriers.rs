@@ -40,12 +40,16 @@ use ottla_client::consumer::OffsetAndMetadata;
 use crate::description::Description;
 use crate::offset_metadata;
 
-/// The entry of the offset metadata that has a task's lowest stream time, while that is held back.
-pub(crate) const HELD_TIME_ENTRY: &str = "@held";
 /// Further polls give no barrier, which only makes stream time rise in larger steps.
 const MAX_BARRIERS: usize = 128;
 /// For how many polls a snapshot waits for partitions to catch up.
 const MAX_SNAPSHOTS: usize = 8;
+
+/// Names the entry of the offset metadata that has a task's lowest stream time, while that is held
+/// back. It includes the offset, because Java would keep an entry in all its later commits.
+pub(crate) fn held_time_entry(offset: i64) -> String {
+    format!("@held {offset}")
+}
 
 struct PartitionProgress {
     subtopology: usize,
@@ -100,7 +104,7 @@ impl Progress {
                 committed: *offset,
                 end,
                 time,
-                held_time: offset_metadata::get_entry(metadata, HELD_TIME_ENTRY),
+                held_time: offset_metadata::get_entry(metadata, &held_time_entry(*offset)),
                 lagging_polls,
             };
             partitions.insert(partition, progress);

@@ -25,7 +25,7 @@ use ottla_wire::protocol::batch::Record;
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 
-use crate::barriers::HELD_TIME_ENTRY;
+use crate::barriers::held_time_entry;
 use crate::byte_store::{ByteStore, StoreWrites};
 use crate::context::{Cx, DeferredWork, Flow, Panic, PendingAsyncCall};
 use crate::description::{Changelog, Register, StoreDescription, StoreKind};
@@ -615,17 +615,21 @@ impl Task {
                 Some((register.name.as_deref()?, number)).filter(|_| number != register.initial)
             });
 
-        let held_time = self.held_time().map(|time| (HELD_TIME_ENTRY, time));
-        let numbers: Vec<_> = registers.chain(held_time).collect();
+        let numbers: Vec<_> = registers.collect();
+        let held_time = self.held_time();
         let offset = |(at, input): (usize, &Input)| {
             let offset = input.next_offset()?;
 
             // Missing stream times are recovered from the stores only once the task has started.
-            let metadata = if self.cx.knows_times {
+            let mut metadata = if self.cx.knows_times {
                 offset_metadata::encode(input.time, &numbers)
             } else {
                 String::new()
             };
+            if let Some(time) = held_time {
+                metadata = offset_metadata::add_entry(&metadata, &held_time_entry(offset), time);
+            }
+
             Some(Offset {
                 input: at,
                 offset,

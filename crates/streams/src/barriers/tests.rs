@@ -557,6 +557,38 @@ fn a_stopped_task_holds_back_only_the_windows_that_it_has_not_passed() {
 }
 
 #[test]
+fn a_task_can_commit_between_the_results_of_one_barrier() {
+    let mut simulation = final_counts(None);
+    (0..=1500).for_each(|window| simulation.send("left", 0, 0, window * 10));
+    let results = |simulation: &Simulation| {
+        let logs = simulation
+            .logs
+            .iter()
+            .filter(|(partition, _)| partition.topic == "counts");
+        logs.map(|(_, log)| log.len()).sum::<usize>()
+    };
+    simulation.send("left", 1, 0, 0);
+    simulation.settle(&[(0, 1)]);
+    simulation.process(1, 1);
+    simulation.commit(1);
+
+    let readers = PARTITIONS..2 * PARTITIONS;
+    for at in readers.clone() {
+        simulation.process(at, 1);
+        (0..10).for_each(|_| simulation.poll(at));
+        simulation.process(at, 1);
+        simulation.commit(at);
+    }
+    assert_eq!(results(&simulation), crate::context::MAX_ROWS_PER_STEP);
+
+    for at in readers {
+        simulation.workers[at] = simulation.open(simulation.workers[at].id);
+    }
+    simulation.settle(&[]);
+    assert_eq!(results(&simulation), 1500);
+}
+
+#[test]
 fn idle_time_does_not_close_a_window_that_an_upstream_task_has_records_for() {
     let mut simulation = final_counts(Some(1.second()));
     simulation.send("left", 0, 0, 5);

@@ -10,7 +10,7 @@ use super::table::{Change, non_null};
 use crate::buffer::KeyRange;
 use crate::byte_store::Blob;
 use crate::codec::Data;
-use crate::context::{Cx, Flow};
+use crate::context::{Cx, Flow, MAX_ROWS_PER_STEP};
 use crate::description::{Register, StreamClock};
 use crate::format::Windowed;
 use crate::layout::{INDEX, TimedKey, leading_time, prefix_range, split_timestamp, time_range};
@@ -379,6 +379,26 @@ impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
         Ok(())
     }
 
+    /// Closes windows after a barrier has raised stream time. If there are many final results, it
+    /// takes back a part of that rise: a commit waits for them, and its transaction could time out.
+    fn close_in_steps(self: &Arc<Self>, cx: &mut Cx) -> Flow {
+        if !cx.holds_time() {
+            return Ok(());
+        }
+
+        if self.sends_finals.is_set() {
+            let first = self.last_closed(cx.state.register(self.emitted)) + 1;
+            let due = time_range(&[INDEX], first, self.last_closed(self.close_time(cx)));
+            let page = cx.page(self.rows.store, &due, false, MAX_ROWS_PER_STEP)?;
+            if let Some((index, _)) = page.get(MAX_ROWS_PER_STEP - 1) {
+                let closes_at = leading_time(index)? + self.grace - self.last_closed(0);
+                cx.state.lower(self.clock.time, closes_at);
+            }
+        }
+
+        self.close(cx)
+    }
+
     /// Advances stream time while idle, at most until the last open window closes.
     pub(super) fn advance(self: &Arc<Self>, cx: &mut Cx, by_ms: i64) -> Flow {
         let newest = cx
@@ -386,11 +406,7 @@ impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
             .register(cx.description.stores[self.rows.store].time);
         if by_ms == 0 {
             self.recover_time(cx)?;
-            return if cx.holds_time() {
-                self.close(cx)
-            } else {
-                Ok(())
-            };
+            return self.close_in_steps(cx);
         } else if newest < 0 {
             return Ok(());
         }

@@ -125,8 +125,15 @@ impl Task {
             return Ok(());
         }
 
-        self.due_times.pop_front();
+        let before = self.cx.state.register(hook.clock.time);
         self.cx.state.raise(hook.clock.time, time);
-        self.step_without_record(time, |cx| (hook.advance)(cx, 0))
+        self.step_without_record(time, |cx| (hook.advance)(cx, 0))?;
+
+        // The operator may have gone only a part of the way.
+        let reached = self.cx.state.register(hook.clock.time);
+        if reached >= time || reached <= before {
+            self.due_times.pop_front();
+        }
+        Ok(())
     }
 }
