@@ -36,7 +36,7 @@ use ottla_client::{ApiError, ClientError, ErrorCode};
 use ottla_wire::common::random::Random;
 use ottla_wire::internal::sync::Mutex;
 use tokio::sync::Notify;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::application::Application;
 use super::fault::client_error;
@@ -55,6 +55,8 @@ const MIN_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(20);
 /// How long to wait for a non-streams group with the same id to become empty. Exceeds the default
 /// session timeout of 45 s.
 const OTHER_GROUP_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long the metadata may take to show that an input has grown.
+const GROWTH_CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 const NOT_SUPPORTED: &str = "the brokers do not serve streams groups, which need ottla, or Kafka \
                              4.2 or later with streams.version=1";
 
@@ -297,7 +299,7 @@ impl HeartbeatProtocol for Membership {
             return MemberAction::Leave;
         }
 
-        // The coordinator revokes all tasks first, so they are committed by now.
+        // All tasks are revoked first, so they are committed by now.
         let must_pin = state.pinning == Pinning::Required && !self.is_pinned;
         if must_pin && state.owned == Tasks::default() {
             tracing::warn!(
@@ -557,8 +559,33 @@ impl Membership {
                 ));
                 HeartbeatOutcome::Retry
             }
+            ErrorCode::UnknownServerError
+                if !self.is_pinned
+                    && patterns::can_pin(&self.app)
+                    && self.may_have_grown_input() =>
+            {
+                HeartbeatOutcome::Retry
+            }
             code => classify_heartbeat_error(code, message, &self.app.id, NOT_SUPPORTED),
         }
+    }
+
+    /// Checks whether a grown input explains an unexpected error, and if so prepares to pin. Kafka
+    /// 4.3 fails instead of sending the status, if a member has an `application.server`.
+    fn may_have_grown_input(&mut self) -> bool {
+        if patterns::has_grown_input(&self.app) {
+            let mut state = self.link.state();
+            state.pinning = Pinning::Required;
+            state.target = None;
+            self.link.wake_member.notify_one();
+            return true;
+        }
+
+        let app = Arc::clone(&self.app);
+        tokio::spawn(async move {
+            drop(timeout(GROWTH_CHECK_TIMEOUT, patterns::refresh_partitions(&app)).await);
+        });
+        !self.has_problem_persisted(ErrorCode::UnknownServerError.code(), GROWTH_CHECK_TIMEOUT)
     }
 
     /// Handles the heartbeat's status codes, failing the application on unrecoverable ones.

@@ -163,6 +163,18 @@ pub(super) fn can_pin(app: &Application) -> bool {
     description.patterns().next().is_none() && description.sinks.iter().any(is_derived)
 }
 
+/// Whether brokers would now derive more partitions for a repartition topic than it has, as of the
+/// last [`refresh_partitions`].
+pub(super) fn has_grown_input(app: &Application) -> bool {
+    let existing = &app.patterns.found().partitions;
+    let count_of = |topic: &str| existing.get(topic).copied();
+    let derived = app
+        .description()
+        .partition_counts(|topic| count_of(topic).unwrap_or(1));
+    let mut derived = derived.into_iter().flatten();
+    derived.any(|(topic, count)| count_of(&topic).is_some_and(|existing| existing < count))
+}
+
 /// Fetches the partition counts to pin, for a topology without patterns.
 pub(super) async fn refresh_partitions(app: &Application) -> Result<(), StreamsError> {
     let found = list_matches(app).await?;
