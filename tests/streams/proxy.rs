@@ -21,6 +21,7 @@ const OFFSET_COMMIT: i16 = 8;
 const INIT_PRODUCER_ID: i16 = 22;
 const END_TXN: i16 = 26;
 const STREAMS_GROUP_HEARTBEAT: i16 = 88;
+const INCORRECTLY_PARTITIONED_TOPICS: i8 = 2;
 /// The size of a response's length prefix, correlation id and empty tagged fields.
 const HEADER_BYTES: usize = 9;
 /// The client tag that identifies a joining heartbeat.
@@ -40,6 +41,8 @@ pub(crate) enum Fault {
     Repetitions,
     /// Strips the endpoints from heartbeat responses, but keeps the new endpoint epoch.
     Endpoints,
+    /// Like Kafka 4.3, answers UNKNOWN_SERVER_ERROR if topics have the wrong partition counts.
+    PartitionStatus,
     Heartbeats,
     /// Delays each OffsetCommit response, and counts them.
     Time(usize),
@@ -163,6 +166,16 @@ fn should_drop_heartbeat(
 
     if *loses == Fault::Endpoints {
         body.partitions_by_user_endpoint = None;
+    }
+
+    let mut statuses = body.status.iter().flatten();
+    if *loses == Fault::PartitionStatus
+        && statuses.any(|status| status.status_code == INCORRECTLY_PARTITIONED_TOPICS)
+    {
+        body = StreamsGroupHeartbeatResponse {
+            error_code: -1,
+            ..Default::default()
+        };
     }
 
     response.truncate(HEADER_BYTES);

@@ -1,8 +1,8 @@
 //! Tests with topics that are missing, truncated, expanded or recreated.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use ottla::client::admin::NewPartitions;
@@ -16,6 +16,7 @@ use crate::fixture::{
     word_count,
 };
 use crate::group::count_by_key;
+use crate::proxy::{Fault, broker_behind_proxy};
 
 pub(crate) async fn grow(kafka: &Fixture, topic: &str) {
     let more = [(
@@ -222,6 +223,26 @@ async fn a_grown_input_keeps_the_state_behind_a_repartition() {
     say_in(0).await;
     say_in(1).await;
     assert_eq!(kafka.counts(4).await, "a1 a2 a3 a4");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_grown_input_is_recognized_behind_an_unexpected_error() {
+    let fault = Arc::new(Mutex::new(Fault::Nothing));
+    let kafka = Fixture::from_broker(broker_behind_proxy(Arc::clone(&fault)), 1).await;
+    let _app = start_and_wait(kafka.streams(word_count)).await;
+    kafka.say("a").await;
+    assert_eq!(kafka.counts(1).await, "a1");
+
+    *fault.lock().expect("a lock") = Fault::PartitionStatus;
+    grow(&kafka, "words").await;
+    let record = ProducerRecord {
+        topic: "words",
+        partition: Some(1),
+        value: Some(b"a"),
+        ..Default::default()
+    };
+    kafka.send([record]).await;
+    assert_eq!(kafka.counts(2).await, "a1 a2");
 }
 
 #[tokio::test]
