@@ -79,9 +79,10 @@ pub(super) fn evaluate(facts: &Snapshot) -> (Check, Option<Check>) {
     }
 
     // Such a broker could be in any rack, so two replicas may fail together.
+    let has_rack = |id: &i32| facts.racks.get(id).is_some_and(|rack| !rack.is_empty());
     let mut without_rack: BTreeSet<i32> = facts.brokers.keys().copied().collect();
-    without_rack.retain(|id| facts.is_responding(*id) && !facts.racks.contains_key(id));
-    if !facts.racks.is_empty() && !without_rack.is_empty() {
+    without_rack.retain(|id| facts.is_responding(*id) && !has_rack(id));
+    if facts.racks.keys().any(has_rack) && !without_rack.is_empty() {
         let message = format!(
             "broker.rack is not set on {}, but on the others",
             format_brokers(&without_rack)

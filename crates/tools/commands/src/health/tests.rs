@@ -1086,6 +1086,11 @@ fn a_broker_without_a_rack_is_a_warning_only_if_others_have_one() {
     report.count_warnings_as_problems();
     assert_eq!(report.status(), Status::Problem);
 
+    // An unset variable in a template leaves an empty name.
+    facts.racks.insert(3, String::new());
+    assert_eq!(kinds(&checks::check_cluster(&facts)), ["rackMissing"]);
+    facts.racks.remove(&3);
+
     // The metadata has no rack for a fenced broker.
     facts.brokers.insert(3, Broker::Fenced);
     assert!(!kinds(&checks::check_cluster(&facts)).contains(&"rackMissing"));
