@@ -539,15 +539,21 @@ async fn missing_topics_are_named_beside_those_that_are_there() {
 #[tokio::test]
 async fn offsets_are_json_on_request() {
     let broker = broker().await;
-    assert_eq!(
-        run(
-            &broker,
-            "kafka-consumer-groups --describe --group g --output json"
-        )
-        .await,
-        "[{\"group\":\"g\",\"state\":\"Empty\",\"totalLag\":6,\"partitions\":[{\"topic\":\"a.b\",\"partition\":0,\"leaderEpoch\":null,\
-         \"currentOffset\":4,\"logEndOffset\":10,\"lag\":6,\"consumerId\":null,\"host\":null,\"clientId\":null}]}]\n"
-    );
+    let described = run(
+        &broker,
+        "kafka-consumer-groups --describe --group g --output json",
+    )
+    .await;
+
+    // The fields between these depend on the time.
+    for fields in [
+        "[{\"group\":\"g\",\"topic\":\"a.b\",\"state\":\"Empty\",\"totalLag\":6,",
+        "\"unread\":6,\"maxUnread\":6,",
+        "\"partitions\":[{\"topic\":\"a.b\",\"partition\":0,\"leaderEpoch\":null,\
+         \"currentOffset\":4,\"logEndOffset\":10,\"lag\":6,\"consumerId\":null,\"host\":null,\"clientId\":null,",
+    ] {
+        assert!(described.contains(fields), "{described}");
+    }
     assert_eq!(
         run(&broker, "kafka-consumer-groups --list --output json").await,
         "[{\"group\":\"g\",\"type\":\"Consumer\",\"state\":\"Empty\"},{\"group\":\"h\",\"type\":\"Consumer\",\"state\":\"Empty\"}]\n"

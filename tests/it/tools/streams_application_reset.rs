@@ -27,7 +27,7 @@ async fn offsets_are_reset_and_internal_topics_deleted() {
         format!("{reset} --input-topics in --internal-topics app-out"),
         format!("{reset} --input-topics in,inn"),
         "kafka-topics --list --exclude-internal".to_owned(),
-        "kafka-consumer-groups --describe --group app --output json".to_owned(),
+        "kafka-consumer-groups --describe --group app --quiet".to_owned(),
         format!("{reset} --to-latest --to-earliest"),
     ];
 
@@ -56,8 +56,8 @@ async fn offsets_are_reset_and_internal_topics_deleted() {
          ! kafka-streams-application-reset: topic 'inn' does not exist; did you mean 'in'?\nexit \
          code 1\n",
         "app-out\nin\n",
-        "[{\"group\":\"app\",\"state\":\"Empty\",\"totalLag\":4,\"partitions\":[{\"topic\":\"in\",\"partition\":0,\"leaderEpoch\":null,\
-         \"currentOffset\":0,\"logEndOffset\":4,\"lag\":4,\"consumerId\":null,\"host\":null,\"clientId\":null}]}]\n",
+        "\nGROUP           TOPIC           PARTITION  CURRENT-OFFSET  LOG-END-OFFSET  LAG             CONSUMER-ID     HOST            CLIENT-ID\n\
+         app             in              0          0               4               4               -               -               -\n",
         "! kafka-streams-application-reset: --to-earliest and --to-latest cannot be used together\n\
          ! Try 'kafka-streams-application-reset --help' for the options.\nexit code 1\n",
     ];
