@@ -21,10 +21,26 @@ pub fn inherit_owner(path: &Path) {
     if let Ok(directory) = rustix::fs::stat(&parent)
         && directory.st_uid != 0
         && rustix::fs::lstat(path).is_ok_and(|file| file.st_uid == 0)
+        && may_use_foreign_files()
     {
         // The directory's owner could have put a link here, so none is followed.
         let _ = lchown(path, Some(directory.st_uid), Some(directory.st_gid));
     }
+}
+
+/// Returns whether root can still change a file that it has given away. A container may have
+/// dropped those capabilities.
+#[cfg(target_os = "linux")]
+fn may_use_foreign_files() -> bool {
+    use rustix::thread::{CapabilitySet, capabilities};
+
+    let needed = CapabilitySet::DAC_OVERRIDE | CapabilitySet::FOWNER;
+    capabilities(None).is_ok_and(|sets| sets.effective.contains(needed))
+}
+
+#[cfg(not(target_os = "linux"))]
+fn may_use_foreign_files() -> bool {
+    true
 }
 
 /// Creates a directory and its missing parents with `mode`. Each new one inherits its owner.
