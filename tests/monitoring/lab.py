@@ -29,7 +29,6 @@ transaction.state.log.num.partitions=1
 share.coordinator.state.topic.num.partitions=1
 group.initial.rebalance.delay.ms=0
 auto.leader.rebalance.enable=false
-broker.heartbeat.interval.ms=500
 """
 REPLICATED = ["default", "offsets.topic", "transaction.state.log", "share.coordinator.state.topic"]
 

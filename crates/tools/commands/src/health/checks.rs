@@ -74,10 +74,11 @@ pub(super) fn check_cluster(facts: &Snapshot) -> Report {
 fn add_gaps(checks: &mut [Check], facts: &Snapshot) {
     let offline = |is_relevant: &dyn Fn(&str) -> bool| {
         let count = facts
-            .partitions()
-            .filter(|(topic, partition)| {
-                !facts.is_responding(partition.leader_id) && is_relevant(&topic.name)
-            })
+            .topics
+            .iter()
+            .filter(|topic| is_relevant(&topic.name))
+            .flat_map(|topic| &topic.partitions)
+            .filter(|partition| !facts.is_responding(partition.leader_id))
             .count();
         (count > 0)
             .then(|| DataGap::transient(format!("of {}", pluralize(count, "offline partition"))))
