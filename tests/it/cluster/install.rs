@@ -326,6 +326,17 @@ fn clean_up_deletes_a_copied_folder_and_never_the_original() {
 }
 
 #[test]
+fn install_starts_the_node_after_a_restore() {
+    let machine = Machine::with_package();
+    machine.write_script("bin/ottla", "#!/bin/sh\n");
+
+    let said = machine.install("--restore").expect("restored");
+
+    assert!(said.contains("which runs"), "{said}");
+    assert!(machine.path(DROP_IN).exists());
+}
+
+#[test]
 fn install_can_restore_expired_records() {
     let machine = Machine::new();
 

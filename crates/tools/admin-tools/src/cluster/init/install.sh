@@ -117,10 +117,10 @@ ids=$(tr -d ' \t\r' < "$config/server.properties" | grep -E '^(node|format\.clus
 [ "$ids" = "format.cluster.id=@CLUSTER@ node.id=@NODE@ " ] ||
     fail "the edited $config/server.properties is for another node or cluster; set node.id=@NODE@ and format.cluster.id=@CLUSTER@ there, or delete it"
 
-restore() {
+restore() (
     cd /
     as_ottla ottla restore --from "$remote" --config "$config/server.properties" "$@" ${keep_expired:+--keep-expired}
-}
+)
 
 # The file .restored tells a finished restore from a node that has started empty under the same id.
 if [ -n "$dry_run" ]; then
