@@ -135,7 +135,8 @@ impl Config {
             validates_topic: !keys
                 .boolean("kafkastore.topic.skip.validation")?
                 .unwrap_or(false),
-            write_timeout: keys.millis("kafkastore.timeout.ms", 10_000)?,
+            // This outlasts the fencing of a lost broker that was also the active controller.
+            write_timeout: keys.millis("kafkastore.timeout.ms", 20_000)?,
             is_eligible: keys
                 .boolean("leader.eligibility")?
                 .or(legacy_eligibility)
