@@ -4,9 +4,7 @@
 use ottla_sql_formats::{
     FormatSpec, InferredColumns, Part, SchemaRegistry, Wrapping, infer, schema_of, subject,
 };
-use ottla_sql_language::ast::{
-    Constraint, CreateSource, Identifier, SourceKind, Statement, TableElement,
-};
+use ottla_sql_language::ast::{CreateSource, Statement};
 use ottla_sql_language::{Column, Namespace, SqlError, SqlResult};
 
 use crate::command::{Command, InferredSchema, InferredSchemas, VERSION};
@@ -16,6 +14,7 @@ use crate::plan::{ExternalEffects, Plan, SchemaRegistration};
 use crate::source::Source;
 use crate::statements::change::{CatalogChange, StatementEnv};
 use crate::statements::create::{declared_columns, declared_format, required_topic};
+use crate::statements::defaults::fill_in_defaults;
 use crate::statements::upgrade::{check_distinct_counts, mismatched_columns};
 use crate::statements::with_clause::{WithClause, prefixed_property};
 use crate::statements::{command_id, plan_change};
@@ -433,41 +432,4 @@ fn plan_registrations(
     }
 
     Ok(registrations)
-}
-
-/// Writes the resolved columns, formats and cleanup policy of `source` into the statement.
-pub(crate) fn fill_in_defaults(create: &mut CreateSource, source: &Source) {
-    let element = |column: &Column| {
-        let constraint = match &column.namespace {
-            Namespace::Key => Some(if source.kind == SourceKind::Table {
-                Constraint::PrimaryKey
-            } else {
-                Constraint::Key
-            }),
-            Namespace::Value => None,
-            Namespace::Headers(key) => {
-                Some(key.clone().map_or(Constraint::Headers, Constraint::Header))
-            }
-        };
-
-        TableElement {
-            name: Identifier::new(column.name.clone()),
-            sql_type: column.sql_type.clone(),
-            constraint,
-        }
-    };
-    create.elements = source.schema.columns.iter().map(element).collect();
-
-    if create.properties.get("FORMAT").is_none() {
-        for part in KEY_AND_VALUE {
-            create.properties.set(
-                &prefixed_property(part, "FORMAT"),
-                format_and_columns(source, part).0.format.name(),
-            );
-        }
-    }
-
-    create
-        .properties
-        .set("CLEANUP_POLICY", source.cleanup_policy());
 }

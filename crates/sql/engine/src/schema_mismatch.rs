@@ -6,9 +6,9 @@ use ottla_sql_formats::{ErrorCause, Part, RecordError, SchemaMismatch};
 use ottla_sql_language::ast::Statement;
 use ottla_sql_language::{Namespace, SqlType, TypeRegistry, parse};
 
-use crate::admission::fill_in_defaults;
 use crate::properties::SCHEMA_MISMATCH_KEY;
 use crate::source::Source;
+use crate::statements::defaults::fill_in_defaults;
 
 /// Returns a function that adds the next step to an error, or makes it skippable unless `stops`.
 pub(crate) fn handler(

@@ -1,6 +1,5 @@
 //! Converts between SQL columns and registered schemas.
 
-use ottla_data::{Logical, Schema, Type};
 use ottla_schema::SchemaType;
 use ottla_schema::protobuf::outline::top_level_names;
 use ottla_serdes::internal::{Part, SchemaId, SchemaText};
@@ -8,9 +7,7 @@ use ottla_sql_language::{Column, Field, Namespace, SqlError, SqlResult, SqlType}
 
 use crate::format::{Format, FormatSpec, property};
 use crate::layout::format_columns;
-use crate::registered::{
-    DEFAULT_PRECISION, PRECISION, SchemaCodec, generate_schema, message_name, options_of,
-};
+use crate::registered::{SchemaCodec, generate_schema, message_name, options_of, sql_type};
 use crate::registry::{SchemaRegistry, StoredSchema, subject};
 
 /// Returns the schema that ksqlDB registers for these columns, or `None` if the format uses no
@@ -226,55 +223,6 @@ fn columns_of(
             namespace: namespace.clone(),
         })
         .collect())
-}
-
-/// Returns `None` for a type that SQL lacks. Structs omit such fields.
-pub(crate) fn sql_type(schema: &Schema, keeps_case: bool) -> SqlResult<Option<SqlType>> {
-    Ok(Some(match (&schema.ty, schema.logical()) {
-        (_, Some(Logical::Date)) => SqlType::Date,
-        (_, Some(Logical::Time)) => SqlType::Time,
-        (_, Some(Logical::Timestamp)) => SqlType::Timestamp,
-        (_, Some(Logical::Decimal)) => {
-            let precision = schema
-                .parameters
-                .get(PRECISION)
-                .and_then(|precision| precision.parse().ok());
-            SqlType::decimal(
-                precision.unwrap_or(DEFAULT_PRECISION),
-                schema.scale().unwrap_or(0).into(),
-            )?
-        }
-        (Type::Int8 | Type::Int16 | Type::Int32, _) => SqlType::Integer,
-        (Type::Int64, _) => SqlType::BigInt,
-        (Type::Float32 | Type::Float64, _) => SqlType::Double,
-        (Type::Boolean, _) => SqlType::Boolean,
-        (Type::String, _) => SqlType::String,
-        (Type::Bytes, _) => SqlType::Bytes,
-        (Type::Array(items), _) => return Ok(sql_type(items, keeps_case)?.map(SqlType::array)),
-        (Type::Map(key, value), _) => {
-            let key_converts_to_string = matches!(
-                key.ty,
-                Type::Int8 | Type::Int16 | Type::Int32 | Type::Int64 | Type::Boolean | Type::String
-            );
-            return Ok(sql_type(value, keeps_case)?
-                .filter(|_| key_converts_to_string)
-                .map(|value| SqlType::map(SqlType::String, value)));
-        }
-        (Type::Struct(fields), _) => {
-            let mut supported = Vec::new();
-            for field in fields {
-                let name = if keeps_case {
-                    field.name.clone()
-                } else {
-                    field.name.to_uppercase()
-                };
-                supported.extend(
-                    sql_type(&field.schema, keeps_case)?.map(|sql_type| Field::new(name, sql_type)),
-                );
-            }
-            SqlType::structure(supported)?
-        }
-    }))
 }
 
 /// Pins `spec` to the schema id that `INSERT … VALUES` must use. With a different id, a key would

@@ -9,6 +9,7 @@ pub(crate) mod check;
 mod command_line;
 mod environment;
 mod jmx;
+mod listener_names;
 mod nodes;
 mod own_registry;
 mod private_data;

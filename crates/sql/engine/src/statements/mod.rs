@@ -2,6 +2,7 @@
 
 pub(crate) mod change;
 pub(crate) mod create;
+pub(crate) mod defaults;
 mod derive;
 mod maintain;
 pub(crate) mod upgrade;

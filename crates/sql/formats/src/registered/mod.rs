@@ -5,9 +5,11 @@ mod from_columns;
 mod layouts;
 mod physical;
 mod reading;
+mod to_columns;
 mod writing;
 
-pub(crate) use self::from_columns::{DEFAULT_PRECISION, PRECISION, generate_schema};
+pub(crate) use self::from_columns::{DEFAULT_PRECISION, generate_schema};
 pub use self::from_columns::{message_name, options_of, unregistered_schema};
 pub(crate) use self::layouts::{LenientJsonSrCodec, ProtobufNoSrCodec, RegistryCodec};
 pub use self::physical::SchemaCodec;
+pub(crate) use self::to_columns::sql_type;

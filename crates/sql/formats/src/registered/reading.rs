@@ -8,11 +8,11 @@ use std::collections::HashMap;
 use ottla_data::{Logical, Schema, Type, Value as Connect};
 use ottla_sql_language::{Entries, Field, SqlType, Value};
 
+use super::to_columns;
 use crate::decimals;
 use crate::error::{RecordError, SchemaMismatch};
 use crate::format::{Format, FormatSpec};
 use crate::layout::{iso_time, java_map, type_mismatch};
-use crate::schemas;
 use crate::widening::{widens, wider_type, with_field_type};
 
 pub(super) enum ReadPlan {
@@ -254,7 +254,7 @@ impl Target<'_> {
     fn mismatch(self, sql_type: &SqlType, schema: &Schema) -> RecordError {
         let reason = self.describe_mismatch(sql_type, schema);
         let format = self.spec.format;
-        let written = schemas::sql_type(schema, false).ok().flatten();
+        let written = to_columns::sql_type(schema, false).ok().flatten();
 
         // A decimal that does not fit a column of its schema's size is invalid for that schema.
         let is_decimal = matches!(sql_type, SqlType::Decimal { .. });

@@ -12,8 +12,8 @@ use ottla_wire::internal::notices::{
     CONFIG_OVERRIDDEN, COPY_FAILED, LISTENER_EXPIRED, MIN_ISR_IGNORED, UNCLEAN_ELECTION,
 };
 
-use super::facts::{Broker, DataGap, Quorum, Snapshot, Unreachable};
-use super::report::{AffectedItems, Check, Report, SHARE_GROUPS_CHECK, Status};
+use super::facts::{Broker, DAY_MS, DataGap, Quorum, Snapshot, Unreachable};
+use super::report::{AffectedItems, Check, Report, SHARE_GROUPS_CHECK, Status, format_brokers};
 use super::services;
 
 /// The disk usage threshold for a warning.
@@ -25,7 +25,6 @@ const FULL_BELOW_BYTES: i64 = 1 << 30;
 const QUARANTINE_PERCENT: i128 = 10;
 const QUARANTINE_DISK_PERCENT: i128 = 70;
 const EXPIRES_SOON_DAYS: i64 = 30;
-pub(super) const DAY_MS: i64 = 86_400_000;
 
 const RENEW_HINT: &str = "renew each; for those that ottla generated, see 'ottla cluster init \
                           --help', or for one node 'ottla certificates --help'. If the files are \
@@ -439,19 +438,6 @@ fn offline_advice(facts: &Snapshot, missing: &BTreeSet<i32>) -> String {
         format!("{advice}. If that is impossible, {ELECT_RUNNING}: {ELECTION}")
     } else {
         advice
-    }
-}
-
-/// Returns "broker 1" or "brokers 1, 2, 3 and 4 more".
-pub(super) fn format_brokers(ids: &BTreeSet<i32>) -> String {
-    let mut items = AffectedItems::new("broker");
-    for id in ids {
-        items.add(format_args!("{id}"));
-    }
-    match ids.len() {
-        0 => "their leaders".to_owned(),
-        1 => format!("broker {items}"),
-        _ => format!("brokers {items}"),
     }
 }
 

@@ -14,6 +14,8 @@ use ottla_wire::protocol::messages::describe_quorum_response::{PartitionData, Re
 use ottla_wire::protocol::messages::metadata_response::MetadataResponsePartition;
 use serde_json::Value;
 
+pub(super) const DAY_MS: i64 = 86_400_000;
+
 /// How long a voter may go without fetching before it counts as dead: the default
 /// `controller.quorum.fetch.timeout.ms`. A live voter fetches at least every 500 ms.
 pub(super) const VOTER_TIMEOUT_MS: i64 = 2_000;

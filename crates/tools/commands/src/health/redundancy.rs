@@ -9,9 +9,8 @@ use ottla_admin_tools::counts::pluralize;
 use ottla_wire::internal::topic_owner::TopicOwner;
 
 use super::can_stop::outage;
-use super::checks::format_brokers;
 use super::facts::{Quorum, Snapshot, Topic};
-use super::report::{AffectedItems, Check, Status};
+use super::report::{AffectedItems, Check, Status, format_brokers};
 
 /// Kafka's default replication factor for internal topics.
 const USUAL_REPLICAS: usize = 3;

@@ -1,5 +1,6 @@
 //! A health report: its checks, their findings, and their JSON form.
 
+use std::collections::BTreeSet;
 use std::fmt::{self, Display};
 
 use ottla_admin_tools::counts::pluralize;
@@ -436,5 +437,18 @@ impl Display for AffectedItems {
         } else {
             Ok(())
         }
+    }
+}
+
+/// Returns "broker 1" or "brokers 1, 2, 3 and 4 more".
+pub(super) fn format_brokers(ids: &BTreeSet<i32>) -> String {
+    let mut items = AffectedItems::new("broker");
+    for id in ids {
+        items.add(format_args!("{id}"));
+    }
+    match ids.len() {
+        0 => "their leaders".to_owned(),
+        1 => format!("broker {items}"),
+        _ => format!("brokers {items}"),
     }
 }

@@ -11,8 +11,7 @@ use ottla_cli::time::utc_text;
 use ottla_wire::internal::notices::EXPECTED_SERVICES;
 use ottla_wire::internal::service_report::{DROPPING, NEXT_ATTEMPT, ServiceReport, State};
 
-use super::checks::DAY_MS;
-use super::facts::{DataGap, Snapshot};
+use super::facts::{DAY_MS, DataGap, Snapshot};
 use super::report::{AffectedItems, Check, Status};
 
 /// For each state of a query that needs attention: the finding's kind, its text and its advice.

@@ -17,7 +17,7 @@ use ottla_wire::common::properties::{self, PropertiesFile};
 use ottla_wire::internal::address::{BracketMode, split_host_port};
 
 use super::services::{self, ChosenService};
-use super::{remote, secure_properties};
+use super::{listener_names, remote};
 
 const DEFAULT_LISTEN: &str = "localhost:9092";
 
@@ -377,7 +377,7 @@ impl Options {
         };
         let properties = &mut file.properties;
         if self.secure {
-            secure_properties::secure_listeners(properties);
+            listener_names::secure_listeners(properties);
         }
 
         if self.config.is_none() {
