@@ -297,11 +297,14 @@ fn a_topics_acls_cover_its_record_subjects_and_registered_imports() {
         format!("POST /subjects/{subject}/versions {body}")
     };
     let messages = "syntax = \"proto3\"; package acme; message A {} message B { message C {} }";
+    // Python's serializer sends a descriptor. This one has the message `acme.P`.
+    let descriptor = "CgdhLnByb3RvEgRhY21lIgMKAVBiBnByb3RvMw==";
     for request in [
         &import,
         &register("pay-acme.Paid", &record("acme.Paid", "int"), &[]),
         &register("pay-acme.Paid", &record("acme.Paid", "long"), &[]),
         &typed("pay-acme.B.C", "PROTOBUF", messages),
+        &typed("pay-acme.P", "PROTOBUF", descriptor),
         &typed("pay-Refund", "JSON", r#"{"title": "Refund"}"#),
         "GET /subjects/pay-acme.Paid/versions/latest",
         "GET /subjects/pay-acme.B.C/versions/latest",

@@ -4,7 +4,7 @@
 //! So its schema must define RECORD. That name never has a hyphen, or a writer of `shop` could
 //! claim the subjects of `shop-eu`.
 
-use ottla_schema::{SchemaType, names};
+use ottla_schema::{SchemaType, names, protobuf};
 use serde_json::Value;
 
 use crate::store::version::SchemaContent;
@@ -19,7 +19,7 @@ pub(super) fn split(subject: &str) -> Option<(&str, &str)> {
 /// only the names, because authorization must be cheap and cannot follow references.
 pub(super) fn defines(content: &SchemaContent, record: &str) -> bool {
     if content.schema_type == SchemaType::Protobuf.name() {
-        return defines_message(&content.text, record);
+        return protobuf::defines_message(&content.text, record);
     }
 
     let schema: Value = serde_json::from_str(&content.text).unwrap_or_default();
@@ -27,25 +27,4 @@ pub(super) fn defines(content: &SchemaContent, record: &str) -> bool {
         schema["namespace"] == namespace && schema["name"] == name
     });
     is_in_namespace || schema["name"] == record || schema["title"] == record
-}
-
-fn defines_message(text: &str, full_name: &str) -> bool {
-    let words: Vec<&str> = text
-        .split(|letter: char| letter.is_whitespace() || matches!(letter, ';' | '{' | '}'))
-        .filter(|word| !word.is_empty())
-        .collect();
-    let declares = |keyword: &str, name: &str| words.windows(2).any(|pair| pair == [keyword, name]);
-
-    // A nested message follows its parents, and those follow the package.
-    let mut rest = full_name;
-    while let Some((parent, message)) = rest.rsplit_once('.') {
-        if !declares("message", message) {
-            return false;
-        }
-        if declares("package", parent) {
-            return true;
-        }
-        rest = parent;
-    }
-    declares("message", rest)
 }

@@ -99,6 +99,24 @@ pub fn imports(text: &str) -> Result<Vec<String>, SchemaError> {
         .collect())
 }
 
+/// Returns whether a schema is well-formed, and declares the message with this full name.
+pub fn defines_message(text: &str, full_name: &str) -> bool {
+    let Ok(file) = parse_file(text, &mut ElementBudget::default()) else {
+        return false;
+    };
+
+    let prefix = file.package.map_or_else(String::new, |name| name + ".");
+    let Some(path) = full_name.strip_prefix(prefix.as_str()) else {
+        return false;
+    };
+
+    let nested = path.split('.').try_fold(&file.messages, |messages, name| {
+        let message = messages.iter().find(|message| message.name == name)?;
+        Some(&message.messages)
+    });
+    nested.is_some()
+}
+
 fn parse_file(text: &str, budget: &mut ElementBudget) -> Result<File, SchemaError> {
     // Every declaration has a `;` or a `{`, so source text is never valid base64.
     let file = match STANDARD_PAD_INDIFFERENT.decode(text) {

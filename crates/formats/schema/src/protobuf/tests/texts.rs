@@ -5,7 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use prost_reflect::DescriptorPool;
 
 use super::{compiled_file, parse, proto3, try_parse};
-use crate::protobuf::{built_in, descriptor_text, imports, is_built_in};
+use crate::protobuf::{built_in, defines_message, descriptor_text, imports, is_built_in};
 use crate::{CodecOptions, SchemaType, Strictness};
 
 const ORDER: &str = include_str!("compiled/order.proto");
@@ -51,6 +51,20 @@ fn a_descriptor_in_base64_keeps_its_json_names() {
         schema.canonical(),
         "syntax = \"proto3\";\n\nmessage A {\n  int32 a_b = 1 [json_name = \"aB\"];\n}\n"
     );
+}
+
+#[test]
+fn a_message_is_found_in_source_text_and_in_a_descriptor() {
+    let source = "syntax = 'proto3'; package a.b; message C { message D {} } // message E {}";
+    let descriptor = parse(source).formatted("SERIALIZED").unwrap();
+    for text in [source, descriptor.as_str()] {
+        for name in ["a.b.C", "a.b.C.D"] {
+            assert!(defines_message(text, name), "{name}");
+        }
+        for name in ["C", "a.b", "a.b.D", "a.b.E"] {
+            assert!(!defines_message(text, name), "{name}");
+        }
+    }
 }
 
 #[test]
