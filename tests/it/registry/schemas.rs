@@ -884,7 +884,9 @@ fn registry_with_history(broker: &Broker) -> Registry {
 
     let level = json!({"compatibility": "FULL"});
     change("PUT", "/config/orders-value", Some(level));
-    change("PUT", "/mode", Some(json!({"mode": "READONLY"})));
+    for path in ["/mode/place", "/mode/:.staging:", "/mode"] {
+        change("PUT", path, Some(json!({"mode": "READONLY"})));
+    }
     old
 }
 
@@ -908,6 +910,7 @@ fn a_migration_keeps_ids_versions_and_levels_and_can_be_repeated() {
     assert_eq!(user.json(&migrate, 0)["imported"], 6);
     assert_eq!(all_versions(&new), all_versions(&old));
     assert_eq!(user.run("config orders-value", 0), "FULL\n");
+    assert_eq!(new.get("/mode/place")["mode"], "READONLY");
 
     assert_eq!(new.register("more-value", "AVRO", &order(&["more"])), 5);
     assert_eq!(new.register(":.staging:more", "AVRO", &order(&["more"])), 2);
@@ -915,6 +918,9 @@ fn a_migration_keeps_ids_versions_and_levels_and_can_be_repeated() {
     assert_eq!(user.json(&migrate, 0)["imported"], 0);
     assert_eq!(user.run("config orders-value", 0), "NONE\n");
     assert_eq!(user.run("mode", 0), "READWRITE\n");
+
+    assert_eq!(old.call("DELETE", "/mode/:.staging:", None).0, 200);
+    user.says(&migrate, 0, "still accepts schemas in :.staging:");
 }
 
 #[test]
@@ -925,6 +931,7 @@ fn a_failed_migration_stays_in_import_mode_until_it_is_completed() {
     user.write("saved.json", &all_versions(&old).to_string());
     assert_eq!(new.register("early-value", "AVRO", "\"int\""), 1);
 
+    assert!(!user.run("migrate ann:sesame@old", 1).contains("sesame"));
     user.says("migrate saved.json", 1, "add --force");
     assert_eq!(user.run("mode", 0), "READWRITE\n");
     user.says("migrate saved.json --force", 1, "stays in IMPORT mode");

@@ -62,8 +62,10 @@ async fn read_subject(registry: Registry, subject: String) -> anyhow::Result<Con
 /// Reads a file with one or more responses to `GET /schemas?deleted=true`.
 pub(super) fn from_file(path: &str) -> anyhow::Result<Contents> {
     let invalid = || format!("{path} is not a list of versions, as /schemas?deleted=true returns");
+    // A URL that lacks its scheme may start with a password.
+    let name = path.rsplit_once('@').map_or(path, |(_, host)| host);
     let bytes = std::fs::read(path)
-        .with_context(|| format!("{path} is no URL, and cannot be read as a file"))?;
+        .with_context(|| format!("{name} is no URL, and cannot be read as a file"))?;
     let text = text::decode(&bytes);
 
     let mut contents = Contents::new();

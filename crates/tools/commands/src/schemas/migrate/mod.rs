@@ -45,7 +45,8 @@ pub(super) async fn run(
     let wanted = match &source {
         Some(source) => {
             let reading = contents::from_registry(source);
-            session.with_progress("Reading the source", reading).await?
+            let contents = session.with_progress("Reading the source", reading).await;
+            contents.context("cannot read the source")?
         }
         None => contents::from_file(origin)?,
     };
@@ -96,14 +97,18 @@ pub(super) async fn run(
         }
     }
 
-    if let Some(source) = &source
-        && let Some(Some(mode)) = ignore_unsupported(source.mode(None, true).await)?
-        && !mode.starts_with("READONLY")
-    {
-        session.warn(
-            "the source still accepts schemas, whose ids the target will assign too; stop it, or \
-             set its mode to READONLY",
-        );
+    // A context does not inherit the registry's global mode.
+    for context in &contexts {
+        if let Some(source) = &source
+            && let Some(Some(mode)) = ignore_unsupported(source.mode(scope(context), true).await)?
+            && !mode.starts_with("READONLY")
+        {
+            let place = scope(context).map_or_else(String::new, |name| format!(" in {name}"));
+            session.warn(format!(
+                "the source still accepts schemas{place}, whose ids the target will assign too; \
+                 stop it, or set that mode to READONLY"
+            ));
+        }
     }
 
     print_summary(session, wanted.len(), outdated.len(), is_dry_run)
@@ -270,15 +275,19 @@ impl Migration<'_> {
             }
         }
 
-        // Some registries report the global mode for a subject that has none of its own.
-        let global_mode = ignore_unsupported(source.mode(None, true).await)?;
-        for subject in subjects {
+        let mut modes = Vec::new();
+        for subject in &subjects {
             let mode = ignore_unsupported(source.mode(Some(subject), false).await)?;
-            if mode != global_mode
-                && let Some(Some(mode)) = mode
-            {
-                self.target.set_mode(Some(subject), &mode).await?;
-            }
+            modes.extend(mode.flatten().map(|mode| (subject, mode)));
+        }
+
+        // Some registries report the global mode for each subject that has none of its own.
+        if modes.len() == subjects.len() {
+            let global_mode = ignore_unsupported(source.mode(None, true).await)?.flatten();
+            modes.retain(|(_, mode)| Some(mode) != global_mode.as_ref());
+        }
+        for (subject, mode) in modes {
+            self.target.set_mode(Some(subject), &mode).await?;
         }
         Ok(())
     }
