@@ -18,13 +18,20 @@ use crate::subscription::Subscription;
 /// Short, because the states are useful without the lag, especially when the brokers are down.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The bounds of a lag. A partition without a committed offset adds between nothing and its size.
+#[derive(Default)]
+pub(crate) struct SinkLag {
+    pub(crate) min: i64,
+    pub(crate) max: i64,
+}
+
 /// Fills `lags` incrementally. `sinks` holds the responses to `GET /connectors/NAME`.
 pub(crate) async fn measure_sink_lags(
     session: &mut Session,
     options: &Options,
     client: &Client,
     sinks: &[&Value],
-    lags: &mut BTreeMap<String, i64>,
+    lags: &mut BTreeMap<String, SinkLag>,
 ) -> anyhow::Result<()> {
     let config = admin_config(session, options, None)?;
     let limit = session.wait_limit().unwrap_or(TIMEOUT);
@@ -67,21 +74,29 @@ pub(crate) async fn measure_sink_lags(
 
 /// Returns a group's total lag in `topics`, counted from the committed offset or the log start,
 /// whichever is later.
-async fn fetch_group_lag(admin: &Admin, group: &str, topics: &[&str]) -> Result<i64, ClientError> {
+async fn fetch_group_lag(
+    admin: &Admin,
+    group: &str,
+    topics: &[&str],
+) -> Result<SinkLag, ClientError> {
     let mut partitions = Vec::new();
     for topic in topics {
         partitions.extend(partitions_of(admin, topic).await?);
     }
     let starts = list_offsets(admin, &partitions, OffsetSpec::Earliest).await?;
     let mut committed = admin.list_group_offsets(group, None, false).await?;
-    let mut lag = 0;
+    let mut lag = SinkLag::default();
     for (partition, end) in list_offsets(admin, &partitions, OffsetSpec::Latest).await? {
         let committed = committed
             .remove(&partition)
             .transpose()?
             .flatten()
             .map(|committed| committed.offset);
-        lag += (end - committed.max(starts.get(&partition).copied()).unwrap_or(0)).max(0);
+        let unread = (end - committed.max(starts.get(&partition).copied()).unwrap_or(0)).max(0);
+        lag.max += unread;
+        if committed.is_some() {
+            lag.min += unread;
+        }
     }
     Ok(lag)
 }

@@ -17,6 +17,7 @@ use serde_json::{Value, json};
 
 use crate::client::{Client, connector_path, json_array, json_str};
 use crate::detail_table::DetailTable;
+use crate::lag::SinkLag;
 use crate::{lag, ledger, snapshots};
 
 /// Most urgent first. A connector is shown with the first state that it or a task is in.
@@ -197,7 +198,8 @@ pub(crate) async fn run(
                 "name": connector.name(),
                 "type": connector.info["type"],
                 "state": connector.state(),
-                "lag": lags.get(connector.name()),
+                "lag": lags.get(connector.name()).map(|lag| lag.max),
+                "min_lag": lags.get(connector.name()).map(|lag| lag.min),
                 "last_error": connector.last_error(),
                 "connector": connector.status["connector"],
                 "tasks": connector.tasks(),
@@ -311,7 +313,7 @@ fn show_ledgers(
 fn overview_table(
     session: &Session,
     connectors: &[Connector],
-    lags: &BTreeMap<String, i64>,
+    lags: &BTreeMap<String, SinkLag>,
 ) -> DetailTable {
     let name = output::text("CONNECTOR").cut(Elide::Middle);
     let columns = [
@@ -338,7 +340,11 @@ fn overview_table(
         );
 
         let lag = match lags.get(connector.name()) {
-            Some(lag) => lag.to_string(),
+            // Scripts read the plain column as a number.
+            Some(SinkLag { min, max }) if min < max && session.format() == Format::Table => {
+                format!("{min}..{max}")
+            }
+            Some(lag) => lag.max.to_string(),
             None if connector.info["type"] == "sink" => "?".to_owned(),
             None => MISSING.to_owned(),
         };
