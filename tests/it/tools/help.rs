@@ -294,6 +294,13 @@ async fn short_flags_from_other_tools_work_or_get_a_hint() {
             "ottla topics describe -legacy",
             "unknown option -l; put '--' before a name that starts with '-'\n",
         ),
+        ("ottla consume t --since 10m", "--since; use --from TIME"),
+        ("ottla consume t --grep x", "--grep; use --filter-value"),
+        (
+            "ottla consume t --key-separator :",
+            "use --format '%k:%s\\n'",
+        ),
+        ("ottla produce t --key-separator :", "use --format '%k:%s'"),
         ("ottla lag -Z", "unknown option -Z\n"),
     ] {
         let transcript = call(line).transcript().await;

@@ -40,6 +40,10 @@ const EQUIVALENTS: &[(&str, &str, &str)] = &[
         "from",
         "only the oldest records can be deleted, with 'kafka-delete-records --before-time TIME'",
     ),
+    ("ottla consume", "since", "use --from TIME, such as -10m"),
+    ("ottla consume", "grep", "use --filter-value REGEX"),
+    ("ottla consume", "key-separator", "use --format '%k:%s\\n'"),
+    ("ottla produce", "key-separator", "use --format '%k:%s'"),
 ];
 
 /// Returns what to type in this command instead of the unknown option `name`.
