@@ -246,11 +246,11 @@ async fn a_broker_without_an_authorizer_says_so() {
         .await,
         "$ kafka-acls --list\n\
          ! kafka-acls: No Authorizer is configured on the broker; without one, all clients have \
-         full access\n\
+         full access; 'ottla serve --secure' enables ACLs\n\
          exit code 1\n\
          $ kafka-acls --add --allow-principal User:a --topic t --operation read\n\
          ! kafka-acls: No Authorizer is configured on the broker; without one, all clients have \
-         full access\n\
+         full access; 'ottla serve --secure' enables ACLs\n\
          exit code 1\n"
     );
 

@@ -75,9 +75,11 @@ fn is_kafka_usage_error(error: &anyhow::Error) -> bool {
 fn with_advice(error: anyhow::Error) -> anyhow::Error {
     match error.downcast_ref::<ClientError>() {
         Some(ClientError::Api(api)) if api.code == ErrorCode::SecurityDisabled => {
+            let advice =
+                "without one, all clients have full access; 'ottla serve --secure' enables ACLs";
             Failure::new(api.message())
                 .with_code(api.code)
-                .advise("without one, all clients have full access")
+                .advise(advice)
                 .into()
         }
         _ => error,
