@@ -33,7 +33,7 @@ fn await_error(place: &TestEnv) -> String {
     eventually("the query stops", || {
         let explanation = submit(place, "EXPLAIN CTAS_TOTALS_0;");
         let (_, error) = explanation.split_once("does not fit its column")?;
-        Some(error.to_owned())
+        explanation.contains("ERROR").then(|| error.to_owned())
     })
 }
 

@@ -479,8 +479,8 @@ impl Cx {
         row: Option<(&[u8], Option<&[u8]>)>,
         error: &BoxError,
     ) -> Result<(), StreamsError> {
-        if error.is::<Unavailable>() {
-            return Err(self.stop(StreamsError::Unavailable(error.to_string())));
+        if let Some(unavailable) = error.downcast_ref::<Unavailable>() {
+            return Err(self.stop(unavailable.to_streams_error()));
         }
 
         // The store is at fault, so skipping would lose every record that needs the same row.

@@ -49,13 +49,36 @@ pub enum StreamsError {
 /// Marks a closure or format error as not caused by the record, such as a registry outage. It
 /// bypasses the error handlers, so the record is never skipped.
 #[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub struct Unavailable(BoxError);
+#[error("{cause}")]
+pub struct Unavailable {
+    cause: BoxError,
+    is_transient: bool,
+}
 
 impl Unavailable {
     /// Marks an error as transient.
     pub fn new(cause: impl Into<BoxError>) -> Unavailable {
-        Unavailable(cause.into())
+        Unavailable {
+            cause: cause.into(),
+            is_transient: true,
+        }
+    }
+
+    /// Marks an error that a retry cannot cure, so that it stops the application at once.
+    #[doc(hidden)]
+    pub fn permanent(cause: impl Into<BoxError>) -> Unavailable {
+        Unavailable {
+            cause: cause.into(),
+            is_transient: false,
+        }
+    }
+
+    pub(crate) fn to_streams_error(&self) -> StreamsError {
+        if self.is_transient {
+            StreamsError::Unavailable(self.to_string())
+        } else {
+            StreamsError::Cluster(self.to_string())
+        }
     }
 }
 

@@ -240,12 +240,12 @@ impl Task {
                     Ok(Some((key, value))) if timestamp >= 0 => {
                         stores::restore(&mut self.cx, store, &key, value.as_deref(), timestamp)
                     }
-                    Err(error) if error.is::<crate::error::Unavailable>() => {
-                        Err(StreamsError::Unavailable(error.to_string()))
-                    }
                     // The record precedes the committed offset, so the error handler already
-                    // skipped it.
-                    _ => Ok(()),
+                    // skipped it, unless its error is one that bypasses the handlers.
+                    Err(error) => error
+                        .downcast_ref::<crate::error::Unavailable>()
+                        .map_or(Ok(()), |unavailable| Err(unavailable.to_streams_error())),
+                    Ok(_) => Ok(()),
                 }
             }
         };

@@ -39,8 +39,9 @@ pub(crate) fn handler(
         };
 
         error.message += &format!(
-            " {repair} this query's statement, with CREATE OR REPLACE in place of CREATE. To skip \
-             such records, first run SET '{SCHEMA_MISMATCH_KEY}'='false';"
+            " {repair} this query's statement, with CREATE OR REPLACE in place of CREATE; an \
+             INSERT INTO needs its target widened too. To skip such records, \
+             first run SET '{SCHEMA_MISMATCH_KEY}'='false';"
         );
         error
     }

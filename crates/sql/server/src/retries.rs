@@ -28,19 +28,18 @@ impl RestartPolicy {
         restart_would_duplicate: bool,
     ) -> bool {
         // Match on the message, because Streams converts callback errors to strings.
-        let names = |keys: [&str; 2]| keys.iter().any(|key| failure.to_string().contains(key));
+        let names = |keys: &[&str]| keys.iter().any(|key| failure.to_string().contains(key));
         if matches!(failure, StreamsError::Unavailable(_)) {
-            // A record of a changed schema fails until the query is replaced.
-            return failure.to_string().contains(SCHEMA_MISMATCH_KEY);
+            return false;
         }
         let is_repeated = self
             .last
             .replace(failure.clone())
             .is_some_and(|last| last == *failure || ran_for < RECOVERED_AFTER);
         match failure {
-            _ if names([ROW_BYTES, QUERY_BYTES_KEY]) => true,
+            _ if names(&[ROW_BYTES, QUERY_BYTES_KEY, SCHEMA_MISMATCH_KEY]) => true,
             // A timeout or an exhausted shared budget may be transient.
-            _ if names([ROW_TIMEOUT, LARGE_ROWS_BYTES]) => is_repeated,
+            _ if names(&[ROW_TIMEOUT, LARGE_ROWS_BYTES]) => is_repeated,
             StreamsError::Record { .. } => restart_would_duplicate,
             _ => restart_would_duplicate && is_repeated,
         }

@@ -21,6 +21,9 @@ pub(crate) fn duration(millis: i64) -> Duration {
 /// Converts a serde error. A corrupt record is logged and may be skipped; no other error may drop a
 /// record.
 fn convert_serde_error(error: RecordError, report: impl FnOnce(&RecordError)) -> BoxError {
+    if !error.is_skippable() && error.mismatch.is_some() {
+        return Box::new(Unavailable::permanent(error));
+    }
     if !error.is_skippable() {
         return Box::new(Unavailable::new(error));
     }
