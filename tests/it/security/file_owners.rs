@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use test_support::broker::Broker;
+use test_support::call::call;
 use test_support::programs::{self, input, output_of};
 use test_support::wait::wait_until;
 
@@ -98,4 +99,21 @@ fn a_local_cluster_and_a_format_leave_nothing_to_root() {
     );
     output_of(&mut ottla(dir, &format));
     assert_all_given_away(dir);
+}
+
+#[tokio::test]
+async fn a_daemon_leaves_its_output_to_the_owner_of_the_directory() {
+    let Some(temporary) = foreign_directory() else {
+        return;
+    };
+    let config = tempfile::NamedTempFile::new().expect("a file");
+    let text = "node.id=1\nlisteners=PLAINTEXT://127.0.0.1:0\nlog.dirs=/dev/null/none\n";
+    fs::write(&config, text).expect("written");
+    let line = format!("kafka-server-start -daemon {}", config.path().display());
+    let logs = temporary.path().join("logs").display().to_string();
+
+    let said = call(&line).variable("LOG_DIR", &logs).transcript().await;
+
+    assert!(said.contains("the broker has ended"), "{said}");
+    assert_all_given_away(temporary.path());
 }

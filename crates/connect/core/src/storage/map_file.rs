@@ -10,6 +10,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use ottla_connect_api::{ConnectError, Result};
+use ottla_wire::internal::ownership::{create_dirs, inherit_owner};
 
 use super::java_map::{self, Entries};
 use super::log::KeyValue;
@@ -106,12 +107,11 @@ fn write(path: &Path, changes: Vec<KeyValue>) -> io::Result<()> {
         .parent()
         .filter(|folder| !folder.as_os_str().is_empty())
         .unwrap_or(Path::new("."));
-    fs::create_dir_all(folder)?;
+    create_dirs(folder, 0o777)?;
 
-    let lock = File::options()
-        .create(true)
-        .append(true)
-        .open(path.with_added_extension("lock"))?;
+    let lock_path = path.with_added_extension("lock");
+    let lock = File::options().create(true).append(true).open(&lock_path)?;
+    inherit_owner(&lock_path);
     lock.lock()?;
 
     let mut entries = read(path)?;
@@ -127,6 +127,7 @@ fn write(path: &Path, changes: Vec<KeyValue>) -> io::Result<()> {
     // Remove a leftover from a crash. If that fails, creating the file reports the error.
     let _ = fs::remove_file(&temporary);
     let mut file = File::create_new(&temporary)?;
+    inherit_owner(&temporary);
     if let Ok(metadata) = fs::metadata(path) {
         file.set_permissions(metadata.permissions())?;
     }
@@ -156,6 +157,24 @@ mod tests {
         });
         write(path, vec![(vec![0, 0], None)]).expect("written");
         assert_eq!(read(path).expect("read").len(), 19);
+    }
+
+    #[test]
+    fn root_leaves_the_files_to_the_owner_of_their_directory() {
+        use std::os::unix::fs::{MetadataExt, chown};
+
+        let folder = tempfile::tempdir().expect("a folder");
+        if chown(folder.path(), Some(54321), None).is_err() {
+            eprintln!("SKIPPED: only root can create files for another user");
+            return;
+        }
+
+        write(&folder.path().join("new/offsets"), Vec::new()).expect("written");
+
+        for name in ["new", "new/offsets", "new/offsets.lock"] {
+            let metadata = fs::metadata(folder.path().join(name)).expect("it exists");
+            assert_eq!(metadata.uid(), 54321, "{name}");
+        }
     }
 
     #[test]

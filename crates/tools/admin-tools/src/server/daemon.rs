@@ -1,6 +1,6 @@
 //! `-daemon`: starts a server detached from the terminal, and waits until it is ready.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{File, OpenOptions};
 use std::io::{Read, Seek, SeekFrom};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -12,6 +12,7 @@ use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
+use ottla_wire::internal::ownership::{create_dirs, inherit_owner};
 use serde_json::json;
 
 use super::{MARKER_VAR, ServerMarker};
@@ -111,7 +112,7 @@ impl Daemon {
             ))
             .advise("set LOG_DIR")
         })?;
-        fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
+        create_dirs(&dir, 0o777).with_context(|| format!("cannot create {}", dir.display()))?;
         Ok(dir.join(self.output))
     }
 
@@ -132,6 +133,7 @@ impl Daemon {
             .read(true)
             .open(&path)
             .with_context(cannot_write)?;
+        inherit_owner(&path);
         let start = output.seek(SeekFrom::End(0)).with_context(cannot_write)?;
         let copy = || output.try_clone().with_context(cannot_write);
 
