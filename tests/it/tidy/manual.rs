@@ -12,13 +12,13 @@ use super::{files_below, root};
 const WORD_BUDGETS: [(&str, usize); 9] = [
     ("Start", 3_400),
     ("Tools", 9_300),
-    ("Production", 12_000),
+    ("Production", 12_400),
     ("Other security", 4_700),
     ("Schema Registry", 2_600),
-    ("Connect", 17_300),
+    ("Connect", 16_600),
     ("SQL", 5_700),
-    ("Rust", 2_600),
-    ("Reference", 17_000),
+    ("Rust", 2_200),
+    ("Reference", 17_700),
 ];
 
 fn pages_for_users() -> Vec<PathBuf> {
