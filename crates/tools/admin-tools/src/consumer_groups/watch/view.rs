@@ -307,8 +307,13 @@ mod tests {
     #[test]
     fn a_group_that_committed_nothing_has_not_caught_up() {
         let groups = vec![group("a", &[None], 5063), group("b", &[Some(5)], 5)];
-        let shown = screen(std::slice::from_ref(&groups));
-        assert!(shown.contains("a      Stable  0..5063"), "{shown}");
+
+        // The screen always inspects its groups, and plain output does not.
+        let mut inspected = groups.clone();
+        inspected[0].is_inspected = true;
+        let shown = screen(&[inspected]);
+        let has_range = |line: &str| line.starts_with("a  ") && line.contains(" 0..5063 ");
+        assert!(shown.lines().any(has_range), "{shown}");
         assert!(
             !shown.contains("caught up in 0s") && shown.contains("\n1 group has caught up"),
             "{shown}"
