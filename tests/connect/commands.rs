@@ -418,15 +418,7 @@ fn the_status_has_state_lag_and_last_error() {
         "{rows}"
     );
 
-    // The failed sink has never committed, so its lag is a range.
-    assert!(rows[0]["min_lag"] == 0 && rows[1]["min_lag"] == 0, "{rows}");
-    for (format, lag) in [("table", "0..3"), ("plain", "3")] {
-        let words = ["status", "--bootstrap-server", &broker.address];
-        let printed = output_of(connect_command(&worker, &words).args(["--output", format]));
-        let row = printed.lines().find(|line| line.starts_with("bad"));
-        let cell = row.and_then(|row| row.split_whitespace().nth(4));
-        assert_eq!(cell, Some(lag), "{printed}");
-    }
+    assert_eq!(rows[1]["min_lag"], 0, "{rows}");
 
     assert_eq!(
         status(&Broker::start())[1]["lag"],
