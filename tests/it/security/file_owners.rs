@@ -13,6 +13,7 @@ use test_support::wait::wait_until;
 const OWNER: u32 = 54321;
 
 /// Returns a directory of another user's, or `None` if the tests do not run as root.
+#[allow(clippy::print_stderr)]
 fn foreign_directory() -> Option<tempfile::TempDir> {
     let dir = tempfile::tempdir().expect("a directory");
     if chown(dir.path(), Some(OWNER), Some(OWNER)).is_err() {

@@ -44,7 +44,7 @@ fn describe(tiered: &TieredCluster) -> Vec<(String, i8)> {
 /// Waits until the topic's own configs are `declared`, and `inherited` come from the broker's file.
 #[track_caller]
 fn await_configs(tiered: &TieredCluster, declared: &[&str], inherited: &[&str]) {
-    wait_until(&format!("{declared:?} and {inherited:?}"), || {
+    wait_until(format!("{declared:?} and {inherited:?}"), || {
         let configs = describe(tiered);
         let own = configs.iter().filter(|(_, source)| *source == TOPIC_SOURCE);
         let is_inherited = |line: &&str| configs.contains(&((*line).to_owned(), FILE_SOURCE));

@@ -160,6 +160,7 @@ mod tests {
     }
 
     #[test]
+    #[allow(clippy::print_stderr)]
     fn root_leaves_the_files_to_the_owner_of_their_directory() {
         use std::os::unix::fs::{MetadataExt, chown};
 
