@@ -28,7 +28,7 @@ async fn offsets_are_reset_and_internal_topics_deleted() {
         format!("{reset} --input-topics in,inn"),
         "kafka-topics --list --exclude-internal".to_owned(),
         "kafka-consumer-groups --describe --group app --quiet".to_owned(),
-        format!("{reset} --to-latest --to-earliest"),
+        format!("{reset} --input-topics in --to-latest --to-earliest"),
     ];
 
     let shown = session(&broker, &lines.each_ref().map(String::as_str)).await;
