@@ -172,7 +172,7 @@ const OTHERS: &[(&str, &str)] = &[
     ("kafka-server-stop", "--node-id 2147483647 surplus"),
     ("kafka-streams-groups", "--list surplus"),
     ("ottla restore", "--from bucket --dry-run surplus"),
-    ("connect-distributed", "empty.properties surplus"),
+    ("connect-distributed", "invalid.properties surplus"),
     (
         "connect-internal-topics",
         "create --worker-config empty.properties surplus",
@@ -210,6 +210,7 @@ const NEVER_CALLED: [&str; 2] = ["ksql-server-stop", "schema-registry-stop"];
 
 const FILES: &[(&str, &str)] = &[
     ("empty.properties", ""),
+    ("invalid.properties", "listeners=invalid"),
     ("topics.yaml", "topics: [{name: refunds, partitions: 3}]"),
     (
         "order.avsc",
@@ -351,6 +352,14 @@ fn an_operand_too_many_takes_effect_or_is_reported() {
             "{line}: {output:?}"
         );
     }
+
+    // With a valid file, the worker would run on after its warning, as Kafka's does.
+    let mut worker = fixture.command("connect-distributed invalid.properties surplus");
+    let output = worker.output().expect("it runs");
+    assert!(
+        all_text(&output).contains("surplus is ignored"),
+        "{output:?}"
+    );
 }
 
 #[test]
