@@ -64,7 +64,7 @@ impl Unavailable {
         }
     }
 
-    /// Marks an error that a retry cannot cure, so that it stops the application at once.
+    /// Marks an error as not retriable, so that it stops the application at once.
     #[doc(hidden)]
     pub fn permanent(cause: impl Into<BoxError>) -> Unavailable {
         Unavailable {
