@@ -15,7 +15,7 @@ pub mod java {
 }
 
 pub mod ownership {
-    pub use crate::common::ownership::*;
+    pub use ottla_sys::files::{create_dirs, inherit_owner};
 }
 
 pub mod process {

@@ -23,7 +23,6 @@ pub mod java_hash;
 #[doc(hidden)]
 pub mod java_options;
 pub mod loggers;
-pub(crate) mod ownership;
 pub mod pattern;
 pub mod placement;
 pub(crate) mod process;

@@ -36,7 +36,7 @@ use descriptors::retry_on_fd_exhaustion;
 #[doc(hidden)]
 pub use descriptors::{close_idle_files, is_reserved};
 #[cfg(target_os = "linux")]
-use ottla_sys::sync_file_range;
+use ottla_sys::files::write_back as sync_file_range;
 use page_cache::{CacheMiss, MayWait};
 #[cfg(not(target_os = "linux"))]
 use portable::{list_with, sync_below, sync_file_range};
