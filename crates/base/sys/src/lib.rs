@@ -4,4 +4,7 @@
 //! code. `tests/it/tidy` checks this.
 //! Invariant: nothing here needs a C compiler, so `cargo check` works for every system.
 
+pub mod dirs;
 pub mod files;
+pub mod streams;
+pub mod terminal;
