@@ -28,6 +28,8 @@ SETTINGS = (
     "offsets.topic.num.partitions=1",
     # The history writes the markers itself, so no coordinator knows its transactions.
     "transaction.partition.verification.enable=false",
+    # For the same reason ottla would abort them as orphans, if a round takes two of these intervals.
+    f"transaction.abort.timed.out.transaction.cleanup.interval.ms={DAY_MS}",
 )
 DIRTY_RATIO = "min.cleanable.dirty.ratio"
 #: Producers from this id on write timestamps of a month ago, so their state expires.
