@@ -108,9 +108,9 @@ fn a_partition_without_a_commit_makes_the_lag_a_range() {
     serve.tool(&["topics", "alter", "g", "--partitions", "2", "--yes"]);
     eventually("the new partition has records", || {
         let lines = "{\"partition\":1,\"value\":\"v\"}\n".repeat(5);
+        let import = json!({"topic": "g", "lines": lines, "keepsPartitions": true});
         let topic = browser.post("topic", &json!({"topic": "g"})).json();
-        (topic["topic"]["partitions"] == 2)
-            .then(|| browser.change("records/import", json!({"topic": "g", "lines": lines})))
+        (topic["topic"]["partitions"] == 2).then(|| browser.change("records/import", import))
     });
 
     let with_bounds = |min: &str, max: &str| {
