@@ -72,8 +72,8 @@ const MAY_NAME_LINUX_PATHS: &[(&str, &str)] = &[
         "ps lists the processes",
     ),
     (
-        "crates/base/wire/src/common/process.rs",
-        "a child shows whether SIGHUP is ignored",
+        "crates/base/sys/src/process/unix.rs",
+        "the OOM score stays as it is",
     ),
     (
         "tests/it/broker/hung_disks.rs",
@@ -102,7 +102,7 @@ const MAY_CALL_CURRENT_EXE: &[(&str, &str)] = &[
         "it was started as ottla",
     ),
     (
-        "crates/base/wire/src/common/process.rs",
+        "crates/base/sys/src/process/mod.rs",
         "it follows the link, and all others call it",
     ),
     (
@@ -171,7 +171,7 @@ fn only_listed_files_call_current_exe() {
         MAY_CALL_CURRENT_EXE,
         &["src", "crates"],
         is_found,
-        "call ottla_wire::internal::process::program",
+        "call ottla_sys::process::executable_path",
     );
 }
 

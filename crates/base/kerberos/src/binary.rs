@@ -10,7 +10,7 @@ pub(crate) const MAX_FILE_BYTES: usize = 64 << 20;
 /// Reads a whole file, failing if it is larger than `max_bytes`.
 pub(crate) fn read_file(path: &Path, max_bytes: usize) -> io::Result<Vec<u8>> {
     // Reject FIFOs: opening one can block, and it cannot be reread.
-    if std::os::unix::fs::FileTypeExt::is_fifo(&path.metadata()?.file_type()) {
+    if ottla_sys::files::is_named_pipe(&path.metadata()?) {
         return Err(io::Error::other("it is a pipe, not a file"));
     }
     let mut bytes = Vec::new();

@@ -5,12 +5,13 @@
 //! synced, because jobs do not cause power failures.
 
 use std::fmt;
-use std::fs::{self, DirBuilder, File};
+use std::fs::{self, File};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::{self, Read, Write};
-use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
+
+use ottla_sys::files;
 
 /// Two crashes within this time quarantine a job. Rarer ones leave the service usable.
 const CRASH_WINDOW: Duration = Duration::from_secs(24 * 3600);
@@ -54,12 +55,7 @@ pub(crate) struct MarkerRootDir {
 
 impl MarkerRootDir {
     pub(crate) fn new(state_dir: Option<&Path>) -> MarkerRootDir {
-        let temporary = || {
-            std::env::temp_dir().join(format!(
-                "ottla-marks-{}",
-                rustix::process::geteuid().as_raw()
-            ))
-        };
+        let temporary = || files::user_temp_path("ottla-marks");
         MarkerRootDir {
             path: state_dir.map_or_else(temporary, |folder| folder.join("ottla-marks")),
             is_public: state_dir.is_none(),
@@ -68,9 +64,7 @@ impl MarkerRootDir {
 
     /// Checks that other users cannot tamper with the directory to quarantine jobs or delete files.
     fn is_trusted(&self) -> bool {
-        !self.is_public
-            || fs::symlink_metadata(&self.path)
-                .is_ok_and(|found| found.uid() == rustix::process::geteuid().as_raw())
+        !self.is_public || fs::symlink_metadata(&self.path).is_ok_and(|found| files::is_own(&found))
     }
 
     pub(crate) fn clear(&self, job: &impl Hash) {
@@ -116,7 +110,7 @@ impl CrashMarkers {
 
     /// Writes a marker, which stays locked for as long as the returned value lives.
     pub(crate) fn write(&self, reason: &str) -> io::Result<CrashMarker> {
-        let create = |path: &Path| DirBuilder::new().recursive(true).mode(0o700).create(path);
+        let create = |path: &Path| files::private_dir_builder().recursive(true).create(path);
         create(&self.root.path)?;
         if !self.root.is_trusted() {
             return Err(io::ErrorKind::PermissionDenied.into());

@@ -5,7 +5,7 @@
 //! | `limits` | the process's file and memory limits |
 //! | `blocking` | blocking work on an async runtime |
 //! | `job`, `account`, `threads` | a job, its resource use, and the thread that runs it |
-//! | `watcher`, `growth`, `aborts` | identifying the job that is about to crash the process |
+//! | `watcher`, `growth` | identifying the job that is about to crash the process |
 //! | `crash_markers` | crash marker files for the next process |
 //!
 //! Invariant: a job is quarantined only on evidence against that job, never for an unclean shutdown
@@ -13,7 +13,6 @@
 //!
 //! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.
 
-mod aborts;
 mod account;
 mod blocking;
 mod crash_markers;

@@ -2,29 +2,15 @@
 
 use std::path::Path;
 
-use rustix::process::{Resource, getrlimit};
+use ottla_sys::limits;
 
 /// File descriptors reserved for the service's log, runtimes, ports and own clients.
 const RESERVED_FDS: usize = 32;
 
-fn limit_of(resource: Resource) -> Option<usize> {
-    getrlimit(resource)
-        .current
-        .and_then(|limit| usize::try_from(limit).ok())
-}
-
 /// Returns the file descriptor budget for all jobs. A quarter of the process limit is reserved for
 /// incoming connections.
 pub fn max_job_fds() -> usize {
-    (limit_of(Resource::Nofile).unwrap_or(usize::MAX) / 4 * 3).saturating_sub(RESERVED_FDS)
-}
-
-/// Returns the limit at which an allocation fails, if there is one.
-pub(crate) fn allocation_limit() -> Option<usize> {
-    [Resource::As, Resource::Data]
-        .into_iter()
-        .filter_map(limit_of)
-        .min()
+    (limits::open_files() / 4 * 3).saturating_sub(RESERVED_FDS)
 }
 
 /// Returns the memory limit in bytes: the minimum of the rlimits, cgroup limits and physical
@@ -66,7 +52,7 @@ pub fn memory_limit() -> usize {
 
     cgroup_limits
         .chain(physical)
-        .chain(allocation_limit())
+        .chain(limits::allocation())
         .min()
         .unwrap_or(usize::MAX)
 }

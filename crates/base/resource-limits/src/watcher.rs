@@ -1,16 +1,18 @@
 //! The watchdog thread, which keeps a crash marker for any job likely to crash the process.
 
 use std::fs::File;
-use std::os::unix::fs::FileExt;
 use std::sync::Once;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use ottla_sys::files::PositionalIo;
+use ottla_sys::{aborts, limits};
+
 use crate::account::Account;
 use crate::growth::{MemorySurge, Sample};
-use crate::limits::{allocation_limit, memory_limit};
-use crate::{aborts, threads};
+use crate::limits::memory_limit;
+use crate::threads;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const SURGE_POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -62,7 +64,7 @@ fn sample(stat: &File) -> Option<Sample> {
 /// Polls the memory use of the process, and blames the jobs that cause a surge or an abort.
 fn watch(stat: &File) {
     let blame_bytes = (memory_limit() / 3).clamp(MIN_BLAME_BYTES, MAX_BLAME_BYTES);
-    let blame_pages = (blame_bytes / rustix::param::page_size()) as u64;
+    let blame_pages = (blame_bytes / limits::page_size()) as u64;
     let reason = format!(
         "its memory had just grown by over {} MiB",
         blame_bytes >> 20
@@ -109,7 +111,7 @@ fn watch(stat: &File) {
 
         if is_aborting {
             // When memory runs out, the job whose allocation fails may not be the cause.
-            let may_lack_memory = allocation_limit().is_some()
+            let may_lack_memory = limits::allocation().is_some()
                 || Account::all().iter().any(|account| account.is_blamed());
             let at_fault = threads::find_account_by_signal_mask(aborts::is_aborting);
             let at_fault = at_fault.filter(|account| {

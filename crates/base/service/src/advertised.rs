@@ -15,8 +15,7 @@ pub fn advertised_host(has_tls: bool, bootstrap_servers: &str) -> String {
         return host.trim_matches(['[', ']']).to_owned();
     }
 
-    let machine = rustix::system::uname();
-    let name = machine.nodename().to_string_lossy().into_owned();
+    let name = ottla_sys::process::host_name();
     if has_tls || name.contains('.') {
         return name;
     }

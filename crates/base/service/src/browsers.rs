@@ -58,12 +58,7 @@ impl CrossSiteGuard {
         origins.extend(names.pages.iter().flat_map(|pages| pages.origins.clone()));
 
         if checks_host && names.include_private {
-            names.own.push(
-                rustix::system::uname()
-                    .nodename()
-                    .to_string_lossy()
-                    .into_owned(),
-            );
+            names.own.push(ottla_sys::process::host_name());
             names.own.extend(loopback_names(
                 &std::fs::read_to_string("/etc/hosts").unwrap_or_default(),
             ));

@@ -1,16 +1,12 @@
-//! Waits for a shutdown request: SIGTERM, SIGINT, SIGHUP, or EOF on standard input.
+//! Waits for a shutdown request: a signal, a console event, or EOF on standard input.
 
 use std::io::BufRead;
 
-use ottla_wire::internal::process::may_handle_sighup;
-use tokio::signal::unix::{Signal, SignalKind, signal};
+use ottla_sys::signals::{Listener, Stop};
 use tokio::sync::oneshot;
 
 pub struct StopSignals {
-    terminate: Signal,
-    interrupt: Signal,
-    /// `None` if SIGHUP is ignored.
-    hang_up: Option<Signal>,
+    requests: Listener,
     /// `None` if EOF on stdin does not stop the process.
     stdin_end: Option<oneshot::Receiver<()>>,
 }
@@ -28,28 +24,21 @@ impl StopSignals {
 
     fn listen(stdin_end: Option<oneshot::Receiver<()>>) -> std::io::Result<StopSignals> {
         Ok(StopSignals {
-            terminate: signal(SignalKind::terminate())?,
-            interrupt: signal(SignalKind::interrupt())?,
-            hang_up: may_handle_sighup()
-                .then(|| signal(SignalKind::hangup()))
-                .transpose()?,
+            requests: Listener::new(Stop::ALL)?,
             stdin_end,
         })
     }
 
     /// Waits for Ctrl-C only, which lets the user abort a slow shutdown.
     pub async fn interrupted(&mut self) {
-        self.interrupt.recv().await;
+        while self.requests.recv().await != Stop::Interrupt {}
     }
 
     /// Waits for any request to stop.
     pub async fn received(&mut self) {
-        let hang_up = async { self.hang_up.as_mut()?.recv().await };
         let stdin_end = async { self.stdin_end.as_mut()?.await.err() };
         tokio::select! {
-            _ = self.terminate.recv() => {}
-            _ = self.interrupt.recv() => {}
-            Some(()) = hang_up => {}
+            _ = self.requests.recv() => {}
             Some(_) = stdin_end => {}
         }
     }

@@ -4,16 +4,20 @@
 //! handler can only write to pipes, so it wakes a watcher through one pipe and then blocks on a
 //! full pipe. Meanwhile it is identifiable as the only thread with SIGABRT masked.
 
-use std::io::{self, Read, Write};
-use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::io;
 
-use rustix::io::ioctl_fionbio;
 use signal_hook::consts::{SIGABRT, SIGTERM};
-use signal_hook::low_level::pipe;
 
 /// Calls `on_abort` on SIGABRT, and delays the abort until it returns. `on_abort` must not hang.
+#[cfg(unix)]
 pub fn install_abort_hook(on_abort: impl FnOnce() + Send + 'static) -> io::Result<()> {
+    use std::io::{Read, Write};
+    use std::sync::Arc;
+    use std::sync::atomic::AtomicBool;
+
+    use rustix::io::ioctl_fionbio;
+    use signal_hook::low_level::pipe;
+
     let (mut notices, notify) = io::pipe()?;
     // The handler writes to this pipe, which is filled first, so it blocks until the drain starts.
     let (mut drain, mut full) = io::pipe()?;
@@ -36,6 +40,12 @@ pub fn install_abort_hook(on_abort: impl FnOnce() + Send + 'static) -> io::Resul
     signal_hook::flag::register_conditional_default(SIGABRT, Arc::new(AtomicBool::new(true)))?;
     // Registering made the pipe non-blocking, but the handler must block on it.
     registered.and_then(|_| Ok(ioctl_fionbio(&full, false)?))
+}
+
+/// Fails, because an abort on Windows runs no handler.
+#[cfg(windows)]
+pub fn install_abort_hook(_: impl FnOnce()) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
 }
 
 /// Returns whether a signal mask identifies the aborting thread. A thread that is spawning another

@@ -4,7 +4,6 @@
 //! code. `tests/it/tidy` checks this.
 //! Invariant: nothing here needs a C compiler, so `cargo check` works for every system.
 
-#[cfg(target_os = "linux")]
 pub mod aborts;
 pub mod channel;
 pub mod dirs;

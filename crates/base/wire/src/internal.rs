@@ -19,7 +19,7 @@ pub mod ownership {
 }
 
 pub mod process {
-    pub use crate::common::process::*;
+    pub use ottla_sys::process::executable_path;
 }
 
 pub mod notices {

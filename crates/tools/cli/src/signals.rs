@@ -10,8 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use anyhow::Context;
-use ottla_wire::internal::process::may_handle_sighup;
-use tokio::signal::unix::{Signal, SignalKind, signal};
+use ottla_sys::signals::{Listener, Stop};
 
 use super::exit::Exit;
 
@@ -25,10 +24,7 @@ const STUCK_CHECKS: u32 = 50;
 
 /// Handles Ctrl-C and other shutdown signals. Until it is created, default handling applies.
 pub struct Signals {
-    interrupt: Signal,
-    terminate: Signal,
-    /// `None` if the tool must continue after its terminal is closed.
-    hangup: Option<Signal>,
+    requests: Listener,
     /// A signal that came during [`Signals::run_deferring_signal`].
     deferred: Option<Exit>,
 }
@@ -36,11 +32,7 @@ pub struct Signals {
 impl Signals {
     pub fn listen() -> io::Result<Signals> {
         Ok(Signals {
-            interrupt: signal(SignalKind::interrupt())?,
-            terminate: signal(SignalKind::terminate())?,
-            hangup: may_handle_sighup()
-                .then(|| signal(SignalKind::hangup()))
-                .transpose()?,
+            requests: Listener::new(Stop::ALL)?,
             deferred: None,
         })
     }
@@ -50,12 +42,7 @@ impl Signals {
         if let Some(exit) = self.deferred.take() {
             return exit;
         }
-        let hangup = async { self.hangup.as_mut()?.recv().await };
-        tokio::select! {
-            _ = self.interrupt.recv() => Exit::INTERRUPTED,
-            _ = self.terminate.recv() => Exit(143),
-            Some(()) = hangup => EXIT_SIGHUP,
-        }
+        Exit(self.requests.recv().await as u8)
     }
 
     /// Runs `work` to completion, deferring a signal to [`Signals::next`]. Fails with the exit code

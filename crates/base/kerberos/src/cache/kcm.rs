@@ -1,7 +1,6 @@
 //! A read-only client for KCM ticket caches such as SSSD's, the default on Fedora and RHEL.
 
 use std::io::{self, Read, Write};
-use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
 use super::format::{self, Contents};
@@ -18,7 +17,7 @@ const MAX_TICKETS: usize = 10_000;
 
 /// Reads the cache `name`, or the user's default cache if `name` is empty.
 pub(super) fn read(socket: &str, name: &str) -> io::Result<Contents> {
-    let mut daemon = UnixStream::connect(socket)
+    let mut daemon = ottla_sys::sockets::connect_local(socket.as_ref())
         .map_err(|error| io::Error::other(format!("no KCM daemon at {socket}: {error}")))?;
     daemon.set_read_timeout(Some(TIMEOUT))?;
     daemon.set_write_timeout(Some(TIMEOUT))?;
@@ -56,7 +55,11 @@ pub(super) fn read(socket: &str, name: &str) -> io::Result<Contents> {
 }
 
 /// Sends a KCM request. Returns `None` on an error response, such as for a missing entry.
-fn call(daemon: &mut UnixStream, operation: u8, arguments: &[u8]) -> io::Result<Option<Vec<u8>>> {
+fn call(
+    daemon: &mut (impl Read + Write),
+    operation: u8,
+    arguments: &[u8],
+) -> io::Result<Option<Vec<u8>>> {
     // The request header: protocol version 2.0 and a 16-bit opcode.
     daemon.write_all(&with_u32_length(
         &[&[2, 0, 0, operation], arguments].concat(),

@@ -37,7 +37,7 @@ pub(super) fn read(name: &str, wanted: Option<&Principal>) -> io::Result<Content
 /// Returns the user's persistent keyring, linking it into the process keyring as the kernel
 /// requires. Like MIT, falls back to the user keyring.
 fn persistent_keyring_id(uid: &str) -> io::Result<i32> {
-    if !uid.is_empty() && uid.parse() != Ok(rustix::process::geteuid().as_raw()) {
+    if !uid.is_empty() && uid.parse().ok() != ottla_sys::process::user_id() {
         return Err(io::Error::other("the keyring belongs to another user"));
     }
     let linked = KeyRing::get_persistent(KeyRingIdentifier::Process)

@@ -36,6 +36,8 @@ pub(crate) fn read(
     let contents = match name
         .split_once(':')
         .filter(|(kind, _)| !kind.contains('/'))
+        // A path on Windows begins with the letter of its drive.
+        .filter(|(kind, _)| !cfg!(windows) || kind.len() > 1)
         .unwrap_or(("FILE", &name))
     {
         ("FILE" | "file", path) => read_cache_file(Path::new(path)),
@@ -46,6 +48,12 @@ pub(crate) fn read(
         ("KCM", cache) => kcm::read(config.kcm_socket(), cache),
         #[cfg(target_os = "linux")]
         ("KEYRING", cache) => keyring::read(cache, wanted),
+        ("MSLSA", _) if cfg!(windows) => {
+            return Err(Error::new(
+                "the Kerberos ticket of the Windows login cannot be read; use a keytab, or set \
+                 KRB5CCNAME to the file of a ticket cache",
+            ));
+        }
         (kind, _) => {
             return Err(Error::new(format!(
                 "the ticket cache {name} is of the type {kind}, which cannot be read; \

@@ -162,6 +162,8 @@ impl Config {
         // macOS's `kinit` uses an `API:` cache, so a missing-file error would be misleading.
         let default = if cfg!(target_os = "macos") {
             "API:"
+        } else if cfg!(windows) {
+            "MSLSA:"
         } else {
             "/tmp/krb5cc_%{uid}"
         };
@@ -318,8 +320,8 @@ fn expand(name: &str) -> Result<String, &str> {
     for part in parts {
         let (token, rest) = part.split_once('}').ok_or(part)?;
         expanded += &match token {
-            "uid" | "USERID" => rustix::process::getuid().as_raw().to_string(),
-            "euid" => rustix::process::geteuid().as_raw().to_string(),
+            "uid" | "USERID" => ottla_sys::process::real_user_id().ok_or(token)?.to_string(),
+            "euid" => ottla_sys::process::user_id().ok_or(token)?.to_string(),
             "username" => std::env::var("USER")
                 .or_else(|_| std::env::var("LOGNAME"))
                 .map_err(|_| token)?,

@@ -72,7 +72,7 @@ fn parsing_is_independent_of_file_encoding() {
             .unwrap();
         assert_eq!(
             keytab,
-            format!("FILE:/a b/{}", rustix::process::getuid().as_raw())
+            format!("FILE:/a b/{}", ottla_sys::process::real_user_id().unwrap())
         );
     }
 }

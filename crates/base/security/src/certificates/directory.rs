@@ -6,16 +6,17 @@
 //! - The CA, passwords and certificate ledger are persisted before files that depend on them.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File};
 use std::io::{self, Write};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
 use std::path::{Path, PathBuf};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use ottla_sys::files::{
+    copy_owner, create_dirs, inherit_owner, lock_dir, private_options, sync_path,
+};
 use ottla_wire::common::escape::shell_word;
 use ottla_wire::common::text;
-use ottla_wire::internal::ownership::{create_dirs, inherit_owner};
 use ring::digest::{SHA256, digest};
 
 use super::authority::{CertificatesError, Issued, Validity, first_certificate};
@@ -506,9 +507,7 @@ fn read_state(path: &Path) -> Result<Option<State>, CertificatesError> {
 
 /// Waits for an exclusive lock on a directory, which lasts as long as the returned file.
 pub fn lock(path: &Path) -> Result<File, CertificatesError> {
-    File::open(path)
-        .and_then(|folder| folder.lock().map(|()| folder))
-        .map_err(io_error("lock", path))
+    lock_dir(path).map_err(io_error("lock", path))
 }
 
 fn create_folder(path: &Path) -> io::Result<()> {
@@ -527,22 +526,19 @@ pub fn write_folder(
             replace_file(&path, &content).map_err(io_error("write", &path))?;
         }
     }
-    File::open(folder)
-        .and_then(|folder| folder.sync_all())
-        .map_err(io_error("write", folder))
+    sync_path(folder).map_err(io_error("write", folder))
 }
 
 fn replace_file(path: &Path, content: &str) -> io::Result<()> {
     let unfinished = path.with_file_name(TEMP_FILE);
     // An interrupted run may have left a temporary file.
     let _ = fs::remove_file(&unfinished);
-    let mut file = OpenOptions::new()
+    let mut file = private_options()
         .write(true)
         .create_new(true)
-        .mode(0o600)
         .open(&unfinished)?;
     // Preserve the file's owner, so that a service can still read it after root renews it.
-    let _ = fs::metadata(path).and_then(|old| fchown(&file, Some(old.uid()), Some(old.gid())));
+    let _ = fs::metadata(path).and_then(|old| copy_owner(&old, &file));
     inherit_owner(&unfinished);
     file.write_all(content.as_bytes())?;
     file.sync_all()?;

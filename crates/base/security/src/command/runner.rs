@@ -169,7 +169,8 @@ fn spawn_error_message(words: &[String], error: &std::io::Error) -> String {
 
 /// Runs the program `words[0]` for at most `limit`, and returns its standard output.
 async fn execute(words: &[String], limit: Duration) -> Result<Secret, String> {
-    let mut command = Command::new(words.first().map_or("", String::as_str));
+    let program = words.first().map_or("", String::as_str);
+    let mut command = Command::from(ottla_sys::process::command(program));
     command
         .args(words.iter().skip(1))
         .stdin(Stdio::null())

@@ -6,7 +6,6 @@
 
 use std::fs::{self, File};
 use std::io::{self, Read};
-use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use ottla_wire::common::java_options::SystemProperty;
@@ -260,7 +259,7 @@ impl<'a> RawStore<'a> {
         let key = self.key.as_ref()?;
         let path = key.path.filter(|path| {
             fs::metadata(path)
-                .is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o004 != 0)
+                .is_ok_and(|file| file.is_file() && ottla_sys::files::others_may_read(&file))
         })?;
         Some(
             self.settings

@@ -26,7 +26,7 @@ use hyper::{Method, Request, Response, StatusCode, Version};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use ottla_security::tls::ServerTls;
 use ottla_wire::internal::sync::Mutex;
-use rustix::net::sockopt;
+use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -314,8 +314,8 @@ impl Server {
 
         if self.api.streams() {
             // TCP keepalive detects a client that vanishes during an idle stream.
-            let _ = sockopt::set_socket_keepalive(&stream, true)
-                .and_then(|()| sockopt::set_tcp_keepidle(&stream, STALL_TIMEOUT));
+            let keepalive = TcpKeepalive::new().with_time(STALL_TIMEOUT);
+            let _ = SockRef::from(&stream).set_tcp_keepalive(&keepalive);
         }
 
         let opening = self.step(

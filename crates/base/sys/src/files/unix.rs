@@ -1,9 +1,11 @@
 //! Files on Linux and macOS.
 
+use std::ffi::OsString;
 use std::fs::{DirBuilder, File, Metadata, OpenOptions, Permissions};
 use std::io::{self, IoSlice};
 /// A file or a socket.
 pub use std::os::fd::AsRawFd as Descriptor;
+use std::os::unix::ffi::OsStringExt;
 /// Reads and writes at a position. On Windows they also move the file's cursor.
 pub use std::os::unix::fs::FileExt as PositionalIo;
 use std::os::unix::fs::{
@@ -39,6 +41,11 @@ pub fn link_count(path: &Path) -> io::Result<u64> {
     Ok(path.metadata()?.nlink())
 }
 
+/// Returns the path that the system has reported as these bytes.
+pub fn path_from_bytes(bytes: Vec<u8>) -> PathBuf {
+    OsString::from_vec(bytes).into()
+}
+
 pub fn is_named_pipe(file: &Metadata) -> bool {
     file.file_type().is_fifo()
 }
@@ -68,6 +75,12 @@ pub fn write_vectored_at(file: &File, slices: &[IoSlice<'_>], position: u64) -> 
 /// Opens a file or a directory for a sync. Returns `None` if the system cannot sync it.
 pub fn open_to_sync(path: &Path) -> io::Result<Option<File>> {
     File::open(path).map(Some)
+}
+
+/// Waits for an exclusive lock on a directory, which lasts as long as the returned file.
+pub fn lock_dir(dir: &Path) -> io::Result<File> {
+    let file = File::open(dir)?;
+    file.lock().map(|()| file)
 }
 
 /// Takes the lock that the JVM's `FileChannel.tryLock` takes (POSIX `fcntl`, on the whole file, for

@@ -89,6 +89,10 @@ pub fn link_count(path: &Path) -> io::Result<u64> {
     Ok(information(&open_to_inspect(path)?)?.nNumberOfLinks.into())
 }
 
+pub fn path_from_bytes(bytes: Vec<u8>) -> PathBuf {
+    String::from_utf8_lossy(&bytes).into_owned().into()
+}
+
 pub fn is_named_pipe(_: &Metadata) -> bool {
     false
 }
@@ -228,4 +232,16 @@ fn has_code(error: &io::Error, codes: &[u32]) -> bool {
     error
         .raw_os_error()
         .is_some_and(|code| codes.contains(&code.cast_unsigned()))
+}
+
+/// Windows cannot lock a directory, so a temporary file stands in for it.
+pub fn lock_dir(dir: &Path) -> io::Result<File> {
+    let FileId { device, number } = FileId::at(dir)?;
+    let path = user_temp_path(&format!("ottla-lock-{device}-{number}"));
+    let file = File::options()
+        .create(true)
+        .read(true)
+        .append(true)
+        .open(path)?;
+    file.lock().map(|()| file)
 }

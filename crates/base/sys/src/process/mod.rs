@@ -46,15 +46,3 @@ pub fn use_precise_timers() {
     #[cfg(target_os = "linux")]
     let _ = rustix::thread::set_current_timer_slack(std::num::NonZeroU64::new(1));
 }
-
-/// Returns an empty file that is only in memory, and its path. While the file is open, the path is
-/// valid in this process and in the programs that it runs.
-#[cfg(target_os = "linux")]
-pub fn memory_file() -> io::Result<(std::fs::File, PathBuf)> {
-    use std::os::fd::AsRawFd;
-
-    // Without the flag CLOEXEC, other programs inherit the descriptor.
-    let descriptor = rustix::fs::memfd_create("ottla", rustix::fs::MemfdFlags::empty())?;
-    let path = format!("/dev/fd/{}", descriptor.as_raw_fd());
-    Ok((descriptor.into(), path.into()))
-}

@@ -25,7 +25,6 @@ pub mod java_options;
 pub mod loggers;
 pub mod pattern;
 pub mod placement;
-pub(crate) mod process;
 pub mod properties;
 pub mod random;
 pub(crate) mod retries;

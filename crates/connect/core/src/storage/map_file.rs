@@ -10,7 +10,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use ottla_connect_api::{ConnectError, Result};
-use ottla_wire::internal::ownership::{create_dirs, inherit_owner};
+use ottla_sys::files::{create_dirs, inherit_owner, sync_path};
 
 use super::java_map::{self, Entries};
 use super::log::KeyValue;
@@ -110,7 +110,12 @@ fn write(path: &Path, changes: Vec<KeyValue>) -> io::Result<()> {
     create_dirs(folder, 0o777)?;
 
     let lock_path = path.with_added_extension("lock");
-    let lock = File::options().create(true).append(true).open(&lock_path)?;
+    // Windows cannot lock a file that is open only for appending.
+    let lock = File::options()
+        .create(true)
+        .read(true)
+        .append(true)
+        .open(&lock_path)?;
     inherit_owner(&lock_path);
     lock.lock()?;
 
@@ -135,7 +140,7 @@ fn write(path: &Path, changes: Vec<KeyValue>) -> io::Result<()> {
     file.write_all(&java_map::encode(&entries))?;
     file.sync_all()?;
     fs::rename(&temporary, path)?;
-    File::open(folder)?.sync_all()
+    sync_path(folder)
 }
 
 #[cfg(test)]

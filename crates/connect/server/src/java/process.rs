@@ -3,15 +3,13 @@
 //! Invariant: the child exits when this process does, even after a crash.
 //! Invariant: it listens only on loopback, and requires a key generated for this run.
 
-use std::fs::DirBuilder;
-use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow};
-use rustix::process::{Pid, Signal, kill_process};
+use ottla_sys::{files, process};
 use tokio::process::{Child, ChildStdin, Command};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
@@ -66,8 +64,7 @@ impl PrivateDir {
         let path = std::path::absolute(
             std::env::temp_dir().join(format!("ottla-connect-java-{unique:016x}")),
         )?;
-        DirBuilder::new()
-            .mode(0o700)
+        files::private_dir_builder()
             .create(&path)
             .with_context(|| format!("cannot create {}", path.display()))?;
         Ok(PrivateDir(path))
@@ -102,14 +99,9 @@ impl Process {
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
             .stderr(Stdio::null());
-        let mut guard = guard
-            .process_group(0)
-            .spawn()
-            .context("cannot run /bin/sh")?;
-        let group = guard
-            .id()
-            .and_then(|id| i32::try_from(id).ok())
-            .context("/bin/sh exited immediately")?;
+        process::shield_from_ctrl_c(guard.as_std_mut());
+        let mut guard = guard.spawn().context("cannot run /bin/sh")?;
+        let group = guard.id().context("/bin/sh exited immediately")?;
 
         // A program that grabs the port meanwhile lacks the key, and the next run picks a new port.
         let address = std::net::TcpListener::bind((HOST, 0))
@@ -132,8 +124,8 @@ impl Process {
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
-            .process_group(group)
             .kill_on_drop(true);
+        process::join_group(command.as_std_mut(), group);
         let mut java = command
             .spawn()
             .with_context(|| format!("cannot run {}", settings.java.display()))?;
@@ -181,13 +173,7 @@ impl Process {
 
     /// Stops the child gracefully, so that its tasks commit their offsets.
     pub(super) async fn stop(mut self) {
-        if let Some(pid) = self
-            .java
-            .id()
-            .and_then(|id| Pid::from_raw(i32::try_from(id).ok()?))
-        {
-            let _ = kill_process(pid, Signal::TERM);
-        }
+        let _ = self.java.id().map(process::request_stop);
         if timeout(STOP_TIMEOUT, self.java.wait()).await.is_err() {
             warn!(
                 "Java's worker did not stop within {} seconds; killing it",

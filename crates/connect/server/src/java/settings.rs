@@ -168,6 +168,10 @@ impl ChildSettings {
         libs: &Path,
     ) -> anyhow::Result<ChildSettings> {
         ensure!(
+            !cfg!(windows),
+            "{LIBS_KEY} is not available on Windows; start Java's worker yourself, and set {URL}"
+        );
+        ensure!(
             worker.mode() == Mode::Distributed,
             "{LIBS_KEY} needs a distributed worker, because two processes cannot share a file of \
              offsets; use --mode distributed, or {URL}"

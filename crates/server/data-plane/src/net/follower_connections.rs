@@ -5,15 +5,17 @@
 //! too. After reconnecting it gets errors only for the stalled disk, or the cached records that a
 //! hand-over would lose.
 
-use std::os::fd::{AsFd, OwnedFd};
+use std::net::Shutdown;
 use std::sync::{Arc, Weak};
 
 use ottla_log::storage::fs::is_reserved;
 use ottla_wire::internal::sync::Mutex;
+use socket2::{SockRef, Socket};
+use tokio::net::TcpStream;
 
 /// The connections over which followers fetch from this broker.
 #[derive(Default)]
-pub struct FollowerConnections(Mutex<Vec<Weak<OwnedFd>>>);
+pub struct FollowerConnections(Mutex<Vec<Weak<Socket>>>);
 
 /// A duplicate of a connection's file descriptor, which lets another thread shut the socket down.
 #[derive(Debug, Default)]
@@ -21,16 +23,15 @@ pub(super) enum SocketHandle {
     #[default]
     None,
     /// Duplicated before TLS wraps the socket, and kept until a request identifies the client.
-    Spare(OwnedFd),
+    Spare(Socket),
     /// The client is a follower. Its socket stays registered until this value is dropped.
-    Listed { _socket: Option<Arc<OwnedFd>> },
+    Listed { _socket: Option<Arc<Socket>> },
 }
 
 impl SocketHandle {
-    pub(super) fn duplicate_socket(socket: impl AsFd) -> SocketHandle {
-        socket
-            .as_fd()
-            .try_clone_to_owned()
+    pub(super) fn duplicate_socket(socket: &TcpStream) -> SocketHandle {
+        SockRef::from(socket)
+            .try_clone()
             .ok()
             .filter(|copy| !is_reserved(copy))
             .map_or(SocketHandle::None, SocketHandle::Spare)
@@ -55,7 +56,7 @@ impl FollowerConnections {
         let sockets = std::mem::take(&mut *self.0.lock());
         for socket in sockets.iter().filter_map(Weak::upgrade) {
             // Ignore the error: shutdown fails only if the connection is already closed.
-            let _ = rustix::net::shutdown(&*socket, rustix::net::Shutdown::Both);
+            let _ = socket.shutdown(Shutdown::Both);
         }
     }
 }

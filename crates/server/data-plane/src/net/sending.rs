@@ -7,17 +7,17 @@
 //! - Pages that were evicted since the fetch read them are loaded on another thread.
 
 use std::io::{self, IoSlice};
-use std::os::unix::fs::FileExt;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use ottla_log::internal::Call;
-use ottla_log::internal::cold_reads::{read_cached, reload_evicted};
+use ottla_log::internal::cold_reads::reload_evicted;
 use ottla_security::transport::{BULK_BYTES, TlsStream};
+use ottla_sys::files::{CacheError, PositionalIo, is_bad_block, read_cached};
+use ottla_sys::sockets;
 use ottla_wire::common::file_slice::FileSlice;
 use ottla_wire::protocol::codec::Chunk;
 use ottla_wire::protocol::frame::Frame;
-use rustix::io::Errno;
 use tokio::io::{AsyncWriteExt, Interest};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -137,7 +137,7 @@ impl PlainSender<'_> {
                             Chunk::File(_) => None,
                         })
                         .collect();
-                    send(
+                    sockets::send(
                         stream,
                         &slices,
                         more || chunks.len() - first > MAX_IO_SLICES,
@@ -169,7 +169,9 @@ impl PlainSender<'_> {
                 let _call = Call::begin_read(&slice.file);
                 match reloaded_to.saturating_sub(position) {
                     // Probe one byte. `ResourceBusy` stands for "not in the page cache".
-                    0 if read_cached(&slice.file, &mut [0], position) == Err(Errno::AGAIN) => {
+                    0 if read_cached(&slice.file, &mut [0], position)
+                        == Err(CacheError::Missing) =>
+                    {
                         Err(io::ErrorKind::ResourceBusy.into())
                     }
                     0 => send_file(stream, slice, position, left),
@@ -261,7 +263,7 @@ async fn read_into(bytes: &mut [u8], slice: &FileSlice, position: u64) -> io::Re
     };
     match cached {
         Ok(()) => return Ok(()),
-        Err(Errno::AGAIN) => _ = Box::pin(reload(slice, position)).await,
+        Err(CacheError::Missing) => _ = Box::pin(reload(slice, position)).await,
         Err(_) => {}
     }
     let _call = Call::begin_read(&slice.file);
@@ -276,7 +278,7 @@ async fn read_into(bytes: &mut [u8], slice: &FileSlice, position: u64) -> io::Re
 
 /// Propagates a read error. An I/O error makes the next fetch verify its data, to find bad blocks.
 fn handle_read_error(error: io::Error) -> io::Error {
-    if error.raw_os_error() == Some(Errno::IO.raw_os_error()) {
+    if is_bad_block(&error) {
         ottla_log::internal::damage::start_verifying_recent_writes();
     }
     error
@@ -292,50 +294,13 @@ fn short_segment_error() -> io::Error {
     )
 }
 
-#[cfg(target_os = "linux")]
-fn send(stream: &TcpStream, slices: &[IoSlice<'_>], more: bool) -> io::Result<usize> {
-    use rustix::net::{SendAncillaryBuffer, SendFlags, sendmsg};
-    let flags = if more {
-        SendFlags::NOSIGNAL | SendFlags::MORE
-    } else {
-        SendFlags::NOSIGNAL
-    };
-    Ok(sendmsg(
-        stream,
-        slices,
-        &mut SendAncillaryBuffer::default(),
-        flags,
-    )?)
-}
-
-#[cfg(not(target_os = "linux"))]
-fn send(stream: &TcpStream, slices: &[IoSlice<'_>], _more: bool) -> io::Result<usize> {
-    Ok(rustix::io::writev(stream, slices)?)
-}
-
-#[cfg(target_os = "linux")]
 fn send_file(
     stream: &TcpStream,
     slice: &FileSlice,
-    mut position: u64,
+    position: u64,
     len: usize,
 ) -> io::Result<usize> {
-    match rustix::fs::sendfile(stream, &slice.file, Some(&mut position), len) {
-        Err(Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP) => {
-            Err(io::ErrorKind::Unsupported.into())
-        }
-        result => result.map_err(|errno| handle_read_error(errno.into())),
-    }
-}
-
-#[cfg(not(target_os = "linux"))]
-fn send_file(
-    _stream: &TcpStream,
-    _slice: &FileSlice,
-    _position: u64,
-    _len: usize,
-) -> io::Result<usize> {
-    Err(io::ErrorKind::Unsupported.into())
+    sockets::send_file(stream, &slice.file, position, len).map_err(handle_read_error)
 }
 
 #[cfg(test)]

@@ -6,18 +6,11 @@
 use std::net::{IpAddr, ToSocketAddrs};
 use std::time::Duration;
 
+pub(crate) use ottla_sys::process::host_name as local_host_name;
 use tokio::sync::oneshot;
 use tracing::warn;
 
 const DNS_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// Returns the machine's own name, such as `kafka1`.
-pub(crate) fn local_host_name() -> String {
-    rustix::system::uname()
-        .nodename()
-        .to_string_lossy()
-        .into_owned()
-}
 
 /// Returns the machine's full name, such as `kafka1.example.com`.
 pub(crate) async fn fully_qualified_name() -> String {

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use ottla_control_plane::config::BrokerConfig;
 use ottla_control_plane::config::endpoint::is_wildcard;
+use ottla_sys::sockets::allow_rebinding;
 use tokio::net::{TcpListener, TcpSocket};
 
 /// How many ports are tried to find one that is free at every address.
@@ -74,7 +75,7 @@ impl ReservedSocket {
 
     pub(crate) fn listen(self) -> io::Result<TcpListener> {
         // As in Java, allow a restart while the old process's connections are still closing.
-        self.socket.set_reuseaddr(true)?;
+        allow_rebinding(&self.socket, true)?;
         self.socket.listen(self.backlog)
     }
 }
@@ -128,7 +129,7 @@ impl ChildPorts {
         if cfg!(target_os = "linux") {
             sockets
                 .iter()
-                .try_for_each(|reserved| reserved.socket.set_reuseaddr(true))?;
+                .try_for_each(|reserved| allow_rebinding(&reserved.socket, true))?;
         } else {
             sockets.clear();
         }
@@ -216,6 +217,12 @@ fn explain_bind_error(error: &io::Error, address: SocketAddr, is_only: bool) -> 
 
 /// Binds without `SO_REUSEADDR`, which would let other sockets share the port until one listens.
 fn reserve(address: SocketAddr, options: SocketOptions) -> io::Result<ReservedSocket> {
+    // Windows lets a specific address take the clients of another program's wildcard listener.
+    if cfg!(windows) && address.is_ipv4() {
+        let wildcard = SocketAddr::from((Ipv4Addr::UNSPECIFIED, address.port()));
+        drop(bind(wildcard, options, false)?);
+    }
+
     let socket = match bind(address, options, false) {
         // On macOS the retry below would succeed despite an existing wildcard listener, such as a
         // container's published port, and steal its local clients.
@@ -230,7 +237,7 @@ fn reserve(address: SocketAddr, options: SocketOptions) -> io::Result<ReservedSo
             // `listen` shows whether only old, closing connections hold the port.
             drop(bind(address, options, true)?.listen(1)?);
             let socket = bind(address, options, true)?;
-            socket.set_reuseaddr(false)?;
+            allow_rebinding(&socket, false)?;
             socket
         }
         bound => bound?,
@@ -265,11 +272,11 @@ fn bind(
             let socket = TcpSocket::new_v6()?;
             // Use a separate IPv4 socket, so that client addresses are not reported as IPv4-mapped
             // IPv6.
-            rustix::net::sockopt::set_ipv6_v6only(&socket, true)?;
+            socket2::SockRef::from(&socket).set_only_v6(true)?;
             socket
         }
     };
-    socket.set_reuseaddr(reuses_address)?;
+    allow_rebinding(&socket, reuses_address)?;
 
     if let Some(size) = options.send_buffer_bytes {
         socket.set_send_buffer_size(size)?;

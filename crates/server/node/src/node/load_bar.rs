@@ -4,7 +4,7 @@
 //! Log lines then show the progress.
 //! Invariant: a log line replaces the bar, which is redrawn below it.
 
-use std::io::{IsTerminal, Write};
+use std::io::Write;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::{self, RecvTimeoutError, Sender};
@@ -50,10 +50,8 @@ pub(crate) struct LoadBar {
 impl LoadBar {
     /// Returns a progress bar, or `None` if there is no terminal to show it on.
     pub(crate) fn on_terminal(progress: &Arc<LoadProgress>) -> Option<LoadBar> {
-        let stderr = std::io::stderr();
-        let in_foreground = rustix::termios::tcgetpgrp(&stderr)
-            .is_ok_and(|group| group == rustix::process::getpgrp());
-        (stderr.is_terminal() && in_foreground).then(|| {
+        let in_foreground = ottla_sys::terminal::is_in_foreground(std::io::stderr()) == Some(true);
+        in_foreground.then(|| {
             LoadBar::start(
                 Arc::clone(progress),
                 ProgressDrawTarget::stderr(),

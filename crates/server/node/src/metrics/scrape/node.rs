@@ -202,8 +202,8 @@ pub(super) fn write_process_stats(out: &mut Exposition) {
         .split_whitespace()
         .map(|field| field.parse().unwrap_or(0))
         .collect();
-    let ticks_per_second = rustix::param::clock_ticks_per_second() as f64;
-    let page_bytes = rustix::param::page_size() as f64;
+    let ticks_per_second = ottla_sys::limits::clock_ticks_per_second() as f64;
+    let page_bytes = ottla_sys::limits::page_size() as f64;
 
     // Fields are numbered as in proc(5). The first two, pid and name, are not in `fields`.
     let field = |number: usize| fields.get(number - 3).copied().unwrap_or(0) as f64;

@@ -11,7 +11,6 @@ mod role;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io::Write;
-use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{self, ExitCode};
 
@@ -22,10 +21,10 @@ use ottla_control_plane::loggers::AUTHORIZER;
 use ottla_log::metadata::config::container::{
     ContainerEnv, IN_CONTAINER_ENV, INITIAL_CONTROLLERS_ENV, requested_broker_count,
 };
+use ottla_sys::process::{ottla_command, run_in_place};
 use ottla_wire::common::errors::one_line;
 use ottla_wire::common::loggers::checked_filter;
 use ottla_wire::common::properties;
-use ottla_wire::internal::process::executable_path;
 
 use self::image::Image;
 use super::memory_file;
@@ -74,6 +73,10 @@ pub fn main(words: Vec<OsString>) -> ExitCode {
 }
 
 fn run_action(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+    if cfg!(windows) {
+        bail!("this command runs only in the Linux image; use 'ottla serve' on Windows");
+    }
+
     let text = |name: &str| matches.get_one::<String>(name).map_or("", String::as_str);
     let words: Vec<&str> = matches
         .get_many::<String>("words")
@@ -101,10 +104,7 @@ fn run_action(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
 
 /// Returns a command that runs this program.
 fn ottla() -> anyhow::Result<process::Command> {
-    let program = executable_path().context("cannot find the current executable")?;
-    let mut command = process::Command::new(program);
-    command.arg0("ottla");
-    Ok(command)
+    ottla_command().context("cannot find the current executable")
 }
 
 /// Replaces this process with the node or service that the environment describes.
@@ -136,7 +136,7 @@ fn run(image: &Image<'_>, scripts: &str, assignments: &[&str]) -> anyhow::Result
         return run_node(image);
     }
 
-    Err(command.exec()).context("cannot start the container's program")
+    Err(run_in_place(&mut command)).context("cannot start the container's program")
 }
 
 fn run_node(image: &Image<'_>) -> anyhow::Result<()> {
@@ -231,7 +231,7 @@ fn launch(file: &Path, addresses_files: &[PathBuf; 2]) -> anyhow::Result<()> {
         }
     }
 
-    Err(node.exec()).context("cannot run the node")
+    Err(run_in_place(&mut node)).context("cannot run the node")
 }
 
 /// Returns config defaults for clusters with fewer than three brokers, where Kafka's replication

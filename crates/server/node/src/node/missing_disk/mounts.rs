@@ -1,8 +1,8 @@
 //! Parses the configured and the actual mounts. Sources: fstab(5), proc_pid_mountinfo(5).
 
-use std::ffi::OsString;
-use std::os::unix::ffi::OsStringExt;
 use std::path::{Component, Path, PathBuf};
+
+use ottla_sys::files::{file_system_id, path_from_bytes};
 
 pub(super) const FSTAB: &str = "/etc/fstab";
 
@@ -103,10 +103,7 @@ impl Mounts {
         let mut file_system = mount.kind.clone();
         if STABLE_ID_FILE_SYSTEMS.contains(&mount.kind.as_str()) {
             // Use the mount point's id, because btrfs gives each subvolume a different one.
-            file_system = format!(
-                "{file_system} {:x}",
-                rustix::fs::statvfs(&mount.point).ok()?.f_fsid
-            );
+            file_system = format!("{file_system} {:x}", file_system_id(&mount.point).ok()?);
         }
         let inside: PathBuf = mount
             .root
@@ -155,7 +152,7 @@ fn unescape(mut field: &[u8]) -> PathBuf {
                 bytes.push(*byte);
                 rest
             }
-            [] => return OsString::from_vec(bytes).into(),
+            [] => return path_from_bytes(bytes),
         };
     }
 }

@@ -4,18 +4,19 @@
 //! overmount on the same file system. So if possible, the note comes with a hard link to
 //! `meta.properties`, whose link count drops to 1 only if the data was deleted.
 
-use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use ottla_log::storage::errors::StorageError;
 use ottla_log::storage::fs;
 use ottla_log::storage::meta_properties::META_PROPERTIES;
+use ottla_sys::dirs;
+use ottla_sys::files::{FileId, link_count};
 use ottla_wire::common::escape::shell_word;
 
 use super::mounts::{DiskLocation, Mounts, resolve};
 
 const LINK_EXTENSION: &str = "link";
+const TEMP_VARIABLE: &str = if cfg!(windows) { "TEMP" } else { "TMPDIR" };
 
 /// The per-user directory that holds the location note of each data directory.
 pub(super) struct LocationNotes(PathBuf);
@@ -37,18 +38,18 @@ impl LocationNotes {
         variable: impl Fn(&str) -> Option<PathBuf>,
     ) -> Option<LocationNotes> {
         let variable = |name: &str| variable(name).filter(|dir| dir.is_absolute());
+        let existing_base =
+            |name: &str| variable(name).filter(|dir| name == dirs::BASE_VARIABLE && dir.is_dir());
         let folders = [
             variable("XDG_STATE_HOME").map(|dir| dir.join("ottla/disks")),
             // With `XDG_DATA_HOME` set, do not write to the real home directory.
             variable("XDG_DATA_HOME").map(|dir| dir.join("ottla-disks")),
-            variable("HOME")
-                .filter(|home| home.is_dir())
-                .map(|home| home.join(".local/state/ottla/disks")),
+            dirs::state_dir(existing_base).map(|dir| dir.join("disks")),
         ];
 
         let dirs: Vec<PathBuf> = dirs.iter().map(|dir| resolve(dir)).collect();
         let temporary =
-            [Some("/tmp".into()), variable("TMPDIR")].map(|dir| dir.as_deref().map(resolve));
+            [Some("/tmp".into()), variable(TEMP_VARIABLE)].map(|dir| dir.as_deref().map(resolve));
         let is_temporary =
             |path: &PathBuf| temporary.iter().flatten().any(|dir| path.starts_with(dir));
 
@@ -73,7 +74,7 @@ impl LocationNotes {
             .unwrap_or_else(|_| dir.to_owned())
             .components()
             .collect();
-        let hash = crc32c::crc32c(dir.as_os_str().as_bytes());
+        let hash = crc32c::crc32c(dir.as_os_str().as_encoded_bytes());
         let first_line = dir.to_string_lossy().escape_debug().to_string();
         (self.0.join(format!("{hash:08x}")), first_line)
     }
@@ -147,9 +148,13 @@ impl LocationNote {
     pub(super) fn evidence(&self, dir: &Path, mounts: &Mounts) -> Option<String> {
         if let Some(is_deleted) = is_last_link(&self.link) {
             let link = shell_word(&self.link.to_string_lossy());
-            let found = format!(
-                "its data was moved or hidden, not deleted (look with: find / -samefile {link})"
-            );
+            let search = if cfg!(windows) {
+                "fsutil hardlink list"
+            } else {
+                "find / -samefile"
+            };
+            let found =
+                format!("its data was moved or hidden, not deleted (look with: {search} {link})");
             return (!is_deleted).then_some(found);
         }
 
@@ -168,11 +173,11 @@ impl LocationNote {
 
 /// Returns whether `link` is the file's only remaining hard link, or `None` if it is missing.
 fn is_last_link(link: &Path) -> Option<bool> {
-    link.metadata().ok().map(|file| file.nlink() == 1)
+    link_count(link).ok().map(|count| count == 1)
 }
 
 fn is_same_file(one: &Path, other: &Path) -> bool {
-    let identity = |path: &Path| path.metadata().ok().map(|file| (file.dev(), file.ino()));
+    let identity = |path: &Path| FileId::at(path).ok();
     identity(one).is_some_and(|one| Some(one) == identity(other))
 }
 

@@ -169,7 +169,7 @@ fn storage_error_hint(error: &StorageError) -> Option<String> {
             ))
         }
         ErrorKind::PermissionDenied => {
-            let user = rustix::process::geteuid().as_raw();
+            let user = ottla_sys::process::user_id()?;
             Some(format!(
                 "{path}: permission denied for user id {user}; give it the directory with chown \
                  -R, or choose another with --data DIR"

@@ -13,6 +13,7 @@ use ottla_controller::topic_policy;
 use ottla_log::internal::settings::is_secret;
 use ottla_service::colocated::ColocatedService;
 use ottla_service::rest_config::listeners::default_host;
+use ottla_sys::dirs;
 use ottla_wire::common::properties::{self, PropertiesFile};
 use ottla_wire::internal::address::{BracketMode, split_host_port};
 
@@ -57,9 +58,10 @@ pub fn command() -> Command {
         .long_about(
             "Runs a Kafka broker with a built-in controller until SIGTERM or Ctrl-C.\n\nBy \
              default, it listens on localhost:9092 and stores its data in $XDG_DATA_HOME/ottla \
-             (usually ~/.local/share/ottla), which is formatted on the first start. It prints its \
-             address when it is ready for clients.\n\nLogs go to standard error. Set KAFKA_LOG to \
-             change the log level (default: info).",
+             (usually ~/.local/share/ottla, or %LOCALAPPDATA%\\ottla\\data on Windows), which is \
+             formatted on the first start. It prints its address when it is ready for \
+             clients.\n\nLogs go to standard error. Set KAFKA_LOG to change the log level \
+             (default: info).",
         )
         .arg(
             Arg::new("data")
@@ -593,9 +595,7 @@ fn read_properties(path: &Path) -> anyhow::Result<PropertiesFile> {
 }
 
 fn home() -> Option<PathBuf> {
-    std::env::var_os("HOME")
-        .filter(|home| !home.is_empty())
-        .map(PathBuf::from)
+    dirs::home_dir(|name| std::env::var_os(name))
 }
 
 /// Expands a leading `~/`, which shells leave alone in arguments such as `--data=~/x`. An existing
@@ -607,16 +607,15 @@ fn expand_home(path: &Path, home: Option<&Path>) -> PathBuf {
     }
 }
 
-/// Returns `$XDG_DATA_HOME/ottla` or `~/.local/share/ottla`.
 fn default_data_dir() -> anyhow::Result<PathBuf> {
-    let xdg = std::env::var_os("XDG_DATA_HOME")
-        .map(PathBuf::from)
-        .filter(|dir| dir.is_absolute());
-    match xdg.or_else(|| Some(home()?.join(".local/share"))) {
-        Some(dir) => Ok(dir.join("ottla")),
+    match dirs::data_dir(|name| std::env::var_os(name)) {
+        Some(dir) => Ok(dir),
         None if Path::new(LEGACY_DATA_DIR).is_dir() => Ok(PathBuf::from(LEGACY_DATA_DIR)),
         None => {
-            bail!("HOME is not set, so there is no place for the data; say where with --data DIR")
+            bail!(
+                "{} is not set, so there is no place for the data; say where with --data DIR",
+                dirs::BASE_VARIABLE
+            )
         }
     }
 }

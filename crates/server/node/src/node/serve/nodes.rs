@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
-use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::thread;
@@ -17,12 +16,12 @@ use ottla_log::metadata::format::{Formatting, NewDirectory, serve_bootstrap_reco
 use ottla_log::storage::fs;
 use ottla_log::storage::meta_properties::MetaProperties;
 use ottla_service::signals::StopSignals;
+use ottla_sys::process;
 use ottla_wire::common::escape::shell_word;
 use ottla_wire::common::properties;
 use ottla_wire::common::random::Random;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::service_report;
-use rustix::process::{Pid, Signal, kill_process};
 use tokio::io::AsyncWriteExt;
 use tokio::process::ChildStdin;
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
@@ -310,9 +309,9 @@ fn share_registry(options: &Options, nodes: &[PlannedNode]) -> anyhow::Result<()
 }
 
 /// Stops the nodes one at a time, so that each can hand over partition leadership.
-async fn stop_sequentially(mut running: BTreeMap<u16, Pid>, events: &mut UnboundedReceiver<Event>) {
+async fn stop_sequentially(mut running: BTreeMap<u16, u32>, events: &mut UnboundedReceiver<Event>) {
     while let Some((id, pid)) = running.pop_last() {
-        let _ = kill_process(pid, Signal::TERM);
+        let _ = process::request_stop(pid);
         let ends = async {
             while let Some(event) = events.recv().await {
                 if let Event::Ended { id: ended, .. } = event {
@@ -324,7 +323,7 @@ async fn stop_sequentially(mut running: BTreeMap<u16, Pid>, events: &mut Unbound
             }
         };
         if tokio::time::timeout(STOP_TIMEOUT, ends).await.is_err() {
-            let _ = kill_process(pid, Signal::KILL);
+            let _ = process::kill(pid);
         }
     }
 }
@@ -335,9 +334,8 @@ fn start(
     options: &Options,
     node: &PlannedNode,
     events: &UnboundedSender<Event>,
-) -> anyhow::Result<Pid> {
-    let program = ottla_wire::internal::process::executable_path()
-        .context("cannot find the current executable")?;
+) -> anyhow::Result<u32> {
+    let program = process::executable_path().context("cannot find the current executable")?;
     let mut command = Command::new(program);
     command
         .arg("serve")
@@ -357,15 +355,15 @@ fn start(
     command
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .process_group(0);
+        .stderr(Stdio::piped());
+    process::shield_from_ctrl_c(&mut command);
 
     let mut child = command
         .spawn()
         .with_context(|| format!("cannot start node {}", node.id))?;
-    let pid = Pid::from_child(&child);
+    let pid = child.id();
     let id_file = node.folder.join("process-id");
-    fs::write(&id_file, format!("{}\n", child.id()).as_bytes())
+    fs::write(&id_file, format!("{pid}\n").as_bytes())
         .with_context(|| format!("cannot write {}", id_file.display()))?;
 
     let prefix = if options.json_log {

@@ -3,9 +3,8 @@
 //! input.
 
 use std::collections::BTreeMap;
-use std::fs::{File, Permissions};
+use std::fs::File;
 use std::io::{self, Write};
-use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::OnceLock;
 
@@ -78,6 +77,6 @@ pub(super) fn add_to_file(path: &Path) -> io::Result<()> {
     };
     let mut file = File::options().append(true).open(path)?;
     // The settings may contain a password.
-    file.set_permissions(Permissions::from_mode(0o600))?;
+    ottla_sys::files::set_mode(path, 0o600)?;
     file.write_all(text.as_bytes())
 }

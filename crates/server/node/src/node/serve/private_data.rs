@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use ottla_control_plane::config::BrokerConfig;
 use ottla_log::internal::privacy;
+use ottla_sys::files::others_may_enter;
 use tracing::warn;
 
 use super::stays_secure::directories;
@@ -38,7 +38,7 @@ pub(super) fn protect(config: &BrokerConfig) {
 
 /// Returns whether other users may enter the directory and all those above it.
 fn is_open_to_others(dir: &Path) -> bool {
-    let may_enter = |dir: &Path| dir.metadata().is_ok_and(|found| found.mode() & 0o001 != 0);
+    let may_enter = |dir: &Path| dir.metadata().is_ok_and(|found| others_may_enter(&found));
 
     dir.canonicalize()
         .is_ok_and(|dir| dir.ancestors().all(may_enter))

@@ -3,20 +3,18 @@
 //! Invariant: every wait for the process has a timeout, so it cannot block the node's shutdown.
 
 use std::collections::BTreeMap;
-use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::time::Duration;
 
 use ottla_service::colocated::messages::{Report, ServiceCommand};
 use ottla_service::colocated::{ReadyInfo, ServiceContext, child};
 use ottla_service::loggers::{LogFormat, loggers};
+use ottla_sys::{channel, process};
 use ottla_wire::common::clock::SystemClock;
 use ottla_wire::internal::Backoff;
 use ottla_wire::internal::service_report::State;
-use rustix::process::{Pid, Signal, kill_process};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
-use tokio::net::UnixStream;
-use tokio::process::{Child, Command};
+use tokio::process::Child;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout, timeout_at};
@@ -48,17 +46,14 @@ type BoundSender = oneshot::Sender<Result<ReadyInfo, String>>;
 struct Process {
     child: Child,
     commands: mpsc::UnboundedSender<ServiceCommand>,
-    reports: Lines<BufReader<tokio::net::unix::OwnedReadHalf>>,
+    reports: Lines<BufReader<channel::Reader>>,
     /// Writes commands in a separate task, because a frozen process may not drain its socket.
     _writer: JoinSet<()>,
 }
 
 impl Process {
     fn start(name: &str, format: LogFormat) -> std::io::Result<Process> {
-        let (command, socket) = child::command(name, format)?;
-        socket.set_nonblocking(true)?;
-        let (reader, mut writer) = UnixStream::from_std(socket)?.into_split();
-        let child = Command::from(command).kill_on_drop(true).spawn()?;
+        let (child, reader, mut writer) = channel::spawn(child::command(name, format)?)?;
         let (commands, mut waiting) = mpsc::unbounded_channel::<ServiceCommand>();
         let mut writing = JoinSet::new();
         writing.spawn(async move {
@@ -97,10 +92,9 @@ impl Process {
 
     /// Stops the process. Returns whether it exited without being killed.
     async fn stop(&mut self, deadline: Instant) -> bool {
-        let id = self.child.id();
-        if let Some(id) = id.and_then(|id| Pid::from_raw(id.try_into().ok()?)) {
+        if let Some(id) = self.child.id() {
             // Resume a suspended process, so that it can shut down cleanly.
-            let _ = kill_process(id, Signal::CONT);
+            process::resume(id);
         }
         self.send(ServiceCommand::Stop);
         let answers = timeout(RESPONSE_TIMEOUT, self.report()).await.is_ok();
@@ -110,11 +104,11 @@ impl Process {
 }
 
 fn describe(status: Option<ExitStatus>) -> String {
-    match status.map(|status| (status, status.signal())) {
-        Some((_, Some(signal))) if signal == Signal::KILL.as_raw() => {
+    match status {
+        Some(status) if process::was_killed(status) => {
             "it was killed, perhaps because memory was short".to_owned()
         }
-        Some((status, _)) => format!("it has ended with {status}"),
+        Some(status) => format!("it has ended with {status}"),
         None => "the service closed its socket to the node".to_owned(),
     }
 }
