@@ -173,6 +173,7 @@ fn run(session: &mut Session, words: Vec<OsString>) -> anyhow::Result<Exit> {
 
     // The console opens on the last cluster.
     let settings = others.pop().context("no cluster is configured")?;
+    ottla_service::open_files::raise_limit();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
         .enable_all()

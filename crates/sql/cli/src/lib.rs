@@ -122,6 +122,7 @@ fn run_shell(
         }
     };
 
+    ottla_service::open_files::raise_limit();
     let runtime = runtime()?;
     let mut backend = runtime.block_on(Backend::choose(session, options, url, names_brokers))?;
     let mut shell = Shell::new(session, options)?;

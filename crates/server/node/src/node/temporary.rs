@@ -155,6 +155,12 @@ fn run(
     started: &mpsc::Sender<io::Result<Addresses>>,
     stopped: oneshot::Receiver<()>,
 ) -> io::Result<()> {
+    // The 256 files that macOS grants by default are too few for several tests at once. A usual
+    // limit stays, because it belongs to the application.
+    if ottla_sys::limits::open_files() < 1024 {
+        ottla_sys::limits::raise_open_files();
+    }
+
     // Heavy appends call `block_in_place`, which panics in the single thread of a `#[tokio::test]`.
     // Two workers are enough for a test, and many tests run at once.
     let runtime = tokio::runtime::Builder::new_multi_thread()
