@@ -201,3 +201,110 @@ fn a_logged_in_users_commands_run_with_their_client_file_and_profile() {
         (shell("ottla users") == "admin\nbob\n").then_some(())
     });
 }
+
+/// Returns the trace of a sink's task, as soon as that has failed.
+fn trace_of(browser: &Browser, connector: &str) -> String {
+    eventually("the task fails", || {
+        let answer = browser
+            .post("connector", &json!({"connector": connector}))
+            .json();
+        let trace = answer["connector"]["tasks"][0]["trace"].as_str()?;
+        Some(trace.to_owned())
+    })
+}
+
+#[test]
+fn a_sink_that_fails_on_its_first_record_names_the_converter_that_reads_it() {
+    let serve = Process::serve(&[
+        "--ephemeral",
+        "--with",
+        "schema-registry,connect,ui",
+        "--override",
+        "ui.allow.connectors=true",
+    ]);
+    let browser = Browser::open(&serve, None);
+    browser.change(
+        "subject/register",
+        record_schema(json!([{"name": "n", "type": "long"}])),
+    );
+    let registry = serve.address("schema-registry");
+
+    let produce = |topic: &str, text: &str, format: &str| {
+        let key = json!({"text": "k", "as": "text"});
+        let value = json!({"text": text, "as": format});
+        browser.change(
+            "records/produce",
+            json!({"topic": topic, "key": key, "value": value}),
+        );
+    };
+    let start = |topic: &str, mut config: Value| {
+        config["connector.class"] = "FileStreamSink".into();
+        config["topics"] = topic.into();
+        config["file"] = topic.into();
+        let request = json!({"connector": topic, "isNew": true, "changes": config});
+        browser.change("connector/configure", request);
+    };
+
+    let plain_json =
+        json!({"value.converter": "JsonConverter", "value.converter.schemas.enable": "false"});
+    let avro = json!({"value.converter": "AvroConverter", "value.converter.schema.registry.url": registry});
+    for (topic, text, format, mut settings) in [
+        (
+            "text",
+            "a line",
+            "text",
+            json!({"value.converter": "StringConverter"}),
+        ),
+        ("json", r#"{"n":1}"#, "text", plain_json.clone()),
+        ("typed", r#"{"n":1}"#, "schema", avro),
+        (
+            "bytes",
+            "ff00ff",
+            "hex",
+            json!({"value.converter": "ByteArrayConverter"}),
+        ),
+    ] {
+        browser.change("topic/create", json!({"topic": topic, "partitions": 1}));
+        produce(topic, text, format);
+        start(topic, json!({}));
+
+        let trace = trace_of(&browser, topic);
+        let (advice, _) = trace
+            .split_once("errors.tolerance=all")
+            .expect("the last resort");
+        settings["key.converter"] = "StringConverter".into();
+        for (name, value) in settings.as_object().expect("an object") {
+            let value = value.as_str().filter(|_| !name.ends_with(".url"));
+            let setting = value.map_or(name.clone(), |value| format!("{name}={value}"));
+            assert!(advice.contains(&setting), "{setting}: {trace}");
+        }
+
+        let status = output_of(&mut ottla(&[
+            "connect",
+            "status",
+            topic,
+            "--url",
+            &serve.address("connect"),
+        ]));
+        assert!(status.contains("key.converter=StringConverter"), "{status}");
+
+        browser.change(
+            "connector/configure",
+            json!({"connector": topic, "changes": settings}),
+        );
+        eventually("the sink writes the record", || {
+            let written = std::fs::metadata(serve.folder.path().join(topic)).ok()?;
+            (written.len() > 0).then_some(())
+        });
+    }
+
+    // The converter has read the first record, so the second is bad by itself.
+    browser.change("topic/create", json!({"topic": "mixed", "partitions": 1}));
+    produce("mixed", r#"{"n":1}"#, "text");
+    produce("mixed", "a line", "text");
+    let mut config = plain_json;
+    config["key.converter"] = "StringConverter".into();
+    start("mixed", config);
+    let trace = trace_of(&browser, "mixed");
+    assert!(!trace.contains("StringConverter"), "{trace}");
+}

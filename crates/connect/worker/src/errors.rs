@@ -105,12 +105,14 @@ impl ErrorHandler {
     }
 
     /// Reports a bad record, and fails unless `errors.tolerance` allows it. `which` is the record's
-    /// location. `details` is logged only with `errors.log.include.messages`.
+    /// location. `details` is logged only with `errors.log.include.messages`. `advice` is empty, or
+    /// sentences on what to try before skipping.
     pub(super) fn reject(
         &mut self,
         which: &str,
         details: &dyn Fn() -> String,
         failure: &StageError,
+        advice: &str,
     ) -> Result<()> {
         let StageError {
             stage,
@@ -135,8 +137,10 @@ impl ErrorHandler {
             error.to_string().trim_end_matches('.')
         );
         if !self.tolerates {
+            let otherwise = if advice.is_empty() { "" } else { "Otherwise, " };
             return Err(ConnectError::data(format!(
-                "Tolerance exceeded in error handler: {cause}. errors.tolerance=all would skip it"
+                "Tolerance exceeded in error handler: {cause}. {advice}{otherwise}\
+                 errors.tolerance=all would skip it"
             )));
         }
 

@@ -13,6 +13,7 @@ mod aborts;
 mod admission;
 mod connector;
 mod control;
+mod converter_advice;
 mod counts;
 mod dead_letters;
 mod errors;

@@ -59,6 +59,8 @@ pub(super) struct RunHistory {
     pub(super) has_failed: bool,
     /// The records that made a sink fail.
     pub(super) bad_records: Vec<Origin>,
+    /// Whether a sink has converted a key, and whether a value, that was not null.
+    pub(super) has_converted: [bool; 2],
     /// Whether a sink has failed because it could not write a dead letter.
     pub(super) lacks_dead_letter: bool,
     /// Whether restarting this source will produce duplicates.

@@ -441,7 +441,13 @@ impl Sink<'_> {
 
             let mut tries = RetryState::default();
             loop {
-                match self.stages.decode(raw, &partition).await {
+                let decoded = self.stages.decode(raw, &partition).await;
+                if decoded.is_ok() {
+                    self.history.has_converted[0] |= raw.key.is_some();
+                    self.history.has_converted[1] |= raw.value.is_some();
+                }
+
+                match decoded {
                     Ok(Some(record)) => {
                         records.push(record);
                         indexes.push(place);
@@ -759,12 +765,20 @@ impl Sink<'_> {
             )
         };
 
+        let advice = if self.errors.tolerates || failure.stage == TASK_PUT {
+            String::new()
+        } else {
+            let has_converted = self.history.has_converted;
+            self.stages.converter_advice(raw, has_converted).await
+        };
+
         let refusal = self
             .errors
             .reject(
                 &format!("the record at offset {offset} of {topic}-{partition}"),
                 &details,
                 failure,
+                &advice,
             )
             .err();
 

@@ -245,7 +245,7 @@ impl<'a> Writer<'a> {
         failure: &StageError,
     ) -> Result<()> {
         self.errors
-            .reject(&format!("a record for {topic}"), details, failure)?;
+            .reject(&format!("a record for {topic}"), details, failure, "")?;
         self.run.ledger.record_skipped(
             topic,
             "the worker's log has the cause; errors.tolerance=none stops at such a record"

@@ -10,11 +10,12 @@ use ottla_connect_api::internal::{
     Chunks, Discrepancy, extract_row, null_discrepancy, nulls_with_defaults, table_or_topic_name,
 };
 use ottla_connect_api::{
-    Bytes, ConnectError, Converter, Field, Header, HeaderConverter, Origin, Record, RecordHeader,
-    Result, SinkRecord, TopicPartition,
+    Bytes, ConnectError, Converter, ErrorKind, Field, Header, HeaderConverter, Origin, Record,
+    RecordHeader, Result, SinkRecord, TopicPartition,
 };
 use ottla_connect_core::config::{ConnectorConfig, NamedPlugin, Transform};
 
+use super::converter_advice::Rejected;
 use super::errors::StageError;
 
 #[derive(Clone)]
@@ -184,6 +185,44 @@ impl Stages {
         all.append(&mut self.key.plugin.take_discrepancies());
         all.append(&mut self.value.plugin.take_discrepancies());
         all
+    }
+
+    /// Suggests converters for a bad record's key and value. It tries both, so that one change of
+    /// the config is enough. A converter that `has_converted` an earlier record is not the cause.
+    pub(super) async fn converter_advice(
+        &mut self,
+        raw: &ConsumerRecord,
+        has_converted: [bool; 2],
+    ) -> String {
+        let parts = [
+            ("key", &mut self.key, &raw.key, has_converted[0]),
+            ("value", &mut self.value, &raw.value, has_converted[1]),
+        ];
+
+        let mut advice = String::new();
+        for (part, converter, bytes, has_converted) in parts {
+            let Some(bytes) = bytes.as_ref().filter(|_| !has_converted) else {
+                continue;
+            };
+
+            let decoding = converter
+                .plugin
+                .decode(&raw.topic, Some(bytes), &raw.headers);
+            if let Err(error) = decoding.await
+                && error.kind() == ErrorKind::Data
+            {
+                let rejected = Rejected {
+                    part,
+                    bytes,
+                    headers: &raw.headers,
+                    class: converter.class,
+                    error: &error.to_string(),
+                };
+                advice.extend(rejected.advice());
+            }
+        }
+
+        advice
     }
 
     /// Converts and transforms a consumed record. Returns `None` if a transform drops it.
