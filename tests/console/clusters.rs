@@ -91,15 +91,16 @@ fn each_profile_has_its_own_cluster_services_guards_and_previews() {
             json!([
                 session["cluster"],
                 session["isReadOnly"],
+                session["startup"]["isProfileReadOnly"],
                 session["services"]["registry"]
             ])
         });
     assert_eq!(
         json!(facts),
         json!([
-            ["dev", false, true],
-            ["test", false, false],
-            ["view", true, false]
+            ["dev", false, false, true],
+            ["test", false, false, false],
+            ["view", true, true, false]
         ])
     );
 

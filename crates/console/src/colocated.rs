@@ -104,6 +104,8 @@ async fn start(context: ServiceContext) -> anyhow::Result<RunningService> {
         service_guard: None,
         asks_first: false,
         is_read_only: keys.boolean("read.only")?.unwrap_or(false),
+        is_profile_read_only: false,
+        is_colocated: true,
         allows_connectors: keys.boolean("allow.connectors")?.unwrap_or(false),
         registry: own_registry
             .map(|own| own.ignoring_rules(ignores_rules))

@@ -374,6 +374,8 @@ fn read_settings(
         service_guard: Some(service_guard(session, words)),
         asks_first: entry.ask_first,
         is_read_only: options.has("read-only") || entry.read_only,
+        is_profile_read_only: entry.read_only,
+        is_colocated: false,
         allows_connectors: options.has("allow-connectors"),
         connect: read_service_options(session, options, CONNECT_FLAGS)?,
         sql: read_service_options(session, options, SQL_FLAGS)?,

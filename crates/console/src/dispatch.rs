@@ -307,6 +307,11 @@ impl Dispatcher {
             "allowsConnectors": is_logged_in
                 && settings.allows_connectors
                 && !settings.is_read_only,
+            "startup": {
+                "isColocated": is_logged_in && settings.is_colocated,
+                "isProfileReadOnly": is_logged_in && settings.is_profile_read_only,
+                "allowsConnectors": is_logged_in && settings.allows_connectors,
+            },
             "services": {
                 "registry": is_logged_in && settings.registry.is_some(),
                 "connect": is_logged_in && settings.connect.is_some(),

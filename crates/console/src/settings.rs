@@ -92,6 +92,9 @@ pub(crate) struct Settings {
     /// Whether the user must type the profile name to confirm each change.
     pub(crate) asks_first: bool,
     pub(crate) is_read_only: bool,
+    pub(crate) is_profile_read_only: bool,
+    /// Whether a node runs the console, so that it has settings instead of flags.
+    pub(crate) is_colocated: bool,
     pub(crate) allows_connectors: bool,
     /// The console's own registry client, and the address for per-user clients.
     pub(crate) registry: Option<(Registry, Service)>,
