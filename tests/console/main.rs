@@ -3,6 +3,7 @@
 mod ad_hoc;
 mod advice;
 mod clusters;
+mod columns;
 mod examples;
 mod fixture;
 mod formats;

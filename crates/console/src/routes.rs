@@ -154,14 +154,18 @@ pub static ROUTES: &[Route] = &[
     route!(
         Stream "records/scan",
         records::scan,
-        "topic partition from offset time filter FORMATS limit cursor"
+        "topic partition from offset time filter FORMATS columns showsSearched limit cursor"
     ),
-    route!(Stream "records/table", records::latest_by_key, "topic filter FORMATS offset limit"),
+    route!(
+        Stream "records/table",
+        records::latest_by_key,
+        "topic filter FORMATS columns showsSearched offset limit"
+    ),
     route!(Read "record", records::details, "topic partition offset FORMATS"),
     route!(
         Download "records/export",
         records::export,
-        "topic partition from offset time filter FORMATS limit cursor as"
+        "topic partition from offset time filter FORMATS columns limit cursor as"
     ),
     route!(
         Change "records/produce",

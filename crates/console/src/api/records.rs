@@ -388,6 +388,7 @@ pub(crate) async fn latest_by_key(call: &ApiCall, events: &EventStream) -> Resul
         }
     }
 
+    matcher.check()?;
     scan.notes.extend(matcher.remarks());
     scan.notes
         .extend(has_keyless.then(|| "Records without a key are left out.".to_owned()));
@@ -427,10 +428,20 @@ pub(crate) async fn export(call: &ApiCall) -> Result<Download> {
     }
 
     let (export, extension, heading) = match call.choice("as", &["stored", "decoded", "csv"])? {
-        "stored" => (ExportFormat::Stored, "jsonl", ""),
-        "decoded" => (ExportFormat::Decoded, "decoded.jsonl", ""),
-        _ => (ExportFormat::Csv, "csv", csv::HEADER_ROW),
+        "stored" => (ExportFormat::Stored, "jsonl", String::new()),
+        "decoded" => (ExportFormat::Decoded, "decoded.jsonl", String::new()),
+        _ => (
+            ExportFormat::Csv,
+            "csv",
+            csv::header_row(matcher.columns.as_ref()),
+        ),
     };
+    if export == ExportFormat::Stored && matcher.columns.is_some() {
+        return Err(invalid_field(
+            "as",
+            "decoded or csv in an export with columns",
+        ));
+    }
     matcher.export = Some(export);
 
     let topic = call.topic(call.name("topic")?).await?;
@@ -469,7 +480,7 @@ pub(crate) async fn export(call: &ApiCall) -> Result<Download> {
         (Some(row.partition), Some(row.time))
     });
 
-    let content = [heading]
+    let content = [heading.as_str()]
         .into_iter()
         .chain(rows.iter().map(|row| row.text.as_str()))
         .collect::<String>()

@@ -5,6 +5,7 @@
 
 use ottla_record_tools::console_consumer::deserializer::Deserializer;
 use ottla_record_tools::lens::Search;
+use ottla_record_tools::query::Query;
 use serde_json::Value;
 
 use super::formats::Format;
@@ -24,17 +25,11 @@ fn split_indexes(step: &str) -> Option<(Value, String)> {
     Some((name.into(), indexes.collect::<Option<_>>()?))
 }
 
-/// Translates a field comparison from the filter form into a jq condition.
+/// Translates a path from the filter form into a jq filter.
 ///
-/// The form has no type selector. So digits in a path match an index or a name, an unquoted value
-/// also matches a string, and `http.status` matches a dotted name if there is no `http`.
-fn to_jq_condition(field: &Value) -> Result<String> {
-    let steps = field
-        .text("path")?
-        .trim()
-        .split('.')
-        .filter(|step| !step.is_empty());
-    let text = field.text("value")?;
+/// Digits match an index or a name, and `http.status` matches a dotted name if there is no `http`.
+fn to_jq_path(path: &str) -> String {
+    let steps = path.trim().split('.').filter(|step| !step.is_empty());
 
     let step = |step: &str| match (step.parse::<u32>(), split_indexes(step), Value::from(step)) {
         (Ok(index), _, name) => {
@@ -51,6 +46,32 @@ fn to_jq_condition(field: &Value) -> Result<String> {
         }
         (.., name) => format!("[{name}]"),
     };
+
+    let steps: Vec<&str> = steps.collect();
+    let (first, last) = steps.split_at(steps.len().saturating_sub(MAX_DOTTED_STEPS));
+    // Build the lookup of the last steps from the inside out. At each, the remaining steps may also
+    // be a single dotted name.
+    let mut rest = ".".to_owned();
+    for (at, next) in last.iter().enumerate().rev() {
+        let name = Value::from(*next);
+        let dotted = Value::from(last[at..].join("."));
+        let is_dotted = format!(r#"type == "object" and has({dotted}) and (has({name}) | not)"#);
+        rest = format!(
+            "if {is_dotted} then .[{dotted}] else .{} | {rest} end",
+            step(next)
+        );
+    }
+
+    let first: String = first.iter().map(|name| step(name)).collect();
+    format!(".{first} | {rest}")
+}
+
+/// Translates a field comparison from the filter form into a jq condition.
+///
+/// The form has no type selector, so an unquoted value also matches a string.
+fn to_jq_condition(field: &Value) -> Result<String> {
+    let path = to_jq_path(field.text("path")?);
+    let text = field.text("value")?;
 
     let string = Value::from(text);
     let typed = serde_json::from_str::<Value>(text);
@@ -78,25 +99,24 @@ fn to_jq_condition(field: &Value) -> Result<String> {
         (is, _) => format!(". != null and . {is} {literal}"),
     };
 
-    let steps: Vec<&str> = steps.collect();
-    let (first, last) = steps.split_at(steps.len().saturating_sub(MAX_DOTTED_STEPS));
-    // Build the lookup of the last steps from the inside out. At each, the remaining steps may also
-    // be a single dotted name.
-    let mut rest = ".".to_owned();
-    for (at, next) in last.iter().enumerate().rev() {
-        let name = Value::from(*next);
-        let dotted = Value::from(last[at..].join("."));
-        let is_dotted = format!(r#"type == "object" and has({dotted}) and (has({name}) | not)"#);
-        rest = format!(
-            "if {is_dotted} then .[{dotted}] else .{} | {rest} end",
-            step(next)
-        );
-    }
+    Ok(format!("{path} | {test}"))
+}
 
-    Ok(format!(
-        ".{} | {rest} | {test}",
-        first.iter().map(|name| step(name)).collect::<String>()
-    ))
+/// Returns the name and the jq filter of each field that a request's filter reads.
+pub(crate) fn searched_fields(filter: &Value) -> Result<Vec<(String, String)>> {
+    let named = |path: &str, select| (path.trim().trim_start_matches('.').to_owned(), select);
+    let form = filter["field"].maybe_text("path")?;
+    let condition = filter
+        .maybe_text("where")?
+        .and_then(|text| Query::compile_condition(text).ok());
+
+    let of_form = form.map(|path| named(path, to_jq_path(path)));
+    let of_condition = condition
+        .iter()
+        .flat_map(Query::field_paths)
+        .map(|path| named(&path, path.clone()));
+    let fields = of_form.into_iter().chain(of_condition);
+    Ok(fields.filter(|(name, _)| !name.is_empty()).collect())
 }
 
 fn key_search(text: &str, format: Format) -> std::result::Result<Search, String> {

@@ -6,9 +6,11 @@ use std::time::{Duration, Instant};
 use ottla_client::ConsumerRecord;
 use ottla_record_tools::lens::{RecordInspector, Search};
 use ottla_record_tools::record_json::write_line;
+use ottla_record_tools::to_print::{DataFormat, PrintableRecord};
 use ottla_wire::internal::topic_owner::TopicOwner;
 use serde_json::Value;
 
+use super::columns::{Columns, as_object};
 use super::fetch::TxnOutcome;
 use super::filter::parse_searches;
 use super::formats::{Format, Formats, read_proto};
@@ -20,7 +22,7 @@ use crate::problem::{Cause, Problem, Result, to_sentence};
 
 /// How often a scan with a slow jq filter checks for cancellation, and its time limit per fetch.
 const YIELD_AFTER: Duration = Duration::from_millis(20);
-const MAX_TIME_FOR_FETCH: Duration = Duration::from_secs(60);
+pub(super) const MAX_TIME_FOR_FETCH: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ExportFormat {
@@ -36,6 +38,7 @@ pub(crate) struct Matcher {
     lenses: Vec<RecordInspector>,
     viewer: RecordInspector,
     formats: Formats,
+    pub(crate) columns: Option<Columns>,
     /// If set, rows are lines of an export file, and aborted records are skipped.
     pub(crate) export: Option<ExportFormat>,
     /// The partitions and offsets of the exported records that could not be decoded.
@@ -48,7 +51,7 @@ pub(crate) struct Matcher {
     spent: Option<[Duration; 2]>,
 }
 
-async fn decode(lens: &mut RecordInspector, record: &ConsumerRecord) {
+pub(super) async fn decode(lens: &mut RecordInspector, record: &ConsumerRecord) {
     if !lens.decode(record) {
         lens.fetch_and_decode(record).await;
     }
@@ -69,7 +72,7 @@ impl Matcher {
             read_proto(call.value("keyProto"))?,
             read_proto(call.value("valueProto"))?,
         ];
-        let lens = |search| -> Result<RecordInspector> {
+        let lens = |search: Option<&Search>| -> Result<RecordInspector> {
             let mut lens = RecordInspector::with_deserializers(
                 call.clients().registry().ok(),
                 search,
@@ -93,6 +96,7 @@ impl Matcher {
         };
 
         Ok(Matcher {
+            columns: Columns::read(call, |condition| lens(Some(condition)))?,
             lenses: searches
                 .iter()
                 .map(|search| lens(Some(search)))
@@ -158,9 +162,17 @@ impl Matcher {
             decode(&mut self.viewer, record).await;
         }
 
+        let cells = match &mut self.columns {
+            Some(columns) => Some(columns.cells(record).await),
+            None => None,
+        };
+
         let Some(export) = self.export else {
             let mut row = show::row(record, txn_outcome, &self.viewer, self.formats);
             row["hidesSecrets"] = redacted.is_some().into();
+            if let Some(cells) = &cells {
+                row["cells"] = cells.iter().map(show::cell).collect();
+            }
             return row.to_string();
         };
 
@@ -189,10 +201,20 @@ impl Matcher {
         }
 
         if export == ExportFormat::Csv {
-            return csv::line(&seen, self.formats);
+            return csv::line(&seen, self.formats, cells.as_deref());
         }
 
-        write_line(&mut line, &seen);
+        match cells.as_deref().map(as_object) {
+            Some(object) => {
+                let selected = PrintableRecord {
+                    value: seen.value.map(|_| object.as_bytes()),
+                    shown: &[seen.shown[0], DataFormat::Json(None)],
+                    ..seen
+                };
+                write_line(&mut line, &selected);
+            }
+            None => write_line(&mut line, &seen),
+        }
         String::from_utf8(line).unwrap_or_default()
     }
 
@@ -213,6 +235,7 @@ impl Matcher {
     /// Also resets the time that the filter has spent on the current fetch.
     pub(crate) fn check(&mut self) -> Result<()> {
         self.refusal.clone().map_or(Ok(()), Err)?;
+        self.columns.as_mut().map_or(Ok(()), Columns::check)?;
         if self
             .spent
             .as_mut()
@@ -261,6 +284,7 @@ impl Matcher {
             .flat_map(RecordInspector::remarks)
             .map(reworded)
             .chain(notices)
+            .chain(self.columns.iter().flat_map(Columns::remarks))
             .collect()
     }
 }

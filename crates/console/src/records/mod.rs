@@ -2,9 +2,11 @@
 //!
 //! `fetch` gets batches, `scan` reads all partitions and resumes from a `cursor`, `secrets` redacts
 //! records, `matcher` applies the `filter`, and `show` or `csv` renders them in the `formats`.
+//! `columns` computes the fields that the user has chosen.
 //!
 //! For producing, `typed` encodes with a topic's schemas and `placement` chooses partitions.
 
+pub(crate) mod columns;
 pub(crate) mod csv;
 pub(crate) mod cursor;
 pub(crate) mod fetch;

@@ -7,6 +7,7 @@ use ottla_record_tools::to_print::{DataFormat, PrintableRecord};
 use ottla_wire::common::escape;
 use serde_json::{Value, json};
 
+use super::columns::Cell;
 use super::fetch::TxnOutcome;
 use super::formats::{Format, Formats};
 use crate::fields::{array_or_empty, long_as_string};
@@ -187,6 +188,20 @@ pub(crate) fn row(
         TxnOutcome::Open => "open".into(),
     };
     row
+}
+
+/// Renders a column of a record. A string loses its quotes.
+pub(crate) fn cell((name, json): &Cell) -> Value {
+    let string = serde_json::from_slice::<String>(json).ok();
+    let bytes = string.as_ref().map_or(&json[..], String::as_bytes);
+    let pieces = TextSpans::from_bytes(bytes, Format::TEXT, Layout::OneLine, MAX_LIST_BYTES);
+
+    json!({
+        "name": name,
+        "text": pieces.text(),
+        "isString": string.is_some(),
+        "isCut": pieces.is_cut,
+    })
 }
 
 /// Returns a key or value as text that an edit form can hold losslessly, and its format.

@@ -78,6 +78,13 @@ impl Query {
         ]
     }
 
+    /// Returns the fields of the value that the filter names, each as a jq path.
+    #[doc(hidden)]
+    pub fn field_paths(&self) -> Vec<String> {
+        let paths = self.compiled.reach.paths.iter();
+        paths.map(|path| tally::format_path(path)).collect()
+    }
+
     /// Returns whether any output is neither `false` nor `null`. Non-JSON records and filter errors
     /// count as skipped. On `Err` the caller should stop, as later records would be as slow.
     pub fn test(&mut self, record: &PrintableRecord<'_>) -> Result<bool, AbortReason> {

@@ -140,7 +140,7 @@ fn resolve_path<'a>(mut value: &'a Val, path: &[String]) -> (usize, &'a Val) {
     (path.len(), value)
 }
 
-fn format_path(path: &[String]) -> String {
+pub(super) fn format_path(path: &[String]) -> String {
     let is_word = |name: &str| {
         name.starts_with(|first: char| !first.is_ascii_digit())
             && name
