@@ -1,6 +1,6 @@
 //! Finds the commit that `ottla --version` prints, and passes it on as `OTTLA_COMMIT`. The variable
 //! is empty if the source does not say where it comes from. `tests/packaging/test_commit.py` tries
-//! each kind of source. The script also chooses how the debug program is linked.
+//! each kind of source. The script also chooses how the programs are linked.
 
 use std::path::Path;
 use std::process::Command;
@@ -71,10 +71,21 @@ fn link_debug_program_without_pie() {
     }
 }
 
+/// Gives the main thread the 8 MiB of stack that it has on Linux. Windows would give it 1 MiB.
+fn enlarge_stack_on_windows() {
+    let target = std::env::var("TARGET").unwrap_or_default();
+    if target.ends_with("-windows-msvc") {
+        println!("cargo::rustc-link-arg-bins=/STACK:8388608");
+    } else if target.contains("-windows-") {
+        println!("cargo::rustc-link-arg-bins=-Wl,--stack,8388608");
+    }
+}
+
 fn main() {
     // Without a `rerun-if-changed` line, cargo would rebuild after any file change.
     println!("cargo::rerun-if-changed=build.rs");
     link_debug_program_without_pie();
+    enlarge_stack_on_windows();
     println!(
         "cargo::rustc-env=OTTLA_COMMIT={:.12}",
         commit().unwrap_or_default()

@@ -5,18 +5,20 @@
 // it, which does not allow inner doc comments.
 
 use std::env;
-use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Command, ExitCode};
+
+use ottla_sys::process;
 
 /// Replaces this process with `ottla`, under this program's name. Returns only if that fails.
 #[allow(clippy::print_stderr, reason = "the caller reads it")]
 fn main() -> ExitCode {
     let name = env!("CARGO_BIN_NAME");
     let ottla = ottla_in_same_directory().unwrap_or_else(|| PathBuf::from("ottla"));
-    let arguments = env::args_os().skip(1);
+    let mut command = Command::new(ottla);
+    process::set_called_name(&mut command, name);
 
-    let error = Command::new(ottla).arg0(name).args(arguments).exec();
+    let error = process::run_in_place(command.args(env::args_os().skip(1)));
 
     eprintln!(
         "{name}: cannot run ottla, which does the work: {error}. \
@@ -26,12 +28,9 @@ fn main() -> ExitCode {
 }
 
 fn ottla_in_same_directory() -> Option<PathBuf> {
-    let mut launcher = env::current_exe().ok()?;
-    // On macOS `current_exe` can return a symlink, so resolve it.
-    if !cfg!(target_os = "linux") {
-        launcher = launcher.canonicalize().ok()?;
-    }
-
-    let ottla = launcher.parent()?.join("ottla");
+    let ottla = process::executable_path()
+        .ok()?
+        .with_file_name("ottla")
+        .with_extension(env::consts::EXE_EXTENSION);
     ottla.exists().then_some(ottla)
 }

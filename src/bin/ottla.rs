@@ -27,9 +27,10 @@ use ottla_node::internal::{
 static ALLOCATOR: ottla::Allocator = ottla::Allocator;
 
 fn main() -> ExitCode {
+    ottla_sys::terminal::enable_escape_sequences();
     set_stop_check(wait_until_can_stop);
 
-    let args = std::env::args_os().collect();
+    let args = ottla_sys::process::arguments();
     let _ = CONFIG_CHECK.set(check_node_config);
     dispatch(args, &SERVERS, Some(check_node_start), env!("OTTLA_COMMIT"))
 }

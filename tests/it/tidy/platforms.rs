@@ -105,10 +105,6 @@ const MAY_CALL_CURRENT_EXE: &[(&str, &str)] = &[
         "crates/base/sys/src/process/mod.rs",
         "it follows the link, and all others call it",
     ),
-    (
-        "src/launcher.rs",
-        "it follows the link itself, because it has no library",
-    ),
 ];
 
 /// Asserts that exactly the files in `list` have content that satisfies `is_found`.

@@ -1,7 +1,7 @@
 //! The directories in which ottla keeps a user's files.
 //!
-//! Linux and macOS use the XDG layout, and Windows uses `%APPDATA%` and `%LOCALAPPDATA%`. An `XDG_*`
-//! variable with an absolute path takes precedence on every system.
+//! Linux and macOS use the XDG layout, and Windows uses `%APPDATA%` and `%LOCALAPPDATA%`. An
+//! `XDG_*` variable with an absolute path takes precedence on every system.
 //!
 //! Each function takes a lookup of environment variables, such as `|name| std::env::var_os(name)`,
 //! because a tool reads them from its session. It returns `None` if no variable gives a place. The

@@ -39,7 +39,7 @@ pub(crate) fn run(
         let filter = options.value("filter")?.map(str::to_owned);
         let settings = ottla_sql_cases::Options {
             filter,
-            program: ottla_wire::internal::process::executable_path().ok(),
+            program: ottla_sys::process::executable_path().ok(),
             only_sql: is_ksql,
         };
         let mut report = |outcome: &Outcome| {

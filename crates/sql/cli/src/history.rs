@@ -2,13 +2,13 @@
 //!
 //! Each line of the file is a JSON string. Sessions only append, so several can share it.
 
-use std::fs::{self, OpenOptions};
+use std::fs;
 use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
 
 use ottla_cli::session::Session;
 use ottla_sql_language::mask_secrets;
+use ottla_sys::{dirs, files};
 
 pub(crate) const MAX_ENTRIES: usize = 1000;
 
@@ -22,11 +22,12 @@ impl History {
                 .filter(|value| !value.is_empty())
                 .map(PathBuf::from)
         };
-        History(
-            variable("XDG_STATE_HOME")
-                .or_else(|| Some(variable("HOME")?.join(".local/state")))
-                .map(|dir| dir.join("ottla/sql-history")),
-        )
+
+        // Here `XDG_STATE_HOME` may also be relative.
+        let dir = variable("XDG_STATE_HOME")
+            .map(|dir| dir.join("ottla"))
+            .or_else(|| dirs::state_dir(variable));
+        History(dir.map(|dir| dir.join("sql-history")))
     }
 
     /// Loads the most recent entries, and trims the file once it reaches twice the limit.
@@ -54,10 +55,9 @@ impl History {
         path.parent().into_iter().try_for_each(fs::create_dir_all)?;
         let line =
             serde_json::Value::from(strip_url_credentials(&mask_secrets(typed))).to_string() + "\n";
-        OpenOptions::new()
+        files::private_options()
             .create(true)
             .append(true)
-            .mode(0o600)
             .open(path)?
             .write_all(line.as_bytes())
     }

@@ -17,8 +17,8 @@ use ottla_sql_language::{
 };
 use ottla_sql_server::SUBSTITUTION_KEY;
 use ottla_sql_topics::{is_ad_hoc, is_standard};
+use ottla_sys::signals::{Listener, Stop};
 use serde_json::json;
-use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::backend::Backend;
 use crate::grid::Overflow;
@@ -167,7 +167,8 @@ impl<'a> Shell<'a> {
         } else {
             typed.to_owned()
         };
-        let mut interrupt = signal(SignalKind::interrupt()).context("cannot listen for Ctrl-C")?;
+        let mut interrupt =
+            Listener::new(&[Stop::Interrupt]).context("cannot listen for Ctrl-C")?;
         let mut other_backend = tokio::select! {
             routed = backend.route(&mut self.screen, &substituted, &self.properties) => routed?,
             _ = interrupt.recv() => return Ok(StepOutcome::Stopped(Exit::INTERRUPTED)),
@@ -202,7 +203,7 @@ impl<'a> Shell<'a> {
         &mut self,
         backend: &mut Backend,
         shown: &str,
-        interrupt: &mut Signal,
+        interrupt: &mut Listener,
     ) -> anyhow::Result<StepOutcome> {
         let is_print = begins_with(shown, &["PRINT"]);
         let is_query = is_query(shown) || is_print;

@@ -5,9 +5,10 @@
 //! line ends with `--java-class CLASS [FILE]`, which `ottla` drops before it reads its arguments.
 
 use std::ffi::{OsStr, OsString};
-use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::Command;
+
+use ottla_sys::process;
 
 use crate::run_class::CLASSES;
 
@@ -69,24 +70,24 @@ pub fn strip_class_args(args: &mut Vec<OsString>) -> bool {
 }
 
 /// Re-executes a long-running tool with its Java class appended, because safe code cannot change
-/// its own command line. If that fails, the tool runs without the class.
+/// its own command line. If that fails, the tool runs without the class. So it does on Windows,
+/// where this would take a second process.
 pub fn reexec_with_class(tool: &str, called: &OsStr, args: &[OsString]) {
     let words = class_args(tool, None);
-    if LONG_RUNNING_TOOLS.iter().any(|end| tool.ends_with(end))
+    if !cfg!(windows)
+        && LONG_RUNNING_TOOLS.iter().any(|end| tool.ends_with(end))
         && !words.is_empty()
         && let Some(program) = program_path(called)
     {
-        let _ = Command::new(program)
-            .arg0(called)
-            .args(args)
-            .args(words)
-            .exec();
+        let mut command = Command::new(program);
+        process::set_called_name(&mut command, called);
+        let _ = process::run_in_place(command.args(args).args(words));
     }
 }
 
 /// Returns the invoked symlink, or else the executable. It determines the process name.
 fn program_path(called: &OsStr) -> Option<PathBuf> {
-    let file = ottla_wire::internal::process::executable_path().ok()?;
+    let file = process::executable_path().ok()?;
     let folders = if called.as_encoded_bytes().contains(&b'/') {
         ".".into()
     } else {

@@ -9,15 +9,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{MutexGuard, Once};
 use std::time::Duration;
 
-use crossterm::event::{self, KeyEvent};
+use crossterm::event::{self, KeyEvent, KeyModifiers};
 use crossterm::{cursor, execute, style, terminal};
 use ottla_cli::exit::Exit;
 use ottla_cli::signals::EXIT_SIGHUP;
+use ottla_sys::terminal::{self as tty, InputMode, JobEvent, JobEvents, Settings};
 use ottla_wire::internal::sync::Mutex;
-use rustix::event::{PollFd, PollFlags};
-use rustix::process::{self, Signal as Number};
-use rustix::termios::{self, InputModes, LocalModes, OptionalActions, SpecialCodeIndex, Termios};
-use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::{Notify, mpsc};
 use tokio::time::{Interval, MissedTickBehavior};
 
@@ -37,7 +34,7 @@ const EXIT_SIGQUIT: Exit = Exit(131);
 enum State {
     Normal,
     /// Full-screen mode, with the original settings of standard input if that is a terminal.
-    FullScreen(Option<Termios>),
+    FullScreen(Option<Settings>),
 }
 
 static STATE: Mutex<State> = Mutex::new(State::Normal);
@@ -55,10 +52,7 @@ fn state() -> MutexGuard<'static, State> {
 
 pub struct Screen {
     input: mpsc::Receiver<Event>,
-    resizes: Signal,
-    stops: Signal,
-    continues: Signal,
-    quits: Signal,
+    job: JobEvents,
     /// Whether the process received SIGCONT but is not in the foreground yet.
     awaits_foreground: bool,
     foreground_checks: Interval,
@@ -85,10 +79,7 @@ impl Screen {
         // From here on, dropping the screen restores the terminal.
         let screen = Screen {
             input,
-            resizes: signal(SignalKind::window_change())?,
-            stops: signal(SignalKind::from_raw(Number::TSTP.as_raw()))?,
-            continues: signal(SignalKind::from_raw(Number::CONT.as_raw()))?,
-            quits: signal(SignalKind::quit())?,
+            job: JobEvents::listen()?,
             awaits_foreground: false,
             foreground_checks,
         };
@@ -116,15 +107,17 @@ impl Screen {
             tokio::select! {
                 biased;
                 () = PANIC.notified() => return Event::Ended(EXIT_PANIC),
-                _ = self.quits.recv() => return Event::Ended(EXIT_SIGQUIT),
-                _ = self.stops.recv() => suspend_process(),
-                _ = self.continues.recv() => self.awaits_foreground = true,
+                event = self.job.next() => match event {
+                    JobEvent::Quit => return Event::Ended(EXIT_SIGQUIT),
+                    JobEvent::SuspendRequested => suspend_process(),
+                    JobEvent::Continued => self.awaits_foreground = true,
+                    JobEvent::Resized => return Event::Redraw,
+                },
                 () = COMMAND_ENDED.notified() => self.awaits_foreground = true,
                 _ = self.foreground_checks.tick(), if self.awaits_foreground => {
                     // After `bg` or `kill` the shell owns the terminal, and `fg` does not signal a
                     // running job.
-                    self.awaits_foreground = termios::tcgetpgrp(io::stdout())
-                        .is_ok_and(|group| group != process::getpgrp());
+                    self.awaits_foreground = tty::is_in_foreground(io::stdout()) == Some(false);
                     if !self.awaits_foreground {
                         return if enter_full_screen().is_ok() {
                             Event::Redraw
@@ -133,7 +126,6 @@ impl Screen {
                         };
                     }
                 }
-                _ = self.resizes.recv() => return Event::Redraw,
                 Some(event) = self.input.recv() => return event,
             }
         }
@@ -141,10 +133,9 @@ impl Screen {
 
     /// Returns the terminal size as (columns, rows).
     pub fn size(&self) -> (u16, u16) {
-        let size = termios::tcgetwinsize(io::stdout())
-            .ok()
-            .filter(|size| size.ws_col > 0 && size.ws_row > 0);
-        size.map_or((80, 24), |size| (size.ws_col, size.ws_row))
+        tty::size()
+            .filter(|&(columns, rows)| columns > 0 && rows > 0)
+            .unwrap_or((80, 24))
     }
 
     /// Returns whether full-screen mode is active: false in the background or after a panic.
@@ -180,24 +171,11 @@ fn enter_full_screen() -> io::Result<()> {
     }
 
     if matches!(*state, State::Normal) {
-        *state = State::FullScreen(
-            io::stdin()
-                .is_terminal()
-                .then(|| termios::tcgetattr(io::stdin()))
-                .transpose()?,
-        );
+        *state = State::FullScreen(io::stdin().is_terminal().then(Settings::save).transpose()?);
     }
 
     if let State::FullScreen(Some(original)) = &*state {
-        let mut unbuffered = original.clone();
-        // Keep the Ctrl-C and Ctrl-Z signals. Disable Ctrl-S, which would look like a hang.
-        unbuffered
-            .local_modes
-            .remove(LocalModes::ICANON | LocalModes::ECHO | LocalModes::IEXTEN);
-        unbuffered.input_modes.remove(InputModes::IXON);
-        unbuffered.special_codes[SpecialCodeIndex::VMIN] = 1;
-        unbuffered.special_codes[SpecialCodeIndex::VTIME] = 0;
-        termios::tcsetattr(io::stdin(), OptionalActions::Now, &unbuffered)?;
+        original.enter(InputMode::FullScreen)?;
     }
 
     execute!(
@@ -227,7 +205,7 @@ fn restore() {
         terminal::LeaveAlternateScreen
     );
     if let Some(original) = original {
-        let _ = termios::tcsetattr(io::stdin(), OptionalActions::Now, &original);
+        original.restore();
     }
 }
 
@@ -239,31 +217,33 @@ fn yield_terminal(command: &dyn Fn()) {
     drop(KEY_READ_LOCK.lock());
     let was_shown = matches!(*state(), State::FullScreen(_));
     restore();
-    let settings = termios::tcgetattr(io::stdin()).ok().filter(|_| was_shown);
+    let settings = Settings::save().ok().filter(|_| was_shown);
     if was_shown {
         let _ = writeln!(io::stdout(), "Running the login's command…");
     }
     command();
     // A command killed at its prompt leaves echo off, and a partial passphrase unread.
     if let Some(settings) = settings {
-        let _ = termios::tcsetattr(io::stdin(), OptionalActions::Flush, &settings);
+        settings.restore_and_discard_input();
     }
     CREDENTIAL_COMMANDS.fetch_sub(1, Ordering::SeqCst);
     COMMAND_ENDED.notify_one();
 }
 
 fn suspend_process() {
-    // Do not suspend a session leader's group (as under `ssh -t`): no shell could resume it.
-    if process::getsid(None).is_ok_and(|session| session != process::getpgrp()) {
+    if tty::can_suspend() {
         restore();
-        let _ = process::kill_process(process::getpid(), Number::STOP);
+        tty::suspend_process();
     }
 }
 
 fn read_keys(events: &mpsc::Sender<Event>) {
     loop {
         let event = match next_input() {
-            Ok(Some(event::Event::Key(key))) => Event::Key(key),
+            // Windows also reports the release of each key.
+            Ok(Some(event::Event::Key(key))) if !key.is_release() => {
+                Event::Key(without_alt_gr(key))
+            }
             Ok(Some(event::Event::Paste(text))) => Event::Pasted(text),
             Ok(_) => continue,
             Err(_) => Event::Ended(EXIT_SIGHUP),
@@ -272,6 +252,15 @@ fn read_keys(events: &mpsc::Sender<Event>) {
             return;
         }
     }
+}
+
+/// Windows reports AltGr, with which many keyboards type `|` or `[`, as Ctrl and Alt.
+fn without_alt_gr(mut key: KeyEvent) -> KeyEvent {
+    let alt_gr = KeyModifiers::CONTROL | KeyModifiers::ALT;
+    if cfg!(windows) && key.modifiers.contains(alt_gr) {
+        key.modifiers.remove(alt_gr);
+    }
+    key
 }
 
 /// Polls for input, returning `None` on timeout. Reads nothing while a credential command runs.
@@ -287,10 +276,7 @@ fn next_input() -> io::Result<Option<event::Event>> {
 
 /// Exits when the terminal closes, even without SIGHUP. Crossterm would otherwise read it forever.
 fn await_hang_up(events: &mpsc::Sender<Event>) {
-    let input = io::stdin();
-    let mut polled = [PollFd::new(&input, PollFlags::empty())];
-    while rustix::event::poll(&mut polled, None) == Err(rustix::io::Errno::INTR) {}
-    if polled[0].revents().contains(PollFlags::HUP) {
+    if tty::wait_for_hang_up() {
         let _ = events.blocking_send(Event::Ended(EXIT_SIGHUP));
     }
 }
@@ -302,6 +288,7 @@ mod tests {
     use std::process::Command;
 
     use rustix::pty;
+    use rustix::termios::{self, LocalModes};
 
     use super::*;
 

@@ -3,8 +3,8 @@
 use std::io::{self, BufRead, Write};
 
 use anyhow::Context;
+use ottla_sys::terminal::{InputMode, Settings};
 use ottla_wire::common::text;
-use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
 
 use super::connect_error::ConnectError;
 use super::exit::Failure;
@@ -34,9 +34,12 @@ pub fn prompt_new_password(
 ) -> anyhow::Result<Option<String>> {
     if !session.can_prompt() {
         let failure = Failure::new("cannot prompt for a password without a terminal");
-        return Err(failure
-            .advise("use --password-file FILE, which may be /dev/stdin")
-            .into());
+        let advice = if cfg!(windows) {
+            "use --password-file FILE"
+        } else {
+            "use --password-file FILE, which may be /dev/stdin"
+        };
+        return Err(failure.advise(advice).into());
     }
     let Some(password) = read_hidden(session, &format!("{question}: "))? else {
         return Ok(None);
@@ -51,31 +54,17 @@ pub fn prompt_new_password(
     }
 }
 
-/// Restores the terminal's settings when it is dropped.
-struct EchoGuard(Termios);
-
-impl Drop for EchoGuard {
-    fn drop(&mut self) {
-        // Ignore errors: the terminal may already be closed.
-        let _ = tcsetattr(io::stdin(), OptionalActions::Now, &self.0);
-    }
-}
-
 /// Prompts and reads a line with echo disabled. Returns `None` if the user cancels.
 fn read_hidden(session: &mut Session, question: &str) -> anyhow::Result<Option<String>> {
     write!(session.err, "{question}")
         .and_then(|()| session.err.flush())
         .context("cannot ask")?;
-    let before = tcgetattr(io::stdin()).context("cannot ask")?;
-    let mut unbuffered = before.clone();
-    // Read Ctrl-C as a key, because a signal would leave echo disabled.
-    unbuffered
-        .local_modes
-        .remove(LocalModes::ECHO | LocalModes::ICANON | LocalModes::ISIG);
-    tcsetattr(io::stdin(), OptionalActions::Now, &unbuffered).context("cannot ask")?;
-    let echo_guard = EchoGuard(before);
+
+    let before = Settings::save().context("cannot ask")?;
+    before.enter(InputMode::Password).context("cannot ask")?;
     let typed = read_raw_line(io::stdin().lock());
-    drop(echo_guard);
+    before.restore();
+
     writeln!(session.err).context("cannot ask")?;
     typed.context("cannot read the password")
 }

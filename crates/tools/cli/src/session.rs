@@ -426,19 +426,19 @@ impl Session {
     }
 
     pub fn variable(&self, name: &str) -> Option<&str> {
+        if cfg!(windows) {
+            // Names ignore letter case there, and PATH is usually spelled `Path`.
+            let mut variables = self.environment.iter();
+            let (_, value) = variables.find(|(other, _)| other.eq_ignore_ascii_case(name))?;
+            return Some(value);
+        }
         self.environment.get(name).map(String::as_str)
     }
 
     /// Returns the width of the terminal in columns, or `None` if standard output is not a
     /// terminal.
     pub fn width(&self) -> Option<usize> {
-        if !self.terminals.stdout {
-            return None;
-        }
-        rustix::termios::tcgetwinsize(io::stdout())
-            .ok()
-            .map(|size| usize::from(size.ws_col))
-            .filter(|&columns| columns > 0)
+        self.terminals.stdout.then(ottla_sys::terminal::columns)?
     }
 
     /// Registers the secrets in these arguments for redaction in warnings and errors.

@@ -70,11 +70,10 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     };
 
     let validity = certificate_days(&options)?.map_or(Request::default().validity, Validity::days);
-    let machine = rustix::system::uname();
-    let aliases = machine.nodename().to_str().into_iter().collect();
+    let machine = ottla_sys::process::host_name();
     let request = Request {
         hosts: options.values("host"),
-        aliases,
+        aliases: vec![&machine],
         users: options.values("user"),
         validity,
     };

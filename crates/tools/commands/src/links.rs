@@ -5,13 +5,13 @@
 use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
-use std::os::unix::fs::{OpenOptionsExt, symlink};
 use std::path::Path;
 
 use anyhow::Context;
 use clap::{Arg, Command, ValueHint};
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::session::Session;
+use ottla_sys::files;
 use ottla_wire::common::escape::shell_word;
 
 use super::TOOLS;
@@ -45,8 +45,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
         return Ok(Exit::SUCCESS);
     };
     let dir = Path::new(&words[0]);
-    let program =
-        ottla_wire::internal::process::executable_path().context("cannot find this executable")?;
+    let program = ottla_sys::process::executable_path().context("cannot find this executable")?;
     if dir.exists() && !dir.is_dir() {
         return Err(Failure::new(format!("{} is not a directory", dir.display())).into());
     }
@@ -120,7 +119,7 @@ fn install(program: &Path, name: &str, path: &Path) -> io::Result<()> {
     })?;
 
     if !name.ends_with(".sh") {
-        return symlink(program, path);
+        return files::link_program(program, path);
     }
 
     // The path is quoted as bytes, because it need not be UTF-8.
@@ -132,10 +131,9 @@ fn install(program: &Path, name: &str, path: &Path) -> io::Result<()> {
     let mut script = format!("{SCRIPT_HEADER}exec '").into_bytes();
     script.extend(parts.join(&b"'\\''"[..]));
     writeln!(script, "' {name} \"$@\"")?;
-    File::options()
+    files::options_with_mode(0o755)
         .write(true)
         .create_new(true)
-        .mode(0o755)
         .open(path)?
         .write_all(&script)
 }

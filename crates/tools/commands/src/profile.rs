@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io::Write;
+use std::path::Path;
 use std::time::Duration;
 
 use clap::{Arg, Command};
@@ -104,7 +105,7 @@ pub(super) fn command() -> Command {
              takes --profile NAME, and 'ottla profile use NAME' sets the current one. A profile \
              can also make its cluster read-only, or require a confirmation before changes.\n\n\
              Profiles are stored in profiles.json in $KAFKA_CONFIG_DIR, $XDG_CONFIG_HOME/ottla or \
-             ~/.config/ottla.",
+             ~/.config/ottla (on Windows, %APPDATA%\\ottla).",
         )
         .args([
             Arg::new("action")
@@ -413,7 +414,7 @@ fn add_commands(options: &Options, entry: &mut Entry) -> anyhow::Result<()> {
         let words = split_command(line).map_err(|problem| Usage(format!("--{flag}: {problem}")))?;
 
         // Reject a relative program path, because tools run from other directories.
-        if words[0].contains('/') && !words[0].starts_with('/') {
+        if words[0].contains(std::path::is_separator) && Path::new(&words[0]).is_relative() {
             return Err(Usage(format!("--{flag} has a relative path; use an absolute one")).into());
         }
 

@@ -36,6 +36,11 @@ fn to_file_id(found: Metadata) -> FileId {
     }
 }
 
+/// Gives a program another name, with a symbolic link.
+pub fn link_program(program: &Path, name: &Path) -> io::Result<()> {
+    std::os::unix::fs::symlink(program, name)
+}
+
 /// Returns how many hard links a file has.
 pub fn link_count(path: &Path) -> io::Result<u64> {
     Ok(path.metadata()?.nlink())

@@ -85,6 +85,11 @@ fn information(file: &File) -> io::Result<BY_HANDLE_FILE_INFORMATION> {
     }
 }
 
+/// Makes a hard link, because a symbolic one needs a privilege.
+pub fn link_program(program: &Path, name: &Path) -> io::Result<()> {
+    std::fs::hard_link(program, name)
+}
+
 pub fn link_count(path: &Path) -> io::Result<u64> {
     Ok(information(&open_to_inspect(path)?)?.nNumberOfLinks.into())
 }

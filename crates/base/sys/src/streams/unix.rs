@@ -1,25 +1,20 @@
 //! The standard streams on Linux and macOS.
 
 use std::fs::{File, Metadata};
-use std::io::{self, Read};
+use std::io;
 use std::os::fd::AsFd;
 use std::os::unix::fs::FileTypeExt;
 
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::retry_on_intr;
 
-/// Opens standard input for a reader that has its own buffer.
-pub fn open_stdin() -> io::Result<Box<dyn Read + Send>> {
-    Ok(Box::new(duplicate(io::stdin())?))
-}
-
 /// Returns the metadata of what `stream` is connected to. On Windows only a file has any.
 pub fn metadata(stream: impl AsFd) -> Option<Metadata> {
     duplicate(stream).ok()?.metadata().ok()
 }
 
-/// Blocks until the reader closes standard output. Returns false if that cannot be watched, in which
-/// case the next write detects it.
+/// Blocks until the reader closes standard output. Returns false if that cannot be watched, in
+/// which case the next write detects it.
 pub fn wait_until_stdout_closes() -> bool {
     let output = io::stdout();
 
@@ -38,6 +33,7 @@ pub fn wait_until_stdout_closes() -> bool {
     watched[0].revents().intersects(closed_flags)
 }
 
-fn duplicate(stream: impl AsFd) -> io::Result<File> {
+/// Opens what `stream` is connected to. The file shares the position of the stream.
+pub fn duplicate(stream: impl AsFd) -> io::Result<File> {
     stream.as_fd().try_clone_to_owned().map(File::from)
 }

@@ -1,18 +1,17 @@
 //! The standard streams on Windows. `unix.rs` documents each item.
 
 use std::fs::{File, Metadata};
-use std::io::{self, Read};
+use std::io;
 use std::os::windows::io::{AsHandle, AsRawHandle};
 
 use windows_sys::Win32::Storage::FileSystem::{FILE_TYPE_DISK, GetFileType};
 
-/// Unlike a `File`, `Stdin` reads a console as Unicode, whatever its code page is.
-pub fn open_stdin() -> io::Result<Box<dyn Read + Send>> {
-    Ok(Box::new(io::stdin()))
+pub fn duplicate(stream: impl AsHandle) -> io::Result<File> {
+    stream.as_handle().try_clone_to_owned().map(File::from)
 }
 
 pub fn metadata(stream: impl AsHandle) -> Option<Metadata> {
-    let file = File::from(stream.as_handle().try_clone_to_owned().ok()?);
+    let file = duplicate(stream).ok()?;
 
     // The metadata of a pipe would describe an empty file.
     // SAFETY: the call takes no pointers, and `file` keeps the handle open.

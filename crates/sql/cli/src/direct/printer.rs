@@ -1,8 +1,6 @@
 //! Prints query results, and a progress bar on terminals.
 
-use std::fs::File;
 use std::io;
-use std::os::fd::AsFd;
 
 use indicatif::{ProgressBar, ProgressStyle};
 use ottla_sql_language::{LogicalSchema, SqlType, Value};
@@ -45,11 +43,7 @@ impl Drop for Printer<'_, '_> {
 }
 
 fn is_output_a_file() -> bool {
-    io::stdout()
-        .as_fd()
-        .try_clone_to_owned()
-        .and_then(|output| File::from(output).metadata())
-        .is_ok_and(|output| output.is_file())
+    ottla_sys::streams::metadata(io::stdout()).is_some_and(|output| output.is_file())
 }
 
 impl Sink for Printer<'_, '_> {

@@ -2,8 +2,6 @@
 //!
 //! Source: the scripts of these names in Kafka's `bin`.
 
-use std::os::unix::process::CommandExt;
-
 use anyhow::Context;
 use clap::{Arg, Command, ValueHint};
 use ottla_cli::args::{self, Commands, Options, ToolCommand, flag, values};
@@ -11,6 +9,7 @@ use ottla_cli::exit::Exit;
 use ottla_cli::output::Format;
 use ottla_cli::session::Session;
 use ottla_cli::tool::{Parser, Tool};
+use ottla_sys::process::{ottla_command, run_in_place};
 
 use super::daemon::Daemon;
 
@@ -204,12 +203,8 @@ fn topics(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             .into());
     };
 
-    let mut command = std::process::Command::new(
-        ottla_wire::internal::process::executable_path()
-            .context("cannot find the current executable")?,
-    );
+    let mut command = ottla_command().context("cannot find the current executable")?;
     command
-        .arg0("ottla")
         .arg("create-connect-topics")
         .arg(format!("--worker-config={file}"));
     command.arg(match session.format() {
@@ -229,5 +224,5 @@ fn topics(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             .filter(|flag| options.has(flag))
             .map(|flag| format!("--{flag}")),
     );
-    Err(command.exec()).context("cannot re-execute ottla")
+    Err(run_in_place(&mut command)).context("cannot re-execute ottla")
 }

@@ -2,9 +2,8 @@
 
 use std::fs::{File, OpenOptions};
 use std::io::{Read, Seek, SeekFrom};
-use std::os::unix::process::CommandExt;
-use std::path::{Path, PathBuf};
-use std::process::{self, Stdio};
+use std::path::PathBuf;
+use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
@@ -12,7 +11,8 @@ use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
-use ottla_wire::internal::ownership::{create_dirs, inherit_owner};
+use ottla_sys::files::{create_dirs, inherit_owner};
+use ottla_sys::{dirs, process};
 use serde_json::json;
 
 use super::{MARKER_VAR, ServerMarker};
@@ -49,16 +49,12 @@ impl Daemon {
         options: &Options,
         arguments: Vec<&str>,
     ) -> anyhow::Result<Exit> {
-        let program = ottla_wire::internal::process::executable_path()
-            .context("cannot find the current executable")?;
-        let mut words = [vec![self.command], arguments].concat();
+        let words = [vec![self.command], arguments].concat();
         let mark = ServerMarker::default();
         let class = java_class::class_args(tool, options.stray().first().map(String::as_str));
 
         if options.has("daemon") {
-            let Some(spawned) =
-                self.spawn_daemon(session, &program, &[words, class].concat(), &mark)?
-            else {
+            let Some(spawned) = self.spawn_daemon(session, &[words, class].concat(), &mark)? else {
                 return Ok(Exit::SUCCESS);
             };
 
@@ -81,16 +77,26 @@ impl Daemon {
             });
         }
 
-        if options.has("output") && session.format() == Format::Json {
-            words.extend(["--log-format", "json"]);
-        }
+        self.run_in_foreground(session, options, &words, &class, &mark)
+    }
 
-        let error = process::Command::new(&program)
-            .arg0("ottla")
-            .args(words)
-            .args(class)
-            .env(MARKER_VAR, mark.text())
-            .exec();
+    /// Runs the server in place of this process. Returns only if that fails.
+    pub(super) fn run_in_foreground(
+        &self,
+        session: &Session,
+        options: &Options,
+        words: &[&str],
+        class: &[&str],
+        mark: &ServerMarker,
+    ) -> anyhow::Result<Exit> {
+        let mut command = process::ottla_command().context("cannot find the current executable")?;
+        command.args(words);
+        if options.has("output") && session.format() == Format::Json {
+            command.args(["--log-format", "json"]);
+        }
+        command.args(class).env(MARKER_VAR, mark.text());
+
+        let error = process::run_in_place(&mut command);
         Err(error).with_context(|| format!("cannot run the {}", self.noun))
     }
 
@@ -102,9 +108,11 @@ impl Daemon {
                 .filter(|value| !value.is_empty())
                 .map(PathBuf::from)
         };
+
+        // Here `XDG_STATE_HOME` may also be relative.
         let dir = variable("LOG_DIR")
             .or_else(|| Some(variable("XDG_STATE_HOME")?.join("ottla")))
-            .or_else(|| Some(variable("HOME")?.join(".local/state/ottla")));
+            .or_else(|| dirs::state_dir(variable));
         let dir = dir.ok_or_else(|| {
             Failure::new(format!(
                 "cannot find a directory for the {}'s output",
@@ -120,11 +128,16 @@ impl Daemon {
     pub(super) fn spawn_daemon(
         &self,
         session: &mut Session,
-        program: &Path,
         words: &[&str],
         mark: &ServerMarker,
     ) -> anyhow::Result<Option<SpawnedServer>> {
         let noun = self.noun;
+        let program = process::executable_path().context("cannot find the current executable")?;
+        let mut command = process::background_command(&program).map_err(|unsupported| {
+            Failure::new(unsupported.to_string())
+                .advise("leave out -daemon, and give it a window of its own")
+        })?;
+
         let path = self.output_file(session)?;
         let cannot_write = || format!("cannot write {}", path.display());
         let mut output = OpenOptions::new()
@@ -137,21 +150,14 @@ impl Daemon {
         let start = output.seek(SeekFrom::End(0)).with_context(cannot_write)?;
         let copy = || output.try_clone().with_context(cannot_write);
 
-        // nohup ignores SIGHUP, and a separate process group shields the server from Ctrl-C.
-        let mut child = if cfg!(target_os = "macos") {
-            emulated_nohup()
-        } else {
-            process::Command::new("nohup")
-        }
-        .arg(program)
-        .args(words)
-        .env(MARKER_VAR, mark.text())
-        .stdin(Stdio::null())
-        .stdout(copy()?)
-        .stderr(copy()?)
-        .process_group(0)
-        .spawn()
-        .with_context(|| format!("cannot run nohup, which keeps the {noun} running"))?;
+        let mut child = command
+            .args(words)
+            .env(MARKER_VAR, mark.text())
+            .stdin(Stdio::null())
+            .stdout(copy()?)
+            .stderr(copy()?)
+            .spawn()
+            .with_context(|| format!("cannot run nohup, which keeps the {noun} running"))?;
 
         if session.compat() {
             return Ok(None);
@@ -211,37 +217,9 @@ impl Daemon {
     }
 }
 
-/// Emulates `nohup`, because the macOS version fails without a login session to detach from.
-fn emulated_nohup() -> process::Command {
-    let mut shell = process::Command::new("/bin/sh");
-    shell.args(["-c", r#"trap '' HUP; exec "$0" "$@""#]);
-    shell
-}
-
 fn read_output_from(output: &mut File, start: u64) -> std::io::Result<String> {
     let mut printed = Vec::new();
     output.seek(SeekFrom::Start(start))?;
     output.read_to_end(&mut printed)?;
     Ok(String::from_utf8_lossy(&printed).into_owned())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn shell_nohup_ignores_sighup_and_forwards_arguments() {
-        let output = emulated_nohup()
-            .args([
-                "sh",
-                "-c",
-                r#"kill -HUP $$; printf '<%s>' "$@""#,
-                "sh",
-                "a b",
-                "$c",
-            ])
-            .output()
-            .unwrap();
-        assert_eq!(String::from_utf8_lossy(&output.stdout), "<a b><$c>");
-    }
 }

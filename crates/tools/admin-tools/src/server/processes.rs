@@ -5,13 +5,17 @@ use std::path::Path;
 use std::process::Command;
 
 use ottla_cli::exit::Failure;
-use rustix::process::Pid;
 
 use super::{MARKER_VAR, ServerMarker};
 
 /// Returns the visible processes that have the marker variable and run this `ottla` subcommand. The
 /// subcommand is checked because a server's child processes inherit the marker variable.
-pub(super) fn find_running(command: &str) -> anyhow::Result<Vec<(Pid, ServerMarker)>> {
+pub(super) fn find_running(command: &str) -> anyhow::Result<Vec<(u32, ServerMarker)>> {
+    if cfg!(windows) {
+        let failure = Failure::new("stopping a server this way is not available on Windows");
+        return Err(failure.advise("press Ctrl-C in its window").into());
+    }
+
     if let Ok(processes) = fs::read_dir("/proc") {
         return Ok(processes
             .filter_map(|entry| read_marker(&entry.ok()?, command))
@@ -27,8 +31,8 @@ pub(super) fn find_running(command: &str) -> anyhow::Result<Vec<(Pid, ServerMark
 
 /// Returns the process of a `/proc` entry and its marker, if it has one and its first argument is
 /// `command`.
-fn read_marker(entry: &fs::DirEntry, command: &str) -> Option<(Pid, ServerMarker)> {
-    let process = Pid::from_raw(entry.file_name().to_str()?.parse().ok()?)?;
+fn read_marker(entry: &fs::DirEntry, command: &str) -> Option<(u32, ServerMarker)> {
+    let process = entry.file_name().to_str()?.parse().ok()?;
     let words = fs::read(entry.path().join("cmdline")).ok()?;
     let is_server = words.split(|byte| *byte == 0).nth(1) == Some(command.as_bytes());
     let environment = fs::read(entry.path().join("environ")).ok()?;
@@ -47,7 +51,7 @@ fn read_marker(entry: &fs::DirEntry, command: &str) -> Option<(Pid, ServerMarker
 
 /// Lists servers with `ps`, or returns `None` if it fails. `ps` prints arguments and environment on
 /// one line, so a second call is needed to tell them apart.
-fn list_with_ps(command: &str) -> Option<Vec<(Pid, ServerMarker)>> {
+fn list_with_ps(command: &str) -> Option<Vec<(u32, ServerMarker)>> {
     let all = ps(&["axww", "-o", "pid=", "-o", "command="]).filter(|all| !all.is_empty())?;
     let mut found = Vec::new();
     for (id, words) in all.lines().filter_map(|line| line.trim().split_once(' ')) {
@@ -55,7 +59,6 @@ fn list_with_ps(command: &str) -> Option<Vec<(Pid, ServerMarker)>> {
         let Some(process) = id
             .parse()
             .ok()
-            .and_then(Pid::from_raw)
             .filter(|_| is_first_argument(command, words))
         else {
             continue;
@@ -117,7 +120,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let program = dir.path().join("with a space");
         let command = format!("serve-{}", std::process::id());
-        std::os::unix::fs::symlink(std::env::current_exe().unwrap(), &program).unwrap();
+        ottla_sys::files::link_program(&std::env::current_exe().unwrap(), &program).unwrap();
 
         let start = |words: &[&str], mark: Option<&str>| {
             let mut server = Command::new(&program);
@@ -148,10 +151,7 @@ mod tests {
             start(&[&command, &format!("{MARKER_VAR}=8:broker")], None),
             start(&["service", &command], Some("9:broker")),
         ];
-        let expected = vec![(
-            Pid::from_child(&servers[0]),
-            ServerMarker::parse("7:broker,controller"),
-        )];
+        let expected = vec![(servers[0].id(), ServerMarker::parse("7:broker,controller"))];
         assert_eq!(list_with_ps(&command), Some(expected.clone()));
         assert_eq!(find_running(&command).unwrap(), expected);
 

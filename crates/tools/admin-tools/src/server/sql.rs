@@ -1,9 +1,6 @@
 //! `ksql`, `ksql-server-start`, `ksql-server-stop`, `ksql-test-runner` and `run-ksql-test`, for the
 //! scripts and service files of ksqlDB. Each execs `ottla sql`.
 
-use std::os::unix::process::CommandExt;
-use std::process;
-
 use anyhow::Context;
 use clap::builder::PossibleValuesParser;
 use clap::{Arg, Command, ValueHint};
@@ -11,6 +8,7 @@ use ottla_cli::args::{self, Options, file, flag, value};
 use ottla_cli::exit::{Exit, Usage};
 use ottla_cli::session::Session;
 use ottla_cli::tool::{Parser, Tool};
+use ottla_sys::process::{ottla_command, run_in_place};
 
 use super::daemon::Daemon;
 use super::stop::stop_all;
@@ -155,21 +153,18 @@ fn exec_sql(
     );
     words.extend(options.has("quiet").then(|| "--quiet".to_owned()));
 
-    let mut command = process::Command::new(
-        ottla_wire::internal::process::executable_path()
-            .context("cannot find the current executable")?,
-    );
+    let mut command = ottla_command().context("cannot find the current executable")?;
     command
-        .arg0("ottla")
         .args(["sql", "--as-ksql"])
         .args(words)
+        .args(java_class::class_args(tool, None))
         .envs(
             secrets
                 .iter()
                 .filter_map(|(name, value)| Some((name, (*value)?))),
         );
 
-    Err(command.args(java_class::class_args(tool, None)).exec()).context("cannot run ottla sql")
+    Err(run_in_place(&mut command)).context("cannot run ottla sql")
 }
 
 fn start_command() -> Command {

@@ -2,11 +2,8 @@
 //!
 //! Unlike Kafka's script, `-daemon` waits until the broker is ready, and fails if it cannot start.
 
-use std::os::unix::process::CommandExt;
 use std::path::Path;
-use std::process;
 
-use anyhow::Context;
 use clap::{Arg, Command};
 use ottla_cli::args::{self, Options, flag, value};
 use ottla_cli::connect;
@@ -16,8 +13,8 @@ use ottla_cli::session::Session;
 use ottla_cli::tool::{Parser, Tool};
 use serde_json::json;
 
+use super::ServerMarker;
 use super::daemon::Daemon;
-use super::{MARKER_VAR, ServerMarker};
 use crate::java_class;
 
 pub const TOOL: Tool = Tool {
@@ -124,14 +121,12 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             .collect(),
     };
 
-    let program = ottla_wire::internal::process::executable_path()
-        .context("cannot find the current executable")?;
     let mut words = vec!["serve", "--config", file.as_str()];
     words.extend(overrides.iter().flat_map(|text| ["--override", *text]));
 
     let class = java_class::class_args(TOOL.name, Some(file.as_str()));
     if options.has("daemon") {
-        let spawned = BROKER.spawn_daemon(session, &program, &[words, class].concat(), &mark)?;
+        let spawned = BROKER.spawn_daemon(session, &[words, class].concat(), &mark)?;
         return spawned.map_or(Ok(Exit::SUCCESS), |spawned| {
             report_started(
                 session,
@@ -143,17 +138,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         });
     }
 
-    if options.has("output") && session.format() == Format::Json {
-        words.extend(["--log-format", "json"]);
-    }
-
-    let error = process::Command::new(&program)
-        .arg0("ottla")
-        .args(words)
-        .args(class)
-        .env(MARKER_VAR, mark.text())
-        .exec();
-    Err(error).context("cannot run the broker")
+    BROKER.run_in_foreground(session, options, &words, &class, &mark)
 }
 
 /// Prints the JSON result, if requested. A server that is not ready yet is a failure only if the

@@ -9,8 +9,7 @@ use ottla_cli::exit::{Exit, Failure, Usage};
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
 use ottla_cli::tool::{Parser, Tool};
-use rustix::io::Errno;
-use rustix::process::{Pid, Signal, kill_process};
+use ottla_sys::process::{SIGNALS, request_stop, send_signal};
 use serde_json::{Value, json};
 
 use super::ServerMarker;
@@ -25,14 +24,6 @@ pub const TOOL: Tool = Tool {
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-
-static SIGNALS: [(&str, Signal); 5] = [
-    ("TERM", Signal::TERM),
-    ("INT", Signal::INT),
-    ("HUP", Signal::HUP),
-    ("QUIT", Signal::QUIT),
-    ("KILL", Signal::KILL),
-];
 
 fn command() -> Command {
     let command = args::command(
@@ -67,7 +58,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         .to_owned();
     let signal = SIGNALS
         .iter()
-        .find(|(known, signal)| *known == name || signal.as_raw().to_string() == name);
+        .find(|(known, signal)| *known == name || signal.to_string() == name);
     let Some((_, signal)) = signal else {
         let known = args::join_names(SIGNALS.iter().map(|(name, _)| *name), "or");
         return Err(Usage(format!("SIGNAL is '{name}'; valid values are {known}")).into());
@@ -82,10 +73,10 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     running.retain(|(_, mark)| is_selected(mark));
 
     if session.format() == Format::Json {
-        let node = |(process, mark): &(Pid, ServerMarker)| {
+        let node = |(process, mark): &(u32, ServerMarker)| {
             json!({
                 "nodeId": mark.node_id.parse::<i32>().ok(),
-                "process": process.as_raw_nonzero(),
+                "process": process,
             })
         };
         print_json(session, &running.iter().map(node).collect::<Vec<Value>>())?;
@@ -102,21 +93,18 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 
     let mut exit = Exit::SUCCESS;
     for (process, mark) in &running {
-        match kill_process(*process, *signal) {
+        match send_signal(*process, *signal) {
             Ok(()) if session.terminals.stdout && !session.quiet() => {
                 session.warn(format_args!(
-                    "node {} (process {}) is stopping",
-                    mark.node_id,
-                    process.as_raw_nonzero()
+                    "node {} (process {process}) is stopping",
+                    mark.node_id
                 ));
             }
-            // ESRCH: the process has already exited.
-            Ok(()) | Err(Errno::SRCH) => {}
+            Ok(()) => {}
             Err(error) => {
                 session.warn(format_args!(
-                    "cannot stop node {} (process {}): {error}",
-                    mark.node_id,
-                    process.as_raw_nonzero()
+                    "cannot stop node {} (process {process}): {error}",
+                    mark.node_id
                 ));
                 exit = Exit::FAILURE;
             }
@@ -131,7 +119,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 }
 
 /// Waits for the nodes to exit. Fails if any is still running after `limit`.
-fn wait_for_exit(stopping: &[(Pid, ServerMarker)], limit: Duration) -> anyhow::Result<()> {
+fn wait_for_exit(stopping: &[(u32, ServerMarker)], limit: Duration) -> anyhow::Result<()> {
     let began = Instant::now();
     while let Some((process, mark)) = find_running("serve")?
         .into_iter()
@@ -139,9 +127,8 @@ fn wait_for_exit(stopping: &[(Pid, ServerMarker)], limit: Duration) -> anyhow::R
     {
         if began.elapsed() >= limit {
             let failure = Failure::new(format!(
-                "node {} (process {}) has not exited yet",
-                mark.node_id,
-                process.as_raw_nonzero()
+                "node {} (process {process}) has not exited yet",
+                mark.node_id
             ));
             return Err(failure.advise("check its log for the cause").into());
         }
@@ -165,7 +152,7 @@ pub(super) fn stop_all(
             session,
             &stopping
                 .iter()
-                .map(|(process, _)| json!({"process": process.as_raw_nonzero()}))
+                .map(|(process, _)| json!({"process": process}))
                 .collect::<Vec<Value>>(),
         )?;
     }
@@ -175,16 +162,8 @@ pub(super) fn stop_all(
     }
 
     for (process, _) in &stopping {
-        match kill_process(*process, Signal::TERM) {
-            Ok(()) | Err(Errno::SRCH) => {}
-            Err(error) => {
-                return Err(Failure::new(format!(
-                    "cannot stop process {}: {error}",
-                    process.as_raw_nonzero()
-                ))
-                .into());
-            }
-        }
+        request_stop(*process)
+            .map_err(|error| Failure::new(format!("cannot stop process {process}: {error}")))?;
     }
 
     let began = Instant::now();
@@ -193,10 +172,8 @@ pub(super) fn stop_all(
         .find(|running| stopping.contains(running))
     {
         if began.elapsed() >= session.wait_limit().unwrap_or(STOP_TIMEOUT) {
-            let failure = Failure::new(format!(
-                "the {noun} (process {}) has not exited yet",
-                process.as_raw_nonzero()
-            ));
+            let failure =
+                Failure::new(format!("the {noun} (process {process}) has not exited yet"));
             return Err(failure.advise("check its log for the cause").into());
         }
         std::thread::sleep(POLL_INTERVAL);

@@ -8,6 +8,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
+use ottla_sys::dirs;
 use ottla_wire::common::{suggest, text};
 use serde::{Deserialize, Serialize};
 
@@ -58,10 +59,7 @@ pub(super) fn path(session: &Session) -> Option<PathBuf> {
     let variable = |name: &str| session.variable(name).filter(|value| !value.is_empty());
     let dir = match variable("KAFKA_CONFIG_DIR") {
         Some(dir) => PathBuf::from(dir),
-        None => match variable("XDG_CONFIG_HOME").filter(|dir| dir.starts_with('/')) {
-            Some(dir) => Path::new(dir).join("ottla"),
-            None => Path::new(variable("HOME")?).join(".config/ottla"),
-        },
+        None => dirs::config_dir(variable)?,
     };
     Some(dir.join("profiles.json"))
 }
@@ -104,7 +102,11 @@ impl Profiles {
     pub fn save(&self, session: &Session) -> anyhow::Result<()> {
         let Some(path) = path(session) else {
             return Err(Failure::new("cannot locate the configuration directory")
-                .advise("set HOME or KAFKA_CONFIG_DIR")
+                .advise(if cfg!(windows) {
+                    "set APPDATA or KAFKA_CONFIG_DIR"
+                } else {
+                    "set HOME or KAFKA_CONFIG_DIR"
+                })
                 .into());
         };
         // Follow a symlink instead of replacing it: users may keep the file with their dotfiles.

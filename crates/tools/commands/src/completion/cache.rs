@@ -67,19 +67,11 @@ struct Cache {
 
 impl Cache {
     fn new(session: &Session, key: &str) -> Option<Cache> {
-        let base = match session
-            .variable("XDG_CACHE_HOME")
-            .filter(|dir| dir.starts_with('/'))
-        {
-            Some(dir) => PathBuf::from(dir),
-            None => PathBuf::from(session.variable("HOME")?).join(".cache"),
-        };
+        let dir = ottla_sys::dirs::cache_dir(|name| session.variable(name))?;
         let mut hasher = DefaultHasher::new();
         key.hash(&mut hasher);
         Some(Cache {
-            path: base
-                .join("ottla")
-                .join(format!("names-{:016x}", hasher.finish())),
+            path: dir.join(format!("names-{:016x}", hasher.finish())),
         })
     }
 

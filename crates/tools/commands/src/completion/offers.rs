@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, is_separator};
 
 use clap::Arg;
 use ottla_admin_tools::{acls, configs, get_offsets, run_class};
@@ -89,7 +89,7 @@ pub(super) fn complete_value<'a>(
                 offers: Candidates::Files,
             });
         }
-        Kind::VersionsOrFiles if typed.contains('/') => {
+        Kind::VersionsOrFiles if typed.contains(is_separator) => {
             return Some(Completion {
                 typed,
                 offers: Candidates::Files,
@@ -282,7 +282,7 @@ pub(super) const SCHEMA_FILES: &[&str] = &[".avsc", ".proto", ".json"];
 
 /// Completes the path `typed` with directories, and files that have one of `endings`.
 pub(super) fn paths(typed: &str, endings: &[&str]) -> Vec<Candidate> {
-    let folder = &typed[..typed.rfind('/').map_or(0, |slash| slash + 1)];
+    let folder = &typed[..typed.rfind(is_separator).map_or(0, |slash| slash + 1)];
     let entries = fs::read_dir(Path::new(".").join(folder))
         .into_iter()
         .flatten()

@@ -71,7 +71,8 @@ async fn copy(
 ) -> anyhow::Result<Exit> {
     let is_list = route.is_multi_topic();
     if is_list {
-        selection::allow_many_open_files();
+        // Each topic keeps its journal or its file open.
+        ottla_sys::limits::raise_open_files();
     }
 
     let (origins, copy_target) = match route {

@@ -13,7 +13,6 @@ use ottla_client::admin::Admin;
 use ottla_tiered_storage::records::is_tiering_topic;
 use ottla_wire::common::pattern::{Pattern, PatternError};
 use ottla_wire::common::topic_name;
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// The extension of the per-topic files in a backup directory.
 const FILE_EXTENSION: &str = ".ottla";
@@ -27,18 +26,6 @@ pub(super) struct Selection {
 
 pub(super) fn topic_file_path(dir: &Path, topic: &str) -> PathBuf {
     dir.join(format!("{topic}{FILE_EXTENSION}"))
-}
-
-/// Raises the open file limit if possible, because each topic keeps its journal or file open.
-pub(super) fn allow_many_open_files() {
-    let maximum = getrlimit(Resource::Nofile).maximum;
-    let _ = setrlimit(
-        Resource::Nofile,
-        Rlimit {
-            current: maximum,
-            maximum,
-        },
-    );
 }
 
 fn compile_patterns(list: &str) -> Result<Pattern, PatternError> {

@@ -42,15 +42,12 @@ struct Target {
 }
 
 fn journal_dir(session: &Session, options: &Options) -> anyhow::Result<PathBuf> {
-    let variable = |name: &str| {
-        session
-            .variable(name)
-            .filter(|dir| dir.starts_with('/'))
-            .map(Path::new)
-    };
     let dir = options.value("journal-dir")?.map(PathBuf::from);
-    let dir = dir.or_else(|| Some(variable("XDG_STATE_HOME")?.join("ottla/copy")));
-    let dir = dir.or_else(|| Some(variable("HOME")?.join(".local/state/ottla/copy")));
+    let dir = dir.or_else(|| {
+        let state = ottla_sys::dirs::state_dir(|name| session.variable(name))?;
+        state.is_absolute().then(|| state.join("copy"))
+    });
+
     Ok(dir.ok_or_else(|| {
         Failure::new("cannot determine a directory for the copy's journal")
             .advise("add --journal-dir DIR")

@@ -75,8 +75,8 @@ pub(crate) fn run(
 
 /// Returns `../share/man` relative to the executable, which `man` finds through `PATH`.
 fn default_root() -> anyhow::Result<PathBuf> {
-    let program = ottla_wire::internal::process::executable_path()
-        .context("cannot find the current executable")?;
+    let program =
+        ottla_sys::process::executable_path().context("cannot find the current executable")?;
     Ok(program
         .ancestors()
         .nth(2)

@@ -28,7 +28,7 @@ use ottla_cli::exit::{Exit, Usage};
 use ottla_cli::session::{Session, runtime};
 use ottla_client::{Admin, ClientConfig, ClientError};
 use ottla_log::internal::CONFIG_CHECK;
-use ottla_wire::internal::process::executable_path;
+use ottla_sys::process::executable_path;
 
 use api::Api;
 use release::Release;

@@ -139,16 +139,8 @@ fn explain(session: &mut Session, about: &str, typed: &str) -> anyhow::Result<()
 fn kill(id_file: &Path) -> anyhow::Result<()> {
     let id = std::fs::read_to_string(id_file)
         .with_context(|| format!("cannot read {}", id_file.display()))?;
-    let id = id
-        .trim()
-        .parse()
-        .ok()
-        .and_then(rustix::process::Pid::from_raw)
-        .context("invalid process ID")?;
-    Ok(rustix::process::kill_process(
-        id,
-        rustix::process::Signal::KILL,
-    )?)
+    let id = id.trim().parse().context("invalid process ID")?;
+    Ok(ottla_sys::process::kill(id)?)
 }
 
 fn wait_for_full_isr(servers: &str) -> anyhow::Result<()> {

@@ -11,7 +11,6 @@ mod cluster;
 
 use std::ffi::OsString;
 use std::io::{BufRead, BufReader, Write};
-use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Child, ChildStdout, Command as Process, Stdio};
 
@@ -20,6 +19,7 @@ use clap::{Arg, Command};
 use ottla_cli::exit::{Exit, Usage};
 use ottla_cli::output::{Tone, paint};
 use ottla_cli::session::Session;
+use ottla_sys::{process, terminal};
 use ottla_wire::common::escape::shell_word;
 
 /// One command of the tutorial.
@@ -212,11 +212,8 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
 
 /// Returns whether this is a foreground terminal job. A background job cannot read keys.
 fn is_interactive(session: &Session) -> bool {
-    let is_in_background = || {
-        rustix::termios::tcgetpgrp(std::io::stdin())
-            .is_ok_and(|group| group != rustix::process::getpgrp())
-    };
-    session.terminals.stdin && session.terminals.stdout && !is_in_background()
+    let is_in_background = terminal::is_in_foreground(std::io::stdin()) == Some(false);
+    session.terminals.stdin && session.terminals.stdout && !is_in_background
 }
 
 fn show(session: &mut Session, typed: &str) -> std::io::Result<()> {
@@ -334,27 +331,29 @@ impl Broker {
             "group.initial.rebalance.delay.ms=0",
         ];
 
-        let mut process =
-            Process::new(std::env::current_exe().context("cannot find this executable")?)
-                .args(["serve", "--until-stdin-ends"])
-                .args(if words.contains(&"--config") {
-                    &[]
-                } else {
-                    TEMPORARY
-                })
-                .args(words)
-                // Log only warnings by default, so that the tools' output stays visible.
-                .env(
-                    "KAFKA_LOG",
-                    std::env::var_os("KAFKA_LOG").unwrap_or_else(|| "warn".into()),
-                )
-                // The broker exits when stdin closes, which happens even if this process is killed.
-                .stdin(Stdio::piped())
-                .stdout(Stdio::piped())
-                // Shield the broker from Ctrl-C, which would count as a second stop request.
-                .process_group(0)
-                .spawn()
-                .context("cannot start ottla serve")?;
+        let mut command =
+            Process::new(std::env::current_exe().context("cannot find this executable")?);
+        // Ctrl-C would count as a second stop request.
+        process::shield_from_ctrl_c(&mut command);
+
+        let mut process = command
+            .args(["serve", "--until-stdin-ends"])
+            .args(if words.contains(&"--config") {
+                &[]
+            } else {
+                TEMPORARY
+            })
+            .args(words)
+            // Log only warnings by default, so that the tools' output stays visible.
+            .env(
+                "KAFKA_LOG",
+                std::env::var_os("KAFKA_LOG").unwrap_or_else(|| "warn".into()),
+            )
+            // The broker exits when stdin closes, which happens even if this process is killed.
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()
+            .context("cannot start ottla serve")?;
 
         let stdout = process
             .stdout
@@ -403,11 +402,7 @@ impl Broker {
 
     /// Stops the broker cleanly, so that it removes its data.
     fn stop(mut self) -> anyhow::Result<()> {
-        let id = i32::try_from(self.process.id())
-            .ok()
-            .and_then(rustix::process::Pid::from_raw)
-            .context("invalid process ID")?;
-        rustix::process::kill_process(id, rustix::process::Signal::TERM)?;
+        process::request_stop(self.process.id())?;
         self.process.wait()?;
         Ok(())
     }

@@ -104,35 +104,10 @@ fn listen_for_signals(sender: watch::Sender<StopReason>) -> anyhow::Result<()> {
 }
 
 /// Starts a detached thread that waits until the reader closes standard output.
-#[cfg(unix)]
 fn watch_output(sender: watch::Sender<StopReason>) {
-    use rustix::event::{PollFd, PollFlags, poll};
-    use rustix::fs::FileType;
-
     std::thread::spawn(move || {
-        let output = std::io::stdout();
-
-        // On macOS `poll` is unreliable for devices and sockets, so the next write detects a close.
-        let is_pipe = || {
-            rustix::fs::fstat(&output)
-                .is_ok_and(|found| FileType::from_raw_mode(found.st_mode) == FileType::Fifo)
-        };
-        let closed_flags = if cfg!(target_os = "linux") {
-            PollFlags::ERR | PollFlags::HUP | PollFlags::NVAL
-        } else if is_pipe() {
-            PollFlags::ERR | PollFlags::HUP
-        } else {
+        if !ottla_sys::streams::wait_until_stdout_closes() {
             return;
-        };
-
-        loop {
-            // Linux always reports errors and hang-ups, but macOS only on request.
-            let mut watched = [PollFd::new(&output, PollFlags::HUP)];
-            match poll(&mut watched, None) {
-                Ok(_) if watched[0].revents().intersects(closed_flags) => break,
-                Err(rustix::io::Errno::INTR) => {}
-                Ok(_) | Err(_) => return,
-            }
         }
 
         // An earlier signal remains the reason to stop.
@@ -145,9 +120,6 @@ fn watch_output(sender: watch::Sender<StopReason>) {
         });
     });
 }
-
-#[cfg(not(unix))]
-fn watch_output(_sender: watch::Sender<StopReason>) {}
 
 #[cfg(test)]
 mod tests {

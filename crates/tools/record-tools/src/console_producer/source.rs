@@ -2,11 +2,11 @@
 
 use std::fs::File;
 use std::io::{self, Read};
-use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use ottla_cli::exit::Failure;
+use ottla_sys::streams;
 
 /// The file name that stands for standard input.
 pub(super) const STDIN: &str = "-";
@@ -21,7 +21,7 @@ pub(super) fn name(path: &str) -> &str {
 
 pub(super) fn open(path: &str) -> io::Result<File> {
     if path == STDIN {
-        io::stdin().as_fd().try_clone_to_owned().map(File::from)
+        streams::duplicate(io::stdin())
     } else {
         File::open(path)
     }
@@ -32,11 +32,13 @@ pub(super) fn size(path: &str) -> Result<Option<u64>, Failure> {
     let unreadable =
         |error: io::Error| Failure::new(format!("cannot read {}: {error}", name(path)));
     let metadata = if path == STDIN {
-        open(path).and_then(|file| file.metadata())
+        streams::metadata(io::stdin())
     } else {
-        std::fs::metadata(path)
+        Some(std::fs::metadata(path).map_err(unreadable)?)
     };
-    let metadata = metadata.map_err(unreadable)?;
+    let Some(metadata) = metadata else {
+        return Ok(None);
+    };
 
     if metadata.is_dir() {
         return Err(unreadable(io::ErrorKind::IsADirectory.into()));
@@ -69,12 +71,13 @@ impl Source {
 
 impl Read for Source {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let file = match &mut self.file {
-            Some(file) => file,
-            None => self.file.insert(open(&self.path)?),
+        let count = match &mut self.file {
+            // Unlike a `File`, `Stdin` reads the Windows console as Unicode.
+            _ if self.path == STDIN => io::stdin().read(buffer)?,
+            Some(file) => file.read(buffer)?,
+            None => self.file.insert(open(&self.path)?).read(buffer)?,
         };
 
-        let count = file.read(buffer)?;
         self.bytes_read.fetch_add(count as u64, Ordering::Relaxed);
         Ok(count)
     }

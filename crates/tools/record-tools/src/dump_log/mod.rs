@@ -208,7 +208,10 @@ impl Dump<'_> {
     }
 
     fn name(&self) -> &str {
-        self.file.rsplit('/').next().unwrap_or_default()
+        self.file
+            .rsplit(std::path::is_separator)
+            .next()
+            .unwrap_or_default()
     }
 
     fn absolute(&self) -> String {

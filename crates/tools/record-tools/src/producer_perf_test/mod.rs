@@ -469,7 +469,8 @@ async fn send(
     offered: &mut u64,
 ) -> anyhow::Result<()> {
     if pace.rate.is_some() {
-        reduce_timer_slack();
+        // The kernel's default timer slack would add 50 µs to every latency.
+        ottla_sys::process::use_precise_timers();
     }
 
     // When the open transaction started, and when this task last yielded.
@@ -542,12 +543,6 @@ async fn send(
     }
 
     Ok(())
-}
-
-/// Lowers the kernel's timer slack, whose default would add 50 µs to every latency.
-fn reduce_timer_slack() {
-    #[cfg(target_os = "linux")]
-    let _ = rustix::thread::set_current_timer_slack(std::num::NonZeroU64::new(1));
 }
 
 fn print_window_if_due(

@@ -6,15 +6,14 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Read, Seek};
-use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use ottla_cli::exit::Failure;
+use ottla_sys::files::{self, PositionalIo};
 use ottla_wire::common::random::Random;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::batch::BatchHeader;
-use rustix::fs::{Access, access};
 
 use super::archive::{
     ArchiveError, ArchiveHeader, ArchiveScan, GAP_FRAME, HEADER_FRAME, MAGIC, RECORDS_FRAME,
@@ -55,8 +54,7 @@ impl FileSink {
         }
 
         let directory = frames::directory_of(&partial_path);
-        access(directory, Access::WRITE_OK)
-            .map_err(io::Error::from)
+        files::check_writable(directory)
             .with_context(|| format!("cannot write into {}", directory.display()))?;
         let refused = |path: &Path, why: &dyn std::fmt::Display| {
             Err(Failure::new(format!("{} {why}", path.display()))
@@ -171,11 +169,7 @@ impl FileSink {
 
     /// Fails if the previous lock holder renamed or removed the partial file.
     fn check_not_renamed(&self) -> anyhow::Result<()> {
-        if fs::metadata(&self.partial_path)
-            .map(|named| named.ino())
-            .ok()
-            != Some(self.file()?.metadata()?.ino())
-        {
+        if !files::is_at(self.file()?, &self.partial_path)? {
             return Err(frames::already_running_error().into());
         }
         Ok(())
@@ -290,7 +284,7 @@ impl FileSink {
             return Err(failure.advise("move it away, and run this again").into());
         }
         let named = fs::rename(&self.partial_path, &self.path)
-            .and_then(|()| frames::sync_parent_dir(&self.path));
+            .and_then(|()| files::sync_parent(&self.path));
         named.with_context(|| format!("cannot write {}", self.path.display()))
     }
 }

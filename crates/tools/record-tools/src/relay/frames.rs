@@ -6,13 +6,13 @@
 //! Numbers are big-endian, and CRCs are CRC-32C. The header's CRC covers the frame's position in
 //! the file and the nine bytes before it, so a frame that is missing, repeated or moved is noticed.
 
-use std::fs::{File, OpenOptions, TryLockError};
+use std::fs::{File, TryLockError};
 use std::io::{self, Read};
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 
 use anyhow::Context;
 use ottla_cli::exit::Failure;
+use ottla_sys::files::{self, PositionalIo};
 
 pub(super) const HEADER_BYTES: usize = 13;
 /// The maximum allocation for a frame before its bytes have been read.
@@ -87,12 +87,11 @@ pub(super) fn write(file: &File, position: &mut u64, kind: u8, content: &[u8]) -
 
 /// Opens and exclusively locks a file. Returns `None` if it is missing and `creates` is false.
 pub(super) fn open_locked(path: &Path, creates: bool) -> anyhow::Result<Option<File>> {
-    let file = match OpenOptions::new()
+    let file = match files::private_options()
         .read(true)
         .write(true)
         .create(creates)
         .truncate(false)
-        .mode(0o600)
         .open(path)
     {
         Err(error) if !creates && error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -115,9 +114,4 @@ pub(super) fn directory_of(path: &Path) -> &Path {
     path.parent()
         .filter(|parent| !parent.as_os_str().is_empty())
         .unwrap_or(Path::new("."))
-}
-
-/// Syncs the parent directory, so that the file's name survives a power loss.
-pub(super) fn sync_parent_dir(path: &Path) -> io::Result<()> {
-    File::open(directory_of(path))?.sync_all()
 }

@@ -182,7 +182,7 @@ impl Journal {
         }
 
         journal.sync()?;
-        frames::sync_parent_dir(path)
+        ottla_sys::files::sync_parent(path)
             .with_context(|| format!("cannot write {}", path.display()))?;
         Ok(journal)
     }

@@ -5,12 +5,12 @@
 
 use std::fs::File;
 use std::io::{self, Write};
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use ottla_client::ErrorCode;
 use ottla_client::internal::PeekRequest;
 use ottla_record_tools::record_json::write_line;
+use ottla_sys::files;
 use tempfile::TempPath;
 
 use super::source::{FETCH_BYTES, Ranges, Scope, Source};
@@ -58,14 +58,13 @@ impl Export {
         folder.metadata()?;
 
         // Preserve the permissions of the file being replaced.
-        let mode = path
-            .metadata()
-            .map_or(0o666, |old| old.permissions().mode() & 0o777);
-        let permissions = std::fs::Permissions::from_mode(mode);
+        let mode = path.metadata().ok().and_then(|old| files::mode(&old));
+        let mut options = files::options_with_mode(mode.unwrap_or(0o666) & 0o777);
+        options.write(true).create_new(true);
+
         let (file, temporary) = tempfile::Builder::new()
             .prefix(".ottla-export-")
-            .permissions(permissions)
-            .tempfile_in(folder)?
+            .make_in(folder, |name| options.open(name))?
             .into_parts();
         let job = context.start(move |context, reporter| {
             Box::pin(async move {

@@ -14,12 +14,7 @@ mod keys;
 use std::io::{self, Write};
 use std::sync::mpsc as std_mpsc;
 
-use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use rustix::process::{Signal, kill_current_process_group};
-use rustix::termios::{
-    InputModes, LocalModes, OptionalActions, SpecialCodeIndex, Termios, tcgetattr, tcgetwinsize,
-    tcsetattr,
-};
+use ottla_sys::terminal::{self, InputMode, Settings};
 use tokio::sync::mpsc;
 
 use editor::{Editor, Event, escape_for_terminal};
@@ -28,9 +23,6 @@ const CLEAR_ROW: &str = "\r\x1b[K";
 const CLEAR_SCREEN: &str = "\x1b[H\x1b[J";
 const ENABLE_BRACKETED_PASTE: &str = "\x1b[?2004h";
 const DISABLE_BRACKETED_PASTE: &str = "\x1b[?2004l";
-
-/// `_POSIX_VDISABLE`, which turns off a special character of the terminal.
-const NO_CHARACTER: u8 = if cfg!(target_os = "linux") { 0 } else { 0xff };
 
 /// The size of a terminal's input queue on Linux.
 const READ_SIZE: usize = 4096;
@@ -49,7 +41,7 @@ pub(super) enum PromptInput {
 pub(super) struct Prompt {
     editor: Editor,
     /// The terminal settings to restore. `None` for a dumb terminal, left in canonical mode.
-    original: Option<Termios>,
+    original: Option<Settings>,
     /// Whether Ctrl-C raises a signal, which is needed while input is not being read.
     sends_signals: bool,
     /// Whether the cursor is in the row of the prompt.
@@ -72,12 +64,10 @@ impl Prompt {
             .name("prompt".to_owned())
             .spawn(reader)?;
 
-        // These terminals cannot do line editing, so `None` leaves them in canonical mode.
-        let original = if matches!(term, Some("dumb" | "emacs" | "cons25")) {
-            None
-        } else {
-            Some(tcgetattr(io::stdin())?)
-        };
+        // These terminals cannot do line editing, so `None` leaves them in canonical mode. Neither
+        // can Git Bash's, which has no settings.
+        let is_dumb = matches!(term, Some("dumb" | "emacs" | "cons25"));
+        let original = Settings::save().ok().filter(|_| !is_dumb);
         let editor = Editor::new(max_length);
         let mut prompt = Prompt {
             editor,
@@ -89,9 +79,7 @@ impl Prompt {
             is_reading: false,
         };
 
-        if let Some(settings) = &prompt.original
-            && settings.local_modes.contains(LocalModes::ICANON)
-        {
+        if prompt.original.as_ref().is_some_and(Settings::reads_lines) {
             prompt.read_type_ahead()?;
         }
         prompt.set_raw_mode(true)?;
@@ -100,14 +88,8 @@ impl Prompt {
 
     /// Reads type-ahead input first, since switching to raw mode would lose a pending Ctrl-D.
     fn read_type_ahead(&mut self) -> io::Result<()> {
-        let stdin = io::stdin();
-        let has_input = || {
-            let no_wait = Timespec::default();
-            poll(&mut [PollFd::new(&stdin, PollFlags::IN)], Some(&no_wait)) == Ok(1)
-        };
-
         let mut total = 0;
-        while total < READ_SIZE && has_input() {
+        while total < READ_SIZE && terminal::has_input() {
             let bytes = read()?;
             total += bytes.len() + 1;
             self.feed_canonical(&bytes);
@@ -133,7 +115,7 @@ impl Prompt {
                 Some(Event::ClearScreen) => self.draw(CLEAR_SCREEN)?,
                 Some(Event::Suspend) => {
                     self.restore();
-                    kill_current_process_group(Signal::TSTP)?;
+                    terminal::suspend_job()?;
                 }
                 None => {
                     self.set_raw_mode(false)?;
@@ -189,12 +171,9 @@ impl Prompt {
             return if was_shown { Ok(()) } else { print(">") };
         }
 
-        let columns = tcgetwinsize(io::stdout())
-            .ok()
-            .map(|size| usize::from(size.ws_col))
-            .filter(|columns| *columns > 0);
         // The prompt and the cursor take one column each.
-        let (before, after) = self.editor.visible(columns.unwrap_or(80).saturating_sub(2));
+        let room = terminal::columns().unwrap_or(80).saturating_sub(2);
+        let (before, after) = self.editor.visible(room);
 
         // Reprint the text before the cursor to position the cursor.
         let back = if after.is_empty() {
@@ -230,21 +209,10 @@ impl Prompt {
     /// raises a signal instead of arriving as a byte.
     fn set_raw_mode(&mut self, sends_signals: bool) -> io::Result<()> {
         self.sends_signals = sends_signals;
-        let Some(mut raw) = self.original.clone() else {
-            return Ok(());
-        };
-
-        raw.input_modes
-            .remove(InputModes::ICRNL | InputModes::ISTRIP | InputModes::IXON);
-        raw.local_modes
-            .remove(LocalModes::ICANON | LocalModes::ECHO | LocalModes::IEXTEN);
-        raw.local_modes.set(LocalModes::ISIG, sends_signals);
-        // As signals, Ctrl-Z and Ctrl-\ would not restore the terminal. The editor handles them.
-        raw.special_codes[SpecialCodeIndex::VSUSP] = NO_CHARACTER;
-        raw.special_codes[SpecialCodeIndex::VQUIT] = NO_CHARACTER;
-        raw.special_codes[SpecialCodeIndex::VMIN] = 1;
-        raw.special_codes[SpecialCodeIndex::VTIME] = 0;
-        Ok(tcsetattr(io::stdin(), OptionalActions::Now, &raw)?)
+        match &self.original {
+            Some(original) => original.enter(InputMode::LineEditor { sends_signals }),
+            None => Ok(()),
+        }
     }
 
     /// Moves to a new line and restores the terminal settings, ignoring errors.
@@ -254,7 +222,7 @@ impl Prompt {
         }
         if let Some(original) = &self.original {
             let _ = print(DISABLE_BRACKETED_PASTE);
-            let _ = tcsetattr(io::stdin(), OptionalActions::Now, original);
+            original.restore();
         }
     }
 }
@@ -265,10 +233,9 @@ impl Drop for Prompt {
     }
 }
 
-/// Reads stdin unbuffered, since `poll` cannot see data buffered by `Stdin`.
 fn read() -> io::Result<Vec<u8>> {
     let mut buffer = [0; READ_SIZE];
-    let length = rustix::io::retry_on_intr(|| rustix::io::read(io::stdin(), &mut buffer[..]))?;
+    let length = terminal::read_input(&mut buffer)?;
     Ok(buffer[..length].to_vec())
 }
 
