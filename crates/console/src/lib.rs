@@ -41,6 +41,7 @@ mod routes;
 mod server;
 mod sessions;
 mod settings;
+mod shell_input;
 mod snapshot;
 mod work;
 

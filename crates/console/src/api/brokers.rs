@@ -9,7 +9,6 @@ use ottla_tools::internal::{
     METADATA_VERSION, MetadataVersion, balancer_status, check_moves, complete_advice,
     predict_election,
 };
-use ottla_wire::common::escape::shell_word;
 use serde_json::{Value, json};
 
 use crate::call::ApiCall;
@@ -17,6 +16,7 @@ use crate::fields::{Fields, invalid_field, long_as_string};
 use crate::list::MAX_ROWS;
 use crate::plan::{ChangePlan, flag, join_with_commas, pluralize};
 use crate::problem::{Cause, Problem, Result, require_all_ok, to_sentence};
+use crate::shell_input;
 
 fn quorum_json(info: &QuorumInfo) -> Value {
     let leader = info
@@ -442,10 +442,9 @@ pub(crate) async fn reassign(call: &ApiCall) -> Result<ChangePlan<'_>> {
     } else {
         "--execute --additional"
     };
-    let command = format!(
-        "printf '%s\\n' {} | {tool} --reassignment-json-file /dev/stdin {action}",
-        shell_word(&file)
-    );
+    let command = shell_input::with_file(&file, |name| {
+        format!("{tool} --reassignment-json-file {name} {action}")
+    });
 
     let new_replicas_cell = |replicas: &Option<Vec<i32>>| {
         replicas

@@ -27,6 +27,7 @@ use crate::plan::{ChangePlan, flag, pluralize};
 use crate::problem::{Cause, Result};
 use crate::records::fetch::{FetchSpec, first_record};
 use crate::rest::RestClient;
+use crate::shell_input;
 use crate::snapshot::{Group, Snapshot};
 use crate::work::now_ms;
 
@@ -654,16 +655,11 @@ pub(crate) async fn configure(call: &ApiCall) -> Result<ChangePlan<'_>> {
         .flatten()
         .map(|(key, value)| (key, secrets.text(key, value)))
         .collect();
-    let words = if is_new {
-        "create /dev/stdin"
-    } else {
-        "apply /dev/stdin"
-    };
-    let command = format!(
-        "printf '%s\\n' {} | {}",
-        shell_word(&json!({"name": name, "config": shown}).to_string()),
-        cli_command(call, rest, words)
-    );
+    let verb = if is_new { "create" } else { "apply" };
+    let file = json!({"name": name, "config": shown}).to_string();
+    let command = shell_input::with_file(&file, |path| {
+        cli_command(call, rest, &format!("{verb} {path}"))
+    });
 
     let effect = match is_new {
         true => format!("Connector '{name}' will be created, and will start."),

@@ -10,7 +10,6 @@ use ottla_record_tools::readable::{self, Layout};
 use ottla_record_tools::record_json::{ParsedRecord, WAS_DECODED};
 use ottla_schema::CodecOptions;
 use ottla_serdes::internal::{Encoder, Version};
-use ottla_wire::common::escape::shell_word;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
@@ -27,6 +26,7 @@ use crate::records::placement::Placement;
 use crate::records::record_type;
 use crate::records::secrets;
 use crate::records::typed::{self, PartSchema, key_or_value, replace};
+use crate::shell_input;
 
 const MAX_IMPORTED_RECORDS: usize = 100_000;
 /// The maximum record size to include in the equivalent CLI command.
@@ -200,11 +200,7 @@ fn cli_command(call: &ApiCall, topic: &str, records: &[ParsedRecord]) -> String 
         && let Some((value, flags)) = to_cli_input(record)
             .filter(|(value, flags)| value.len() + flags.len() <= MAX_QUOTED_BYTES)
     {
-        return format!(
-            "printf '%s\\n' {} | {}",
-            shell_word(value),
-            producer_command(call, topic, &flags)
-        );
+        return shell_input::with_lines(&producer_command(call, topic, &flags), &[value]);
     }
 
     let bytes = |bytes: Option<&[u8]>| {
@@ -232,18 +228,15 @@ fn cli_command(call: &ApiCall, topic: &str, records: &[ParsedRecord]) -> String 
         if let Some(partition) = record.partition {
             line["partition"] = partition.into();
         }
-        shell_word(&line.to_string())
+        line.to_string()
     };
 
-    match records.iter().map(line).collect::<Vec<_>>().join(" ") {
-        lines if lines.len() > MAX_QUOTED_BYTES => format!(
-            "{} < record.jsonl",
-            producer_command(call, topic, JSON_INPUT)
-        ),
-        lines => format!(
-            "printf '%s\\n' {lines} | {}",
-            producer_command(call, topic, JSON_INPUT)
-        ),
+    let command = producer_command(call, topic, JSON_INPUT);
+    let lines: Vec<String> = records.iter().map(line).collect();
+    match shell_input::with_lines(&command, &lines) {
+        piped if piped.len() - command.len() <= MAX_QUOTED_BYTES => piped,
+        _ if cfg!(windows) => format!("Get-Content record.jsonl | {command}"),
+        _ => format!("{command} < record.jsonl"),
     }
 }
 

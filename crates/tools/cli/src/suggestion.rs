@@ -143,6 +143,12 @@ fn command_length(text: &str) -> Option<usize> {
     let mut rest = text;
     loop {
         let (before, after) = rest.split_once('\'')?;
+        // PowerShell escapes a quote with a backtick.
+        if before.ends_with('`') {
+            rest = after;
+            continue;
+        }
+
         // A quote after a space, a `$` or the `=` of a value opens a word. Any other ends the
         // command.
         let is_value = before.ends_with('=')
@@ -346,6 +352,12 @@ mod tests {
         ] {
             assert_eq!(suggestions().complete(text).0, text);
         }
+    }
+
+    #[test]
+    fn quote_that_is_escaped_for_powershell_does_not_end_the_command() {
+        let (text, _) = suggestions().complete("run 'ottla lag \"it`'s `' \"', it's due");
+        assert_eq!(text, "run 'ottla lag \"it`'s `' \" -b c', it's due");
     }
 
     #[test]

@@ -47,8 +47,27 @@ pub fn line(text: &str) -> Cow<'_, str> {
     escaped(text, &['\t'])
 }
 
-/// Returns the string as one shell word, quoted if necessary.
+/// Returns the string as one shell word, quoted if necessary. On Windows the shell is PowerShell.
 pub fn shell_word(text: &str) -> String {
+    if cfg!(windows) {
+        powershell_word(text)
+    } else {
+        posix_word(text)
+    }
+}
+
+/// Quotes a string for a shell. On Windows the shell is PowerShell.
+pub fn shell_quoted(text: &str) -> String {
+    if cfg!(windows) {
+        powershell_quoted(text)
+    } else {
+        posix_quoted(text)
+    }
+}
+
+/// Returns the string as one word of a Unix shell, on every system.
+#[doc(hidden)]
+pub fn posix_word(text: &str) -> String {
     // In zsh, a word that begins with `=` stands for the path of a program.
     let is_plain = text
         .chars()
@@ -57,12 +76,11 @@ pub fn shell_word(text: &str) -> String {
     if is_plain && !text.is_empty() {
         text.to_owned()
     } else {
-        shell_quoted(text)
+        posix_quoted(text)
     }
 }
 
-/// Quotes a string for a shell.
-pub fn shell_quoted(text: &str) -> String {
+fn posix_quoted(text: &str) -> String {
     if !text.contains(is_terminal_control) {
         // Put backslashes outside the quotes, because fish treats them as escapes inside.
         let quoted = |character| {
@@ -88,6 +106,38 @@ pub fn shell_quoted(text: &str) -> String {
     }
 
     word + "'"
+}
+
+fn powershell_word(text: &str) -> String {
+    // PowerShell splits a word such as `-a.b` in two.
+    let signs = if text.starts_with('-') {
+        "-_"
+    } else {
+        r"-_.:=/\"
+    };
+    let is_plain = |letter: char| letter.is_alphanumeric() || signs.contains(letter);
+    if !text.is_empty() && text.chars().all(is_plain) {
+        text.to_owned()
+    } else {
+        powershell_quoted(text)
+    }
+}
+
+/// Escapes a quote with a backtick. A doubled one would be ambiguous in a message, which has the
+/// whole command in single quotes.
+fn powershell_quoted(text: &str) -> String {
+    // PowerShell also takes the typographic quotes for quotes.
+    let is_single_quote = |character| matches!(character, '\'' | '\u{2018}'..='\u{201b}');
+    if !text.contains(is_single_quote) && !text.contains(is_terminal_control) {
+        return format!("'{text}'");
+    }
+
+    let escape = |character| match character {
+        '`' | '$' | '"' | '\'' | '\u{2018}'..='\u{201e}' => format!("`{character}"),
+        _ if is_terminal_control(character) => format!("$([char]{})", u32::from(character)),
+        _ => character.to_string(),
+    };
+    format!("\"{}\"", text.chars().map(escape).collect::<String>())
 }
 
 /// Returns whether CSV readers trim this character from fields.
@@ -171,4 +221,27 @@ fn unescaped(text: &str) -> Option<String> {
         });
     }
     Some(name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn powershell_takes_every_word_as_text() {
+        for (text, expected) in [
+            (r"C:\kafka\a.properties", r"C:\kafka\a.properties"),
+            ("--group", "--group"),
+            ("", "''"),
+            ("-a.b", "'-a.b'"),
+            ("@a", "'@a'"),
+            ("a:1,b:2", "'a:1,b:2'"),
+            ("$(calc) `a", "'$(calc) `a'"),
+            ("it's $a", "\"it`'s `$a\""),
+            ("\u{2019};calc;\u{201d}", "\"`\u{2019};calc;`\u{201d}\""),
+            ("a\nb`", "\"a$([char]10)b``\""),
+        ] {
+            assert_eq!(powershell_word(text), expected);
+        }
+    }
 }

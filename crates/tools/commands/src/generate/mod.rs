@@ -80,8 +80,9 @@ pub(super) fn completion_command() -> Command {
              echo 'source <(ottla completion bash)' >> ~/.bashrc\n  \
              echo 'source <(ottla completion zsh)' >> ~/.zshrc\n  \
              mkdir -p ~/.config/fish/conf.d\n  \
-             ottla completion fish > ~/.config/fish/conf.d/ottla.fish\n\n\
-             In zsh, load the script after compinit.",
+             ottla completion fish > ~/.config/fish/conf.d/ottla.fish\n  \
+             ottla completion powershell | Out-String | Invoke-Expression\n\n\
+             In zsh, load the script after compinit. In PowerShell, put the line in $PROFILE.",
         )
 }
 

@@ -52,9 +52,13 @@ const COUNT: Step = Step {
 
 const NEXT_STEPS: &str = "\
 That was the tour. The nodes have stopped and their data is deleted. Next steps:
-  ottla serve --nodes 3        run such a cluster on localhost:9092 to 9094
-  export KAFKA_BOOTSTRAP_SERVERS=localhost:9092,localhost:9093,localhost:9094
-                               let the commands above work with it";
+  ottla serve --nodes 3        run such a cluster on localhost:9092 to 9094";
+const USE_CLUSTER: &str = "                               let the commands above work with it";
+const KILL: &str = if cfg!(windows) {
+    "kill -Force"
+} else {
+    "kill -9"
+};
 
 pub(super) fn run(session: &mut Session, nodes: u16) -> anyhow::Result<Exit> {
     let cluster = Broker::start(&["--nodes", &nodes.to_string()])?;
@@ -63,10 +67,7 @@ pub(super) fn run(session: &mut Session, nodes: u16) -> anyhow::Result<Exit> {
         session.out,
         "A temporary cluster of {nodes} nodes is ready. Point the tools at it:"
     )?;
-    show(
-        session,
-        &format!("$ export KAFKA_BOOTSTRAP_SERVERS={}", cluster.address),
-    )?;
+    show(session, &format!("$ {}", set_servers(&cluster.address)))?;
 
     for step in [CREATE, DESCRIBE] {
         explain(session, step.about, &format_command(&step))?;
@@ -86,10 +87,7 @@ pub(super) fn run(session: &mut Session, nodes: u16) -> anyhow::Result<Exit> {
     explain(
         session,
         "Meanwhile node 2 dies:",
-        &format!(
-            "$ kill -9 $(cat {})",
-            shell_word(&id_file.to_string_lossy())
-        ),
+        &format!("$ {KILL} $(cat {})", shell_word(&id_file.to_string_lossy())),
     )?;
 
     kill(&id_file)?;
@@ -126,8 +124,19 @@ pub(super) fn run(session: &mut Session, nodes: u16) -> anyhow::Result<Exit> {
     run_step(&DESCRIBE, &cluster.address)?;
     node.stop()?;
     cluster.stop()?;
-    writeln!(session.out, "\n{NEXT_STEPS}")?;
+
+    let command = set_servers("localhost:9092,localhost:9093,localhost:9094");
+    writeln!(session.out, "\n{NEXT_STEPS}\n  {command}\n{USE_CLUSTER}")?;
     Ok(Exit::SUCCESS)
+}
+
+/// Returns the shell command that points the tools at these brokers.
+fn set_servers(servers: &str) -> String {
+    if cfg!(windows) {
+        format!("$env:KAFKA_BOOTSTRAP_SERVERS='{servers}'")
+    } else {
+        format!("export KAFKA_BOOTSTRAP_SERVERS={servers}")
+    }
 }
 
 fn explain(session: &mut Session, about: &str, typed: &str) -> anyhow::Result<()> {

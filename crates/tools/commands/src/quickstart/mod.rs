@@ -124,8 +124,13 @@ const CONSOLE_MESSAGE: &str =
     "The web console shows the same topics, records and group. Open this link:";
 const END_MESSAGE: &str =
     "That was the tour. The broker has stopped and its data is deleted. Next steps:";
-const INSTALL: &str = "  cargo build && export PATH=\"$PWD/target/debug:$PATH\"
-                            put ottla and Kafka's tools on your PATH";
+const INSTALL: &str = if cfg!(windows) {
+    "  cargo build; $env:Path = \"$PWD\\target\\debug;$env:Path\"
+                            put ottla and Kafka's tools on your PATH"
+} else {
+    "  cargo build && export PATH=\"$PWD/target/debug:$PATH\"
+                            put ottla and Kafka's tools on your PATH"
+};
 const NEXT_STEPS: &str =
     "  ottla serve --with all    run a broker on localhost:9092, where the commands
                             above find it, with the web console, the Schema
@@ -233,7 +238,7 @@ fn wrap_text(text: &str) -> String {
 }
 
 /// Returns the command in a form that users can paste into a shell. Options stay on one line with
-/// their values, and the input follows as a here-document.
+/// their values, and the input is a here-document, or a here-string in PowerShell.
 fn format_command(step: &Step) -> String {
     let mut parts = vec!["$ ottla".to_owned()];
     for (at, word) in step.words.iter().enumerate() {
@@ -245,6 +250,15 @@ fn format_command(step: &Step) -> String {
             None => parts.push(quoted(word)),
         }
     }
+
+    if cfg!(windows) {
+        let command = join_wrapped(parts, " `\n    ");
+        return match step.input {
+            "" => command,
+            input => command.replacen("$ ", &format!("$ @'\n{input}'@ | "), 1),
+        };
+    }
+
     if step.input.is_empty() {
         return join_wrapped(parts, " \\\n    ");
     }

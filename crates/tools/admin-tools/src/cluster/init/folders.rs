@@ -10,7 +10,7 @@ use ottla_security::certificates::{ADMIN, Directory};
 use ottla_security::internal::{
     NODE_USER, escape_property, node_security_properties, service_lines, service_url_property,
 };
-use ottla_wire::common::escape::shell_word;
+use ottla_wire::common::escape::posix_word;
 use ottla_wire::common::scram::Mechanism;
 
 use super::plan::{EXTERNAL_PORT, Plan, VOTERS, is_loopback};
@@ -338,7 +338,7 @@ ReadWritePaths={writable}
     }
 
     fn install_script(&self, id: usize, host: &str) -> String {
-        let remote = shell_word(self.plan.remote.as_deref().unwrap_or_default());
+        let remote = posix_word(self.plan.remote.as_deref().unwrap_or_default());
         INSTALL_SCRIPT
             .replace("@HOST@", host)
             .replace("@NODE@", &id.to_string())
