@@ -107,6 +107,9 @@ async fn a_terminal_gets_kafkas_text_and_prompts() {
             )
         })
         .expect("linked");
+    for name in ["kafka-consumer-groups.bat", "KAFKA-CONSUMER-GROUPS.EXE"] {
+        symlink(programs::path("ottla"), dir.path().join(name)).expect("linked");
+    }
 
     let script = |line: &str| {
         in_dir(
@@ -140,6 +143,7 @@ async fn a_terminal_gets_kafkas_text_and_prompts() {
             "{\"id\":1}\nProcessed a total of 1 messages\n",
         ),
         ("kafka-consumer-groups.sh --list", "g\n"),
+        ("kafka-consumer-groups.bat --list", "g\n"),
         ("kafka-topics.sh --delete --topic one", ""),
         ("kafka-topics.sh --delete --topic tmp.*", ""),
         ("kafka-topics.sh --list", "__consumer_offsets\nt\n"),
@@ -161,6 +165,7 @@ async fn a_terminal_gets_kafkas_text_and_prompts() {
             "STATE",
         ),
         ("kafka-consumer-groups --list", "", "STATE"),
+        ("KAFKA-CONSUMER-GROUPS.EXE --list", "", "STATE"),
         ("kafka-delete-records.sh --topic t --all", "", "--yes"),
         (
             "kafka-acls.sh --remove --topic t",

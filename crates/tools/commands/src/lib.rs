@@ -159,19 +159,27 @@ fn tool_named(name: &str) -> Option<&'static Tool> {
 }
 
 /// Returns the tool for a program like `kafka-topics`, `/bin/kafka-topics.sh` or
-/// `kafka-topics.exe`.
+/// `KAFKA-TOPICS.EXE`.
 fn find_tool(program: &OsString) -> Option<&'static Tool> {
-    let file_name = Path::new(program).file_name()?.to_str()?;
+    let file_name = Path::new(program)
+        .file_name()?
+        .to_str()?
+        .to_ascii_lowercase();
     let without_suffix = [".sh", ".bat", ".exe"]
         .iter()
         .find_map(|suffix| file_name.strip_suffix(suffix));
 
-    tool_named(without_suffix.unwrap_or(file_name))
+    tool_named(without_suffix.unwrap_or(&file_name))
 }
 
-/// Returns whether this is the name of one of Kafka's scripts, such as `kafka-topics.sh`.
+/// Returns whether this is the name of one of Kafka's scripts, such as `kafka-topics.sh` or
+/// `kafka-topics.bat`.
 fn is_script_name(program: &OsString) -> bool {
-    program.as_encoded_bytes().ends_with(b".sh") && find_tool(program).is_some()
+    let suffix = Path::new(program)
+        .extension()
+        .unwrap_or_default()
+        .to_ascii_lowercase();
+    (suffix == "sh" || suffix == "bat") && find_tool(program).is_some()
 }
 
 /// Returns the arguments of all tools but the named one, so that the error for an unknown flag can
