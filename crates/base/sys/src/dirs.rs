@@ -70,3 +70,21 @@ fn non_empty(value: Option<impl Into<PathBuf>>) -> Option<PathBuf> {
         .map(Into::into)
         .filter(|dir| !dir.as_os_str().is_empty())
 }
+
+#[cfg(unix)]
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_absolute_xdg_variable_takes_precedence_over_home() {
+        for (xdg, home, expected) in [
+            ("/x", "/h", Some("/x/ottla")),
+            ("relative", "/h", Some("/h/.local/state/ottla")),
+            ("", "", None),
+        ] {
+            let variable = |name: &str| Some(if name == "HOME" { home } else { xdg });
+            assert_eq!(state_dir(variable), expected.map(PathBuf::from));
+        }
+    }
+}
