@@ -27,7 +27,7 @@ const MAY_NAME_LINUX_PATHS: &[(&str, &str)] = &[
         "the test runs only on Linux",
     ),
     (
-        "crates/server/log/src/storage/fs/calls.rs",
+        "crates/base/sys/src/files/linux.rs",
         "the calling thread asks for the file's name",
     ),
     (

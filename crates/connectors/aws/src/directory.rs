@@ -11,6 +11,7 @@ use bytes::Bytes;
 use ottla_connect_api::{Config, ConfigDef, Context, Result};
 use ottla_connector_kit::client::excerpt;
 use ottla_connector_kit::keys::{ConfigResult, problem, text};
+use ottla_sys::files::sync_path;
 
 use crate::objects::{self, Content, Store, run_blocking};
 
@@ -88,7 +89,7 @@ fn write(mut folder: PathBuf, name: &Path, content: &mut dyn Read) -> io::Result
         {
             return Err(error);
         }
-        File::open(&folder)?.sync_all()?;
+        sync_path(&folder)?;
         folder.push(parent);
     }
 
@@ -102,5 +103,5 @@ fn write(mut folder: PathBuf, name: &Path, content: &mut dyn Read) -> io::Result
         return Err(error);
     }
 
-    File::open(&folder)?.sync_all()
+    sync_path(&folder)
 }

@@ -8,16 +8,14 @@ use std::time::Duration;
 use ottla_connect_api::{
     ConnectError, Context, Rejection, Result, SinkRecord, SinkTask, async_trait,
 };
+use ottla_sys::files::{PipeWriter, open_named_pipe};
 use tokio::io::AsyncWriteExt;
-use tokio::net::unix::pipe::{OpenOptions, Sender};
 
-/// The errno for opening a pipe that has no reader, on Linux and macOS.
-const ENXIO: i32 = 6;
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(crate) struct Task {
     path: String,
-    pipe: Sender,
+    pipe: PipeWriter,
 }
 
 impl Task {
@@ -25,15 +23,9 @@ impl Task {
     pub(crate) async fn open(path: &str, context: &Context) -> io::Result<Task> {
         let mut has_warned = false;
         loop {
-            match OpenOptions::new().open_sender(path) {
-                // A non-blocking open for writing fails with ENXIO while there is no reader.
-                Err(error) if error.raw_os_error() == Some(ENXIO) => {}
-                opened => {
-                    return opened.map(|pipe| Task {
-                        path: path.to_owned(),
-                        pipe,
-                    });
-                }
+            if let Some(pipe) = open_named_pipe(path.as_ref())? {
+                let path = path.to_owned();
+                return Ok(Task { path, pipe });
             }
             if !std::mem::replace(&mut has_warned, true) {
                 context.warn(&format!(

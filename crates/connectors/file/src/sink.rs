@@ -9,8 +9,6 @@
 use std::fmt::Write as _;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
-use std::os::fd::AsFd;
-use std::os::unix::fs::{FileExt, FileTypeExt, MetadataExt};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -19,6 +17,8 @@ use ottla_connect_api::{
     Properties, PutProgress, Rejection, Result, SinkConnector, SinkOffsets, SinkRecord, SinkTask,
     async_trait,
 };
+use ottla_sys::files::{self, PositionalIo};
+use ottla_sys::streams;
 
 use crate::{pipe, run_blocking};
 
@@ -54,7 +54,7 @@ impl SinkConnector for FileSink {
             named.is_some_and(|path| {
                 Path::new(&path)
                     .metadata()
-                    .is_ok_and(|found| found.file_type().is_fifo())
+                    .is_ok_and(|found| files::is_named_pipe(&found))
             })
         })
         .await?;
@@ -68,7 +68,7 @@ impl SinkConnector for FileSink {
 
         let opened = run_blocking(move || match path {
             Some(path) => open(Path::new(&path)),
-            None => Ok((io::stdout().as_fd().try_clone_to_owned()?.into(), false)),
+            None => Ok((streams::duplicate(io::stdout())?, false)),
         });
         let (file, is_torn) = opened.await?.map_err(open_error)?;
 
@@ -89,9 +89,8 @@ fn open(path: &Path) -> io::Result<(File, bool)> {
     let file = OpenOptions::new().create(true).append(true).open(path)?;
     let length = file.metadata()?.len();
     // The task may have write permission without being able to read the file or directory.
-    if let Ok(directory) = File::open(std::path::absolute(path)?.parent().unwrap_or(path)) {
-        let _ = directory.sync_all();
-    }
+    let _ = files::sync_parent(path);
+
     let mut last = [0];
     let is_torn = length > 0
         && File::open(path)
@@ -133,12 +132,8 @@ impl Task {
         };
         let named = path.clone();
         let is_in_place = move |file: &File| -> io::Result<bool> {
-            let path = Path::new(&*named);
-            let opened = file.metadata()?;
-            Ok(!opened.is_file()
-                || path
-                    .metadata()
-                    .is_ok_and(|named| (named.dev(), named.ino()) == (opened.dev(), opened.ino())))
+            let is_regular = file.metadata().is_ok_and(|opened| opened.is_file());
+            Ok(!is_regular || files::is_at(file, Path::new(&*named))?)
         };
         if !self.with_file(is_in_place).await? {
             self.sync().await?;

@@ -8,7 +8,6 @@
 
 use std::fs::File;
 use std::io::{self, ErrorKind, Read};
-use std::os::unix::fs::{FileExt, MetadataExt};
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, SystemTime};
 
@@ -17,6 +16,7 @@ use ottla_connect_api::{
     JsonMap, Offsets, Record, Result, Schema, SourceBatch, SourceConnector, SourceTask, Type,
     async_trait,
 };
+use ottla_sys::files::{FileId, PositionalIo};
 use tokio::sync::{Mutex, mpsc};
 
 use crate::lines::Lines;
@@ -188,10 +188,12 @@ fn read_chunk(
     let opened = file.metadata()?;
 
     // While the new file is empty, the writer may still be writing to the rotated one.
-    let has_successor = at_path.is_some_and(|at_path| {
-        (at_path.dev(), at_path.ino()) != (opened.dev(), opened.ino()) && at_path.len() > 0
-    });
-    if opened.len() < at || (opened.len() == at && has_successor) {
+    let is_other_file = |named| FileId::of(&file).is_ok_and(|id| id != named);
+    let has_successor = || {
+        at_path.is_some_and(|at_path| at_path.len() > 0)
+            && FileId::at(path.as_ref()).is_ok_and(is_other_file)
+    };
+    if opened.len() < at || (opened.len() == at && has_successor()) {
         return Ok(ReadResult::Replaced);
     }
 

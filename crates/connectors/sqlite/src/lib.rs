@@ -4,7 +4,6 @@
 
 mod catalog;
 
-use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,6 +13,7 @@ use ottla_connector_jdbc::{
     Cell, Column, ConnectOptions, Dialect, Driver, Row, Session, Statement, Table, TableEntry,
     TableId,
 };
+use ottla_sys::files::FileId;
 use ottla_wire::internal::sync::Mutex;
 use percent_encoding::percent_decode_str;
 use rusqlite::types::{Value, ValueRef};
@@ -134,18 +134,15 @@ impl Driver for SqliteDriver {
     }
 }
 
-/// Returns a path's device and inode numbers.
-fn file_identity(path: &str) -> Option<(u64, u64)> {
-    std::fs::metadata(path)
-        .ok()
-        .map(|file| (file.dev(), file.ino()))
+fn file_identity(path: &str) -> Option<FileId> {
+    FileId::at(path.as_ref()).ok()
 }
 
 struct SqliteSession {
     connection: Arc<Mutex<Connection>>,
     interrupt: InterruptHandle,
     path: String,
-    file: Option<(u64, u64)>,
+    file: Option<FileId>,
     /// The current query's rows. An empty chunk marks the end.
     chunks: Option<mpsc::Receiver<Result<Vec<Row>>>>,
     rows: std::vec::IntoIter<Row>,

@@ -25,7 +25,7 @@ use ottla_wire::common::uuid::Uuid;
 
 /// Reads that do not wait for the disk on the calling thread.
 pub mod cold_reads {
-    pub use crate::storage::fs::page_cache::{read_cached, reload_evicted};
+    pub use crate::storage::fs::page_cache::reload_evicted;
     pub use crate::storage::log::cold_reads::{ColdRead, Load, ReadScope, defer_cold_read};
 }
 

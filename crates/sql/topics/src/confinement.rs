@@ -2,9 +2,9 @@
 
 use std::fmt;
 use std::fs::File;
-use std::os::unix::fs::FileExt;
 
 use ottla_sql_standard::GROUP_MEMORY_ADVICE;
+use ottla_sys::files::PositionalIo;
 
 /// Ends the error of a continuous query whose state exceeds the memory limit.
 pub(crate) const STATE_MEMORY_ADVICE: &str =

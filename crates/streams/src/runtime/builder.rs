@@ -10,10 +10,10 @@ use std::time::Duration;
 use ottla_client::admin::{AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType};
 use ottla_client::internal::is_property_of;
 use ottla_client::{Admin, ClientKind};
+use ottla_sys::signals::{Listener, Stop};
 use ottla_wire::common::clock::SystemClock;
 use ottla_wire::common::{properties, topic_name};
 use ottla_wire::internal::sync::Mutex;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tracing_subscriber::EnvFilter;
@@ -176,31 +176,21 @@ impl Streams {
             .with_ansi(std::io::stderr().is_terminal());
         drop(log.with_writer(std::io::stderr).try_init());
 
-        let listen = |kind| {
-            signal(kind).map_err(|error| {
-                StreamsError::Unavailable(format!("cannot listen for signals: {error}"))
-            })
-        };
-        let mut interrupt = listen(SignalKind::interrupt())?;
-        let mut terminate = listen(SignalKind::terminate())?;
-        let mut signalled = async || {
-            tokio::select! {
-                _ = interrupt.recv() => {}
-                _ = terminate.recv() => {}
-            }
-        };
+        let mut signals = Listener::new(&[Stop::Interrupt, Stop::Terminate]).map_err(|error| {
+            StreamsError::Unavailable(format!("cannot listen for signals: {error}"))
+        })?;
         let running = tokio::select! {
             running = self.start() => running?,
-            () = signalled() => return Ok(()),
+            _ = signals.recv() => return Ok(()),
         };
         tokio::select! {
             outcome = running.ended() => return outcome,
-            () = signalled() => {}
+            _ = signals.recv() => {}
         }
 
         tokio::select! {
             outcome = running.stop() => outcome,
-            () = signalled() => Err(StreamsError::Unavailable(
+            _ = signals.recv() => Err(StreamsError::Unavailable(
                 "stopped without waiting for the last commit".to_owned(),
             )),
         }

@@ -10,16 +10,15 @@
 //! Source: `StateDirectory`.
 
 use std::collections::BTreeMap;
-use std::fs::{self, DirBuilder, File, TryLockError};
+use std::fs::{self, File, TryLockError};
 use std::io::{self, Read};
-use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, MutexGuard};
 use std::time::{Duration, Instant};
 
+use ottla_sys::files::{self, FileId, PositionalIo, create_dirs, inherit_owner};
 use ottla_wire::common::random::Random;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::ownership::{create_dirs, inherit_owner};
 use ottla_wire::internal::sync::Mutex;
 
 const EXTENSION: &str = "redb";
@@ -40,10 +39,7 @@ pub(super) struct TaskFileLock {
 }
 
 pub(super) fn default_root() -> PathBuf {
-    std::env::temp_dir().join(format!(
-        "ottla-streams-{}",
-        rustix::process::geteuid().as_raw()
-    ))
+    files::user_temp_path("ottla-streams")
 }
 
 impl Directory {
@@ -51,8 +47,8 @@ impl Directory {
     pub(super) fn lock(root: &Path, application_id: &str) -> io::Result<Arc<Directory>> {
         // The default is in a shared place, so it never inherits an owner.
         if root == default_root() {
-            DirBuilder::new().recursive(true).mode(0o700).create(root)?;
-            if fs::symlink_metadata(root)?.uid() != rustix::process::geteuid().as_raw() {
+            files::private_dir_builder().recursive(true).create(root)?;
+            if !files::is_own(&fs::symlink_metadata(root)?) {
                 return Err(io::Error::new(
                     io::ErrorKind::PermissionDenied,
                     "the state directory belongs to another user",
@@ -178,8 +174,8 @@ impl Directory {
 fn process_id(file: &File) -> io::Result<Uuid> {
     let place = format!(
         "{} {}",
-        rustix::system::uname().nodename().to_string_lossy(),
-        file.metadata()?.ino()
+        ottla_sys::process::host_name(),
+        FileId::of(file)?.number
     );
     let mut bytes = Vec::new();
     file.take(4096).read_to_end(&mut bytes)?;

@@ -8,8 +8,9 @@ use std::collections::BinaryHeap;
 use std::collections::binary_heap::PeekMut;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, BufWriter, Read, Write};
-use std::os::unix::fs::FileExt;
 use std::path::Path;
+
+use ottla_sys::files::PositionalIo;
 
 /// The value length that marks a tombstone.
 const TOMBSTONE_LEN: u32 = u32::MAX;

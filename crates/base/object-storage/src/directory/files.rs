@@ -6,12 +6,11 @@
 use std::fs::{self, File, Metadata};
 use std::io::{self, Write};
 use std::ops::Range;
-use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
-use ottla_wire::internal::ownership::{create_dirs, inherit_owner};
+use ottla_sys::files::{PositionalIo, create_dirs, inherit_owner, sync_path};
 
 use crate::buffers::Buffer;
 use crate::error::{Error, Result, conflict, denied, not_found, too_large, unavailable};
@@ -54,7 +53,12 @@ impl Root {
             .take_while(|folder| !folder.exists())
             .count();
         create_dirs(&work, 0o777)
-            .and_then(|()| work.ancestors().skip(1).take(missing).try_for_each(sync))
+            .and_then(|()| {
+                work.ancestors()
+                    .skip(1)
+                    .take(missing)
+                    .try_for_each(sync_path)
+            })
             .map_err(convert_io_error)
     }
 
@@ -179,7 +183,7 @@ impl Root {
         folders
             .iter()
             .chain([&self.0])
-            .try_for_each(|folder| sync(folder))
+            .try_for_each(|folder| sync_path(folder))
             .map_err(convert_io_error)
     }
 
@@ -218,7 +222,7 @@ impl Root {
         if ignore_not_found(fs::remove_file(&path))?.is_none() {
             return self.check();
         }
-        ignore_not_found(sync(path.parent().unwrap_or(&self.0)))?;
+        ignore_not_found(sync_path(path.parent().unwrap_or(&self.0)))?;
         let _ = self.folders_of(key).rev().try_for_each(fs::remove_dir);
         Ok(())
     }
@@ -279,13 +283,12 @@ impl Root {
 }
 
 fn object(key: String, metadata: &Metadata) -> Object {
+    let modified = metadata.modified().unwrap_or(UNIX_EPOCH);
+    let since_epoch = modified.duration_since(UNIX_EPOCH).unwrap_or_default();
     Object {
         key,
         size: metadata.len(),
-        modified_ms: metadata
-            .mtime()
-            .saturating_mul(1000)
-            .saturating_add(metadata.mtime_nsec() / 1_000_000),
+        modified_ms: since_epoch.as_millis().try_into().unwrap_or(i64::MAX),
     }
 }
 
@@ -298,10 +301,6 @@ fn make_folder(folder: &Path) -> io::Result<()> {
             Err(error)
         }
     })
-}
-
-fn sync(folder: &Path) -> io::Result<()> {
-    File::open(folder)?.sync_all()
 }
 
 /// Maps "not found" to `None`. A name that is too long cannot exist either.

@@ -16,6 +16,7 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{Access, FlockOperation, Mode};
 use rustix::io::Errno;
 use rustix::process::{Flock, FlockType, fcntl_getlk, geteuid, umask};
+pub use tokio::net::unix::pipe::Sender as PipeWriter;
 
 use super::FileId;
 
@@ -53,6 +54,14 @@ pub fn path_from_bytes(bytes: Vec<u8>) -> PathBuf {
 
 pub fn is_named_pipe(file: &Metadata) -> bool {
     file.file_type().is_fifo()
+}
+
+/// Opens a named pipe for writing without waiting. Returns `None` while it has no reader.
+pub fn open_named_pipe(path: &Path) -> io::Result<Option<PipeWriter>> {
+    match tokio::net::unix::pipe::OpenOptions::new().open_sender(path) {
+        Err(error) if Errno::from_io_error(&error) == Some(Errno::NXIO) => Ok(None),
+        opened => opened.map(Some),
+    }
 }
 
 /// Returns the number of a descriptor, where the system hands out the lowest free one.

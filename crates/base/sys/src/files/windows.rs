@@ -7,6 +7,7 @@ use std::os::windows::fs::{FileExt, OpenOptionsExt};
 use std::os::windows::io::AsRawHandle;
 use std::path::{Path, PathBuf};
 
+pub use tokio::io::Sink as PipeWriter;
 use windows_sys::Win32::Foundation::{
     ERROR_ACCESS_DENIED, ERROR_CRC, ERROR_IO_DEVICE, ERROR_SHARING_VIOLATION,
     ERROR_TOO_MANY_OPEN_FILES,
@@ -100,6 +101,10 @@ pub fn path_from_bytes(bytes: Vec<u8>) -> PathBuf {
 
 pub fn is_named_pipe(_: &Metadata) -> bool {
     false
+}
+
+pub fn open_named_pipe(_: &Path) -> io::Result<Option<PipeWriter>> {
+    Err(ErrorKind::Unsupported.into())
 }
 
 pub fn descriptor_number(_: &impl Descriptor) -> Option<u64> {

@@ -318,7 +318,10 @@ fn append_lines(path: &std::path::Path, entries: &[String]) -> io::Result<()> {
         {
             return Err(io::Error::other("the file is not a schema history"));
         }
-        file.set_len(complete_len as u64)?;
+
+        // Windows cannot truncate a file that is open for appending.
+        let writable = std::fs::File::options().write(true).open(path)?;
+        writable.set_len(complete_len as u64)?;
     }
 
     file.write_all(

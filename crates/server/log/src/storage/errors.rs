@@ -3,8 +3,6 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use rustix::io::Errno;
-
 /// A failed file operation: which file and why. The error has already taken the file's log
 /// directory offline, unless the disk was full ([`StorageError::is_full`]) or only some bytes of a
 /// segment are damaged.
@@ -47,13 +45,7 @@ impl StorageError {
     /// disk is detected by writes instead.
     #[doc(hidden)]
     pub fn is_unreadable(&self) -> bool {
-        // Direct reads report a medium error as ENODATA, and some file systems a wrong checksum as
-        // EBADMSG.
-        const BAD_BLOCK_ERRNOS: [Errno; 4] =
-            [Errno::IO, Errno::NODATA, Errno::BADMSG, Errno::ILSEQ];
-        self.bad_block().is_some()
-            || Errno::from_io_error(&self.reason)
-                .is_some_and(|errno| BAD_BLOCK_ERRNOS.contains(&errno))
+        self.bad_block().is_some() || ottla_sys::files::is_bad_block(&self.reason)
     }
 
     pub(super) fn from_bad_block(path: impl Into<PathBuf>, position: u64) -> StorageError {

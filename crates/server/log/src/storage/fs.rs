@@ -12,13 +12,11 @@
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, IoSlice};
 use std::ops::Range;
-use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, mpsc};
 
-use ottla_wire::internal::ownership::{create_dirs, inherit_owner};
-use rustix::fs::FileType;
+use ottla_sys::files::{self, PositionalIo, create_dirs, inherit_owner};
 
 use super::bad_blocks::split_into_blocks;
 use super::errors::StorageError;
@@ -26,7 +24,6 @@ use super::errors::StorageError;
 pub(crate) mod calls;
 pub(super) mod descriptors;
 pub(crate) mod page_cache;
-#[cfg(any(test, not(target_os = "linux")))]
 mod portable;
 pub(crate) mod sync_rule;
 pub(super) mod uncached;
@@ -35,11 +32,7 @@ use calls::Call;
 use descriptors::retry_on_fd_exhaustion;
 #[doc(hidden)]
 pub use descriptors::{close_idle_files, is_reserved};
-#[cfg(target_os = "linux")]
-use ottla_sys::files::write_back as sync_file_range;
 use page_cache::{CacheMiss, MayWait};
-#[cfg(not(target_os = "linux"))]
-use portable::{list_with, sync_below, sync_file_range};
 
 /// The file in a log directory that its node locks with [`try_lock`].
 pub(super) const LOCK_FILE: &str = ".lock";
@@ -188,14 +181,13 @@ pub fn sync_together(paths: &[impl AsRef<Path>]) -> Result<(), StorageError> {
 /// Systems other than Linux sync only what is below `path`.
 pub fn sync_file_system(path: &Path) -> Result<(), StorageError> {
     check_sync_fault(path)?;
-    sync_below(path)
-}
+    if !files::CAN_SYNC_FILE_SYSTEM {
+        return portable::sync_below(path);
+    }
 
-#[cfg(target_os = "linux")]
-fn sync_below(path: &Path) -> Result<(), StorageError> {
     let _call = Call::begin_bulk(path)?;
     let dir = retry_on_fd_exhaustion(|| File::open(path)).map_err(to_storage_error(path))?;
-    rustix::fs::syncfs(&dir).map_err(|error| to_sync_error(path)(error.into()))
+    files::sync_file_system(&dir).map_err(to_sync_error(path))
 }
 
 /// Writes a file without syncing it. Its reader must detect a torn file, and the caller syncs it
@@ -228,7 +220,7 @@ pub fn sync_path(path: &Path) -> Result<(), StorageError> {
 
 fn sync_if_exists(path: &Path) -> Result<(), StorageError> {
     let _call = Call::begin_bulk(path)?;
-    match retry_on_fd_exhaustion(|| File::open(path)).and_then(|file| file.sync_all()) {
+    match retry_on_fd_exhaustion(|| files::sync_path(path)) {
         Ok(()) => faults::has_synced(path),
         Err(error) if error.kind() == ErrorKind::NotFound => {}
         Err(error) => return Err(to_sync_error(path)(error)),
@@ -276,9 +268,7 @@ pub(super) fn hard_link(from: &Path, to: &Path) -> Result<(), StorageError> {
 pub fn sync_dir(dir: &Path) -> Result<(), StorageError> {
     check_sync_fault(dir)?;
     let _call = Call::begin_bulk(dir)?;
-    retry_on_fd_exhaustion(|| File::open(dir))
-        .and_then(|dir| dir.sync_all())
-        .map_err(to_sync_error(dir))?;
+    retry_on_fd_exhaustion(|| files::sync_path(dir)).map_err(to_sync_error(dir))?;
     faults::has_synced(dir);
     Ok(())
 }
@@ -374,69 +364,40 @@ pub fn set_modified_ms(path: &Path, modified_ms: i64) -> Result<(), StorageError
         .map_err(to_storage_error(path))
 }
 
-/// Makes a file read-only for everyone but the superuser.
+/// Makes a file read-only for everyone but the superuser, where files have modes.
 pub fn make_read_only(path: &Path) -> Result<(), StorageError> {
     set_mode(path, 0o400)
 }
 
-/// Returns the permission bits of a file or directory.
-pub(super) fn mode(path: &Path) -> Result<u32, StorageError> {
+/// Returns the permission bits of a file or directory, where files have them.
+pub(super) fn mode(path: &Path) -> Result<Option<u32>, StorageError> {
     faults::check(path)?;
     let _call = Call::begin_fast(path)?;
     let metadata = fs::metadata(path).map_err(to_storage_error(path))?;
-    Ok(metadata.mode() & 0o7777)
+    Ok(files::mode(&metadata))
 }
 
 pub(super) fn set_mode(path: &Path, mode: u32) -> Result<(), StorageError> {
     faults::check(path)?;
     let _call = Call::begin_fast(path)?;
-    fs::set_permissions(path, std::os::unix::fs::PermissionsExt::from_mode(mode))
-        .map_err(to_storage_error(path))
+    files::set_mode(path, mode).map_err(to_storage_error(path))
 }
 
 /// Returns the paths in a directory, sorted by name.
 pub fn list(dir: &Path) -> Result<Vec<PathBuf>, StorageError> {
-    list_with(dir, |_, _| true)
+    list_sorted(dir, false)
 }
 
 /// Returns the directories in a directory, sorted by name.
 pub fn list_dirs(dir: &Path) -> Result<Vec<PathBuf>, StorageError> {
-    list_with(dir, |path, type_| match type_ {
-        FileType::Directory => true,
-        // The file system does not report the type, or the entry may link to a directory.
-        FileType::Unknown | FileType::Symlink => path.is_dir(),
-        _ => false,
-    })
+    list_sorted(dir, true)
 }
 
-/// Reads a directory without the 32 KB buffer that the standard library allocates for each. Startup
-/// lists the directory of every partition.
-#[cfg(target_os = "linux")]
-fn list_with(
-    dir: &Path,
-    wanted: impl Fn(&Path, FileType) -> bool,
-) -> Result<Vec<PathBuf>, StorageError> {
-    use std::ffi::OsStr;
-    use std::os::unix::ffi::OsStrExt;
-
+fn list_sorted(dir: &Path, only_dirs: bool) -> Result<Vec<PathBuf>, StorageError> {
     faults::check(dir)?;
     let _call = Call::begin_fast(dir)?;
-    let opened = retry_on_fd_exhaustion(|| File::open(dir)).map_err(to_storage_error(dir))?;
-
-    let mut buffer = [std::mem::MaybeUninit::uninit(); 4096];
-    let mut entries = rustix::fs::RawDir::new(&opened, &mut buffer);
-    let mut paths = Vec::new();
-    while let Some(entry) = entries.next() {
-        let entry = entry.map_err(|error| StorageError::new(dir, error.into()))?;
-        let name = OsStr::from_bytes(entry.file_name().to_bytes());
-        if name == "." || name == ".." {
-            continue;
-        }
-        let path = dir.join(name);
-        if wanted(&path, entry.file_type()) {
-            paths.push(path);
-        }
-    }
+    let mut paths = retry_on_fd_exhaustion(|| files::list_dir(dir, only_dirs))
+        .map_err(to_storage_error(dir))?;
 
     paths.sort();
     Ok(paths)
@@ -493,9 +454,9 @@ pub fn read_at(
     let _call = Call::begin_fast(path)?;
 
     if page_cache::mode() != MayWait::Always {
-        let read = page_cache::read_cached(file, buffer, position).map(|()| buffer.len());
-        return read.map_err(|errno| {
-            page_cache::to_miss(errno, path, position..position + buffer.len() as u64)
+        let read = files::read_cached(file, buffer, position).map(|()| buffer.len());
+        return read.map_err(|error| {
+            page_cache::to_miss(error, path, position..position + buffer.len() as u64)
         });
     }
 
@@ -527,18 +488,20 @@ pub(super) fn read_vec_at(
     if page_cache::mode() != MayWait::Always {
         // A read that does not wait needs a zeroed buffer, which costs more than two probes.
         let bytes = position..position + len as u64;
-        page_cache::read_cached(file, &mut [0], position)
-            .map_err(|errno| page_cache::to_miss(errno, path, bytes.clone()))?;
+        files::read_cached(file, &mut [0], position)
+            .map_err(|error| page_cache::to_miss(error, path, bytes.clone()))?;
         page_cache::check_cached(file, path, bytes)?;
     }
 
     let mut buffer = Vec::with_capacity(len);
     while buffer.len() < len {
         let next = position + buffer.len() as u64;
-        match rustix::io::pread(file, rustix::buffer::spare_capacity(&mut buffer), next) {
+        match files::read_spare_at(file, &mut buffer, next) {
             Ok(0) => break,
-            Ok(_) | Err(rustix::io::Errno::INTR) => {}
-            Err(error) => return Err(StorageError::new(path, error.into())),
+            Err(error) if error.kind() != ErrorKind::Interrupted => {
+                return Err(StorageError::new(path, error));
+            }
+            _ => {}
         }
     }
 
@@ -569,8 +532,6 @@ pub fn write_vectored_at(
     mut slices: &mut [IoSlice<'_>],
     mut position: u64,
 ) -> Result<(), StorageError> {
-    const IOV_MAX: usize = 1024;
-
     faults::check(path)?;
     faults::will_write(path);
     let _call = Call::begin_fast(path)?;
@@ -592,14 +553,14 @@ pub fn write_vectored_at(
     // Skip leading empty slices, or writing nothing would look like an error.
     IoSlice::advance_slices(&mut slices, 0);
     while !slices.is_empty() {
-        match rustix::io::pwritev(file, &slices[..slices.len().min(IOV_MAX)], position) {
+        match files::write_vectored_at(file, slices, position) {
             Ok(0) => return Err(StorageError::new(path, ErrorKind::WriteZero.into())),
             Ok(written) => {
                 IoSlice::advance_slices(&mut slices, written);
                 position += written as u64;
             }
-            Err(rustix::io::Errno::INTR) => {}
-            Err(error) => return Err(StorageError::new(path, error.into())),
+            Err(error) if error.kind() == ErrorKind::Interrupted => {}
+            Err(error) => return Err(StorageError::new(path, error)),
         }
     }
 
@@ -660,7 +621,7 @@ pub fn sync(file: &File, path: &Path) -> Result<(), StorageError> {
 pub(super) fn write_back(file: &File, path: &Path, bytes: Range<u64>) -> Result<(), StorageError> {
     check_sync_fault(path)?;
     let _call = Call::begin_bulk(path)?;
-    write_back_with(|bytes| sync_file_range(file, bytes), bytes).map_err(to_sync_error(path))
+    write_back_with(|bytes| files::write_back(file, bytes), bytes).map_err(to_sync_error(path))
 }
 
 /// Calls `sync_range`, and ignores an error that only means that a sandbox does not offer the call.
@@ -683,33 +644,23 @@ fn write_back_with(
     })
 }
 
-/// Takes the lock that the JVM's `FileChannel.tryLock` takes (POSIX `fcntl`, on the whole file, for
-/// writing). Returns false if another process holds it. The lock ends with the process, or when any
-/// descriptor of the file is closed.
+/// Takes the lock that the JVM's `FileChannel.tryLock` takes. Returns false if another process
+/// holds it. The lock ends with the process, and on Unix when any descriptor of the file is closed.
 pub fn try_lock(file: &File, path: &Path) -> Result<bool, StorageError> {
     let _call = Call::begin_fast(path)?;
-    match rustix::fs::fcntl_lock(file, rustix::fs::FlockOperation::NonBlockingLockExclusive) {
-        Ok(()) => Ok(true),
-        Err(rustix::io::Errno::ACCESS | rustix::io::Errno::AGAIN) => Ok(false),
-        Err(error) => Err(StorageError::new(path, error.into())),
-    }
+    files::try_lock_as_java(file).map_err(to_storage_error(path))
 }
 
-/// Returns whether another process has locked the file, without taking the lock.
+/// Returns whether another process has locked the file.
 pub(crate) fn is_locked(file: &File, path: &Path) -> Result<bool, StorageError> {
-    use rustix::process::{Flock, FlockType, fcntl_getlk};
     let _call = Call::begin_fast(path)?;
-    let holder = fcntl_getlk(file, &Flock::from(FlockType::WriteLock));
-    holder
-        .map(|holder| holder.is_some())
-        .map_err(|error| StorageError::new(path, error.into()))
+    files::is_locked_as_java(file).map_err(to_storage_error(path))
 }
 
 /// Checks that this process may write to `path`, without writing.
 pub(crate) fn check_writable(path: &Path) -> Result<(), StorageError> {
     let _call = Call::begin_fast(path)?;
-    rustix::fs::access(path, rustix::fs::Access::WRITE_OK)
-        .map_err(|error| StorageError::new(path, error.into()))
+    files::check_writable(path).map_err(to_storage_error(path))
 }
 
 /// Returns the size of the file system that holds `path`, and the bytes available to this process.
@@ -719,25 +670,13 @@ pub fn space(path: &Path) -> Result<(u64, u64), StorageError> {
         return Ok(space);
     }
     let _call = Call::begin_fast(path)?;
-    let stat = rustix::fs::statvfs(path).map_err(|error| StorageError::new(path, error.into()))?;
-    Ok((
-        stat.f_blocks.saturating_mul(stat.f_frsize),
-        stat.f_bavail.saturating_mul(stat.f_frsize),
-    ))
+    files::space(path).map_err(to_storage_error(path))
 }
 
 /// Returns the device that holds `path`, if its file system is XFS.
 pub(super) fn xfs_device(path: &Path) -> Option<u64> {
     let _call = Call::begin_fast(path).ok()?;
-    let is_xfs = rustix::fs::statfs(path).ok()?.f_type == 0x5846_5342; // XFS_SUPER_MAGIC
-    Some(fs::metadata(path).ok().filter(|_| is_xfs)?.dev())
-}
-
-/// Returns the bytes that are allocated beyond the end of a file, if it is on `device`.
-pub(super) fn preallocated_bytes(file: &File, device: u64) -> Option<u64> {
-    const LARGEST_BLOCK_BYTES: u64 = 64 << 10;
-    let found = file.metadata().ok().filter(|found| found.dev() == device)?;
-    (found.blocks() * 512).checked_sub(found.len().next_multiple_of(LARGEST_BLOCK_BYTES))
+    files::xfs_device(path)
 }
 
 /// Returns `path` with `suffix` appended to its name.

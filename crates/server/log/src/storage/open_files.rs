@@ -28,7 +28,7 @@ fn open_files() -> &'static OpenFiles {
     const MIN_LIMIT: usize = 32;
     static OPEN_FILES: std::sync::LazyLock<OpenFiles> = std::sync::LazyLock::new(|| {
         fs::descriptors::set_close_idle(|| open_files().close_idle());
-        let half = usize::try_from(fs::descriptors::limit() / 2).unwrap_or(usize::MAX);
+        let half = fs::descriptors::limit() / 2;
         OpenFiles::new(half.max(MIN_LIMIT))
     });
     &OPEN_FILES
@@ -50,7 +50,7 @@ pub(super) fn preallocated_bytes(device: u64) -> u64 {
     let of_slot = |slot: &Weak<FileSlot>| {
         // A locked slot may be waiting for a hung disk.
         let file = slot.upgrade()?.state.try_lock()?.file.clone()?;
-        fs::preallocated_bytes(&file, device)
+        ottla_sys::files::preallocated_bytes(&file, device)
     };
 
     slots.iter().filter_map(of_slot).sum()

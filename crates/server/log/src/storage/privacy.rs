@@ -10,7 +10,7 @@
 
 use std::path::Path;
 
-use rustix::fs::Mode;
+pub use ottla_sys::files::protect_new_files;
 
 use super::dir_names::STRAY_DIR_SUFFIX;
 use super::errors::StorageError;
@@ -23,19 +23,6 @@ const BOOTSTRAP: &str = "bootstrap.checkpoint";
 
 const OTHERS: u32 = 0o007;
 const OTHERS_WRITE: u32 = 0o002;
-
-/// Denies other users all files that this process and its children create from now on.
-pub fn protect_new_files() {
-    // The only portable way to read the umask is to replace it.
-    let umask = rustix::process::umask(Mode::RWXG | Mode::RWXO);
-    let denied = if umask.contains(Mode::WOTH) {
-        Mode::RWXO
-    } else {
-        Mode::empty()
-    };
-
-    rustix::process::umask(umask | denied);
-}
 
 /// Denies other users the partitions and the initial credentials in a log directory. Tries all of
 /// them, and returns the first error.
@@ -59,7 +46,7 @@ fn holds_records(path: &Path) -> bool {
 }
 
 fn deny_others(path: &Path) -> Result<(), StorageError> {
-    let mode = fs::mode(path)?;
+    let mode = fs::mode(path)?.unwrap_or(0);
     if mode & OTHERS == 0 || mode & OTHERS_WRITE != 0 {
         return Ok(());
     }

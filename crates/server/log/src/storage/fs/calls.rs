@@ -4,15 +4,14 @@
 //! steps. A step is a piece of work that others wait for, such as one poll of a task. No clock is
 //! read here: `storage::hangs` samples the counters and detects any that stop advancing.
 
-use std::ffi::OsStr;
+use std::ffi::OsString;
 use std::fs::File;
 use std::marker::PhantomData;
-use std::os::fd::{AsRawFd, RawFd};
-use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
+use ottla_sys::files::OpenFileName;
 use ottla_wire::internal::sync::Mutex;
 
 use crate::storage::errors::StorageError;
@@ -42,9 +41,9 @@ pub(in crate::storage) struct Thread {
 /// The file of a thread's last call.
 #[derive(Default)]
 struct CallTarget {
-    path: Vec<u8>,
-    /// The file descriptor, used if the caller does not know the path.
-    descriptor: Option<RawFd>,
+    path: OsString,
+    /// Set if the caller does not know the path.
+    open_file: Option<OpenFileName>,
     is_bulk: bool,
 }
 
@@ -53,12 +52,9 @@ impl Thread {
     /// `None` if the call has ended.
     pub(in crate::storage) fn target(&self, call: u64) -> Option<(PathBuf, bool)> {
         let target = self.target.lock();
-        let path = match target.descriptor {
-            // Resolving the path through `/proc` does not touch the disk.
-            Some(descriptor) => {
-                std::fs::read_link(format!("/proc/self/fd/{descriptor}")).unwrap_or_default()
-            }
-            None => OsStr::from_bytes(&target.path).into(),
+        let path = match &target.open_file {
+            Some(name) => name.path(),
+            None => target.path.clone().into(),
         };
         (self.calls.current() == Some(call)).then_some((path, target.is_bulk))
     }
@@ -135,13 +131,9 @@ impl Call {
 
     /// Begins a read of a file whose name the caller does not know.
     pub fn begin_read(file: &File) -> Call {
-        // Resolve the path now: without `/proc`, the watchdog thread cannot do so safely.
-        #[cfg(target_os = "macos")]
-        if let Ok(path) = rustix::fs::getpath(file) {
-            return Call::track_path(Path::new(OsStr::from_bytes(path.as_bytes())), false);
-        }
+        let name = OpenFileName::of(file);
         Call::track_target(|target| {
-            target.descriptor = Some(file.as_raw_fd());
+            target.open_file = Some(name);
             target.is_bulk = false;
         })
     }
@@ -161,8 +153,8 @@ impl Call {
     fn track_path(path: &Path, is_bulk: bool) -> Call {
         Call::track_target(|target| {
             target.path.clear();
-            target.path.extend_from_slice(path.as_os_str().as_bytes());
-            target.descriptor = None;
+            target.path.push(path);
+            target.open_file = None;
             target.is_bulk = is_bulk;
         })
     }

@@ -5,29 +5,24 @@
 //! close their idle files.
 
 use std::io;
-use std::os::fd::AsRawFd;
 use std::sync::{LazyLock, OnceLock};
 
-use rustix::io::Errno;
+use ottla_sys::files::{Descriptor, descriptor_number, is_out_of_descriptors};
 
 /// Closes unused files, and returns whether there were any.
 static CLOSE_IDLE_FILES_HOOK: OnceLock<fn() -> bool> = OnceLock::new();
 
-pub(in crate::storage) fn limit() -> u64 {
-    static LIMIT: LazyLock<u64> = LazyLock::new(|| {
-        rustix::process::getrlimit(rustix::process::Resource::Nofile)
-            .current
-            .unwrap_or(u64::MAX)
-    });
+pub(in crate::storage) fn limit() -> usize {
+    static LIMIT: LazyLock<usize> = LazyLock::new(ottla_sys::limits::open_files);
     *LIMIT
 }
 
 /// Returns whether the descriptor is in the top range, reserved for brief use by logs.
 #[doc(hidden)]
-pub fn is_reserved(descriptor: &impl AsRawFd) -> bool {
-    let limit = limit();
+pub fn is_reserved(descriptor: &impl Descriptor) -> bool {
+    let limit = limit() as u64;
     let reserved_count = (limit / 8).clamp(16, 256);
-    u64::from(descriptor.as_raw_fd().unsigned_abs()) >= limit.saturating_sub(reserved_count)
+    descriptor_number(descriptor) >= Some(limit.saturating_sub(reserved_count))
 }
 
 pub(in crate::storage) fn set_close_idle(close_idle: fn() -> bool) {
@@ -48,16 +43,10 @@ pub(super) fn retry_on_fd_exhaustion<T>(
     /// Retries must outlast an fsync, during which other threads may hold the last descriptors.
     const MAX_RETRY_PAUSES: u32 = 100;
 
-    let is_exhausted = |error: &io::Error| {
-        matches!(
-            Errno::from_io_error(error),
-            Some(Errno::MFILE | Errno::NFILE)
-        )
-    };
     let mut pauses = 0;
     loop {
         match operation() {
-            Err(error) if is_exhausted(&error) && pauses < MAX_RETRY_PAUSES => {
+            Err(error) if is_out_of_descriptors(&error) && pauses < MAX_RETRY_PAUSES => {
                 if !close_idle_files() {
                     pauses += 1;
                     std::thread::sleep(std::time::Duration::from_millis(50));

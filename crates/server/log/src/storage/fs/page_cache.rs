@@ -2,19 +2,18 @@
 //! pages.
 //!
 //! The mode is per thread, so that the same lookup code runs on request threads and in the read
-//! pool. macOS and some file systems, such as ZFS, NFS and tmpfs, cannot tell what is cached.
+//! pool. Other systems than Linux, and ZFS, NFS and tmpfs, cannot tell what is cached.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::ErrorKind;
 use std::ops::Range;
-use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use ottla_sys::files::{CacheError, FileId, PositionalIo, read_cached};
 use ottla_wire::internal::sync::Mutex;
-use rustix::io::Errno;
 
 use super::calls::Call;
 use crate::storage::errors::StorageError;
@@ -91,31 +90,9 @@ pub(in crate::storage) fn fail_with(miss: CacheMiss) -> StorageError {
     StorageError::new("", ErrorKind::WouldBlock.into())
 }
 
-/// Fills `buffer` from the page cache. Fails with `AGAIN` if some of it is missing.
-#[cfg(target_os = "linux")]
-#[inline]
-pub fn read_cached(file: &File, buffer: &mut [u8], position: u64) -> Result<(), Errno> {
-    let read = rustix::io::preadv2(
-        file,
-        &mut [std::io::IoSliceMut::new(buffer)],
-        position,
-        rustix::io::ReadWriteFlags::NOWAIT,
-    )?;
-    if read == buffer.len() {
-        Ok(())
-    } else {
-        Err(Errno::AGAIN)
-    }
-}
-
-#[cfg(not(target_os = "linux"))]
-pub fn read_cached(_: &File, _: &mut [u8], _: u64) -> Result<(), Errno> {
-    Err(Errno::OPNOTSUPP)
-}
-
 #[cold]
-pub(super) fn to_miss(errno: Errno, path: &Path, bytes: Range<u64>) -> StorageError {
-    fail_with(if errno == Errno::AGAIN {
+pub(super) fn to_miss(error: CacheError, path: &Path, bytes: Range<u64>) -> StorageError {
+    fail_with(if error == CacheError::Missing {
         CacheMiss::Bytes(path.to_owned(), bytes)
     } else {
         CacheMiss::Unsupported
@@ -132,7 +109,7 @@ pub(in crate::storage) fn check_cached(
     let mut samples = bytes.clone().rev().step_by(PROBE_INTERVAL_BYTES);
     samples
         .try_for_each(|position| read_cached(file, &mut [0], position))
-        .map_err(|errno| to_miss(errno, path, bytes))
+        .map_err(|error| to_miss(error, path, bytes))
 }
 
 /// Reads `bytes` into the page cache. An error is left for the read that needs them.
@@ -153,7 +130,7 @@ pub async fn reload_evicted(file: Arc<File>, bytes: Range<u64>) {
     static POOLS: Mutex<BTreeMap<u64, ReadPool>> = Mutex::new(BTreeMap::new());
     let device = {
         let _call = Call::begin_read(&file);
-        file.metadata().map_or(0, |metadata| metadata.dev())
+        FileId::of(&file).map_or(0, |id| id.device)
     };
     let pool = POOLS.lock().entry(device).or_default().clone();
     pool.run(move || load(&file, bytes)).await;

@@ -1,14 +1,14 @@
-//! Non-Linux fallbacks for `syncfs`, `sync_file_range` and `getdents`, also tested on Linux.
+//! The fallback for systems without `syncfs`, also tested on Linux.
 
-use std::fs::{self, File};
-use std::io::{self, ErrorKind};
-use std::path::{Path, PathBuf};
+use std::fs;
+use std::io::ErrorKind;
+use std::path::Path;
 
-use rustix::fs::FileType;
+use ottla_sys::files;
 
 use super::{
-    Call, LOCK_FILE, StorageError, faults, retry_on_fd_exhaustion, sync_dir, to_storage_error,
-    to_sync_error,
+    Call, LOCK_FILE, StorageError, faults, list, retry_on_fd_exhaustion, sync_dir,
+    to_storage_error, to_sync_error,
 };
 
 /// Syncs a directory and all files and directories below it.
@@ -22,8 +22,8 @@ pub(super) fn sync_below(dir: &Path) -> Result<(), StorageError> {
 
 fn fsync_entries(dir: &Path) -> Result<(), StorageError> {
     // Closing any descriptor of the lock file would give up the node's lock.
-    for path in list_with(dir, |path, _| !path.ends_with(LOCK_FILE))? {
-        match fsync_path(&path) {
+    for path in list(dir)?.iter().filter(|path| !path.ends_with(LOCK_FILE)) {
+        match fsync_path(path) {
             Err(error) if error.reason.kind() == ErrorKind::NotFound => {}
             handed_over => handed_over?,
         }
@@ -41,41 +41,12 @@ fn fsync_path(path: &Path) -> Result<(), StorageError> {
         return Ok(());
     }
     let _call = Call::begin_bulk(path)?;
-    let file = retry_on_fd_exhaustion(|| File::open(path)).map_err(to_storage_error(path))?;
-    sync_file_range(&file, 0..found.len()).map_err(to_sync_error(path))?;
+    let opened = retry_on_fd_exhaustion(|| files::open_to_sync(path));
+    if let Some(file) = opened.map_err(to_storage_error(path))? {
+        files::write_back(&file, 0..found.len()).map_err(to_sync_error(path))?;
+    }
     faults::has_synced(path);
     Ok(())
-}
-
-/// Hands the whole file to the drive, because other systems cannot write back a part of it.
-pub(super) fn sync_file_range(file: &File, _bytes: std::ops::Range<u64>) -> io::Result<()> {
-    Ok(rustix::io::retry_on_intr(|| rustix::fs::fsync(file))?)
-}
-
-pub(super) fn list_with(
-    dir: &Path,
-    wanted: impl Fn(&Path, FileType) -> bool,
-) -> Result<Vec<PathBuf>, StorageError> {
-    faults::check(dir)?;
-    let _call = Call::begin_fast(dir)?;
-    let mut paths = Vec::new();
-    for entry in retry_on_fd_exhaustion(|| fs::read_dir(dir)).map_err(to_storage_error(dir))? {
-        let entry = entry.map_err(to_storage_error(dir))?;
-        let path = entry.path();
-        if wanted(&path, to_file_type(entry.file_type())) {
-            paths.push(path);
-        }
-    }
-    paths.sort();
-    Ok(paths)
-}
-
-fn to_file_type(found: io::Result<fs::FileType>) -> FileType {
-    match found {
-        Ok(found) if found.is_dir() => FileType::Directory,
-        Ok(found) if found.is_file() => FileType::RegularFile,
-        _ => FileType::Unknown,
-    }
 }
 
 #[cfg(test)]
@@ -85,7 +56,7 @@ mod tests {
     use ottla_wire::common::random::Random;
 
     use super::*;
-    use crate::storage::fs::{create_dir, list, read, write};
+    use crate::storage::fs::{create_dir, list_dirs, read, write};
 
     #[test]
     fn a_listing_has_every_entry_in_order_and_fails_without_the_directory() {
@@ -95,21 +66,10 @@ mod tests {
         symlink(&folder, &link).expect("linked");
         write(&file, b"").expect("written");
 
-        let of_type = |wanted| list_with(dir.path(), |_, found| found == wanted).expect("listed");
-        assert_eq!(
-            [
-                FileType::RegularFile,
-                FileType::Directory,
-                FileType::Unknown
-            ]
-            .map(of_type),
-            [[file], [folder], [link]]
-        );
-        assert_eq!(
-            list_with(dir.path(), |_, _| true).expect("listed"),
-            list(dir.path()).expect("listed")
-        );
-        list_with(&dir.path().join("none"), |_, _| true).expect_err("it is missing, not empty");
+        let all = [file, folder, link];
+        assert_eq!(list(dir.path()).expect("listed"), all);
+        assert_eq!(list_dirs(dir.path()).expect("listed"), all[1..]);
+        list(&dir.path().join("none")).expect_err("it is missing, not empty");
     }
 
     #[test]

@@ -1,9 +1,10 @@
 //! Direct reads that bypass the page cache, to detect disk corruption without evictions.
 
 use std::fs::File;
-use std::io::{self, ErrorKind};
-use std::os::unix::fs::FileExt;
+use std::io::ErrorKind;
 use std::path::Path;
+
+use ottla_sys::files::{PositionalIo, open_uncached};
 
 use super::{Call, StorageError, faults, retry_on_fd_exhaustion, to_storage_error};
 use crate::storage::bad_blocks::BLOCK_BYTES;
@@ -16,23 +17,6 @@ pub(in crate::storage) fn open(path: &Path) -> Result<Option<File>, StorageError
         Err(error) if error.kind() == ErrorKind::InvalidInput => Ok(None),
         opened => opened.map(Some).map_err(to_storage_error(path)),
     }
-}
-
-#[cfg(not(target_os = "macos"))]
-fn open_uncached(path: &Path) -> io::Result<File> {
-    use std::os::unix::fs::OpenOptionsExt;
-    File::options()
-        .read(true)
-        .custom_flags(rustix::fs::OFlags::DIRECT.bits().cast_signed())
-        .open(path)
-}
-
-/// On macOS, uncached reads do not fill the page cache but may still be served from it.
-#[cfg(target_os = "macos")]
-fn open_uncached(path: &Path) -> io::Result<File> {
-    let file = File::open(path)?;
-    rustix::fs::fcntl_nocache(&file, true)?;
-    Ok(file)
 }
 
 /// As [`super::read_at`]. The memory, the position and the length must be multiples of the disk's

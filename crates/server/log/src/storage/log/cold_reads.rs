@@ -455,7 +455,7 @@ mod tests {
 
         let cached_bytes = read().records.len();
         let file = log.all_segments()[0].file().expect("open");
-        let knows_cache = page_cache::read_cached(&file, &mut [0], 0).is_ok();
+        let knows_cache = ottla_sys::files::read_cached(&file, &mut [0], 0).is_ok();
         assert_eq!(
             read_while_stalled(),
             if knows_cache { cached_bytes } else { 0 }
