@@ -144,6 +144,8 @@ pub struct Controller {
     collisions: BTreeMap<String, BTreeSet<String>>,
     /// Whether topic names that differ only in case collide.
     ignores_case: bool,
+    /// Whether topics cannot have the names of Windows' devices.
+    reserves_device_names: bool,
     topic_policy: Arc<topic_policy::TopicPolicy>,
     user_store: Option<Arc<ottla_security::internal::UserStore>>,
     /// The offset of each broker's last registration.
@@ -192,6 +194,7 @@ impl Controller {
             transaction: None,
             collisions: BTreeMap::new(),
             ignores_case: false,
+            reserves_device_names: cfg!(windows),
             topic_policy: Arc::default(),
             user_store: None,
             registration_offsets: BTreeMap::new(),

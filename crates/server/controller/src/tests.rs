@@ -432,6 +432,25 @@ fn invalid_topics_are_rejected_with_kafkas_messages() {
 }
 
 #[test]
+fn the_names_of_devices_are_rejected_only_on_windows() {
+    for (is_windows, for_devices) in [
+        (false, ErrorCode::None),
+        (true, ErrorCode::InvalidTopicException),
+    ] {
+        let mut cluster = Cluster::new(&[1]);
+        cluster.controller.reserves_device_names = is_windows;
+        let mut create = |name| cluster.create_one(topic(name, 1, 1)).0;
+
+        for name in ["aux", "aux.events", "CON", "Nul.a.b", "com1", "lpt9.x"] {
+            assert_eq!(create(name), for_devices, "{name}");
+        }
+        for name in ["auxiliary", "events.aux", "con-1", "com", "com10"] {
+            assert_eq!(create(name), ErrorCode::None, "{name}");
+        }
+    }
+}
+
+#[test]
 fn names_must_differ_in_more_than_case_only_where_the_file_system_ignores_it() {
     let mut cluster = Cluster::new(&[1]);
     assert_eq!(

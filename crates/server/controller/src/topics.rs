@@ -122,7 +122,7 @@ impl Controller {
             let created = match created_names.get(&normalized) {
                 Some(colliding) => Err(name_collision_error(&topic.name, colliding)),
                 None => self
-                    .check_case_collision(&topic.name, &created_names)
+                    .check_file_name(&topic.name, &created_names)
                     .and_then(|()| self.create_topic(topic, quota, records, &mut cache, &accepted)),
             };
 
@@ -135,12 +135,20 @@ impl Controller {
         results
     }
 
-    /// Rejects names that differ only in case. Differs: Kafka lets such topics share a directory.
-    fn check_case_collision(
+    /// Rejects names that the file system cannot hold or tell apart. Differs: Kafka accepts them.
+    fn check_file_name(
         &self,
         name: &str,
         created_names: &BTreeMap<String, &str>,
     ) -> Result<(), ApiError> {
+        if self.reserves_device_names && ottla_sys::files::is_windows_device_name(name) {
+            let text = format!(
+                "Topic '{name}' cannot be stored, because Windows reserves that name for a device; \
+                 choose another name."
+            );
+            return Err(ApiError::new(ErrorCode::InvalidTopicException, text));
+        }
+
         if !self.ignores_case || self.image.topics.topic(name).is_some() {
             return Ok(());
         }

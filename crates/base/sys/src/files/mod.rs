@@ -49,6 +49,20 @@ pub fn is_at(file: &File, path: &Path) -> io::Result<bool> {
     Ok(FileId::at(path).ok() == Some(FileId::of(file)?))
 }
 
+/// Returns whether Windows takes a file of this name for a device, as it does `aux` and `aux.log`.
+pub fn is_windows_device_name(name: &str) -> bool {
+    let stem = name.split('.').next().unwrap_or(name).to_ascii_lowercase();
+    matches!(
+        stem.as_bytes(),
+        b"aux"
+            | b"con"
+            | b"nul"
+            | b"prn"
+            | [b'c', b'o', b'm', b'1'..=b'9']
+            | [b'l', b'p', b't', b'1'..=b'9']
+    )
+}
+
 /// Syncs the directory that holds `path`, which makes the name durable.
 pub fn sync_parent(path: &Path) -> io::Result<()> {
     let parent = path.parent().filter(|dir| !dir.as_os_str().is_empty());
