@@ -14,7 +14,11 @@ use test_support::files::data_dir;
 use test_support::records::{batch, values};
 use test_support::wait::wait_until;
 
-fn move_to(connection: &mut Connection, path: &str, partitions: &[i32]) -> Vec<ErrorCode> {
+pub(super) fn move_to(
+    connection: &mut Connection,
+    path: &str,
+    partitions: &[i32],
+) -> Vec<ErrorCode> {
     let topics = vec![AlterReplicaLogDirTopic {
         name: "t".to_owned(),
         partitions: partitions.to_vec(),
@@ -41,7 +45,7 @@ fn move_to(connection: &mut Connection, path: &str, partitions: &[i32]) -> Vec<E
 }
 
 /// Returns (directory, partition, is future replica) for each replica.
-fn replica_locations(connection: &mut Connection) -> Vec<(String, i32, bool)> {
+pub(super) fn replica_locations(connection: &mut Connection) -> Vec<(String, i32, bool)> {
     let response = connection.call(
         &DescribeLogDirsRequest {
             topics: None,

@@ -30,6 +30,8 @@ mod start;
 mod start_check;
 mod temporary;
 pub(crate) mod transactions;
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+mod windows_drive;
 
 use std::io::{BufRead, BufReader};
 

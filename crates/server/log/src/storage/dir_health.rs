@@ -155,9 +155,9 @@ impl DirHealth {
         self.given_up.store(true, Ordering::Release);
     }
 
-    /// Takes the directory offline, unless the error is only damage in one segment.
+    /// Takes the directory offline, unless the error is damage in one segment or a denied rename.
     pub fn fail(&self, error: &StorageError) {
-        if error.is_damage() {
+        if error.is_damage() || error.is_denied_rename() {
             return;
         }
         let mut first = self.error.lock();

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 /// A failed file operation: which file and why. The error has already taken the file's log
-/// directory offline, unless the disk was full ([`StorageError::is_full`]) or only some bytes of a
-/// segment are damaged.
+/// directory offline, unless the disk was full ([`StorageError::is_full`]), only some bytes of a
+/// segment are damaged, or another program prevents the rename of a directory.
 #[derive(Debug, Clone, thiserror::Error)]
 #[error("{path}: {reason}", path = path.display())]
 pub struct StorageError {
@@ -13,6 +13,11 @@ pub struct StorageError {
     /// The I/O error. Not named `source`, because error chains would then print it twice.
     pub reason: Arc<std::io::Error>,
 }
+
+/// Why a log's directory keeps its name for now. Nothing has changed.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}; close the program that uses this file")]
+pub(super) struct DeniedRename(pub(super) Arc<std::io::Error>);
 
 impl StorageError {
     pub fn new(path: impl Into<PathBuf>, reason: std::io::Error) -> StorageError {
@@ -39,6 +44,12 @@ impl StorageError {
         self.reason
             .get_ref()
             .is_some_and(|reason| reason.is::<CorruptionReason>())
+    }
+
+    pub(super) fn is_denied_rename(&self) -> bool {
+        self.reason
+            .get_ref()
+            .is_some_and(|reason| reason.is::<DeniedRename>())
     }
 
     /// Returns whether a single bad block could have caused this read error. A failure of the whole

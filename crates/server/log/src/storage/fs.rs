@@ -23,6 +23,7 @@ use super::errors::StorageError;
 
 pub(crate) mod calls;
 pub(super) mod descriptors;
+pub(super) mod dir_renames;
 pub(crate) mod page_cache;
 mod portable;
 pub(crate) mod sync_rule;
@@ -234,7 +235,7 @@ pub fn write_synced(path: &Path, content: &[u8]) -> Result<(), StorageError> {
     sync_path(path)
 }
 
-/// Renames a file or directory and syncs the directory that holds it.
+/// Renames a file and syncs the directory that holds it.
 pub fn rename(from: &Path, to: &Path) -> Result<(), StorageError> {
     rename_unsynced(from, to)?;
     sync_parent(to)
@@ -250,7 +251,24 @@ pub(super) fn sync_parent(path: &Path) -> Result<(), StorageError> {
 
 /// Renames a file. The caller syncs the directory later ([`sync_dir`]).
 pub fn rename_unsynced(from: &Path, to: &Path) -> Result<(), StorageError> {
+    /// On Windows, virus scanners and indexers briefly hold each file that was written.
+    const RETRIES: u32 = 20;
+
+    for _ in 0..RETRIES {
+        match rename_once(from, to) {
+            Err(error) if files::may_be_in_use(&error.reason) => {
+                std::thread::sleep(std::time::Duration::from_millis(50));
+            }
+            renamed => return renamed,
+        }
+    }
+    rename_once(from, to)
+}
+
+fn rename_once(from: &Path, to: &Path) -> Result<(), StorageError> {
     faults::check(to)?;
+    #[cfg(test)]
+    faults::check_rename(from)?;
     faults::will_rename(from, to);
     let _call = Call::begin_fast(to)?;
     fs::rename(from, to).map_err(to_storage_error(from))

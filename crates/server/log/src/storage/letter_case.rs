@@ -1,7 +1,7 @@
 //! Detects case-insensitive file systems (the macOS default), on which the topics `orders` and
-//! `Orders` would share a directory.
+//! `Orders` would share a directory. Windows also reserves names such as `aux` for devices.
 //!
-//! Differs: Kafka does not check for such collisions.
+//! Differs: Kafka does not check for such names.
 
 use std::io::{self, ErrorKind};
 use std::path::Path;
@@ -15,9 +15,14 @@ pub(crate) fn is_case_insensitive(dir: &Path) -> bool {
     fs::exists(&dir.join(META_PROPERTIES.to_ascii_uppercase()))
 }
 
-/// Fails if `name` resolves to an entry of `dir` that is spelled in a different case.
-pub(super) fn check_case_collision(dir: &Path, name: &str) -> Result<(), StorageError> {
+/// Fails if `name` resolves to a device, or to an entry of `dir` in a different case.
+pub(super) fn check_name(dir: &Path, name: &str) -> Result<(), StorageError> {
     let path = dir.join(name);
+    if cfg!(windows) && ottla_sys::files::is_windows_device_name(name) {
+        let reason = "Windows reserves this name for a device; delete the topic";
+        return Err(StorageError::new(path, io::Error::other(reason)));
+    }
+
     if !fs::exists(&path) {
         return Ok(());
     }

@@ -29,8 +29,8 @@
 //!
 //! This file defines the log, its locks and how it is opened. Each other concern has its own file:
 //! `append`, `roll`, `read`, `offsets`, `truncation`, `retention`, `deletion`, `flush`,
-//! `flush_settings`, `small_files`, `swap`, `repair`, `orphans`, and for tiered topics `tier`,
-//! `upload`, `local_retention` and `continuation`.
+//! `flush_settings`, `small_files`, `swap`, `renaming`, `repair`, `orphans`, and for tiered topics
+//! `tier`, `upload`, `local_retention` and `continuation`.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -71,6 +71,7 @@ mod offsets;
 pub(crate) mod orphans;
 mod quarantine;
 mod read;
+mod renaming;
 pub(crate) mod repair;
 mod retention;
 mod roll;
@@ -647,36 +648,6 @@ impl Log {
         let _writer = self.lock_writer_if_open()?;
         self.epochs().insert(leader_epoch, start_offset);
         Ok(())
-    }
-
-    /// Closes the log for changes before the caller renames its directory to `dir`.
-    pub(super) fn mark_closed(&self, dir: PathBuf) {
-        let _files = self.files.lock();
-        self.close_with_dir(&mut self.writer(), dir);
-    }
-
-    /// Closes the log and renames its directory. Ongoing reads continue from the new path.
-    pub(super) fn set_aside(&self, dir: &Path) -> Result<(), StorageError> {
-        let _files = self.files.lock();
-        let mut writer = self.writer.lock();
-        let old_dir = self.dir();
-        self.close_with_dir(&mut writer, dir.to_owned());
-        self.dir_health.note(fs::rename(&old_dir, dir))
-    }
-
-    fn close_with_dir(&self, writer: &mut WriterState, dir: PathBuf) {
-        let _small_files = (self.epoch_file.lock(), self.unsynced_tail());
-        self.closed.store(true, Ordering::Release);
-
-        // The old paths may soon belong to a new partition of the same name.
-        for segment in &self.all_segments() {
-            segment.on_dir_renamed(&dir);
-        }
-        for deleted in writer.deleted.drain(..) {
-            deleted.on_dir_renamed(&dir);
-        }
-
-        *self.dir.write() = dir;
     }
 
     /// Copies the producer state from the log being replaced. Replay would miss producers whose

@@ -146,6 +146,8 @@ struct Dir {
     gone: Mutex<BTreeSet<TopicPartition>>,
     /// Partition directories were renamed, and the renames are not synced.
     renames_are_unsynced: AtomicBool,
+    /// Logs that are out of use and still have their old name, each with the suffix that it gets.
+    denied_renames: Mutex<Vec<(HostedLog, &'static str)>>,
     /// Serializes log creation on a case-insensitive file system. `None` on others.
     naming: Option<Mutex<()>>,
     /// The lock file, kept open to hold its lock.
@@ -164,6 +166,7 @@ impl Dir {
             loaded: AtomicBool::new(false),
             gone: Mutex::default(),
             renames_are_unsynced: AtomicBool::new(false),
+            denied_renames: Mutex::default(),
             naming: None,
             lock: Mutex::new(None),
         }
@@ -173,17 +176,43 @@ impl Dir {
         self.gone.lock()
     }
 
-    /// Fails if the partition's directory name collides with another topic's. The caller must hold
-    /// the returned guard until the log is created.
+    /// Passes on the result of a rename. If it was denied, [`LogDirs::remove_deleted`] tries again.
+    fn retry_if_denied(
+        &self,
+        hosted: &HostedLog,
+        suffix: &'static str,
+        renamed: Result<(), StorageError>,
+    ) -> Result<(), StorageError> {
+        if renamed.as_ref().is_err_and(StorageError::is_denied_rename) {
+            let mut denied = self.denied_renames.lock();
+            if !denied
+                .iter()
+                .any(|(known, _)| Arc::ptr_eq(&known.log, &hosted.log))
+            {
+                denied.push((hosted.clone(), suffix));
+            }
+        }
+        renamed
+    }
+
+    /// Fails if the partition's directory name is taken, or the file system cannot hold it. The
+    /// caller must hold the returned guard until the log is created.
     fn reserve_name(
         &self,
         topic_partition: &TopicPartition,
     ) -> Result<Option<MutexGuard<'_, ()>>, StorageError> {
+        for (earlier, _) in self.denied_renames.lock().iter() {
+            if earlier.log.topic_partition() == topic_partition {
+                let reason = "an earlier log is still here; close the program that uses its files";
+                return Err(StorageError::new(&self.path, std::io::Error::other(reason)));
+            }
+        }
+
         let Some(naming) = &self.naming else {
             return Ok(None);
         };
         let guard = naming.lock();
-        letter_case::check_case_collision(&self.path, &topic_partition.to_string())?;
+        letter_case::check_name(&self.path, &topic_partition.to_string())?;
         Ok(Some(guard))
     }
 
@@ -859,5 +888,7 @@ mod checkpoint_tests;
 mod damage_tests;
 #[cfg(test)]
 mod move_tests;
+#[cfg(test)]
+mod rename_tests;
 #[cfg(test)]
 mod tests;

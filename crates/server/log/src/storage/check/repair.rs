@@ -60,7 +60,8 @@ pub fn repair(log: &CheckedLog) -> Result<(), StorageError> {
 /// Renames a stray replica's directory, as broker startup does. Returns the new path.
 pub fn set_aside(log: &CheckedLog) -> Result<PathBuf, StorageError> {
     let aside = log.dir.with_file_name(stray_dir_name(&log.topic_partition));
-    fs::rename(&log.dir, &aside)?;
+    fs::dir_renames::rename_dir(&log.dir, &aside, || ())?;
+    fs::sync_parent(&aside)?;
     start_retention(&aside, partition_metadata::read(&aside).ok().flatten());
     Ok(aside)
 }

@@ -66,6 +66,7 @@ thread_local! {
     static MAX_READ_BYTES: Cell<usize> = const { Cell::new(usize::MAX) };
     static FREE_BYTES: Cell<u64> = const { Cell::new(u64::MAX) };
     static TOTAL_BYTES: Cell<Option<u64>> = const { Cell::new(None) };
+    static IS_RENAME_DENIED: Cell<fn(&Path) -> bool> = const { Cell::new(|_| false) };
     static INJECTED_COUNTS: Cell<[u64; Fault::ALL.len()]> =
         const { Cell::new([0; Fault::ALL.len()]) };
 }
@@ -124,7 +125,21 @@ pub(crate) fn read_at_most(bytes: usize) {
     MAX_READ_BYTES.set(bytes);
 }
 
+/// Makes this thread's renames of the paths that `is_denied` accepts fail, as on NTFS.
+pub(crate) fn deny_renames(is_denied: fn(&Path) -> bool) {
+    IS_RENAME_DENIED.set(is_denied);
+}
+
+pub(super) fn check_rename(from: &Path) -> Result<(), StorageError> {
+    if IS_RENAME_DENIED.get()(from) {
+        Err(StorageError::new(from, rustix::io::Errno::ACCESS.into()))
+    } else {
+        Ok(())
+    }
+}
+
 pub(crate) fn clear() {
+    IS_RENAME_DENIED.set(|_| false);
     FAILURE_COUNTDOWN.set(None);
     MAX_READ_BYTES.set(usize::MAX);
     FREE_BYTES.set(u64::MAX);

@@ -448,8 +448,10 @@ mod tests {
         let log = dirs.log(&tp(0)).expect("loaded");
         log.update_config(compacted(1 << 30).options().config);
 
-        // A deletion closes the log just before it renames the directory.
-        log.mark_closed(node.dirs[0].path().join("t-0.1-delete"));
+        // During a deletion the log is closed, and its files are not at the paths that it knows.
+        let aside = node.dirs[0].path().join("t-0.1-delete");
+        log.set_aside(&aside).expect("renamed");
+        std::fs::remove_dir_all(aside).expect("removed");
 
         assert!(cleaner::cleanable(&log, 0).is_err());
         assert!(dirs.filthiest().is_none());

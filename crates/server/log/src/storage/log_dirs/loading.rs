@@ -106,6 +106,7 @@ impl LogDirs {
         let dir = &self.dirs[index];
         let began_ms = self.options.clock.monotonic_ms();
         clean_shutdown::begin_loading(dir)?;
+        fs::dir_renames::finish_interrupted(&dir.path)?;
         let checkpoints = Checkpoints::read(dir)?;
         let (found, futures) = self.find_logs(dir)?;
 

@@ -32,6 +32,7 @@ use super::{
 use crate::storage::checkpoint::{HIGH_WATERMARK_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT};
 use crate::storage::errors::{AppendError, ReadError, StorageError};
 use crate::storage::fs;
+use crate::storage::fs::dir_renames::rename_dir;
 use crate::storage::log::{Log, LogOptions, parse_topic_partition_name};
 use crate::storage::quarantine::start_retention;
 
@@ -274,7 +275,7 @@ impl LogDirs {
         );
 
         dir.health.check()?;
-        future.log.set_aside(&path)?;
+        dir.retry_if_denied(&future, STRAY_DIR_SUFFIX, future.log.set_aside(&path))?;
         start_retention(&path, future.log.topic_id());
         Ok(())
     }
@@ -374,8 +375,18 @@ impl LogDirs {
         Ok(Some((current, future)))
     }
 
-    /// Renames a log's directory for deletion.
-    pub(super) fn discard(
+    /// Renames the directory of a log that is out of use for deletion, now or as soon as it can.
+    fn discard(
+        &self,
+        topic_partition: &TopicPartition,
+        hosted: &HostedLog,
+    ) -> Result<(), StorageError> {
+        let renamed = self.try_discard(topic_partition, hosted);
+        self.dirs[hosted.dir].retry_if_denied(hosted, DELETE_DIR_SUFFIX, renamed)
+    }
+
+    /// Renames a log's directory for deletion. If that is denied, the log stays in use.
+    pub(super) fn try_discard(
         &self,
         topic_partition: &TopicPartition,
         hosted: &HostedLog,
@@ -518,14 +529,26 @@ impl LogDirs {
         current: Option<&Log>,
     ) -> Result<Arc<Log>, StorageError> {
         let source: &Log = current.unwrap_or(&future.log);
-        let log = self.promote_copy(
+        let promoted = self.promote_copy(
             topic_partition,
             future,
             source.earliest_start(),
             source,
             current,
             |copy| Ok(copy.to_owned()),
-        )?;
+        );
+        if promoted.as_ref().is_err_and(StorageError::is_denied_rename) {
+            // The copy is closed, and the next attempt needs it open.
+            let dir = &self.dirs[future.dir];
+            let options = self.log_options(dir, future.log.dir(), topic_partition, source.config());
+            let reopened = HostedLog {
+                dir: future.dir,
+                log: Arc::new(Log::load(options, false)?),
+            };
+            self.futures().insert(topic_partition.clone(), reopened);
+        }
+
+        let log = promoted?;
         self.futures().remove(topic_partition);
         self.moves.announced().remove(topic_partition);
         Ok(log)
@@ -570,7 +593,7 @@ impl LogDirs {
             had_clean_shutdown: true,
             ..self.log_options(dir, path.clone(), topic_partition, source.config())
         };
-        dir.health.note(fs::rename_unsynced(&from, &path))?;
+        dir.health.note(rename_dir(&from, &path, || ()))?;
 
         let opened = fs::sync_dir(&dir.path)
             .and_then(|()| Log::load(options, source.is_tiered()))
@@ -581,10 +604,9 @@ impl LogDirs {
             });
 
         // On failure, undo the rename so that the copy does not conflict with the current log.
-        let log = dir
-            .health
-            .note(opened)
-            .inspect_err(|_| drop(fs::rename(&path, &from)))?;
+        let log = dir.health.note(opened).inspect_err(|_| {
+            drop(rename_dir(&path, &from, || ()).and_then(|()| fs::sync_dir(&dir.path)))
+        })?;
         let log = Arc::new(log);
 
         log.cleaning()

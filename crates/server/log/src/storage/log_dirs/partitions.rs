@@ -214,39 +214,34 @@ impl LogDirs {
     /// Removes the log from use and renames its directory to `…-delete`.
     /// [`LogDirs::remove_deleted`] removes the files after `file.delete.delay.ms`.
     pub fn delete(&self, topic_partition: &TopicPartition) -> Result<(), LogDirsError> {
-        if let Some((hosted, path)) = self.set_aside(topic_partition, DELETE_DIR_SUFFIX)? {
-            let due_ms = self.due_ms(hosted.log.config().file_delete_delay_ms);
-            self.deleted().push((due_ms, path));
-        }
-        Ok(())
+        self.set_aside(topic_partition, DELETE_DIR_SUFFIX)
     }
 
     /// Renames a log's directory to `…-stray`, because it is not in the cluster metadata.
     pub fn mark_stray(&self, topic_partition: &TopicPartition) -> Result<(), LogDirsError> {
         self.set_aside(topic_partition, STRAY_DIR_SUFFIX)
-            .map(|_| ())
     }
 
     fn set_aside(
         &self,
         topic_partition: &TopicPartition,
-        suffix: &str,
-    ) -> Result<Option<(HostedLog, PathBuf)>, LogDirsError> {
+        suffix: &'static str,
+    ) -> Result<(), LogDirsError> {
         if let Err(error) = self.cancel_move(topic_partition) {
             tracing::warn!(%topic_partition, %error, "could not remove a future replica");
         }
         let Some(hosted) = self.hosted_logs_mut().remove(topic_partition) else {
-            return Ok(None);
+            return Ok(());
         };
-        let path = self.close_and_rename(&hosted, suffix)?;
-        Ok(Some((hosted, path)))
+        self.close_and_rename(&hosted, suffix)?;
+        Ok(())
     }
 
     /// Closes a log that is no longer listed and renames its directory. Returns the new path.
     pub(super) fn close_and_rename(
         &self,
         hosted: &HostedLog,
-        suffix: &str,
+        suffix: &'static str,
     ) -> Result<PathBuf, StorageError> {
         let dir = &self.dirs[hosted.dir];
         let topic_partition = hosted.log.topic_partition();
@@ -255,15 +250,28 @@ impl LogDirs {
 
         let _paused = hosted.log.cleaning().abort_and_pause();
         let path = dir.path.join(unique_dir_name(topic_partition, suffix));
-        let from = hosted.log.dir();
-        hosted.log.mark_closed(path.clone());
-        dir.health.note(fs::rename_unsynced(&from, &path))?;
+        dir.retry_if_denied(hosted, suffix, hosted.log.close_and_rename(&path))?;
         dir.renames_are_unsynced.store(true, Ordering::Release);
 
         if suffix == STRAY_DIR_SUFFIX {
             start_retention(&path, hosted.log.topic_id());
+        } else {
+            let due_ms = self.due_ms(hosted.log.config().file_delete_delay_ms);
+            self.deleted().push((due_ms, path.clone()));
         }
         Ok(path)
+    }
+
+    /// Tries again to rename the logs of `dir` whose files another program was using.
+    fn retry_denied_renames(&self, dir: &Dir) {
+        // Each stays listed meanwhile, which keeps a new log out of its directory.
+        let denied = dir.denied_renames.lock().clone();
+        for (hosted, suffix) in denied {
+            if self.close_and_rename(&hosted, suffix).is_ok() {
+                let mut denied = dir.denied_renames.lock();
+                denied.retain(|(other, _)| !Arc::ptr_eq(&other.log, &hosted.log));
+            }
+        }
     }
 
     /// Removes deleted segments and partitions after their delay, and syncs recent changes of
@@ -282,6 +290,8 @@ impl LogDirs {
         self.prune_truncated_record_dirs();
 
         for (index, dir) in self.dirs.iter().enumerate() {
+            self.retry_denied_renames(dir);
+
             let checkpoints = &dir.health.checkpoints;
             // A failure takes the directory offline. If it is only full, the next call tries again.
             if self.sync_small_files(index).is_err() {

@@ -140,7 +140,8 @@ impl LogDirs {
         let deleted = entry
             .path
             .with_file_name(unique_dir_name(&entry.name, DELETE_DIR_SUFFIX));
-        match fs::rename(&entry.path, &deleted) {
+        let renamed = fs::dir_renames::rename_dir(&entry.path, &deleted, || ());
+        match renamed.and_then(|()| fs::sync_parent(&deleted)) {
             // A full disk may have no space for the new name.
             Err(error) if error.is_full() => fs::remove_dir_all(&entry.path)?,
             renamed => renamed?,

@@ -24,8 +24,9 @@ use ottla_wire::protocol::batch::{BatchHeader, Batches};
 use super::{DELETE_DIR_SUFFIX, FUTURE_DIR_SUFFIX, HostedLog, LogDirs, unique_dir_name};
 use crate::storage::damage::{self, TaintedState};
 use crate::storage::dir_health::space::reserved_bytes;
-use crate::storage::errors::ReadError;
+use crate::storage::errors::{ReadError, StorageError};
 use crate::storage::fs;
+use crate::storage::fs::dir_renames::rename_dir;
 use crate::storage::log::repair::{RepairError, Source, intact_batches};
 use crate::storage::log::{Log, LogOptions};
 
@@ -426,15 +427,26 @@ impl LogRebuild<'_> {
                 .path
                 .join(unique_dir_name(topic_partition, FUTURE_DIR_SUFFIX));
             has_made_room.set(true);
-            fs::rename(copy, &future)?;
-            match self.local_from.get().and(quarantine_dir.as_ref()) {
-                // The copy lacks the old log's intact batches too, so quarantine the whole log.
-                Some(quarantine_dir) => {
-                    current.set_aside(&damage::unique_path(&quarantine_dir.join("log")))?
+
+            let made_room = rename_dir(copy, &future, || ()).and_then(|()| {
+                fs::sync_dir(&dir.path)?;
+                match self.local_from.get().and(quarantine_dir.as_ref()) {
+                    // The copy lacks the old log's intact batches too, so quarantine the whole log.
+                    Some(quarantine_dir) => {
+                        current.set_aside(&damage::unique_path(&quarantine_dir.join("log")))
+                    }
+                    None => dirs.try_discard(topic_partition, &self.current),
                 }
-                None => dirs.discard(topic_partition, &self.current)?,
+            });
+            if made_room
+                .as_ref()
+                .is_err_and(StorageError::is_denied_rename)
+            {
+                // The old log is still in use, and the next rebuild makes a new copy.
+                has_made_room.set(false);
+                let _ = fs::remove_dir_all(&future);
             }
-            Ok(future)
+            made_room.map(|()| future)
         };
 
         let is_tainted = damage

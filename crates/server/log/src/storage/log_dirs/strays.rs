@@ -124,7 +124,7 @@ impl LogDirs {
 
     fn rename_as_stray(&self, stray: &HostedLog, reason: &str) {
         let from = stray.log.dir();
-        // If this fails, the directory is offline, and the next start finds the log again.
+        // If this fails, it is tried again, or the next start finds the log again.
         if let Ok(to) = self.close_and_rename(stray, STRAY_DIR_SUFFIX) {
             tracing::warn!(
                 "renamed stray log {} to {}, because {reason}",

@@ -41,6 +41,12 @@ impl Segment {
             .for_each(|file| file.on_dir_renamed(dir));
     }
 
+    /// Closes the files until they are needed again. A reader keeps the one that it has.
+    pub(in crate::storage) fn close_files(&self) {
+        self.file.close();
+        self.inner().files().into_iter().for_each(LazyFile::close);
+    }
+
     /// Keeps the files open for readers, because their paths are about to be overwritten.
     pub(in crate::storage) fn pin_files(&self) -> Result<(), StorageError> {
         let inner = self.inner();

@@ -62,8 +62,7 @@ fn a_reader_of_a_deleted_partition_never_gets_the_records_of_its_successor() {
     produce(&fixture.open(), &plain_batch(START_MS, &["old"]));
     let old = fixture.open();
     let aside = fixture.dir.path().join("t-0.0-delete");
-    old.mark_closed(aside.clone());
-    fs::rename(&fixture.options().dir, &aside).expect("renamed");
+    old.set_aside(&aside).expect("renamed");
     produce(&fixture.open(), &plain_batch(START_MS, &["new"]));
     assert_eq!(values(&old), ["old"]);
 }
