@@ -1,7 +1,9 @@
-//! Checks for code that compiles on macOS but misbehaves there. See `docs/start/install.md`.
+//! Checks that only `base/sys` depends on the system, and for code that compiles on macOS but
+//! misbehaves there. See `docs/start/install.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::code::{Kind, tokens};
 use super::{files_below, root};
 
 /// The files and directories allowed to use Linux-only paths, each with its fallback behavior.
@@ -207,4 +209,90 @@ fn a_mac_can_check_out_every_file() {
             );
         }
     }
+}
+
+/// The libraries that call one system directly.
+const SYSTEM_LIBRARIES: [&str; 6] = [
+    "libc",
+    "nix",
+    "rustix",
+    "signal_hook",
+    "winapi",
+    "windows_sys",
+];
+
+/// Returns the first name of a system's own interface in `source`, outside its module of tests.
+fn find_system_interface(source: &str) -> Option<&str> {
+    let code = source.split("mod tests {").next().unwrap_or(source);
+    let mut previous = "";
+    for (_, word) in tokens(code).filter(|(kind, _)| *kind == Kind::Word) {
+        match (previous, word) {
+            ("std", "os") | ("os" | "net" | "signal", "unix" | "windows" | "fd") => {
+                return Some(word);
+            }
+            _ if word == "SignalKind" || SYSTEM_LIBRARIES.contains(&word) => return Some(word),
+            _ => previous = word,
+        }
+    }
+    None
+}
+
+#[test]
+fn system_interfaces_are_found_in_code_only() {
+    for (source, found) in [
+        ("use std::os::fd::AsFd;", Some("os")),
+        ("use std::{fs, os::unix::fs::FileExt};", Some("unix")),
+        ("use tokio::signal::unix::signal;", Some("unix")),
+        ("fn f() { rustix::process::getpid(); }", Some("rustix")),
+        ("// libc\nconst A: &str = \"std::os\";", None),
+        ("#[cfg(unix)]\nfn f() {}", None),
+        ("#[cfg(test)]\nmod tests { use libc; }", None),
+    ] {
+        assert_eq!(find_system_interface(source), found, "{source}");
+    }
+}
+
+#[test]
+fn only_the_platform_layer_names_the_interfaces_of_a_system() {
+    let is_exempt = |path: &str| {
+        let is_test = path.contains("/tests/") || path.ends_with("tests.rs");
+        let is_simulator = path.starts_with("crates/simulator/") || path.ends_with("fs/faults.rs");
+        is_test || is_simulator || path.starts_with("crates/base/sys/")
+    };
+    let read_all = |extension| {
+        let folders = ["src", "crates", "examples"].map(|folder| root().join(folder));
+        let files = folders
+            .iter()
+            .flat_map(|folder| files_below(folder, extension));
+        let read = |file: std::path::PathBuf| {
+            let path = file.strip_prefix(root()).expect("below the root");
+            let text = std::fs::read_to_string(&file).expect("a readable file");
+            (path.display().to_string(), text)
+        };
+        Vec::from_iter(files.map(read).filter(|(path, _)| !is_exempt(path)))
+    };
+
+    let mut wrong = Vec::new();
+    for (path, source) in read_all("rs") {
+        wrong.extend(find_system_interface(&source).map(|name| format!("{path}: {name}")));
+    }
+    for (path, manifest) in read_all("toml") {
+        let mut is_for_tests = false;
+        for line in manifest.lines() {
+            if line.starts_with('[') {
+                is_for_tests = line.contains("dev-dependencies");
+            }
+
+            let name = line
+                .split(['.', ' '])
+                .next()
+                .unwrap_or(line)
+                .replace('-', "_");
+            if !is_for_tests && SYSTEM_LIBRARIES.contains(&name.as_str()) {
+                wrong.push(format!("{path}: {name}"));
+            }
+        }
+    }
+
+    assert!(wrong.is_empty(), "add a function to base/sys: {wrong:#?}");
 }
