@@ -318,6 +318,11 @@ pub(super) fn find(method: &Method, call: &ApiRequest) -> Result<RouteMatch> {
                     ApiError::unsupported("associations")
                 }
                 ["dek-registry", ..] => ApiError::unsupported("keys for the encryption of fields"),
+                ["apis", "registry" | "ccompat", ..] => ApiError::new(
+                    404,
+                    "this registry has Confluent's API at /, and not Apicurio's; use Confluent's \
+                     serializers, with schema.registry.url set to the URL without /apis/...",
+                ),
                 ["exporters", ..] => ApiError::unsupported("exporters"),
                 _ => ApiError::no_such_path(),
             },
