@@ -260,8 +260,14 @@ async fn supervise(
                 let file = shell_word(&node.properties_file().to_string_lossy());
                 let again = format!("start it again with: ottla serve --config {file}");
                 let _ = writeln!(std::io::stderr(), "node {id} has ended ({status}); {again}");
-                if running.is_empty() {
-                    bail!("all nodes have ended");
+
+                // The services must outlast a rolling restart, which replaces every child process.
+                if running.is_empty()
+                    && (options.services.is_empty() || !is_any_listening(&addresses).await)
+                {
+                    bail!(
+                        "all nodes have ended; run this command again to start the whole cluster"
+                    );
                 }
             }
         }
@@ -270,6 +276,16 @@ async fn supervise(
     services.stop().await;
     stop_sequentially(running, &mut events).await;
     result
+}
+
+/// Returns whether a node that was started by hand has taken over one of these addresses.
+async fn is_any_listening(addresses: &BTreeMap<u16, String>) -> bool {
+    for address in addresses.values() {
+        if tokio::net::TcpStream::connect(address).await.is_ok() {
+            return true;
+        }
+    }
+    false
 }
 
 /// Starts the services with the settings of one node, whose security is that of all nodes.
