@@ -151,10 +151,10 @@ impl Sample {
                 .max_by_key(|found| found.1)
         };
         self.first_line = self.first_line.or_else(likeliest);
-        self.counts.like_first_line += u64::from(
-            self.first_line
-                .is_some_and(|(delimiter, count)| field_count(delimiter) == count),
-        );
+        self.counts.like_first_line +=
+            u64::from(self.first_line.is_some_and(|(delimiter, count)| {
+                field_count(delimiter) == count && !is_log_line(line, delimiter)
+            }));
     }
 
     /// Returns the delimiter and the number of fields, if the records look like lines of CSV.
@@ -274,6 +274,22 @@ impl Sample {
             has_only_zeros: false,
         }
     }
+}
+
+/// Recognizes syslog, whose lines begin with a time and several words, and formats with `name=value`
+/// pairs such as InfluxDB's line protocol.
+fn is_log_line(line: &str, delimiter: char) -> bool {
+    let mut fields = line.split(delimiter);
+    let first = fields.next().unwrap_or_default();
+    let is_name = |name: &str| {
+        name.chars()
+            .all(|letter| letter.is_alphanumeric() || "_-. ".contains(letter))
+    };
+    let is_pair = |field: &str| field.split_once('=').is_some_and(|(name, _)| is_name(name));
+
+    let has_header =
+        first.contains(':') && first.matches(' ').count() >= 3 && !first.starts_with('"');
+    has_header || fields.next().is_some_and(is_pair)
 }
 
 pub fn is_blank(bytes: &[u8]) -> bool {

@@ -191,6 +191,15 @@ fn equal_delimiter_counts_suggest_csv() {
     assert_eq!(delimiter(&[b"a,1,x", b"\"b, c\",2,y"]), Some((',', 3)));
     assert_eq!(delimiter(&[b"a;1,5;x", b"b;2;y"]), Some((';', 3)));
     assert_eq!(delimiter(&[b"well, yes", b"no"]), None);
+    assert_eq!(delimiter(&[b"cpu,host=a idle=9,user=1 1799161200"]), None);
+    assert_eq!(
+        delimiter(&[b"<13>Jan  5 10:00:00 web1 shop: failed, retrying"]),
+        None
+    );
+    assert_eq!(
+        delimiter(&[b"2027-01-05 10:00:00,http://a/?b=c"]),
+        Some((',', 2))
+    );
     assert_eq!(delimiter(&[b"\0\0\0\0\x01{\"a\":1,\"b\":2}"]), None);
 }
 
