@@ -21,7 +21,7 @@ export const protobufSteps = {
     await visitor.row('{"1":"a","2":{"1":"b","2":5}}').waitFor();
     await visitor.look('protobuf-raw');
     await visitor.click('Add a .proto file');
-    await visitor.fill({ 'Text of the .proto file': PROTO });
+    await visitor.fill({ 'Text of the .proto or .avsc file': PROTO });
     await visitor.click('Save');
     await visitor.sees('one of Item, Order');
     await visitor.look('protobuf-file');

@@ -52,6 +52,7 @@ const LAYERS: &[(&str, &[&str], &[&str])] = &[
 const EXCEPTIONS: &[(&str, &str)] = &[
     ("console", "tools"),
     ("console", "record-tools"),
+    ("sql-cli", "record-tools"),
     ("connect-start", "connector-mirror"),
 ];
 

@@ -289,9 +289,10 @@ export const alterConfigs = route('configs/alter');
  * `auto` decodes by the registry where a record names a schema, and otherwise shows JSON, text or hex.
  * The numbers are those of Kafka's serializers. `format` is for headers, and for what has no other.
  * `protobuf` needs no registry: it uses the text of a .proto file, or else shows field numbers.
- * @typedef {{text: string, message?: string}} Proto
- * @typedef {'auto'|'text'|'hex'|'protobuf'|'long'|'integer'|'short'|'double'|'float'|'boolean'} Format
- * @typedef {{format?: 'auto'|'text'|'hex', keyFormat?: Format, valueFormat?: Format, keyProto?: Proto, valueProto?: Proto}} Formats
+ * `avro` needs the text of an .avsc file. With `guesses`, `auto` shows the words and numbers in binary data.
+ * @typedef {{text: string, message?: string, imports?: {name: string, text: string}[]}} Proto
+ * @typedef {'auto'|'text'|'hex'|'protobuf'|'avro'|'msgpack'|'long'|'integer'|'short'|'double'|'float'|'boolean'} Format
+ * @typedef {{format?: 'auto'|'text'|'hex', keyFormat?: Format, valueFormat?: Format, keyProto?: Proto, valueProto?: Proto, guesses?: boolean}} Formats
  */
 
 /**
@@ -302,6 +303,7 @@ export const alterConfigs = route('configs/alter');
  * @property {number} bytes
  * @property {boolean} isCut
  * @property {string|null} schema The id of the schema that has decoded it.
+ * @property {Format|null} looksLike A guess at the format of binary data.
  */
 
 /**

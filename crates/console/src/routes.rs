@@ -62,7 +62,7 @@ impl Route {
         };
         let expanded = self.fields.split_whitespace().map(|field| match field {
             "PAGING" => "search sort descending offset limit",
-            "FORMATS" => "format keyFormat valueFormat keyProto valueProto",
+            "FORMATS" => "format keyFormat valueFormat keyProto valueProto guesses",
             _ => field,
         });
         expanded.chain([of_changes]).flat_map(str::split_whitespace)

@@ -3,24 +3,27 @@
 import { html } from '../lib/html.js';
 import { select } from '../lib/parts.js';
 import { go, hereWith, param } from '../lib/place.js';
-import { storedProto } from './proto.js';
+import { fileFormat, storedProto } from './proto.js';
 
 /** @typedef {import('../api.js').Format} Format */
 
 /** @type {Record<Format, string>} */
 export const FORMATS = {
-  auto: 'Decoded', text: 'Text', hex: 'Hex', protobuf: 'Protobuf', long: 'Long', integer: 'Integer', short: 'Short', double: 'Double', float: 'Float', boolean: 'Boolean',
+  auto: 'Decoded', text: 'Text', hex: 'Hex', protobuf: 'Protobuf', avro: 'Avro', msgpack: 'MessagePack',
+  long: 'Long', integer: 'Integer', short: 'Short', double: 'Double', float: 'Float', boolean: 'Boolean',
 };
+/** The formats whose JSON can be written back only with a schema file. */
+export const STRUCTURED = ['protobuf', 'avro', 'msgpack'];
 const PARTS = /** @type {const} */ ([['key', 'Key'], ['value', 'Value']]);
 
-/** `format` is for both, unless they have their own. A stored .proto file makes Protobuf the default. */
+/** `format` is for both, unless they have their own. A stored schema file makes its format the default. */
 export function formats() {
   const [key, value] = PARTS.map(([part]) => {
     const proto = storedProto(part);
-    const format = /** @type {Format} */ ([param(`${part}-format`), param('format')].find((it) => Object.hasOwn(FORMATS, it)) ?? (proto ? 'protobuf' : 'auto'));
-    return { format, proto: format === 'protobuf' ? proto : undefined };
+    const format = /** @type {Format} */ ([param(`${part}-format`), param('format')].find((it) => Object.hasOwn(FORMATS, it)) ?? fileFormat(proto) ?? 'auto');
+    return { format, proto: format === fileFormat(proto) ? proto : undefined };
   });
-  return { keyFormat: key.format, valueFormat: value.format, keyProto: key.proto, valueProto: value.proto };
+  return { keyFormat: key.format, valueFormat: value.format, keyProto: key.proto, valueProto: value.proto, guesses: true };
 }
 
 export const formatChoices = () => PARTS.map(([part, title]) => select(
@@ -29,17 +32,30 @@ export const formatChoices = () => PARTS.map(([part, title]) => select(
 ));
 
 /**
- * Bytes do not say whether they are a number or Protobuf, so the page only offers to read them so.
+ * Bytes do not say whether they are a number, Protobuf or MessagePack, so the page only offers to read them so.
  * @param {import('../api.js').KafkaRecord[]} records
  */
 export const formatHints = (records) => PARTS.map(([part]) => {
-  if (formats()[`${part}Format`] === 'protobuf') {
-    const [how, verb] = storedProto(part) ? ['with your .proto file', 'Edit the'] : ['by field numbers, unless the registry has their schema', 'Add a'];
-    return html`<p class="hint">The ${part}s are decoded ${how}. <a href=${hereWith({ do: 'proto', of: part })}>${verb} .proto file</a></p>`;
+  const chosen = formats()[`${part}Format`];
+  if (chosen === 'protobuf' || chosen === 'avro') {
+    const file = chosen === 'avro' ? '.avsc file' : '.proto file';
+    const without = chosen === 'avro' ? 'only if the registry has their schema' : 'by field numbers, unless the registry has their schema';
+    const [how, verb] = formats()[`${part}Proto`] ? [`with your ${file}`, 'Edit the'] : [without, chosen === 'avro' ? 'Add an' : 'Add a'];
+    return html`<p class="hint">The ${part}s are decoded ${how}. <a href=${hereWith({ do: 'proto', of: part })}>${verb} ${file}</a></p>`;
   }
+
   const all = records.flatMap((it) => it[part] ?? []);
-  const [size, format] = all[0]?.bytes === 8 ? [8, 'long'] : [4, 'integer'];
-  if (formats()[`${part}Format`] !== 'auto' || all.length === 0 || all.some((it) => it.kind !== 'hex')) return null;
-  if (all.some((it) => it.bytes !== size)) return html`<p class="hint">These ${part}s are binary. <a href=${hereWith({ [`${part}-format`]: 'protobuf' })}>Try Protobuf</a></p>`;
-  return html`<p class="hint">These ${part}s have ${size} bytes each. <a href=${hereWith({ [`${part}-format`]: format })}>Show ${part}s as ${format}s</a></p>`;
+  if (chosen !== 'auto' || all.length === 0 || all.some((it) => it.kind !== 'hex')) return null;
+
+  const link = (/** @type {Format} */ format, /** @type {string} */ text) => html`<a href=${hereWith({ [`${part}-format`]: format })}>${text}</a>`;
+  const guess = all[0].looksLike;
+  const size = all[0].bytes;
+  if (guess && all.every((it) => it.looksLike === guess)) {
+    return html`<p class="hint">These ${part}s look like ${FORMATS[guess]}. ${link(guess, `Try ${FORMATS[guess]}`)}</p>`;
+  }
+  if ((size === 4 || size === 8) && all.every((it) => it.bytes === size)) {
+    const format = size === 8 ? 'long' : 'integer';
+    return html`<p class="hint">These ${part}s have ${size} bytes each. ${link(format, `Show ${part}s as ${format}s`)}</p>`;
+  }
+  return html`<p class="hint">These ${part}s are binary. ${link('protobuf', 'Try Protobuf')} or ${link('avro', 'Avro')}</p>`;
 });

@@ -7,7 +7,7 @@ import { html } from '../lib/html.js';
 import { useLoad, useWork } from '../lib/load.js';
 import { failure } from '../lib/parts.js';
 import { session } from '../lib/state.js';
-import { formats, FORMATS } from './formats.js';
+import { formats, FORMATS, STRUCTURED } from './formats.js';
 import { storedProto } from './proto.js';
 
 /** @typedef {import('../lib/change.js').Field} Field */
@@ -25,9 +25,9 @@ function input(part, values, type) {
 
 /** @type {(part: 'key'|'value', draft: api.Input) => Field[]} */
 function partFields(part, { text, as }) {
-  const { auto: _, protobuf: __, ...plain } = FORMATS;
+  const plain = Object.fromEntries(Object.entries(FORMATS).filter(([name]) => name !== 'auto' && !STRUCTURED.includes(name)));
   const choices = {
-    ...plain, json: 'JSON, compact', ...(session.services.registry && { schema: 'JSON, by its schema' }), ...(storedProto(part) && { protobuf: 'JSON, by your .proto file' }),
+    ...plain, json: 'JSON, compact', ...(session.services.registry && { schema: 'JSON, by its schema' }), ...(storedProto(part) && { protobuf: 'JSON, by your schema file' }),
   };
   if (part === 'key') {
     return [
@@ -71,7 +71,8 @@ function Produce({ topic }) {
   /** @param {'key'|'value'} part */
   function fields(part) {
     const shown = formats()[`${part}Format`];
-    const plain = shown === 'auto' ? 'text' : shown === 'protobuf' && !storedProto(part) ? 'hex' : shown;
+    const structured = formats()[`${part}Proto`] ? 'protobuf' : 'hex';
+    const plain = shown === 'auto' ? 'text' : STRUCTURED.includes(shown) ? structured : shown;
     const [text, format] = partFields(part, { text: '', as: types[part].length > 0 ? 'schema' : plain });
     text.below = (values, take) => {
       const type = chosen(part, values);

@@ -19,11 +19,12 @@ use crate::fields::{Fields, invalid_field};
 use crate::plan::{ChangePlan, flag, pluralize};
 use crate::problem::{Cause, Problem, Result};
 use crate::records::fetch::{self, TxnOutcome};
-use crate::records::formats::{Format, read_proto};
+use crate::records::formats::Format;
 use crate::records::losses::{self, Comparison};
 use crate::records::order::{merge_by_timestamp, order_spread_keys};
 use crate::records::placement::Placement;
 use crate::records::record_type;
+use crate::records::schema_file::read_schema_file;
 use crate::records::secrets;
 use crate::records::typed::{self, PartSchema, key_or_value, replace};
 use crate::shell_input;
@@ -70,10 +71,10 @@ fn encode_without_registry(field: &str, input: &Value, text: &str) -> Result<Vec
     let format = Format::read(input, "as", Format::TEXT)?;
     if format == Format::PROTOBUF {
         let (schema, message) =
-            read_proto(&input["proto"])?.ok_or_else(|| invalid_field("proto", "given"))?;
+            read_schema_file(&input["proto"])?.ok_or_else(|| invalid_field("proto", "given"))?;
         let options = CodecOptions {
             plain_json: true,
-            message: Some(message),
+            message,
             ..CodecOptions::default()
         };
         let mut bytes = Vec::new();

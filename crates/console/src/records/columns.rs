@@ -39,7 +39,7 @@ impl Columns {
     /// Returns `None` if the request has no columns. `lens` builds the inspector for a search.
     pub(crate) fn read(
         call: &ApiCall,
-        lens: impl FnOnce(&Search) -> Result<RecordInspector>,
+        lens: impl FnOnce(&Search) -> RecordInspector,
     ) -> Result<Option<Columns>> {
         let chosen = call.items("columns")?;
         if chosen.len() > MAX_COLUMNS {
@@ -75,7 +75,7 @@ impl Columns {
         Ok(Some(Columns {
             columns,
             chosen: chosen.len(),
-            lens: lens(&condition)?,
+            lens: lens(&condition),
             spent: Duration::ZERO,
             failure: None,
         }))

@@ -27,11 +27,7 @@ fn text(bytes: &[u8], format: Format) -> String {
     match readable::as_text(bytes).filter(|_| format != Format::HEX) {
         Some(text) => text.to_owned(),
         None if format == Format::TEXT => String::from_utf8_lossy(bytes).into_owned(),
-        None => {
-            let mut digits = b"0x".to_vec();
-            readable::append_hex(bytes, &mut digits);
-            String::from_utf8_lossy(&digits).into_owned()
-        }
+        None => readable::hex_text(bytes),
     }
 }
 

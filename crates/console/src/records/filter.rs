@@ -120,7 +120,12 @@ pub(crate) fn searched_fields(filter: &Value) -> Result<Vec<(String, String)>> {
 }
 
 fn key_search(text: &str, format: Format) -> std::result::Result<Search, String> {
-    let typed = if matches!(format, Format::AUTO | Format::TEXT | Format::PROTOBUF) {
+    let format = if format.is_structured() {
+        Format::TEXT
+    } else {
+        format
+    };
+    let typed = if matches!(format, Format::AUTO | Format::TEXT) {
         text.to_owned()
     } else {
         text.split_whitespace().collect()

@@ -1,18 +1,18 @@
 //! The key and value formats of a request, named like the CLI's deserializers.
 
-use std::sync::Arc;
-
 use ottla_record_tools::console_consumer::deserializer::Deserializer;
-use ottla_schema::protobuf::outline::all_messages;
-use ottla_schema::{Schema, SchemaType, Strictness};
+use ottla_record_tools::formats::{ChosenSchema, PartFormat};
 use serde_json::Value;
 
+use super::schema_file::read_schema_file;
 use crate::fields::Fields;
-use crate::problem::{Cause, Result};
+use crate::problem::Result;
 
-/// `auto` uses the record's schema id if it has one, and otherwise guesses from the bytes.
-const NAMES: [&str; 10] = [
-    "auto", "text", "hex", "protobuf", "long", "integer", "short", "double", "float", "boolean",
+/// The deserializers that the pages offer, and two other formats. `auto` uses the record's schema
+/// id if it has one, and `avro` needs a schema file.
+const NAMES: [&str; 12] = [
+    "auto", "text", "hex", "protobuf", "avro", "msgpack", "long", "integer", "short", "double",
+    "float", "boolean",
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,6 +23,8 @@ impl Format {
     pub(crate) const TEXT: Format = Format(NAMES[1]);
     pub(crate) const HEX: Format = Format(NAMES[2]);
     pub(crate) const PROTOBUF: Format = Format(NAMES[3]);
+    const AVRO: Format = Format(NAMES[4]);
+    const MESSAGE_PACK: Format = Format(NAMES[5]);
 
     pub(crate) fn read(fields: &impl Fields, field: &str, default: Format) -> Result<Format> {
         if fields.value(field).is_null() {
@@ -36,16 +38,28 @@ impl Format {
         self.0
     }
 
-    /// Returns `None` for `auto` and `protobuf`.
+    /// Returns whether records are shown as JSON from which their bytes cannot be restored.
+    pub(crate) fn is_structured(self) -> bool {
+        matches!(self, Format::PROTOBUF | Format::AVRO | Format::MESSAGE_PACK)
+    }
+
+    /// Returns `None` for `auto` and `avro`.
     pub(crate) fn deserializer(self) -> Option<Deserializer> {
-        Deserializer::parse(
-            if self == Format::TEXT {
-                "string"
-            } else {
-                self.0
-            },
-            false,
-        )
+        Deserializer::parse(self.0, false)
+    }
+
+    /// Returns how to decode records, with the request's schema file if this format takes one.
+    pub(crate) fn with_file(self, file: &Value) -> Result<PartFormat> {
+        let schema = read_schema_file(file)?
+            .filter(|_| matches!(self, Format::PROTOBUF | Format::AVRO))
+            .map(|(schema, message)| ChosenSchema::new(schema, message))
+            .transpose()?;
+
+        Ok(PartFormat {
+            deserializer: self.deserializer().filter(|_| schema.is_none()),
+            schema,
+            keeps_bytes: matches!(self, Format::TEXT | Format::HEX),
+        })
     }
 
     /// Encodes a string in this format. White space is significant only in text.
@@ -63,6 +77,8 @@ pub(crate) struct Formats {
     /// The key format and the value format.
     pub(crate) parts: [Format; 2],
     pub(crate) headers: Format,
+    /// Whether `auto` may show binary data as what it seems to be. Only the pages ask for that.
+    pub(crate) guesses: bool,
 }
 
 impl Formats {
@@ -75,36 +91,7 @@ impl Formats {
                 Format::read(fields, "valueFormat", all)?,
             ],
             headers: all,
+            guesses: *fields.value("guesses") == true,
         })
-    }
-}
-
-/// Parses the text of a .proto file in a request, and returns it with the chosen message.
-pub(crate) fn read_proto(proto: &Value) -> Result<Option<(Arc<dyn Schema>, String)>> {
-    let Some(text) = proto.maybe_text("text")? else {
-        return Ok(None);
-    };
-    let schema = ottla_schema::parse(
-        SchemaType::Protobuf,
-        text.trim_start_matches('\u{feff}'),
-        &[],
-        Strictness::New,
-    );
-    let schema = schema.map_err(|error| {
-        Cause::Invalid.because(format!("the .proto file is not valid: {error}"))
-    })?;
-    let top_level_names: Vec<String> = all_messages(&*schema)
-        .into_iter()
-        .filter(|(path, _)| path.len() == 1)
-        .map(|(_, name)| name)
-        .collect();
-
-    match (proto.maybe_name("message")?, &top_level_names[..]) {
-        (Some(name), _) => Ok(Some((schema, name.to_owned()))),
-        (None, [only]) => Ok(Some((schema, only.clone()))),
-        (None, []) => Err(Cause::Invalid.because("the .proto file has no message")),
-        _ => Err(Cause::Invalid
-            .because("the .proto file has several messages")
-            .advise(format!("choose one of {}", top_level_names.join(", ")))),
     }
 }

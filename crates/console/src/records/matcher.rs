@@ -13,7 +13,7 @@ use serde_json::Value;
 use super::columns::{Columns, as_object};
 use super::fetch::TxnOutcome;
 use super::filter::parse_searches;
-use super::formats::{Format, Formats, read_proto};
+use super::formats::{Format, Formats};
 use super::secrets::{copy_denied, hidden};
 use super::{csv, show};
 use crate::call::ApiCall;
@@ -68,40 +68,18 @@ impl Matcher {
             Format::read(call, "keyFormat", Format::AUTO)?,
         )?;
 
-        let protos = [
-            read_proto(call.value("keyProto"))?,
-            read_proto(call.value("valueProto"))?,
+        let parts = [
+            formats.parts[0].with_file(call.value("keyProto"))?,
+            formats.parts[1].with_file(call.value("valueProto"))?,
         ];
-        let lens = |search: Option<&Search>| -> Result<RecordInspector> {
-            let mut lens = RecordInspector::with_deserializers(
-                call.clients().registry().ok(),
-                search,
-                formats.parts.map(Format::deserializer),
-            );
-
-            for (at, proto) in protos
-                .iter()
-                .enumerate()
-                .filter(|(at, _)| formats.parts[*at] == Format::PROTOBUF)
-            {
-                lens.use_protobuf(
-                    at,
-                    proto
-                        .as_ref()
-                        .map(|(schema, message)| (&**schema, message.as_str())),
-                )?;
-            }
-
-            Ok(lens)
+        let lens = |search: Option<&Search>| {
+            RecordInspector::with_formats(call.clients().registry().ok(), search, &parts)
         };
 
         Ok(Matcher {
             columns: Columns::read(call, |condition| lens(Some(condition)))?,
-            lenses: searches
-                .iter()
-                .map(|search| lens(Some(search)))
-                .collect::<Result<_>>()?,
-            viewer: lens(None)?,
+            lenses: searches.iter().map(|search| lens(Some(search))).collect(),
+            viewer: lens(None),
             formats,
             export: None,
             owner,

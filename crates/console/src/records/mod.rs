@@ -18,6 +18,7 @@ pub(crate) mod order;
 pub(crate) mod placement;
 pub(crate) mod record_type;
 pub(crate) mod scan;
+pub(crate) mod schema_file;
 pub(crate) mod secrets;
 pub(crate) mod show;
 pub(crate) mod typed;

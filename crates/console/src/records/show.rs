@@ -1,8 +1,10 @@
 //! Renders records as text on the server, so that the browser cannot round numbers.
 
 use ottla_client::{ConsumerRecord, RecordHeader};
+use ottla_record_tools::console_consumer::deserializer::Deserializer;
 use ottla_record_tools::lens::RecordInspector;
 use ottla_record_tools::readable::{self, Layout, TokenKind};
+use ottla_record_tools::schemaless::Encoding;
 use ottla_record_tools::to_print::{DataFormat, PrintableRecord};
 use ottla_wire::common::escape;
 use serde_json::{Value, json};
@@ -24,6 +26,8 @@ struct TextSpans {
     room: usize,
     is_cut: bool,
     kind: &'static str,
+    /// The format that would decode binary data, if guesses were requested.
+    looks_like: Option<&'static str>,
 }
 
 impl TextSpans {
@@ -34,6 +38,7 @@ impl TextSpans {
             room,
             is_cut: false,
             kind: "text",
+            looks_like: None,
         };
         let beginning = &bytes[..bytes.len().min(room + 4)];
 
@@ -58,27 +63,45 @@ impl TextSpans {
             };
 
             readable::render_tokens(&bytes[..end], layout, &mut |kind, text| {
-                let name = match kind {
-                    TokenKind::Name => "name",
-                    TokenKind::String => "string",
-                    TokenKind::Number => "number",
-                    TokenKind::Literal => "literal",
-                    TokenKind::Hex => "hex",
-                    TokenKind::Escape => "escape",
-                    TokenKind::Plain | TokenKind::Break | TokenKind::Tab => "plain",
-                };
+                let name = span_name(kind);
                 if name != "plain" && name != "escape" {
                     pieces.kind = "json";
                 }
                 pieces.add(name, text);
             });
         } else {
-            let mut digits = b"0x".to_vec();
-            readable::append_hex(beginning, &mut digits);
             pieces.kind = "hex";
-            pieces.add("hex", &String::from_utf8_lossy(&digits));
+            pieces.add("hex", &readable::hex_text(beginning));
         }
 
+        pieces
+    }
+
+    /// Like [`TextSpans::from_bytes`], but with `guesses`, `auto` shows binary data as what it
+    /// seems to be. Its kind stays `hex`.
+    fn with_guesses(
+        bytes: &[u8],
+        format: Format,
+        layout: Layout,
+        room: usize,
+        guesses: bool,
+    ) -> TextSpans {
+        let mut pieces = TextSpans::from_bytes(bytes, format, layout, room);
+        if guesses && format == Format::AUTO && pieces.kind == "hex" {
+            let encoding = Encoding::guess(bytes);
+            pieces = TextSpans {
+                pieces: Vec::new(),
+                room,
+                is_cut: false,
+                kind: "hex",
+                looks_like: encoding.map(|encoding| Deserializer::Schemaless(encoding).name()),
+            };
+
+            let beginning = &bytes[..bytes.len().min(room + 4)];
+            readable::render_with_guesses(beginning, Layout::OneLine, &mut |kind, text| {
+                pieces.add(span_name(kind), text)
+            });
+        }
         pieces
     }
 
@@ -100,6 +123,18 @@ impl TextSpans {
     }
 }
 
+fn span_name(kind: TokenKind) -> &'static str {
+    match kind {
+        TokenKind::Name => "name",
+        TokenKind::String => "string",
+        TokenKind::Number => "number",
+        TokenKind::Literal => "literal",
+        TokenKind::Hex => "hex",
+        TokenKind::Escape => "escape",
+        TokenKind::Plain | TokenKind::Break | TokenKind::Tab => "plain",
+    }
+}
+
 fn render_part(pieces: &TextSpans, stored: &[u8], shown: DataFormat, format: Format) -> Value {
     let (kind, schema) = match shown {
         DataFormat::Bytes => (pieces.kind, None),
@@ -112,16 +147,18 @@ fn render_part(pieces: &TextSpans, stored: &[u8], shown: DataFormat, format: For
         "bytes": stored.len(),
         "isCut": pieces.is_cut,
         "schema": schema,
+        "looksLike": pieces.looks_like,
     })
 }
 
 /// Renders the headers. `room` maps the bytes used so far to the next value's size limit.
 fn headers(
     record: &ConsumerRecord,
-    format: Format,
+    formats: Formats,
     layout: Layout,
     room: fn(usize) -> usize,
 ) -> Value {
+    let format = formats.headers;
     let mut used = 0;
     let header = |RecordHeader { key, value }: &RecordHeader| {
         let value = value.as_ref().map(|value| {
@@ -131,7 +168,8 @@ fn headers(
             } else {
                 Layout::OneLine
             };
-            let pieces = TextSpans::from_bytes(value, format, layout, room(used));
+            let pieces =
+                TextSpans::with_guesses(value, format, layout, room(used), formats.guesses);
             used += room(used) - pieces.room;
             render_part(&pieces, value, DataFormat::Bytes, format)
         });
@@ -172,7 +210,15 @@ pub(crate) fn row(
     .enumerate()
     {
         let format = formats.parts[part_index];
-        let pieces = |bytes| TextSpans::from_bytes(bytes, format, Layout::OneLine, MAX_LIST_BYTES);
+        let pieces = |bytes| {
+            TextSpans::with_guesses(
+                bytes,
+                format,
+                Layout::OneLine,
+                MAX_LIST_BYTES,
+                formats.guesses,
+            )
+        };
         row[PARTS[part_index]] = part
             .map(|(bytes, stored)| {
                 render_part(&pieces(bytes), stored, seen.shown[part_index], format)
@@ -180,7 +226,7 @@ pub(crate) fn row(
             .into();
     }
 
-    row["headers"] = headers(record, formats.headers, Layout::OneLine, |_| MAX_LIST_BYTES);
+    row["headers"] = headers(record, formats, Layout::OneLine, |_| MAX_LIST_BYTES);
     row["transaction"] = match txn_outcome {
         TxnOutcome::Plain => Value::Null,
         TxnOutcome::Committed => "committed".into(),
@@ -267,7 +313,7 @@ pub(crate) fn detail(
 ) -> Value {
     let seen = lens.view(record);
     let mut detail = json!({"record": row(record, txn_outcome, lens, formats)});
-    let headers = headers(record, formats.headers, Layout::Indented, |used| {
+    let headers = headers(record, formats, Layout::Indented, |used| {
         MAX_DETAIL_BYTES.saturating_sub(used).max(MAX_LIST_BYTES)
     });
     let mut is_cut = record.headers.len() > MAX_HEADERS
@@ -277,18 +323,21 @@ pub(crate) fn detail(
 
     for (part_index, bytes) in [seen.key, seen.value].into_iter().enumerate() {
         let pieces = bytes.map(|bytes| {
-            TextSpans::from_bytes(
+            TextSpans::with_guesses(
                 bytes,
                 formats.parts[part_index],
                 Layout::Indented,
                 MAX_DETAIL_BYTES,
+                formats.guesses,
             )
         });
         is_cut |= pieces.as_ref().is_some_and(|shown| shown.is_cut);
         detail[PARTS[part_index]] = json!(pieces.map(|shown| shown.pieces).unwrap_or_default());
         detail["draft"][PARTS[part_index]] = match formats.parts[part_index] {
             // Without the writer's schema, only the bytes are certain to hold the whole message.
-            Format::PROTOBUF => editable_text(&record.into(), part_index, Format::HEX),
+            format if format.is_structured() => {
+                editable_text(&record.into(), part_index, Format::HEX)
+            }
             format => editable_text(&seen, part_index, format),
         };
     }

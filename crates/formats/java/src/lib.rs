@@ -12,4 +12,5 @@ pub mod decimal;
 pub mod double;
 pub mod json;
 pub mod string;
+pub mod text;
 pub mod time;

@@ -32,6 +32,17 @@ pub enum SerdesError {
 }
 
 impl SerdesError {
+    /// Names a tool's flag in the advice about a missing import.
+    #[doc(hidden)]
+    pub fn with_include_flag(self, flag: &str) -> SerdesError {
+        match self {
+            SerdesError::Schema(text) => {
+                SerdesError::Schema(text.replace("as an include folder", &format!("with {flag}")))
+            }
+            other => other,
+        }
+    }
+
     /// Returns whether the error is transient. If so, consumers should retry the record, not skip
     /// it.
     pub fn is_retriable(&self) -> bool {

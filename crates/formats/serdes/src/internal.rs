@@ -6,7 +6,9 @@ pub use crate::config::{
     RULES_DISABLED, RegistryConfig, URL, USER_INFO, is_auth_property, is_credential,
     is_registry_property, registry_properties, uses_oauth,
 };
-pub use crate::decoder::{Decoded, Decoder, Reader as RecordReader, unknown_fields_notice};
+pub use crate::decoder::{
+    Decoded, Decoder, Envelope, Reader as RecordReader, unknown_fields_notice,
+};
 pub use crate::encoder::Encoder;
 pub use crate::entities::{
     CompatibilityResult, Reference, References, RegisteredSchema, ResolvedSchema, SchemaText,
@@ -23,7 +25,7 @@ pub use crate::rules::{
 pub use crate::subject::{strategy_of_class, subject_name};
 pub use crate::url::RegistryUrl;
 pub use crate::wire::{Frame, Framed, IdLocation, Part, SchemaId};
-pub use crate::writers::{WriterSchemaCache, fetch as fetch_writer};
+pub use crate::writers::{WriterSchemaCache, fetch as fetch_writer, warn_about_other_topic};
 
 /// Checks a producer's records against their schemas.
 pub mod validation {

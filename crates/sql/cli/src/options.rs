@@ -4,6 +4,7 @@ use clap::{Arg, Command, ValueHint};
 use ottla_cli::args::{self, Options, file, flag, value};
 use ottla_cli::exit::Usage;
 use ottla_cli::schema_registry;
+use ottla_record_tools::formats::PartFormat;
 
 const STATEMENT_FLAGS: &[&str] = &[
     "execute",
@@ -23,6 +24,13 @@ pub(crate) const DIRECT_FLAGS: &[&str] = &[
     "connect-to",
     "profile",
     "max-memory",
+    "key-deserializer",
+    "value-deserializer",
+    "key-schema",
+    "value-schema",
+    "key-message",
+    "value-message",
+    "schema-path",
     "schema-registry",
     "schema-registry-user",
     "schema-registry-password-file",
@@ -91,6 +99,8 @@ pub fn command() -> Command {
             file("config-file", "Properties file with TLS and query settings"),
             flag("as-ksql", "Match the output of ksqlDB's tools").hide(true),
         ])
+        .next_help_heading("Formats of undeclared topics")
+        .args(PartFormat::args())
         .next_help_heading("Server options")
         .args([
             value(

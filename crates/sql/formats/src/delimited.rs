@@ -130,7 +130,7 @@ impl Delimited {
 impl RowCodec for Delimited {
     /// Reads the first line that is not empty.
     fn read(&self, input: Input<'_>) -> Result<Row, RecordError> {
-        let text = String::from_utf8_lossy(input.bytes);
+        let text = ottla_java::text::exact_text(input.bytes);
         let mut rest = text.trim_start_matches(['\n', '\r']);
         if rest.is_empty() && !self.is_internal {
             return Err(RecordError::bad_record("No fields in record"));

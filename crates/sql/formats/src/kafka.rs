@@ -1,8 +1,7 @@
 //! The KAFKA format: a single column encoded by Kafka's built-in serializers.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
+use ottla_java::text::exact_text;
 use ottla_sql_language::{Column, Row, SqlError, SqlResult, SqlType, Value};
 
 use crate::error::RecordError;
@@ -55,10 +54,7 @@ impl RowCodec for Kafka {
                 return Err(RecordError::bad_record("It is not UTF-8"));
             }
             _ if !input.uses(0) => Value::Null,
-            SqlType::String => Value::String(
-                str::from_utf8(bytes)
-                    .map_or_else(|_| String::from_utf8_lossy(bytes).into(), Arc::from),
-            ),
+            SqlType::String => Value::String(exact_text(bytes).into()),
             _ => Value::Bytes(Bytes::copy_from_slice(bytes)),
         }])
     }

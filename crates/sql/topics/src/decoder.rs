@@ -7,6 +7,7 @@ use std::borrow::Cow;
 use std::mem::take;
 
 use bytes::Bytes;
+use ottla_java::text::{exact_text, mixed_text};
 use ottla_sql::{SourceReader, header_column};
 use ottla_sql_formats::{
     Format, Part, Projection, RecordError, SchemaGuess, Serde, UsedFields, is_blank,
@@ -344,21 +345,21 @@ impl Decoder {
 }
 
 fn record_column(column: RecordColumn, record: &Record<'_>, time: i64) -> Value {
-    let text = |bytes: &Bytes| Value::from(&*String::from_utf8_lossy(bytes));
+    let text = |bytes: &Bytes| Value::from(&*mixed_text(bytes));
     match column {
         RecordColumn::Time => Value::BigInt(time),
         RecordColumn::Partition => Value::Integer(record.partition),
         RecordColumn::Offset => Value::BigInt(record.offset),
         RecordColumn::Headers => Value::map(record.headers.iter().map(|header| {
             (
-                text(&header.key),
+                Value::from(&*exact_text(&header.key)),
                 header.value.as_ref().map_or(Value::Null, text),
             )
         })),
         RecordColumn::HeaderList => header_column(None, record.headers),
-        RecordColumn::Raw => record.value.map(Bytes::copy_from_slice).into(),
+        RecordColumn::Raw => record.stored_value.map(Bytes::copy_from_slice).into(),
         RecordColumn::Size => record
-            .value
+            .stored_value
             .map_or(Value::Null, |value| Value::BigInt(value.len() as i64)),
         RecordColumn::Tombstone => Value::Boolean(record.value.is_none()),
     }

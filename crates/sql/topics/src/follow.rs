@@ -307,7 +307,10 @@ impl<'a> LiveQuery<'a> {
                     .wait(run.cluster().assign_new_partitions(&mut all))?;
                 checked = Instant::now();
             }
-            for record in run.worker.wait(run.cluster().poll())? {
+            for mut record in run.worker.wait(run.cluster().poll())? {
+                if let Some(convert) = run.convert {
+                    convert(&mut record);
+                }
                 if self.output.wants_rows() {
                     self.take(&record)?;
                 }

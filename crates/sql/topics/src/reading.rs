@@ -18,6 +18,9 @@ use ottla_sql_formats::Part;
 use crate::cluster::{Cluster, OffsetRanges, POLL_TIMEOUT, count_offsets};
 use crate::worker::{Progress, Worker};
 
+/// Replaces a record's key and value by JSON, if the user has chosen their formats.
+pub(crate) type Converter = dyn Fn(&mut ConsumerRecord) + Send + Sync;
+
 /// A partition is paused at this many buffered bytes, until the others catch up.
 const MAX_WAITING_BYTES: usize = 1 << 20;
 
@@ -29,6 +32,8 @@ pub(crate) struct Record<'a> {
     pub(crate) timestamp: i64,
     pub(crate) key: Option<&'a [u8]>,
     pub(crate) value: Option<&'a [u8]>,
+    /// The value before it was converted from a format that the user has chosen.
+    pub(crate) stored_value: Option<&'a [u8]>,
     pub(crate) headers: &'a [RecordHeader],
 }
 
@@ -51,6 +56,7 @@ impl<'a> Record<'a> {
             timestamp: *timestamp,
             key: key.as_deref(),
             value: value.as_deref(),
+            stored_value: value.as_deref(),
             headers,
         }
     }
@@ -104,7 +110,15 @@ struct BufferedRecord {
     timestamp: i64,
     key_bytes: Option<usize>,
     value_bytes: Option<usize>,
+    /// The size of the stored value, which follows a converted one.
+    stored_bytes: Option<usize>,
     headers: Vec<RecordHeader>,
+}
+
+impl BufferedRecord {
+    fn size(&self) -> usize {
+        self.key_bytes.unwrap_or(0) + self.value_bytes.unwrap_or(0) + self.stored_bytes.unwrap_or(0)
+    }
 }
 
 fn header_bytes(headers: &[RecordHeader]) -> usize {
@@ -148,28 +162,26 @@ impl PartitionBuffer {
 
     fn record<'a>(&'a self, start: usize, slot: &'a BufferedRecord) -> Record<'a> {
         let (key, rest) = self.bytes[start..].split_at(slot.key_bytes.unwrap_or(0));
+        let (value, rest) = rest.split_at(slot.value_bytes.unwrap_or(0));
+        let value = slot.value_bytes.map(|_| value);
         Record {
             topic: &self.topic,
             partition: self.partition.partition,
             offset: slot.offset,
             timestamp: slot.timestamp,
             key: slot.key_bytes.map(|_| key),
-            value: slot.value_bytes.map(|length| &rest[..length]),
+            value,
+            stored_value: slot.stored_bytes.map(|length| &rest[..length]).or(value),
             headers: &slot.headers,
         }
     }
 
-    fn push(&mut self, lent: &LentRecord<'_>, keeps_headers: bool) {
+    fn push(&mut self, lent: &LentRecord<'_>, keeps_headers: bool, convert: Option<&Converter>) {
         let record = &lent.record;
-        let key = record.key;
-        let value = record.value;
         // Reclaim the bytes of consumed records once they exceed a quarter of the buffer.
         if self.front > self.bytes.len() / 4 {
             self.bytes.drain(..std::mem::take(&mut self.front));
         }
-
-        self.bytes.extend_from_slice(key.unwrap_or_default());
-        self.bytes.extend_from_slice(value.unwrap_or_default());
 
         let is_kept = |name: &[u8]| {
             keeps_headers
@@ -192,11 +204,41 @@ impl PartitionBuffer {
             Vec::new()
         };
         self.header_bytes += header_bytes(&headers);
+
+        let stored = Record {
+            topic: &self.topic,
+            partition: self.partition.partition,
+            offset: record.offset,
+            timestamp: record.timestamp,
+            key: record.key,
+            value: record.value,
+            stored_value: record.value,
+            headers: &headers,
+        };
+        let converted = convert.map(|convert| {
+            let mut owned = stored.owned();
+            convert(&mut owned);
+            owned
+        });
+        let parts = match &converted {
+            Some(converted) => [
+                converted.key.as_deref(),
+                converted.value.as_deref(),
+                record.value,
+            ],
+            None => [record.key, record.value, None],
+        };
+
+        for bytes in parts.into_iter().flatten() {
+            self.bytes.extend_from_slice(bytes);
+        }
+        let [key_bytes, value_bytes, stored_bytes] = parts.map(|bytes| bytes.map(<[u8]>::len));
         self.waiting.push_back(BufferedRecord {
             offset: record.offset,
             timestamp: record.timestamp,
-            key_bytes: key.map(<[u8]>::len),
-            value_bytes: value.map(<[u8]>::len),
+            key_bytes,
+            value_bytes,
+            stored_bytes,
             headers,
         });
     }
@@ -206,6 +248,7 @@ impl PartitionBuffer {
 pub(crate) struct MergeReader<'a> {
     cluster: &'a Cluster,
     worker: &'a Worker,
+    convert: Option<&'a Converter>,
     /// Whether all headers are kept, and not only those with schema ids.
     keeps_headers: bool,
     /// Sorted by partition.
@@ -222,6 +265,7 @@ impl<'a> MergeReader<'a> {
     pub(crate) fn new(
         cluster: &'a Cluster,
         worker: &'a Worker,
+        convert: Option<&'a Converter>,
         spans: &OffsetRanges,
         keeps_headers: bool,
     ) -> anyhow::Result<MergeReader<'a>> {
@@ -253,6 +297,7 @@ impl<'a> MergeReader<'a> {
         Ok(MergeReader {
             cluster,
             worker,
+            convert,
             keeps_headers,
             lanes,
             heads,
@@ -273,7 +318,7 @@ impl<'a> MergeReader<'a> {
         lane.header_bytes -= header_bytes(&slot.headers);
 
         let start = lane.front;
-        lane.front += slot.key_bytes.unwrap_or(0) + slot.value_bytes.unwrap_or(0);
+        lane.front += slot.size();
 
         match lane.waiting.front() {
             Some(next) => {
@@ -310,7 +355,7 @@ impl<'a> MergeReader<'a> {
         Ok(self.lanes.iter().flat_map(|lane| {
             lane.waiting.iter().scan(lane.front, move |start, slot| {
                 let record = lane.record(*start, slot);
-                *start += record.size();
+                *start += slot.size();
                 Some(record)
             })
         }))
@@ -350,7 +395,13 @@ impl<'a> MergeReader<'a> {
             .iter()
             .map(|(partition, span)| (partition.clone(), span.end..i64::MAX))
             .collect();
-        *self = MergeReader::new(self.cluster, self.worker, &endless, self.keeps_headers)?;
+        *self = MergeReader::new(
+            self.cluster,
+            self.worker,
+            self.convert,
+            &endless,
+            self.keeps_headers,
+        )?;
         self.lanes
             .iter_mut()
             .for_each(|lane| lane.span.end = lane.span.start);
@@ -363,13 +414,14 @@ impl<'a> MergeReader<'a> {
         let cluster = self.cluster;
 
         let keeps_headers = self.keeps_headers;
+        let convert = self.convert;
         let visit = |lent: &LentRecord<'_>| {
             let Ok(index) = lanes.binary_search_by(|lane| lane.partition.cmp(lent.topic_partition))
             else {
                 return;
             };
             let lane = &mut lanes[index];
-            lane.push(lent, keeps_headers);
+            lane.push(lent, keeps_headers, convert);
             lane.position = lent.record.offset.saturating_add(1);
             lane.span.end = lane.position;
         };
@@ -430,6 +482,7 @@ impl<'a> MergeReader<'a> {
         {
             let lanes = &mut self.lanes;
             let keeps_headers = self.keeps_headers;
+            let convert = self.convert;
             let mut index = 0;
             let visit = |lent: &LentRecord<'_>| {
                 if lanes[index].partition != *lent.topic_partition {
@@ -441,7 +494,7 @@ impl<'a> MergeReader<'a> {
                     index = found;
                 }
                 if lent.record.offset < lanes[index].span.end {
-                    lanes[index].push(lent, keeps_headers);
+                    lanes[index].push(lent, keeps_headers, convert);
                 }
             };
 

@@ -9,7 +9,7 @@ use ottla_sql_language::{Name, Row};
 use tokio::sync::Mutex;
 
 use crate::cluster::{Cluster, OffsetRanges};
-use crate::reading::MergeReader;
+use crate::reading::{Converter, MergeReader};
 use crate::worker::Worker;
 
 /// The clients shared by all of one user's queries.
@@ -50,6 +50,7 @@ pub(crate) struct QueryContext<'a> {
     pub(crate) shared: &'a SessionClients,
     pub(crate) worker: &'a Worker,
     pub(crate) engine: &'a Engine,
+    pub(crate) convert: Option<&'a Converter>,
     pub(crate) server_rows: &'a ServerRows,
     pub(crate) properties: &'a Properties,
     pub(crate) request: &'a Request,
@@ -76,6 +77,12 @@ impl<'a> QueryContext<'a> {
         spans: &OffsetRanges,
         keeps_headers: bool,
     ) -> anyhow::Result<MergeReader<'a>> {
-        MergeReader::new(self.cluster(), self.worker, spans, keeps_headers)
+        MergeReader::new(
+            self.cluster(),
+            self.worker,
+            self.convert,
+            spans,
+            keeps_headers,
+        )
     }
 }

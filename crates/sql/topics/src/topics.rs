@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use ottla_client::consumer::CLOSE_TIMEOUT;
 use ottla_client::internal::replication_factor;
-use ottla_client::{Admin, ClientConfig, ClientConfigBuilder, ConfigError, Consumer};
+use ottla_client::{
+    Admin, ClientConfig, ClientConfigBuilder, ConfigError, Consumer, ConsumerRecord,
+};
 use ottla_sql::{Engine, MemoryTopics, Properties, Source};
 use ottla_sql_formats::SchemaRegistry;
 use ottla_sql_language::ast::{Identifier, SourceKind, Statement};
@@ -17,6 +19,7 @@ use crate::follow::follow;
 use crate::inferred::InferredTopic;
 use crate::links::without_links;
 use crate::naming::{self, resolve_tables};
+use crate::reading::Converter;
 use crate::run::{QueryContext, Request, ServerRows, SessionClients};
 use crate::statement::{split_explain, uses_standard_engine, with_quoted_topics};
 use crate::worker::{self, Sink, Worker};
@@ -48,6 +51,7 @@ pub fn consumer_config(builder: ClientConfigBuilder) -> Result<ClientConfig, Con
 pub struct Topics {
     shared: Arc<SessionClients>,
     engine: Engine,
+    convert: Option<Arc<Converter>>,
     pub(crate) server_rows: ServerRows,
 }
 
@@ -89,8 +93,29 @@ impl Topics {
                 query_lock: Arc::default(),
             }),
             engine,
+            convert: None,
             server_rows: ServerRows::new(),
         })
+    }
+
+    /// Passes each record of an undeclared topic through `convert`, before its columns are inferred
+    /// or read.
+    pub fn convert_records(
+        &mut self,
+        convert: impl Fn(&mut ConsumerRecord) + Send + Sync + 'static,
+    ) {
+        self.convert = Some(Arc::new(convert));
+    }
+
+    /// Returns the conversion for the next query. A declared source has its own formats.
+    fn converter(&self) -> Option<Box<Converter>> {
+        let convert = self.convert.clone()?;
+        let declared = Vec::from_iter(self.engine.sources().map(|source| source.topic.clone()));
+        Some(Box::new(move |record: &mut ConsumerRecord| {
+            if !declared.iter().any(|topic| **topic == *record.topic) {
+                convert(record);
+            }
+        }))
     }
 
     /// Waits until the thread of a cancelled query has ended, and closes the consumer.
@@ -225,6 +250,7 @@ impl Topics {
     ) -> anyhow::Result<T> {
         let shared = Arc::clone(&self.shared);
         let engine = self.engine.clone();
+        let convert = self.converter();
         let server_rows = self.server_rows.clone();
         let settings = engine.ad_hoc_settings(&request.properties)?;
         let query_lock = Arc::clone(&shared.query_lock).lock_owned().await;
@@ -236,6 +262,7 @@ impl Topics {
                 shared: &shared,
                 worker,
                 engine: &engine,
+                convert: convert.as_deref(),
                 server_rows: &server_rows,
                 properties,
                 request: &request,

@@ -17,6 +17,7 @@ pub mod share_consumer_perf_test;
 
 // Code that several tools share.
 mod coordinator_records;
+pub mod formats;
 mod json_tokens;
 mod latencies;
 pub mod lens;
@@ -24,11 +25,11 @@ mod metrics;
 mod partitioner_flag;
 mod payload;
 pub mod query;
-mod raw_protobuf;
 pub mod readable;
 pub mod record_json;
 pub mod remote_options;
 mod schema_options;
+pub mod schemaless;
 mod template;
 mod text_search;
 pub mod to_print;

@@ -4,6 +4,8 @@
 //! characters. In JSON, only the whitespace between tokens and unnecessary escapes such as `\u00fc`
 //! change.
 
+use ottla_java::text::binary_integer;
+pub use ottla_java::text::{as_text, hex_text};
 use ottla_wire::common::escape;
 
 use crate::json_tokens::{Tokens, is_json};
@@ -77,13 +79,36 @@ pub fn render(bytes: &[u8], layout: Layout) -> String {
     text
 }
 
-/// Returns the bytes as text if they are UTF-8 without unusual control characters. Checking UTF-8
-/// alone is not enough, since a small serialized integer is valid UTF-8.
-pub fn as_text(bytes: &[u8]) -> Option<&str> {
-    let is_binary = |byte: &u8| matches!(byte, 0..=6 | 0x0e..=0x1a | 0x1c..=0x1f);
-    str::from_utf8(bytes)
-        .ok()
-        .filter(|_| !bytes.iter().any(is_binary))
+/// Like [`render_tokens`], but guesses what binary data is: it shows mostly readable bytes as text
+/// with escapes, and adds the number that 4 or 8 bytes may be. Only for output that people read.
+pub fn render_with_guesses(bytes: &[u8], layout: Layout, each: &mut dyn FnMut(TokenKind, &str)) {
+    if let Some(number) = binary_integer(bytes) {
+        let name = if bytes.len() == 4 { "integer" } else { "long" };
+        render_tokens(bytes, layout, each);
+        each(TokenKind::Plain, &format!(" (as {name}: {number})"));
+    } else if as_text(bytes).is_none() && is_mostly_readable(bytes) {
+        for chunk in bytes.utf8_chunks() {
+            render_text(chunk.valid(), TokenKind::Plain, Layout::OneLine, each);
+            for byte in chunk.invalid() {
+                each(TokenKind::Escape, &format!("\\x{byte:02x}"));
+            }
+        }
+    } else {
+        render_tokens(bytes, layout, each);
+    }
+}
+
+/// Returns whether words make up much of the bytes, which is rare in ids and compressed data. Only
+/// the beginning counts, so that a record looks the same in a list that shortens it.
+fn is_mostly_readable(bytes: &[u8]) -> bool {
+    let beginning = &bytes[..bytes.len().min(256)];
+    let readable: usize = beginning
+        .utf8_chunks()
+        .flat_map(|chunk| chunk.valid().split(char::is_control))
+        .filter(|run| run.chars().count() >= 4)
+        .map(str::len)
+        .sum();
+    readable * 2 > beginning.len() || (readable >= 10 && readable * 4 >= beginning.len())
 }
 
 /// Checks for a zero magic byte and a nonzero schema id. Only a hint: large numbers match too.
@@ -180,5 +205,30 @@ fn new_line(depth: usize, each: &mut dyn FnMut(TokenKind, &str)) {
     each(TokenKind::Break, "\n");
     if depth > 0 {
         each(TokenKind::Plain, &INDENTATION[..depth * INDENT]);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_guess_shows_the_words_and_numbers_of_binary_data() {
+        for (bytes, guessed) in [
+            (&b"failed for M\xc3"[..], r"failed for M\xc3"),
+            (
+                b"\x81\xa3msg\xa9\x1b[2J paid",
+                r"\x81\xa3msg\xa9\u001b[2J paid",
+            ),
+            (b"\0\0\0\0\0\0\0\xc8", "0x00000000000000c8 (as long: 200)"),
+            (b"\0\0\0\0\x01\x06Ada", "0x000000000106416461"),
+        ] {
+            let mut text = String::new();
+            render_with_guesses(bytes, Layout::Indented, &mut |_, token| {
+                text.push_str(token)
+            });
+            assert_eq!(text, guessed);
+            assert_eq!(render(bytes, Layout::Indented), hex_text(bytes));
+        }
     }
 }

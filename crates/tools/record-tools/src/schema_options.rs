@@ -79,12 +79,8 @@ pub(crate) fn load(
     folders: &[PathBuf],
     references: References,
 ) -> anyhow::Result<LocalSchema> {
-    Ok(load_schema(
-        Path::new(path),
-        schema_type,
-        folders,
-        references,
-    )?)
+    let loaded = load_schema(Path::new(path), schema_type, folders, references);
+    Ok(loaded.map_err(|error| error.with_include_flag("--schema-path"))?)
 }
 
 /// Returns the folders of `--schema-path`.

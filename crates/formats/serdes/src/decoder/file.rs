@@ -12,6 +12,7 @@ use ottla_schema::avro::{ExtraFields, Resolver, types_of};
 use ottla_schema::{CodecOptions, Schema, SchemaType};
 
 use super::Decoded;
+use super::envelope::Envelope;
 use super::reader::{ProtobufMessages, Reader};
 use crate::avro;
 use crate::error::{Result, SerdesError, invalid_record};
@@ -30,6 +31,7 @@ pub(super) struct FileReader {
     pub(super) registry: Option<Registry>,
     writers: WriterSchemaCache<WriterSchema>,
     unchecked_notice: Once,
+    envelope_notice: Once,
 }
 
 /// How records of one writer schema are converted to the file's schema.
@@ -52,6 +54,7 @@ impl FileReader {
             registry: None,
             writers: WriterSchemaCache::default(),
             unchecked_notice: Once::new(),
+            envelope_notice: Once::new(),
         })
     }
 
@@ -63,7 +66,11 @@ impl FileReader {
         notices: &Notices,
         out: &mut Vec<u8>,
     ) -> Result<Decoded> {
-        let read_unframed = |out: &mut Vec<u8>| self.reader.read(None, &[], bytes, out);
+        let read_unframed = |out: &mut Vec<u8>| {
+            self.reader
+                .read(None, &[], bytes, out)
+                .or_else(|error| self.decode_envelope(bytes, notices, out).ok_or(error))
+        };
         let Some(framed) = framed else {
             return read_unframed(out);
         };
@@ -83,6 +90,24 @@ impl FileReader {
                 _ => read_unframed(out).map_err(|_| error),
             }
         })
+    }
+
+    /// Decodes a record in the frame of another registry, with the file as its writer schema.
+    fn decode_envelope(
+        &self,
+        bytes: &[u8],
+        notices: &Notices,
+        out: &mut Vec<u8>,
+    ) -> Option<Decoded> {
+        let (envelope, rest) = Envelope::split(bytes)?;
+        let decoded = envelope.decode(&self.reader, self.has_chosen_message, rest, out)?;
+        self.envelope_notice.call_once(|| {
+            notices.hint(&format!(
+                "records have {}, whose schema is not compared with the schema file",
+                envelope.name()
+            ))
+        });
+        Some(decoded)
     }
 
     pub(super) fn is_cache_miss(&self, topic: &str, id: SchemaId) -> bool {

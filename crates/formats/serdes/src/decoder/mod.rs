@@ -3,6 +3,7 @@
 //! Invariant: [`Decoder::decode`] never blocks. When decoding with the record's writer schema, it
 //! takes no locks and makes no allocations of its own.
 
+mod envelope;
 mod file;
 mod reader;
 #[cfg(test)]
@@ -11,6 +12,7 @@ mod tests;
 use ottla_schema::{CodecOptions, Schema};
 use ottla_wire::protocol::batch::RecordHeader;
 
+pub use self::envelope::Envelope;
 use self::file::FileReader;
 pub use self::reader::Reader;
 use crate::error::{BoxedFuture, Result, SerdesError};

@@ -238,3 +238,40 @@ fn a_first_message_reads_the_same_with_and_without_its_path() {
         prop_assert_eq!(decode_to_string(&decoder, &data), decode_to_string(&decoder, &[&[0], &data[..]].concat()));
     });
 }
+
+#[test]
+fn a_schema_file_reads_the_frames_of_other_registries() {
+    use std::io::Write;
+
+    let glue = |compression: u8, data: &[u8]| [&[3, compression], &[7; 16][..], data].concat();
+    let apicurio = |data: &[u8]| [&[0; 8][..], &[7], data].concat();
+    let zlib = |data: &[u8]| {
+        let mut encoder = flate2::write::ZlibEncoder::new(Vec::new(), flate2::Compression::fast());
+        encoder.write_all(data).unwrap();
+        encoder.finish().unwrap()
+    };
+    let json = |decoder: &Decoder, bytes: &[u8]| {
+        let mut out = Vec::new();
+        decoder.decode("t", &[], bytes, &mut out).ok()?;
+        String::from_utf8(out).ok()
+    };
+
+    let avro = local_decoder(&record(&["a", "b"]));
+    for bytes in [
+        [&[0xc3, 1], &[7; 8][..], &[2, 4]].concat(),
+        glue(0, &[2, 4]),
+        glue(5, &zlib(&[2, 4])),
+        apicurio(&[2, 4]),
+    ] {
+        assert_eq!(json(&avro, &bytes).as_deref(), Some(r#"{"a":1,"b":2}"#));
+        assert_eq!(json(&avro, &bytes[..9]), None);
+    }
+
+    let protobuf = local_decoder("proto message Z { int32 z = 1; } message A { int32 a = 1; }");
+    for bytes in [glue(0, b"\0\x08\x05"), apicurio(b"\x03\x0a\x01A\x08\x05")] {
+        assert_eq!(json(&protobuf, &bytes).as_deref(), Some(r#"{"a":5}"#));
+    }
+
+    let repeated = [&[0][..], &[8, 5].repeat(9 << 20)].concat();
+    assert_eq!(json(&protobuf, &glue(5, &zlib(&repeated))), None);
+}

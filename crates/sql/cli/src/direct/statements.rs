@@ -8,6 +8,8 @@ use ottla_cli::session::Session;
 use ottla_cli::{local_registry, schema_registry};
 use ottla_client::ClientKind;
 use ottla_client::cluster::AutoCreate;
+use ottla_record_tools::formats::{PartFormat, json_converter};
+use ottla_serdes::internal::Notices;
 use ottla_sql::{Engine, Properties, Source, check_property, session_property};
 use ottla_sql_formats::{HttpRegistry, SchemaRegistry};
 use ottla_sql_language::ast::{Identifier, Listing, Query, SourceKind, Statement};
@@ -35,6 +37,8 @@ pub(crate) struct DirectBackend {
     /// The declared sources and types that no later statement has named.
     unused: Vec<Name>,
     servers: String,
+    /// The warnings about records that do not fit the formats of the command line.
+    format_notices: Notices,
     _notices: ottla_cli::lost_brokers::NoticeGuard,
 }
 
@@ -46,12 +50,15 @@ impl DirectBackend {
         let megabytes = options
             .parsed::<std::num::NonZeroU32>("max-memory")?
             .map_or(MAX_MEMORY_MB, u32::from);
+        let formats = PartFormat::from_options(options)?;
         let config = admin_config(session, options, None)?;
         let registry = match schema_registry::find(session, options, &Default::default())? {
             // Auto-detect the registry even when piped: topics with schemas need it.
             None => local_registry::find(session, options).await,
             named => named,
         };
+        let format_notices = Notices::default();
+        let converter = json_converter(&formats, registry.is_some(), format_notices.clone());
         let registry = registry
             .map(|registry| Arc::new(HttpRegistry::from(registry)) as Arc<dyn SchemaRegistry>);
         let reader_config = consumer_config(client_builder(
@@ -64,12 +71,15 @@ impl DirectBackend {
         let admin: ottla_client::Admin = connect_with_retry(session, &config).await?;
         let consumer = connect_with_retry(session, &reader_config).await?;
         let _notices = session.report_lost_brokers(admin.cluster());
-        let topics = Topics::new(
+        let mut topics = Topics::new(
             admin,
             consumer,
             registry,
             (megabytes as usize).saturating_mul(1 << 20),
         )?;
+        if let Some(converter) = converter {
+            topics.convert_records(converter);
+        }
 
         Ok(DirectBackend {
             topics,
@@ -77,6 +87,7 @@ impl DirectBackend {
             starts_at_end: false,
             unused: Vec::new(),
             servers: describe_servers(&config),
+            format_notices,
             _notices,
         })
     }
@@ -224,9 +235,14 @@ impl DirectBackend {
             };
 
             let mut printer = Printer::new(screen);
-            let is_whole = self.topics.answer(request, &mut printer).await?;
+            let outcome = self.topics.answer(request, &mut printer).await;
             let row_count = printer.row_count;
             drop(printer);
+            for notice in self.format_notices.take() {
+                screen.warn(&notice.text)?;
+            }
+
+            let is_whole = outcome?;
             let query = self
                 .server_form(screen, text)
                 .filter(|_| row_limit != Some(row_count));

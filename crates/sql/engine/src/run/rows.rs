@@ -71,7 +71,7 @@ impl ColumnAppender {
 pub fn header_column(key: Option<&str>, headers: &[RecordHeader]) -> Value {
     let pair = |header: &RecordHeader| {
         Value::structure([
-            Value::from(&*String::from_utf8_lossy(&header.key)),
+            Value::from(&*ottla_java::text::exact_text(&header.key)),
             header.value.clone().into(),
         ])
     };

@@ -203,7 +203,7 @@ fn convert(value: &Json<'_>, sql_type: &SqlType) -> Option<Json<'static>> {
         ),
         SqlType::Bytes => STANDARD.encode(value.as_str()?),
         SqlType::String => {
-            String::from_utf8_lossy(&STANDARD.decode(value.as_str()?).ok()?).into_owned()
+            ottla_java::text::exact_text(&STANDARD.decode(value.as_str()?).ok()?).into_owned()
         }
         _ => {
             // A `confluent.type.Decimal`, whose `value` holds the bytes of the unscaled integer.

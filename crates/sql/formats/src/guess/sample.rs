@@ -276,8 +276,8 @@ impl Sample {
     }
 }
 
-/// Recognizes syslog, whose lines begin with a time and several words, and formats with `name=value`
-/// pairs such as InfluxDB's line protocol.
+/// Recognizes syslog, whose lines begin with a time and several words, and formats with
+/// `name=value` pairs such as InfluxDB's line protocol.
 fn is_log_line(line: &str, delimiter: char) -> bool {
     let mut fields = line.split(delimiter);
     let first = fields.next().unwrap_or_default();

@@ -6,7 +6,8 @@ use std::sync::{OnceLock, mpsc};
 use ottla_serdes::SerdesError;
 use ottla_serdes::internal::{
     BoxedFuture, IdLocation, NoWriteRules, Notices, RegisteredSchema, Registry, RegistryConfig,
-    SchemaId, SchemaText, URL, Version, registry_properties, warn_about_read_rules,
+    SchemaId, SchemaText, URL, Version, registry_properties, warn_about_other_topic,
+    warn_about_read_rules,
 };
 use tokio::runtime::{Builder, Handle, RuntimeFlavor};
 use tokio::sync::oneshot;
@@ -194,6 +195,9 @@ impl SchemaRegistry for HttpRegistry {
         let notices = self.notices.clone();
         let request = async move {
             let found = registry.schema(id, subject.as_deref()).await;
+            if let Some((topic, _)) = subject.as_deref().and_then(|name| name.rsplit_once('-')) {
+                warn_about_other_topic(&registry, topic, id, &notices).await;
+            }
             resolve_references(
                 &registry,
                 found.inspect(|found| warn_about_read_rules(&registry, id, found, &notices)),

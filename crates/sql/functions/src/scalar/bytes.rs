@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use md5::{Digest, Md5};
+use ottla_java::text::exact_text;
 use ottla_sql_language::Value;
 
 use crate::arguments::Arguments;
@@ -87,17 +88,9 @@ impl Encoding {
     fn write(self, bytes: &[u8]) -> String {
         match self {
             Encoding::Hex => hex(bytes),
-            Encoding::Utf8 => String::from_utf8_lossy(bytes).into_owned(),
-            Encoding::Ascii => bytes
-                .iter()
-                .map(|byte| {
-                    if byte.is_ascii() {
-                        char::from(*byte)
-                    } else {
-                        char::REPLACEMENT_CHARACTER
-                    }
-                })
-                .collect(),
+            Encoding::Utf8 => exact_text(bytes).into_owned(),
+            // A byte above 127 is invalid in UTF-8 too, if it stands alone.
+            Encoding::Ascii => bytes.chunks(1).map(exact_text).collect(),
             Encoding::Base64 => java::base64(bytes),
         }
     }

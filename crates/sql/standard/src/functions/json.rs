@@ -143,7 +143,7 @@ fn element<'a, T>(items: &'a [T], position: &str) -> Option<&'a T> {
 
 /// Returns the part of the JSON text `document` that `keys` lead to, or NULL if there is none.
 fn extract(document: &Value, keys: &[Value], output: Output) -> Outcome {
-    let document = String::from_utf8_lossy(raw_bytes(document));
+    let document = ottla_java::text::exact_text(raw_bytes(document));
     let Ok(root) = read(&document, Dialect::STANDARD) else {
         return no_value(format!("Cannot read {} as JSON", excerpt(&document)));
     };

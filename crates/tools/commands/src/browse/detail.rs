@@ -6,6 +6,7 @@ use bytes::Bytes;
 use indicatif::HumanBytes;
 use ottla_cli::time::TimeFormat;
 use ottla_record_tools::readable::{self, Layout, TokenKind};
+use ottla_record_tools::schemaless::decoding_hint;
 use ottla_wire::common::escape;
 use ratatui::layout::Rect;
 use ratatui::style::{Color, Style};
@@ -47,7 +48,7 @@ impl StyledText {
     }
 
     fn push_bytes(&mut self, bytes: &[u8], layout: Layout) {
-        readable::render_tokens(bytes, layout, &mut |kind, text| self.push(kind, text));
+        readable::render_with_guesses(bytes, layout, &mut |kind, text| self.push(kind, text));
     }
 
     fn into_body(self, width: usize) -> Body {
@@ -347,6 +348,12 @@ impl RecordDetail {
                 "Undecoded",
                 "it may have a schema, which needs --schema-registry URL",
             );
+        } else if let Some(hint) = row
+            .value
+            .as_ref()
+            .and_then(|value| decoding_hint(value.shown()))
+        {
+            fact("Undecoded", &hint);
         }
 
         let mut bodies = vec![facts.into_body(width)];
@@ -413,7 +420,11 @@ impl RecordDetail {
             .decoded
             .as_ref()
             .filter(|_| !self.is_hex)
-            .map(|(_, id)| format!(", decoded by schema {id}"));
+            .map(|(_, id)| {
+                id.map_or(", decoded".to_owned(), |id| {
+                    format!(", decoded by schema {id}")
+                })
+            });
         let cut = if part.bytes.len() < part.size_bytes {
             ", of which this is the beginning"
         } else {

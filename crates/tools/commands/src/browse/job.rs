@@ -9,6 +9,7 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use ottla_client::admin::{Admin, IsolationLevel};
+use ottla_record_tools::formats::PartFormat;
 use ottla_serdes::internal::Registry;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, oneshot, watch};
@@ -26,6 +27,7 @@ type Work = Pin<Box<dyn Future<Output = ()>>>;
 pub(super) struct Context {
     pub(super) admin: Admin,
     pub(super) registry: Option<Registry>,
+    pub(super) formats: [PartFormat; 2],
     pub(super) isolation: IsolationLevel,
     /// The runtime that owns the connections. The UI thread drives it.
     pub(super) runtime: Handle,

@@ -35,6 +35,7 @@ use ottla_cli::{connect, schema_registry};
 use ottla_client::ClientConfig;
 use ottla_client::admin::{Admin, IsolationLevel};
 use ottla_client::cluster::AutoCreate;
+use ottla_record_tools::formats::PartFormat;
 use ottla_serdes::internal::Registry;
 use ottla_wire::common::suggest;
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -66,6 +67,7 @@ pub(super) fn command() -> Command {
         )
         .value_parser(["read_committed", "read_uncommitted"]),
     ])
+    .args(PartFormat::args())
     .args(connection_args())
     .args(schema_registry::args())
     .arg(
@@ -93,6 +95,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     };
 
     let topic = check(session, &options)?;
+    let formats = PartFormat::from_options(&options)?;
     session.set_wait_limit(options.wait_limit()?);
     let config = connect::admin_config(session, &options, None)?
         .with_call_timeout(session.wait_limit().unwrap_or(CALL_TIMEOUT));
@@ -129,7 +132,9 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     let runtime = runtime()?;
     let registry =
         registry.or_else(|| runtime.block_on(ottla_cli::local_registry::find(session, &options)));
-    let result = runtime.block_on(browse(session, &config, registry, isolation, topic));
+    let result = runtime.block_on(browse(
+        session, &config, registry, formats, isolation, topic,
+    ));
 
     // Leak the runtime: a cancelled job may still use its timers at its next await.
     std::mem::forget(runtime);
@@ -168,6 +173,7 @@ async fn browse(
     session: &mut Session,
     config: &ClientConfig,
     registry: Option<Registry>,
+    formats: [PartFormat; 2],
     isolation: IsolationLevel,
     topic: Option<String>,
 ) -> anyhow::Result<Exit> {
@@ -182,6 +188,7 @@ async fn browse(
     let context = Context {
         admin,
         registry,
+        formats,
         isolation,
         runtime: tokio::runtime::Handle::current(),
         updates: Arc::clone(&updates),

@@ -535,7 +535,7 @@ impl Records {
                 .value
                 .as_ref()
                 .map_or(&[][..], |value| &value.shown()[..]);
-            readable::render_tokens(bytes, Layout::OneLine, &mut |kind, text| {
+            readable::render_with_guesses(bytes, Layout::OneLine, &mut |kind, text| {
                 rest = canvas.restyle_prefix(rest, text, style_of(kind))
             });
         }
@@ -573,7 +573,7 @@ fn one_line(part: Option<&Part>, absent: &str) -> TableCell {
         return TableCell::with_tone(absent, Tone::Quiet);
     };
     let mut cell = TableCell::default();
-    readable::render_tokens(part.shown(), Layout::OneLine, &mut |_, text| {
+    readable::render_with_guesses(part.shown(), Layout::OneLine, &mut |_, text| {
         cell.text.push_str(text)
     });
     cell

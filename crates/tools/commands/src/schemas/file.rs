@@ -115,7 +115,7 @@ pub(super) async fn load(
     let registered = registry.references(&home, direct).await?;
     let schema = file
         .load(&folders(options, "include"), registered)
-        .map_err(|error| InvalidFile(error.to_string()))?;
+        .map_err(|error| InvalidFile(error.with_include_flag("--include").to_string()))?;
     check_not_empty(&schema, path)?;
     Ok((schema, file))
 }

@@ -1,5 +1,5 @@
-//! Equivalents of Kafka's deserializers that produce the same text as Java's `toString`. `hex` and
-//! `base64` are ottla extensions.
+//! Equivalents of Kafka's deserializers that produce the same text as Java's `toString`. Those with
+//! lower-case names are ottla extensions. This is the list of formats for every reader of records.
 //!
 //! Source: `org.apache.kafka.common.serialization`.
 
@@ -7,10 +7,13 @@ use std::io::Write;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use ottla_cli::exit::Failure;
+use ottla_java::text::{exact_text, mixed_text};
 use ottla_wire::internal::java::number as java_number;
 
 use super::format_error::FormatError;
 use crate::readable;
+use crate::schemaless::Encoding;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Deserializer {
@@ -30,9 +33,13 @@ pub enum Deserializer {
     Void,
     Hex,
     Base64,
+    /// Prints JSON.
+    Schemaless(Encoding),
+    /// Prints text as it is, other values of 4 or 8 bytes as numbers, and the rest as hex.
+    Mixed,
 }
 
-const ALL: [(&str, Deserializer); 14] = [
+const ALL: [(&str, Deserializer); 17] = [
     ("BooleanDeserializer", Deserializer::Boolean),
     ("ByteArrayDeserializer", Deserializer::ByteArray),
     ("ByteBufferDeserializer", Deserializer::ByteBuffer),
@@ -47,6 +54,9 @@ const ALL: [(&str, Deserializer); 14] = [
     ("VoidDeserializer", Deserializer::Void),
     ("hex", Deserializer::Hex),
     ("base64", Deserializer::Base64),
+    ("msgpack", Deserializer::Schemaless(Encoding::MessagePack)),
+    ("protobuf", Deserializer::Schemaless(Encoding::Protobuf)),
+    ("mixed", Deserializer::Mixed),
 ];
 
 const PACKAGE: &str = "org.apache.kafka.common.serialization.";
@@ -56,6 +66,14 @@ const CONNECT_JSON: &str = "org.apache.kafka.connect.json.JsonDeserializer";
 /// Returns the short names for help texts.
 pub fn names() -> String {
     ALL.map(|(name, _)| name).join(", ")
+}
+
+/// Returns the deserializer that a flag or property names.
+pub(crate) fn named(class: &str) -> Result<Deserializer, Failure> {
+    Deserializer::parse(class, false).ok_or_else(|| {
+        Failure::new(format!("unknown deserializer '{class}'"))
+            .advise(format!("use one of {}", names()))
+    })
 }
 
 impl Deserializer {
@@ -71,8 +89,9 @@ impl Deserializer {
 
         match class.strip_prefix(PACKAGE) {
             None if class == CONNECT_JSON => Some(Deserializer::String),
-            Some(name) => find(name).filter(|found| !found.is_byte_encoding()),
+            Some(name) => find(name).filter(|found| found.is_kafkas()),
             None if strict => None,
+            None if class == "text" => Some(Deserializer::String),
             None => find(class).or_else(|| {
                 let wanted = format!("{class}Deserializer");
                 ALL.iter()
@@ -82,14 +101,18 @@ impl Deserializer {
         }
     }
 
+    pub(crate) fn is_kafkas(self) -> bool {
+        self.name().ends_with("Deserializer")
+    }
+
     /// Returns whether this only re-encodes the bytes, like hex, without interpreting them.
     pub(crate) fn is_byte_encoding(self) -> bool {
         matches!(self, Deserializer::Hex | Deserializer::Base64)
     }
 
-    /// Returns whether the output is a JSON number or boolean.
+    /// Returns whether the output is JSON.
     pub fn prints_json(self) -> bool {
-        self.size() > 1 || self == Deserializer::Boolean
+        self.size() > 1 || matches!(self, Deserializer::Boolean | Deserializer::Schemaless(_))
     }
 
     /// Serializes `text`: the inverse of this deserializer.
@@ -121,11 +144,14 @@ impl Deserializer {
                 }
                 bytes
             }
-            Deserializer::ByteBuffer | Deserializer::Void => return None,
+            Deserializer::ByteBuffer
+            | Deserializer::Void
+            | Deserializer::Schemaless(_)
+            | Deserializer::Mixed => return None,
         })
     }
 
-    pub(crate) fn name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         ALL.iter()
             .find(|(_, deserializer)| *deserializer == self)
             .map_or("", |(name, _)| name)
@@ -210,12 +236,25 @@ impl Deserializer {
             },
             Deserializer::Hex => readable::append_hex(bytes, out),
             Deserializer::Base64 => out.extend_from_slice(STANDARD.encode(bytes).as_bytes()),
+            Deserializer::Schemaless(encoding) => match encoding.to_json(bytes) {
+                Some(json) => out.extend_from_slice(json.as_bytes()),
+                None => return invalid(format!("the data is not {}", encoding.description())),
+            },
+            Deserializer::Mixed => out.extend_from_slice(mixed_text(bytes).as_bytes()),
             Deserializer::Void => {
                 return invalid("Data should be null for a VoidDeserializer.".to_owned());
             }
         }
 
         Ok(())
+    }
+
+    /// Like [`Deserializer::write`], for text that is compared: invalid UTF-8 stays distinct.
+    pub(crate) fn write_exact(self, bytes: &[u8], out: &mut Vec<u8>) -> Result<(), FormatError> {
+        match self {
+            Deserializer::String => self.write(exact_text(bytes).as_bytes(), out),
+            _ => self.write(bytes, out),
+        }
     }
 
     /// Returns the size of a value in bytes, for types with a fixed size.

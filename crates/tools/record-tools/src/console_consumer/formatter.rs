@@ -231,12 +231,12 @@ impl Formatter {
     }
 
     /// Enables human-readable keys, values and headers. Templates are not affected.
-    pub(super) fn enable_pretty_output(&mut self, has_color: bool) {
+    pub(super) fn enable_pretty_output(&mut self, has_color: bool, is_terminal: bool) {
         if let Formatter::Default(columns)
         | Formatter::Logging(columns)
         | Formatter::Verbose(columns) = self
         {
-            columns.style = Some(TerminalStyle::new(has_color));
+            columns.style = Some(TerminalStyle::new(has_color, is_terminal));
         }
     }
 

@@ -18,8 +18,8 @@ pub(super) fn as_deserializer_name(options: &Options, mode: Mode) -> Option<&str
     }
 
     let (_, value) = *options.occurrences(&["key"]).last()?;
-    let is_kafka_class = Deserializer::parse(value, false)
-        .is_some_and(|deserializer| !deserializer.is_byte_encoding());
+    let is_kafka_class =
+        Deserializer::parse(value, false).is_some_and(Deserializer::is_kafkas) && value != "text";
     let is_other_class = value.contains('.') && value.ends_with("Deserializer");
     (is_kafka_class || is_other_class).then_some(value)
 }

@@ -136,7 +136,7 @@ pub(super) fn command() -> Command {
             value(
                 "value-deserializer",
                 "CLASS",
-                "Value deserializer, such as long, hex or base64",
+                "Value deserializer, such as long, hex, msgpack or protobuf",
             )
             .long_help(format!(
                 "Value deserializer. One of: {}",
@@ -145,7 +145,7 @@ pub(super) fn command() -> Command {
             value(
                 "headers-deserializer",
                 "CLASS",
-                "Header value deserializer, such as hex or base64",
+                "Header value deserializer, such as hex, or mixed for text and numbers",
             ),
             flag(
                 "skip-message-on-error",
@@ -473,7 +473,7 @@ impl ConsumerArgs {
 
         let prints_hints = mode.prints_hints && !session.quiet();
         let has_chosen_value_format = value_deserializer.is_some()
-            || ["decode", "formatter", "select"]
+            || ["decode", "formatter", "select", "value-schema"]
                 .iter()
                 .any(|flag| options.has(flag));
 

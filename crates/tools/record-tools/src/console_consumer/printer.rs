@@ -19,6 +19,7 @@ use super::tail::TailFilter;
 use super::transactions::TransactionTracker;
 use super::writer::Writer;
 use crate::readable;
+use crate::schemaless;
 use crate::to_print::{DataFormat, PrintableRecord};
 
 /// The size at which the buffer is passed to the writer, even if more records are available.
@@ -42,7 +43,7 @@ pub(super) struct Printer<'a> {
     pub(super) buffer: Vec<u8>,
     /// Whether to warn at the next tombstone that the template prints it like an empty value.
     warns_of_tombstones: bool,
-    /// Whether to print a decoding hint for the next value that looks schema-encoded.
+    /// Whether to print a decoding hint for the next value that looks encoded.
     hints_at_schemas: bool,
     flushed_at: Instant,
 }
@@ -180,18 +181,10 @@ impl<'a> Printer<'a> {
             );
         }
         if self.hints_at_schemas
-            && let Some(value) = record.value
-            && readable::may_have_schema_id(value)
-            && self
-                .decoding
-                .as_ref()
-                .is_none_or(|decoding| decoding.treats_as_long(value))
+            && let Some(hint) = self.decoding_hint(record)
         {
             self.hints_at_schemas = false;
-            self.warn(
-                session,
-                "a value seems to have a schema; --schema-registry URL prints it as JSON",
-            );
+            self.warn(session, hint);
         }
 
         let Err(error) = written else {
@@ -218,6 +211,21 @@ impl<'a> Printer<'a> {
             format_args!("skipped: {}", ottla_cli::exit::one_line(&error)),
         );
         Ok(true)
+    }
+
+    /// Names the flag that would decode the value of the record that was just printed.
+    fn decoding_hint(&self, record: &PrintableRecord<'_>) -> Option<String> {
+        let value = record.value?;
+        let decoding = self.decoding.as_ref();
+        if readable::may_have_schema_id(value) {
+            let hint = "a value seems to have a schema; --schema-registry URL prints it as JSON";
+            return decoding
+                .is_none_or(|decoding| decoding.treats_as_long(value))
+                .then(|| hint.to_owned());
+        }
+
+        let shown = decoding.map_or(*record, |decoding| decoding.view(record));
+        schemaless::decoding_hint(shown.value?)
     }
 
     /// Returns the filters of this printer, for `--tail` to count the records that pass them.

@@ -131,7 +131,7 @@ pub(crate) fn parse_output_options(
     }
 
     if mode.pretty_prints && session.format() == Format::Table {
-        formatter.enable_pretty_output(session.color());
+        formatter.enable_pretty_output(session.color(), session.terminals.stdout);
     }
     Ok((formatter, decoding))
 }

@@ -8,11 +8,12 @@ use ottla_cli::exit::{Usage, one_line};
 use ottla_cli::session::{Session, runtime};
 use ottla_cli::{local_registry, schema_registry};
 use ottla_schema::{CodecOptions, SchemaType};
-use ottla_serdes::internal::{Decoder, Notices, References, Registry, URL};
+use ottla_serdes::internal::{Decoder, Notices, Registry, URL};
 
 use super::decoding::{ErrorPolicy, RecordDecoder};
 use super::formatter::Formatter;
 use super::mode::Mode;
+use crate::formats::ChosenSchema;
 use crate::schema_options::{self, PARTS, Properties, flag_name, take_boolean};
 
 /// The classes that can be named as `key.deserializer` or `value.deserializer`.
@@ -136,7 +137,6 @@ impl Settings {
         printed: [bool; 2],
         searched: [bool; 2],
     ) -> anyhow::Result<RecordDecoders> {
-        let folders = schema_options::schema_search_paths(options)?;
         let is_off = options.last("decode") == Some("never")
             || matches!(formatter, Formatter::Coordinator(..));
         let deserializers = formatter.deserializers();
@@ -146,23 +146,12 @@ impl Settings {
         let mut wants_registry: Grid<bool> = Default::default();
         for (index, part) in PARTS.into_iter().enumerate() {
             let file_flag = flag_name(part, "schema");
-            let message_flag = flag_name(part, "message");
-            let message = options.value(&message_flag)?.map(str::to_owned);
-
             let is_decoded = !is_off && deserializers[index].is_none();
             let is_filtered = options.has(&format!("filter-{}", part.name()));
             let is_printed = is_decoded && (printed[index] || is_filtered);
             let is_searched = !is_off && searched[index];
 
-            let Some(path) = options.value(&file_flag)? else {
-                if message.is_some() {
-                    return Err(Usage(format!("--{message_flag} needs --{file_flag} FILE")).into());
-                }
-                wants_registry[PRINTING][index] = is_printed;
-                wants_registry[SEARCHING][index] = is_searched;
-                continue;
-            };
-            if !is_decoded && !is_searched {
+            if options.has(&file_flag) && !is_decoded && !is_searched {
                 return Err(Usage(format!(
                     "--{file_flag} cannot be used with a deserializer, this formatter or --decode \
                      never"
@@ -170,21 +159,14 @@ impl Settings {
                 .into());
             }
 
-            let schema = schema_options::load(path, None, &folders, References::default())?;
-            if message.is_some() && schema.parsed.schema_type() != SchemaType::Protobuf {
-                return Err(Usage(format!("--{message_flag} is for Protobuf schemas")).into());
-            }
-
-            let decoder_for = |purpose| {
-                let codec = CodecOptions {
-                    message: message.clone(),
-                    ..self.codec_for(purpose)
-                };
-                Decoder::local(&*schema.parsed, part, codec)
+            let Some(schema) = ChosenSchema::from_options(options, part)? else {
+                wants_registry[PRINTING][index] = is_printed;
+                wants_registry[SEARCHING][index] = is_searched;
+                continue;
             };
-            // The first decoder is built even if it is not used, so that its errors are reported.
-            let decoder = decoder_for(PRINTING)?;
-            decoders[PRINTING][index] = is_printed.then_some(decoder);
+
+            let decoder_for = |purpose| schema.decoder(part, self.codec_for(purpose));
+            decoders[PRINTING][index] = is_printed.then(|| decoder_for(PRINTING)).transpose()?;
             if is_searched {
                 decoders[SEARCHING][index] = Some(decoder_for(SEARCHING)?);
             }

@@ -210,10 +210,12 @@ impl Search {
         }
 
         let [key_deserializer, value_deserializer, headers_deserializer] = self.deserializers;
-        let key = deserialize_part(key_deserializer, decoded.key)?;
-        let value = deserialize_part(value_deserializer, decoded.value)?;
+        let is_compared = !self.conditions.is_empty();
+        let key = deserialize_part(key_deserializer, decoded.key, is_compared)?;
+        let value = deserialize_part(value_deserializer, decoded.value, is_compared)?;
         let deserialize_header = |header: &RecordHeader| -> Result<RecordHeader, FormatError> {
-            let value = deserialize_part(headers_deserializer, header.value.as_deref())?;
+            let value =
+                deserialize_part(headers_deserializer, header.value.as_deref(), is_compared)?;
             Ok(RecordHeader {
                 key: header.key.clone(),
                 value: value.map(Bytes::from),
@@ -282,12 +284,17 @@ impl Search {
 fn deserialize_part(
     deserializer: Option<Deserializer>,
     bytes: Option<&[u8]>,
+    is_compared: bool,
 ) -> Result<Option<Vec<u8>>, FormatError> {
     let Some((deserializer, bytes)) = deserializer.zip(bytes) else {
         return Ok(None);
     };
 
     let mut text = Vec::new();
-    deserializer.write(bytes, &mut text)?;
+    if is_compared {
+        deserializer.write_exact(bytes, &mut text)?;
+    } else {
+        deserializer.write(bytes, &mut text)?;
+    }
     Ok(Some(text))
 }

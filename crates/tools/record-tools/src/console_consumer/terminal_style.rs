@@ -10,10 +10,12 @@ pub(crate) struct TerminalStyle {
     /// The ANSI escape code for each kind of text. Empty if colours are off.
     codes: Vec<(TokenKind, Vec<u8>)>,
     reset: Vec<u8>,
+    /// Whether binary data may be shown as what it seems to be. A pipe always gets hex.
+    guesses: bool,
 }
 
 impl TerminalStyle {
-    pub(super) fn new(has_color: bool) -> TerminalStyle {
+    pub(super) fn new(has_color: bool, guesses: bool) -> TerminalStyle {
         let code = |kind: TokenKind| {
             // In an SGR sequence, 1 is bold and 30 to 37 are the foreground colors.
             let parameter = kind.color().map_or(1, |color| 30 + color);
@@ -35,6 +37,7 @@ impl TerminalStyle {
                 .map(|kind| (kind, code(kind)))
                 .collect(),
             reset: mark_trusted_bytes(b"\x1b[0m"),
+            guesses,
         }
     }
 
@@ -44,7 +47,13 @@ impl TerminalStyle {
     }
 
     pub(super) fn write(&self, bytes: &[u8], layout: Layout, out: &mut Vec<u8>) {
-        readable::render_tokens(bytes, layout, &mut |kind, text| match self
+        let render = if self.guesses {
+            readable::render_with_guesses
+        } else {
+            readable::render_tokens
+        };
+
+        render(bytes, layout, &mut |kind, text| match self
             .codes
             .iter()
             .find(|(colored, _)| *colored == kind)

@@ -43,7 +43,13 @@ impl Serializer {
     /// Parses a short name or the name of a Kafka class. `origin` names the flag or property.
     pub(super) fn parse(origin: &str, name: &str) -> Result<Serializer, Usage> {
         match Deserializer::parse(&name.replace("Serializer", "Deserializer"), false) {
-            None | Some(Deserializer::ByteBuffer | Deserializer::Void) => Err(Usage(format!(
+            None
+            | Some(
+                Deserializer::ByteBuffer
+                | Deserializer::Void
+                | Deserializer::Schemaless(_)
+                | Deserializer::Mixed,
+            ) => Err(Usage(format!(
                 "{origin}: '{name}' is not supported; use one of {}",
                 NAMES.join(", ")
             ))),

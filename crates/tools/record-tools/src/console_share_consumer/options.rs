@@ -138,7 +138,7 @@ pub(super) fn command() -> Command {
         value(
             "headers-deserializer",
             "CLASS",
-            "Header value deserializer, such as hex or base64",
+            "Header value deserializer, such as hex, or mixed for text and numbers",
         ),
         flag(
             "enable-systest-events",

@@ -27,6 +27,7 @@ use compile::CompiledFilter;
 use json::JsonError;
 pub use meter::AbortReason;
 use ottla_cli::exit::excerpt;
+use ottla_java::text::exact_text;
 
 use crate::to_print::{DataFormat, PrintableRecord};
 use metered::{Context, Metered};
@@ -230,7 +231,7 @@ fn variable(name: &str, record: &PrintableRecord<'_>) -> Val {
                 headers
                     .map(|header| {
                         (
-                            json::string(&String::from_utf8_lossy(&header.key)),
+                            json::string(&exact_text(&header.key)),
                             text_or_bytes(header.value.as_deref()),
                         )
                     })

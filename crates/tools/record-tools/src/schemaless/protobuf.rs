@@ -3,18 +3,24 @@
 
 use std::collections::BTreeMap;
 
+use ottla_java::text::{as_text, hex_text};
+use ottla_schema::limits;
 use ottla_schema::protobuf::codec::WireValue;
+use ottla_serdes::internal::{Framed, Part};
 use serde_json::Value;
 
-use crate::readable;
-
 const MAX_DEPTH: usize = 16;
-/// Limits memory use, because a field of two bytes becomes a much larger value.
-const MAX_BYTES: usize = 2 << 20;
 
-/// Returns `None` if the bytes are not a message, or exceed a limit.
-pub(crate) fn decode(mut bytes: &[u8], depth: usize) -> Option<Value> {
-    if depth >= MAX_DEPTH || bytes.len() > MAX_BYTES {
+/// Decodes a message, after its schema id if it has one.
+pub(super) fn to_json(bytes: &[u8]) -> Option<Value> {
+    let payload = Framed::read(Part::Value, &[], bytes)
+        .and_then(|framed| Some(framed.message(&mut [0; limits::DEPTH]).ok()?.1));
+    decode(payload.unwrap_or(bytes), 0)
+}
+
+/// Returns `None` if the bytes are not a message, or are nested too deeply.
+fn decode(mut bytes: &[u8], depth: usize) -> Option<Value> {
+    if depth >= MAX_DEPTH {
         return None;
     }
 
@@ -48,12 +54,12 @@ pub(crate) fn decode(mut bytes: &[u8], depth: usize) -> Option<Value> {
 
 /// Prefers printable text to a message, because many short words are also valid messages.
 fn decode_delimited(bytes: &[u8], depth: usize) -> Value {
-    let text = readable::as_text(bytes);
+    let text = as_text(bytes);
     let message = text
         .is_none_or(|text| text.contains(char::is_control))
         .then(|| decode(bytes, depth))
         .flatten();
     message
         .or_else(|| text.map(Value::from))
-        .unwrap_or_else(|| readable::render(bytes, readable::Layout::OneLine).into())
+        .unwrap_or_else(|| hex_text(bytes).into())
 }

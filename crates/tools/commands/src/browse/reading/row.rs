@@ -8,6 +8,7 @@ use ottla_cli::exit::excerpt;
 use ottla_client::consumer::TimestampType;
 use ottla_client::{ConsumerRecord, RecordHeader};
 use ottla_record_tools::lens::RecordInspector;
+use ottla_serdes::internal::SchemaId;
 
 /// The maximum bytes that a list row keeps of a key, a value, and a header's name or value.
 const MAX_KEPT_BYTES: [usize; 3] = [256, 1024, 96];
@@ -20,7 +21,7 @@ pub(in crate::browse) struct Part {
     /// The size before truncation.
     pub(in crate::browse) size_bytes: usize,
     /// The decoded JSON and its schema id.
-    pub(in crate::browse) decoded: Option<(Bytes, String)>,
+    pub(in crate::browse) decoded: Option<(Bytes, Option<SchemaId>)>,
 }
 
 impl Part {
@@ -78,7 +79,7 @@ impl Row {
         let decoded = lens.decoded(record);
         let [key, value] = [(0, &record.key), (1, &record.value)].map(|(at, bytes)| {
             let bytes = bytes.as_ref()?;
-            let decoded = decoded[at].map(|(json, id)| (keep(json, at), id.to_string()));
+            let decoded = decoded[at].map(|(json, id)| (keep(json, at), id));
             Some(Part {
                 bytes: keep(bytes, at),
                 size_bytes: bytes.len(),

@@ -38,7 +38,11 @@ pub(super) struct Source {
 
 impl Source {
     pub(super) fn new(context: Context, scope: Scope) -> Source {
-        let lens = RecordInspector::new(context.registry.as_ref(), scope.search.as_ref());
+        let lens = RecordInspector::with_formats(
+            context.registry.as_ref(),
+            scope.search.as_ref(),
+            &context.formats,
+        );
         Source {
             context,
             scope,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_cli::exit::{Failure, Usage};
+use ottla_cli::exit::Usage;
 use ottla_cli::terminal::mark_trusted_bytes;
 use ottla_cli::time::TimeFormat;
 use ottla_wire::common::suggest;
@@ -352,6 +352,12 @@ impl Columns {
                 style.write(bytes, layout, out);
                 Ok(())
             }
+            (Some(style), Some(Deserializer::Schemaless(_) | Deserializer::Mixed), Some(_)) => {
+                let mut text = Vec::new();
+                self.bytes(deserializer, bytes, &mut text)?;
+                style.write(&text, layout, out);
+                Ok(())
+            }
             _ => self.bytes(deserializer, bytes, out),
         }
     }
@@ -386,20 +392,16 @@ pub(crate) fn named_deserializers(
         let Some(class) = properties.get(key) else {
             return Ok(None);
         };
-        match Deserializer::parse(class, kafka_quirks) {
-            Some(found) => Ok(Some(found)),
-            // Kafka's tool continues and prints the bytes unchanged.
-            None if kafka_quirks => {
-                warn(format!("Unable to instantiate a deserializer from {class}"));
-                Ok(None)
-            }
-            None => {
-                let known = format!("use one of {}", deserializer::names());
-                Err(Failure::new(format!("unknown deserializer '{class}'"))
-                    .advise(known)
-                    .into())
-            }
+        if !kafka_quirks {
+            return Ok(Some(deserializer::named(class)?));
         }
+
+        // Kafka's tool continues and prints the bytes unchanged.
+        let found = Deserializer::parse(class, true);
+        if found.is_none() {
+            warn(format!("Unable to instantiate a deserializer from {class}"));
+        }
+        Ok(found)
     };
 
     let headers_deserializer = match deserializer("headers.deserializer")? {
