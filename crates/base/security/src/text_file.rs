@@ -28,12 +28,12 @@ pub(crate) fn path_of_url(url: &str) -> Option<PathBuf> {
     let (_, path) = url
         .split_once(':')
         .filter(|(scheme, _)| scheme.eq_ignore_ascii_case("file"))?;
-    Some(
-        percent::decode(
-            path.strip_prefix("//localhost")
-                .or(path.strip_prefix("//"))
-                .unwrap_or(path),
-        )
-        .into(),
-    )
+    let path = path
+        .strip_prefix("//localhost")
+        .or(path.strip_prefix("//"))
+        .unwrap_or(path);
+
+    // The path of `file:///C:/token` is `C:/token`.
+    let has_drive = cfg!(windows) && matches!(path.as_bytes(), [b'/', _, b':', ..]);
+    Some(percent::decode(&path[usize::from(has_drive)..]).into())
 }

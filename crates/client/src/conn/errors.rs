@@ -13,9 +13,11 @@ const REFUSED: &str = "connection refused";
 pub(super) const CLOSED_IN_HANDSHAKE: &str = "closed the connection during the TLS handshake";
 
 /// Our texts for the socket errors that may go away by themselves.
-pub(super) const SOCKET_ERRORS: [(ErrorKind, &str); 5] = [
+pub(super) const SOCKET_ERRORS: [(ErrorKind, &str); 6] = [
     (ErrorKind::ConnectionRefused, REFUSED),
     (ErrorKind::ConnectionReset, "connection reset"),
+    // Windows reports this where other systems report a reset.
+    (ErrorKind::ConnectionAborted, "connection reset"),
     (ErrorKind::TimedOut, "timed out"),
     (ErrorKind::HostUnreachable, "host unreachable"),
     (ErrorKind::NetworkUnreachable, "network unreachable"),

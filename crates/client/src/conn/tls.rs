@@ -30,12 +30,13 @@ pub(super) async fn handshake(
         .await
         .map(Transport::Tls)
         .map_err(|error| match error.kind() {
-            ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset | ErrorKind::BrokenPipe => {
-                Disconnect::Io(format!(
-                    "{CLOSED_IN_HANDSHAKE}: the port may not speak TLS \
+            ErrorKind::UnexpectedEof
+            | ErrorKind::ConnectionReset
+            | ErrorKind::ConnectionAborted
+            | ErrorKind::BrokenPipe => Disconnect::Io(format!(
+                "{CLOSED_IN_HANDSHAKE}: the port may not speak TLS \
                      (security.protocol={without_tls})"
-                ))
-            }
+            )),
             _ => classify_tls_error(credentials, &error)
                 .unwrap_or_else(|| Disconnect::Io(io_error_text(&error))),
         })

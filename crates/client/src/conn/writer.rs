@@ -46,7 +46,9 @@ impl Writer {
             Err(error)
                 if matches!(
                     error.kind(),
-                    io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset
+                    io::ErrorKind::BrokenPipe
+                        | io::ErrorKind::ConnectionReset
+                        | io::ErrorKind::ConnectionAborted
                 ) =>
             {
                 Err(self.shared.ended().await)

@@ -320,7 +320,7 @@ impl<'a> Reference<'a> {
         while let Some(start) = text[from..].find("${").map(|at| from + at) {
             let end = start + text[start..].find('}')?;
             if let Some((provider, rest)) = text[start + 2..end].split_once(':') {
-                let (path, key) = rest.split_once(':').unwrap_or(("", rest));
+                let (path, key) = split_path_and_key(rest, cfg!(windows));
                 return Some(Reference {
                     start,
                     end: end + 1,
@@ -333,6 +333,16 @@ impl<'a> Reference<'a> {
         }
         None
     }
+}
+
+/// Splits at the first colon, except that of a drive, as in `C:\secrets:password`.
+///
+/// Differs: Kafka takes the letter of the drive for the whole path.
+fn split_path_and_key(text: &str, has_drives: bool) -> (&str, &str) {
+    let starts_with_drive = has_drives && matches!(text.as_bytes(), [_, b':', b'\\' | b'/', ..]);
+    text.match_indices(':')
+        .nth(starts_with_drive.into())
+        .map_or(("", text), |(at, _)| (&text[..at], &text[at + 1..]))
 }
 
 /// Returns the value of a reference, or `None` if it is missing or not allowed. `key` is the
@@ -411,6 +421,19 @@ mod tests {
             .collect();
         let kept = resolve(&mut values).map_err(|error| error.to_string())?;
         Ok((values, kept))
+    }
+
+    #[test]
+    fn the_path_of_a_reference_may_begin_with_a_drive_on_windows() {
+        for (text, has_drives, expected) in [
+            (r"C:\keys\app:a:b", true, (r"C:\keys\app", "a:b")),
+            ("C:/keys:a", true, ("C:/keys", "a")),
+            ("f:a:b", true, ("f", "a:b")),
+            ("NAME", true, ("", "NAME")),
+            ("C:/keys:a", false, ("C", "/keys:a")),
+        ] {
+            assert_eq!(split_path_and_key(text, has_drives), expected);
+        }
     }
 
     const CLASS: [(&str, &str); 3] = [

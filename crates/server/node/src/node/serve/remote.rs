@@ -31,7 +31,7 @@ pub(super) fn absolute(url: &str) -> String {
     Bucket::from_url(url)
         .ok()
         .map(|bucket| bucket.to_string())
-        .filter(|name| name.starts_with('/'))
+        .filter(|name| Path::new(name).is_absolute())
         .unwrap_or_else(|| url.to_owned())
 }
 
@@ -120,7 +120,7 @@ impl RemoteStartup<'_> {
         let bucket = storage.bucket();
 
         let url = self.url.unwrap_or_default();
-        let is_directory = url.starts_with('/');
+        let is_directory = Path::new(url).is_absolute();
         if is_directory {
             let contains_store = |dir: &&PathBuf| {
                 std::path::absolute(dir).is_ok_and(|dir| Path::new(url).starts_with(dir))
