@@ -136,7 +136,7 @@ export const platformSteps = {
     await visitor.look('broker-down');
     await visitor.open('');
     await visitor.page.locator('.chip', { hasText: 'fragile' }).first().waitFor();
-    await visitor.sees('1 problem needs attention', 'Broker 3 is down. ');
+    await visitor.sees(/^1 problem (needs|and .* need) attention/, 'Broker 3 is down. ');
     await visitor.look('overview-broker-down');
     await visitor.open('topics/orders/partitions');
     await visitor.sees('2 under-replicated', 'broker 3 is out of sync');

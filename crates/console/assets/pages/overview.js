@@ -24,7 +24,8 @@ function diagnosis({ checks, status, stale, isPartial }) {
   let [tone, verdict] = ['ok', 'The cluster is healthy'];
   if (status === 'unknown') [tone, verdict] = ['unknown', isPartial ? 'Checking the cluster…' : 'No problem found, but some checks could not run'];
   if (warnings.length > 0) [tone, verdict] = ['warning', `The cluster is running, with ${counted(warnings.length, 'warning')}`];
-  if (problems.length > 0) [tone, verdict] = ['problem', `${counted(problems.length, 'problem')} ${problems.length === 1 ? 'needs' : 'need'} attention`];
+  const both = `${counted(problems.length, 'problem')}${warnings.length > 0 ? ` and ${counted(warnings.length, 'warning')}` : ''}`;
+  if (problems.length > 0) [tone, verdict] = ['problem', `${both} ${findings.length === 1 ? 'needs' : 'need'} attention`];
   if (stale) [tone, verdict] = ['problem', 'The state of the cluster is unknown'];
   const links = (/** @type {api.Finding} */ it) => it.links.map((to) => html` <a class="chip" href=${linkTo(to)}>${to.page === 'broker' ? `Broker ${to.name}` : to.name || words(to.page)}</a>`);
   const denied = checks.filter(isDenied);

@@ -18,6 +18,25 @@ const TABS = { schema: 'Schema', compare: 'Compare versions', check: 'Test compa
 const TYPES = { AVRO: 'Avro', PROTOBUF: 'Protobuf', JSON: 'JSON Schema' };
 const LEVELS = ['BACKWARD', 'BACKWARD_TRANSITIVE', 'FORWARD', 'FORWARD_TRANSITIVE', 'FULL', 'FULL_TRANSITIVE', 'NONE'];
 
+/** The tokens of JSON and of Protobuf. Each group has the name of its colour. */
+const TOKENS = new RegExp([
+  /(?<comment>\/{2}.*|\/\*[^]*?(?:\*\/|$))/, /(?<name>"(?:[^"\\\n]|\\.)*"(?=\s*:))/, /(?<string>"(?:[^"\\\n]|\\.)*"?|'(?:[^'\\\n]|\\.)*'?)/, /(?<number>-?\b\d[\w.+-]*)/,
+  /(?<literal>\b(?:true|false|null|syntax|edition)\b|\b(?:package|import|option|message|enum|oneof|map|repeated|optional|required|reserved|service|rpc|extend)\b(?!\s*=))/,
+].map((it) => it.source).join('|'), 'g');
+/** A longer schema stays without colours, which would make the browser slow. */
+const MAX_COLOURED = 200_000;
+
+/** @param {string} text */
+function coloured(text) {
+  let done = 0;
+  const views = [...(text.length > MAX_COLOURED ? [] : text.matchAll(TOKENS))].flatMap(({ 0: token, index, groups = {} }) => {
+    const before = text.slice(done, index);
+    done = index + token.length;
+    return [before, html`<samp class=${Object.keys(groups).find((it) => groups[it])}>${token}</samp>`];
+  });
+  return [...views, text.slice(done)];
+}
+
 /** @type {(name: string) => keyof typeof TYPES} */
 const typeOf = (it) => (it === 'PROTOBUF' || it === 'JSON' ? it : 'AVRO');
 
@@ -72,7 +91,7 @@ const schemaTab = ({ versions, schema, referencedBy }) => html`
     ${versionSelect('Version', 'version', versions, schema.version)}<span class="spacer"></span>
     ${copyButton('Copy the schema', schema.text)}${action('delete-version', 'Delete this version')}
   </div>
-  <pre class="code" tabindex="0">${schema.text}</pre>
+  <pre class="code" tabindex="0">${coloured(schema.text)}</pre>
   ${schema.references.length > 0 && section('References', table('References', schema.references, [
     ['Name', (it) => it.name, 'mono wrap'],
     ['Subject', (it) => html`<a class="name" href=${href(['schemas', it.subject], { version: it.version })}>${it.subject}</a>`, 'main'],
@@ -98,7 +117,7 @@ function sideBySide(lines) {
 /** @param {{subject: string, versions: number[]}} props */
 function Compare({ subject, versions }) {
   const [from, to] = [intParam('from') ?? versions[versions.length - 2], intParam('to') ?? versions[versions.length - 1]];
-  const side = (/** @type {api.DiffLine|undefined} */ it) => html`<td class=${it?.change}><samp>${it?.text}</samp></td>`;
+  const side = (/** @type {api.DiffLine|undefined} */ it) => html`<td class=${it?.change}><samp>${it && coloured(it.text)}</samp></td>`;
   return loaded(useLoad(api.diffSchemas, { subject, from, to }, true), ({ lines }) => html`
     <div class="table diff"><table aria-label="Differences">
       <thead><tr><th>${versionSelect('Older version', 'from', versions, from)}</th><th>${versionSelect('Newer version', 'to', versions, to)}</th></tr></thead>
