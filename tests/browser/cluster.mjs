@@ -245,7 +245,7 @@ export const clusterSteps = {
     });
     assert.ok(!(await client.admin.listTopics()).includes('only-previewed'));
     await visitor.open('topics');
-    await visitor.change('Create topic', { fields: { Name: 'made', Partitions: '2', Configs: 'retention.ms=3600000' }, command: /ottla topics create made/, look: 'create' });
+    await visitor.change('Create topic', { fields: { Name: 'made', Partitions: '2', 'Cleanup policy': 'delete', Retention: '1h' }, command: /ottla topics create made.*retention\.ms=3600000/, look: 'create' });
     await visitor.sees('No records in this range');
     await visitor.change('Produce', { fields: { Key: 'k', Value: `{"n":${LARGEST}}`, Partition: '1', Headers: 'a=b' }, command: /produce/ });
     await visitor.row(`{"n":${LARGEST}}`).click();

@@ -80,3 +80,5 @@ export function words(/** @type {string} */ it) {
   const lower = it.replace(/([a-z])([A-Z])/g, '$1 $2').replaceAll('_', ' ').toLowerCase();
   return lower.charAt(0).toUpperCase() + lower.slice(1);
 }
+
+export const shellWord = (/** @type {string} */ it) => (/^[\w.,:-]+$/.test(it) ? it : `'${it.replaceAll("'", "'\\''")}'`);

@@ -1,17 +1,15 @@
 // The list of topics.
 
 import * as api from '../api.js';
-import { action, change, dialogs, maybeWhole, pairs } from '../lib/change.js';
+import { action, change, dialogs, maybeWhole, mistake, pairs } from '../lib/change.js';
 import { trend } from '../lib/chart.js';
-import { bytes, count, millis, rate, UNKNOWN } from '../lib/format.js';
+import { bytes, count, millis, rate, shellWord, UNKNOWN } from '../lib/format.js';
 import { html } from '../lib/html.js';
 import { useLoad } from '../lib/load.js';
 import { badge, command, empty, heading, link, loaded, toggle } from '../lib/parts.js';
 import { go, hereWith, href, param } from '../lib/place.js';
 import { session } from '../lib/state.js';
 import { listTable, paging, searchBar } from '../lib/table.js';
-
-const shellWord = (/** @type {string} */ it) => (/^[\w.,:-]+$/.test(it) ? it : `'${it.replaceAll("'", "'\\''")}'`);
 
 /** @param {string} topic The command names this cluster, so that it cannot fill the user's default one. */
 export function generateCommand(topic) {
@@ -48,6 +46,20 @@ export function topicSize({ isTiered, bytes: local, remoteBytes }) {
   return remoteBytes !== null && remoteBytes > (local ?? 0) ? `${bytes(remoteBytes)} in the bucket` : `${bytes(local)} on disk`;
 }
 
+const CLEANUP_POLICIES = { '': "The cluster's default", delete: 'Delete old records', compact: 'Compact: keep the latest by key', 'compact,delete': 'Compact, and delete old records' };
+
+/** @param {import('../lib/change.js').Values} values */
+function configsOf({ retention, cleanup, configs }) {
+  const all = Object.fromEntries(pairs(configs));
+  // Retention has no effect on a topic that is only compacted, so its field is hidden then.
+  const age = cleanup === 'compact' ? '' : retention.trim().replace(/^forever$/i, '-1');
+  for (const [name, value] of [['retention.ms', age], ['cleanup.policy', cleanup]].filter(([, it]) => it)) {
+    if (Object.hasOwn(all, name)) throw mistake(`${name} is set twice.`, 'Remove it from the configs, or leave its field empty.');
+    all[name] = value;
+  }
+  return all;
+}
+
 const create = () => change(api.createTopic, {
   title: 'Create a topic',
   verb: 'Create',
@@ -55,9 +67,14 @@ const create = () => change(api.createTopic, {
     { name: 'topic', label: 'Name' },
     { name: 'partitions', label: 'Partitions', example: "The cluster's default", isOptional: true, isHalf: true },
     { name: 'replicas', label: 'Replicas', example: "The cluster's default", isOptional: true, isHalf: true },
-    { name: 'configs', label: 'Configs', type: 'area', example: 'cleanup.policy=compact', hint: 'One name=value per line.', isOptional: true },
+    { name: 'cleanup', label: 'Cleanup policy', choices: CLEANUP_POLICIES, isHalf: true },
+    {
+      name: 'retention', label: 'Retention', example: "The cluster's default", hint: 'Such as 12h, 3d or forever.', isOptional: true, isHalf: true,
+      when: (it) => it.cleanup !== 'compact',
+    },
+    { name: 'configs', label: 'Configs', type: 'area', example: 'max.message.bytes=2097152', hint: 'One name=value per line.', isOptional: true },
   ],
-  request: (it) => ({ topic: it.topic.trim(), partitions: maybeWhole(it.partitions), replicas: maybeWhole(it.replicas), configs: Object.fromEntries(pairs(it.configs)) }),
+  request: (it) => ({ topic: it.topic.trim(), partitions: maybeWhole(it.partitions), replicas: maybeWhole(it.replicas), configs: configsOf(it) }),
   next: ({ topic }) => href(['topics', topic]),
 });
 
