@@ -131,6 +131,9 @@ export const stateSteps = {
       assert.deepEqual(await visitor.page.locator('.heading button:disabled').allInnerTexts(), disabled);
     }
     await visitor.look('group-few-permissions');
+    await asAdmin((await visitor.page.locator('.refusal code').innerText()).replace('ottla ', ''));
+    await visitor.page.getByRole('button', { name: 'Delete group', disabled: false }).waitFor();
+    assert.equal(await visitor.page.locator('.refusal').count(), 0);
     await visitor.close();
     child.kill();
   },

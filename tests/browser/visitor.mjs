@@ -140,6 +140,9 @@ export class Visitor {
     const obeyed = await page.evaluate(() => /(?![\n\t])[\p{Cc}\u202a-\u202e\u2066-\u2069]/u.exec(document.title + document.body.innerText)?.[0]);
     assert.equal(obeyed, undefined, `${name} shows a control character`);
     assert.equal(await page.locator('main img:not([src="icon.svg"]), dialog img, body script').count(), 0, `${name} has made elements of a text`);
+    const unexplained = await page.locator('main button:disabled:not(.pager *, form footer *)').evaluateAll((all) => all
+      .filter((it) => !document.getElementById(it.getAttribute('aria-describedby')?.split(' ')[0])?.checkVisibility()).map((it) => it.textContent));
+    assert.deepEqual(unexplained, [], `${name} does not say why these are disabled`);
     for (const [size, colorScheme, isChecked] of [[NARROW, 'dark', true], [NARROW, 'light', false], [WIDE, 'dark', false], [WIDE, 'light', true]]) {
       if (!isChecked && !options.screenshots) continue;
       await page.setViewportSize(size);

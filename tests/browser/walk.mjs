@@ -3,6 +3,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { clusterSteps } from './cluster.mjs';
+import { columnSteps } from './columns.mjs';
 import { clientOf, fill } from './data.mjs';
 import { platformSteps } from './platform.mjs';
 import { protobufSteps } from './protobuf.mjs';
@@ -47,7 +48,7 @@ async function run(name, step) {
   for (const fault of faults.splice(0)) console.log(`     ${fault}`);
 }
 
-for (const [name, step] of Object.entries({ ...clusterSteps, ...serviceSteps, ...protobufSteps, ...stateSteps, ...platformSteps })) {
+for (const [name, step] of Object.entries({ ...clusterSteps, ...columnSteps, ...serviceSteps, ...protobufSteps, ...stateSteps, ...platformSteps })) {
   if (!new RegExp(options.only ?? '').test(name)) continue;
   if (absent.includes(name)) console.log(`SKIPPED ${name}: this console has no such service`);
   else await run(name, () => step({ visitor, page: visitor.page, client, address }));

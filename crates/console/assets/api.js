@@ -144,6 +144,7 @@ const stream = (name) => async (request, each, signal) => {
  * @property {string} version
  * @property {boolean} isReadOnly
  * @property {boolean} allowsConnectors Whether connectors may be created and configured.
+ * @property {{isColocated: boolean, isProfileReadOnly: boolean, allowsConnectors: boolean}} startup What decides how to enable an action.
  * @property {{registry: boolean, connect: boolean, sql: boolean}} services
  */
 
@@ -307,7 +308,15 @@ export const alterConfigs = route('configs/alter');
  */
 
 /**
+ * `select` is a jq filter, as for `ottla consume --select`. A cell has its output as JSON, but a
+ * string without quotes. Several outputs are an array, and none is null.
+ * @typedef {{name: string, select: string}} Column
+ * @typedef {{name: string, text: string, isString: boolean, isCut: boolean}} Cell
+ */
+
+/**
  * @typedef {object} KafkaRecord
+ * @property {Cell[]} [cells] One for each column.
  * @property {number} partition
  * @property {Long} offset
  * @property {Long} time
@@ -342,6 +351,8 @@ export const alterConfigs = route('configs/alter');
  * @property {Long} [offset]
  * @property {number} [time]
  * @property {Filter} [filter]
+ * @property {Column[]} [columns] At most 32. In an export, they replace the value.
+ * @property {boolean} [showsSearched] Adds a column for each field that the filter names. An export does not take it.
  * @property {Formats['format']} [format]
  * @property {Format} [keyFormat]
  * @property {Format} [valueFormat]
@@ -371,7 +382,7 @@ export const scan = stream('records/scan');
 /**
  * The latest value of each key, sorted by key; deleted keys and aborted records are left out. Events
  * tell the progress, and the last has the rows. The filter applies to the latest values.
- * @type {Stream<Formats & {topic: string, filter?: Filter, offset?: number, limit?: number},
+ * @type {Stream<Formats & {topic: string, filter?: Filter, columns?: Column[], showsSearched?: boolean, offset?: number, limit?: number},
  *   {records: KafkaRecord[], keys: number, scanned: Long, left: Long, notes: string[], isLast: boolean}>}
  */
 export const table = stream('records/table');

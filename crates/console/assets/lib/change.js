@@ -8,6 +8,7 @@ import { html, inert, submitted, withValue } from './html.js';
 import { problemOf, useWork } from './load.js';
 import { badge, command, failure, modal, note } from './parts.js';
 import { go, hereWith, param } from './place.js';
+import { button, readOnly } from './refusals.js';
 import { emit, session } from './state.js';
 import { table } from './table.js';
 
@@ -204,16 +205,11 @@ export const change = (route, spec) => h(Dialog, { route, spec, key: `${param('d
 export const dialogs = (known) => (Object.hasOwn(known, param('do')) ? known[param('do')](param('of')) : null);
 
 /**
- * The button that opens a dialog. `refusal` says why it cannot.
- * @type {(name: string, label: string, options?: {of?: string|number, kind?: string, refusal?: string}) => View}
+ * The button that opens a dialog. `refusal` says why it cannot, and `area` where that is shown.
+ * @type {(name: string, label: string, options?: {of?: string|number, kind?: string, area?: string, refusal?: import('./refusals.js').Refusal}) => View}
  */
-export function action(name, label, { of, kind, refusal } = {}) {
-  const reason = session.isReadOnly ? 'This console is read-only.' : refusal;
-  return html`<button type="button" class=${kind} disabled=${Boolean(reason)} title=${reason} onClick=${() => go(hereWith({ do: name, of }))}>${label}</button>`;
-}
-
-/** @type {(denied: string[]|undefined, operation: string) => {refusal?: string}} The options of a button that needs an ACL. */
-export const needs = (denied, operation) => (denied?.includes(operation) ? { refusal: `You lack the ${operation} permission.` } : {});
+export const action = (name, label, { of, kind, area, refusal } = {}) =>
+  button({ label, kind, area, reasons: [readOnly(), refusal], onClick: () => go(hereWith({ do: name, of })) });
 
 /** @type {(name: string, label: string, of: string|number) => View} */
 export const rowAction = (name, label, of) => action(name, label, { of, kind: 'quiet' });

@@ -7,6 +7,7 @@ import { millis, words } from './format.js';
 import { html, withValue } from './html.js';
 import { icon } from './icons.js';
 import { href, path } from './place.js';
+import { refusals } from './refusals.js';
 import { emit, session } from './state.js';
 
 /** @typedef {import('./html.js').View} View */
@@ -21,7 +22,8 @@ export const heading = (title, actions, parent) => html`
   <header class="heading">
     <div>${parent && html`<a class="parent" href=${href([path()[0]])}>${parent}</a>`}<h1>${title}</h1></div>
     <div class="actions">${actions}</div>
-  </header>`;
+  </header>
+  ${refusals('page')}`;
 
 /** @type {(title: string, content: View, actions?: View) => View} */
 export const section = (title, content, actions) => html`

@@ -5,12 +5,13 @@ import { useLayoutEffect, useRef } from 'preact/hooks';
 /** @type {import('../api.js').Session} */
 export const session = {
   login: 'token', isLoggedIn: false, user: null, cluster: '', clusters: [], bootstrap: '', cliFlags: null, version: '', isReadOnly: false,
-  allowsConnectors: false, services: { registry: false, connect: false, sql: false },
+  allowsConnectors: false, startup: { isColocated: false, isProfileReadOnly: false, allowsConnectors: false }, services: { registry: false, connect: false, sql: false },
 };
 
 /**
  * `moved`: the address is another. `changed`: the cluster was changed. `notice`: a text for the user.
- * @typedef {'moved'|'changed'|'notice'|'loggedOut'|'theme'} Name
+ * `refusals`: other buttons are disabled.
+ * @typedef {'moved'|'changed'|'notice'|'loggedOut'|'theme'|'refusals'} Name
  */
 
 const events = new EventTarget();

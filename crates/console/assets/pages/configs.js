@@ -19,6 +19,13 @@ function shown({ name, value, isSecret }) {
 /** What somebody has chosen comes before hundreds of defaults. */
 const rank = (/** @type {api.Config} */ it) => (it.isOwn ? 0 : it.source === 'DEFAULT_CONFIG' ? 2 : 1);
 
+const STATIC = { why: 'for configs that cannot change while the broker runs', how: "Set them in the broker's config file, and restart it." };
+
+/** @param {api.Config} config */
+const rowActions = ({ name, isOwn, isReadOnly }) => html`
+  ${isOwn && !isReadOnly && rowAction('reset-config', 'Reset', name)}
+  ${action('set-config', 'Edit', { of: name, kind: 'quiet', refusal: isReadOnly ? STATIC : undefined })}`;
+
 /** @param {api.Resource} props */
 export function Configs({ resource, name }) {
   const load = useLoad(api.configs, { resource, name }, true);
@@ -49,7 +56,7 @@ export function Configs({ resource, name }) {
           ['Value', shown, 'mono main'],
           ['Source', (it) => (it.isOwn ? badge('Set here', 'ok') : faint(words(it.source).replace(/ config$/, ''))), 'wide'],
           ['Default', (it) => it.default !== it.value && it.default, 'mono wrap wide'],
-          ['Actions', (it) => !it.isReadOnly && html`${it.isOwn && rowAction('reset-config', 'Reset', it.name)}${rowAction('set-config', 'Edit', it.name)}`, 'end'],
+          ['Actions', rowActions, 'end'],
         ])}
         ${dialogs({ 'set-config': (of) => set(rows.find((it) => it.name === of)), 'reset-config': reset })}`;
     })}`;

@@ -8,6 +8,7 @@ import { html } from '../lib/html.js';
 import { useLoad } from '../lib/load.js';
 import { badge, empty, failure, faint, figures, heading, link, loaded, note, section, state, tabs, withCommands } from '../lib/parts.js';
 import { href } from '../lib/place.js';
+import { connectorsLocked, refusals } from '../lib/refusals.js';
 import { session } from '../lib/state.js';
 import { listTable, pagedTable, paging, searchBar, table } from '../lib/table.js';
 
@@ -15,11 +16,10 @@ import { listTable, pagedTable, paging, searchBar, table } from '../lib/table.js
 
 const SOURCE_TABS = { tasks: 'Tasks', ledger: 'Ledger', config: 'Config', offsets: 'Offsets' };
 const TABS = { ...SOURCE_TABS, 'dead-letters': 'Dead letters' };
-const LOCKED = 'Connectors can access files and hosts, so changing them requires --allow-connectors, or ui.allow.connectors=true with ottla serve.';
+const NO_DEAD_LETTERS = { why: 'because no record is waiting', how: 'It is enabled when the sink writes another dead letter.' };
 /** An older measurement is shown with its age. */
 const STALE_MS = 20_000;
 
-const refusal = () => (session.allowsConnectors ? undefined : LOCKED);
 const shortClass = (/** @type {string} */ it) => it.slice(it.lastIndexOf('.') + 1);
 const classOf = (/** @type {api.ConnectorRow} */ it) => html`${shortClass(it.class)}${it.isJar && html` ${badge('jar')}`}`;
 const running = (/** @type {api.ConnectorRow} */ it) => `${it.tasks.filter((task) => task.state === 'RUNNING').length} of ${it.tasks.length}`;
@@ -118,10 +118,10 @@ function Create() {
 
 export function Connectors() {
   const load = useLoad(api.connectors, paging());
-  const none = empty('There are no connectors yet', refusal() ?? 'A connector moves records between Kafka and a database, a store or another cluster. For test data, create a DatagenConnector with kafka.topic=users and quickstart=users.');
+  const none = empty('There are no connectors yet', 'A connector moves records between Kafka and a database, a store or another cluster. For test data, create a DatagenConnector with kafka.topic=users and quickstart=users.');
   const { connect } = session.services;
   return html`
-    ${heading(html`Connectors <small>${load.data && count(load.data.all)}</small>`, connect && action('create', 'Create connector', { kind: 'primary', refusal: refusal() }))}
+    ${heading(html`Connectors <small>${load.data && count(load.data.all)}</small>`, connect && action('create', 'Create connector', { kind: 'primary', refusal: connectorsLocked() }))}
     ${connect && searchBar('Search connectors')}
     ${loaded(load, (list) => listTable('Connectors', list, [
       ['Connector', (it) => link('connectors', it.name), 'main'],
@@ -166,9 +166,13 @@ function nextAttempt(trace) {
   return time ? ` It restarts by itself at ${moment(time)}.` : '';
 }
 
+/** The worker's advice on converters follows a long cause, so it gets lines of its own. */
+const withAdvice = (/** @type {string} */ line) => line.split(/ (?=The (?:key|value) looks like |Otherwise, errors\.tolerance)/).map((it, at) => (at === 0 ? it : html`
+  <span class="suggestion">${it.split(/((?:key|value)\.converter(?:\.\w+)*(?:=\w+)?)/).map((part, index) => (index % 2 === 1 ? html`<code>${part}</code>` : part))}</span>`));
+
 /** @type {(who: string, trace: string|null, isFailed: boolean) => import('../lib/html.js').View} */
 const traceView = (who, trace, isFailed) => trace && html`
-  ${note('problem', `${who} ${isFailed ? 'has failed' : 'has a problem'}.${nextAttempt(trace)}`, trace.split('\n')[0])}
+  ${note('problem', `${who} ${isFailed ? 'has failed' : 'has a problem'}.${nextAttempt(trace)}`, withAdvice(trace.split('\n')[0]))}
   ${trace.trim().includes('\n') && html`<details><summary>Full stack trace</summary><pre class="code" tabindex="0">${trace}</pre></details>`}`;
 
 /** @type {(who: string, part: api.Troubles & {state: string}) => import('../lib/html.js').View} */
@@ -215,8 +219,9 @@ function DeadLetters({ connector }) {
   return loaded(useLoad(api.deadLetters, { connector }, true), ({ topic, waiting, causes, notes }) => html`
     <div class="bar">
       <span>${counted(waiting, 'dead-letter record')} waiting in ${link('topics', topic)}</span><span class="spacer"></span>
-      ${action('replay', 'Resend', { refusal: waiting === 0 ? 'There are no records to resend.' : undefined })}
+      ${action('replay', 'Resend', { area: 'dead-letters', refusal: waiting === 0 ? NO_DEAD_LETTERS : undefined })}
     </div>
+    ${refusals('dead-letters')}
     ${notes.map((it) => note('warning', it))}
     ${causes.length === 0 ? empty('No dead-letter records to resend') : pagedTable('Causes', causes, [
       ['Cause', (it) => html`<strong>${it.cause}</strong>${it.message !== it.cause && html`<div class="faint">${it.message}</div>`}`, 'main'],
@@ -232,11 +237,7 @@ function content(answer, tab) {
   if (tab === 'tasks') return tasksTab(answer);
   if (tab === 'ledger') return ledgerTab(answer);
   if (config.length === 0) return empty('You may not read the config of this connector', 'Ask an administrator for DescribeConfigs on the cluster.');
-  if (tab === 'config') {
-    return html`
-      ${pagedTable('Config', config, [['Name', (it) => it.name, 'mono wrap'], ['Value', (it) => it.value ?? faint('hidden'), 'mono main']])}
-      ${!session.allowsConnectors && html`<p class="gaps">${LOCKED}</p>`}`;
-  }
+  if (tab === 'config') return pagedTable('Config', config, [['Name', (it) => it.name, 'mono wrap'], ['Value', (it) => it.value ?? faint('hidden'), 'mono main']]);
   if (tab === 'offsets') {
     return offsets.length === 0
       ? empty('This connector has committed no offsets yet')
@@ -260,11 +261,11 @@ export function Connector({ name, tab }) {
     next: what === 'delete' ? () => href(['connectors']) : undefined,
   });
   const actions = row && html`
-    ${action('delete', 'Delete', { refusal: refusal() })}
+    ${action('delete', 'Delete', { refusal: connectorsLocked() })}
     ${row.state !== 'STOPPED' && action('stop', 'Stop')}
     ${row.state === 'PAUSED' || row.state === 'STOPPED' ? action('resume', 'Resume') : action('pause', 'Pause')}
     ${action('restart', 'Restart')}
-    ${action('edit', 'Edit config', { kind: 'primary', refusal: refusal() })}`;
+    ${action('edit', 'Edit config', { kind: 'primary', refusal: connectorsLocked() })}`;
   return html`
     ${heading(html`${name}${row && stateOf(row)}`, actions, 'Connectors')}
     ${loaded(load, (it) => html`

@@ -5,9 +5,10 @@ import * as api from '../api.js';
 import { counted } from '../lib/format.js';
 import { html, submitted } from '../lib/html.js';
 import { useWork } from '../lib/load.js';
-import { failure, modal } from '../lib/parts.js';
+import { failure, modal, toggle } from '../lib/parts.js';
 import { go, hereWith } from '../lib/place.js';
 import { emit } from '../lib/state.js';
+import { chosenColumns, toRequest } from './columns.js';
 
 const KINDS = /** @type {const} */ ([
   ['stored', 'JSON with the stored bytes', 'Import restores the records exactly.'],
@@ -24,15 +25,19 @@ export function download(file, name) {
 
 /** @param {{scan: api.Scan}} props */
 export function Export({ scan }) {
-  const [as, setAs] = useState(/** @type {(typeof KINDS)[number][0]} */ ('stored'));
+  const chosen = chosenColumns();
+  const [as, setAs] = useState(/** @type {(typeof KINDS)[number][0]} */ (chosen.length > 0 ? 'csv' : 'stored'));
+  const [isSelected, setSelected] = useState(true);
+  const canSelect = chosen.length > 0 && as !== 'stored';
+  const columns = canSelect && isSelected ? toRequest(chosen) : undefined;
   const work = useWork();
   const close = () => go(hereWith({ do: null }), true);
   const save = () => work.start(async (signal) => {
-    const { file, name, records, undecoded, isCut } = await api.exportRecords({ ...scan, as }, signal);
+    const { file, name, records, undecoded, isCut } = await api.exportRecords({ ...scan, as, columns }, signal);
     download(file, name);
     close();
     emit('notice', [
-      `${name} has ${counted(records, 'record')}.`, undecoded > 0 && `${counted(undecoded, 'record')} could not be decoded; the file has the raw bytes.`,
+      `${name} has ${counted(records, 'record')}.`, undecoded > 0 && `${counted(undecoded, 'record')} could not be decoded; the file has ${columns ? 'empty columns' : 'the raw bytes'}.`,
       isCut && 'The export limit was reached. Use ottla copy to export all records.',
     ].filter(Boolean).join(' '));
   });
@@ -45,6 +50,7 @@ export function Export({ scan }) {
           <small id="${kind}-hint">${hint}</small>
         </div>`)}
       </fieldset>
+      ${canSelect && html`<div class="field">${toggle('Only the chosen columns instead of the value', isSelected, setSelected)}<small>${chosen.map((it) => it.name).join(', ')}</small></div>`}
       ${failure(work.problem)}
       <footer>
         <button type="button" onClick=${close}>Cancel</button>

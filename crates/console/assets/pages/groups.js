@@ -2,13 +2,14 @@
 
 import { h } from 'preact';
 import * as api from '../api.js';
-import { action, change, dialogs, needs, wholes } from '../lib/change.js';
+import { action, change, dialogs, wholes } from '../lib/change.js';
 import { chart, SECOND_STEPS, trend } from '../lib/chart.js';
 import { compact, count, counted, isExact, lagAge, lagRange, moment, rate, seconds, UNKNOWN } from '../lib/format.js';
 import { html } from '../lib/html.js';
 import { useLoad } from '../lib/load.js';
 import { badge, commas, empty, faint, figures, heading, link, loaded, note, section, select, state, tabs, toggle } from '../lib/parts.js';
 import { choiceParam, go, hereWith, href, param } from '../lib/place.js';
+import { needs } from '../lib/refusals.js';
 import { listTable, pagedTable, paging, searchBar } from '../lib/table.js';
 import { Configs } from './configs.js';
 
@@ -34,7 +35,7 @@ export function groupColumns(isSorted) {
   const by = (/** @type {string} */ field) => (isSorted ? field : undefined);
   return [
     ['Group', (it) => html`${link('groups', it.name)}${it.isInternal && badge('internal')}`, 'main', by('name')],
-    ['State', stateOf, '', by('state')],
+    ['State', stateOf, 'state', by('state')],
     ['Type', (it) => faint(it.protocol === 'sr' ? 'registry' : it.protocol && it.protocol !== 'consumer' ? it.protocol : it.type), 'wide', by('type')],
     ['Members', (it) => count(it.members), 'number wide', by('members')],
     ['Topics', topicsOf, 'wrap wide'],
@@ -160,7 +161,7 @@ function reset({ group: { name, type } }) {
 export function Group({ name, tab }) {
   const load = useLoad(api.group, { group: name });
   const current = Object.hasOwn(TABS, tab) ? tab : 'lag';
-  const [toDelete, toRead] = ['DELETE', 'READ'].map((it) => needs(load.data?.denied, it));
+  const [toDelete, toRead] = ['DELETE', 'READ'].map((it) => needs(load.data?.denied, it, 'group', name));
   const topics = [...new Set(load.data?.offsets.filter((it) => it.committed !== null).map((it) => it.topic))];
   const actions = html`
     ${action('delete', 'Delete group', toDelete)}${topics.length > 0 && action('delete-offsets', 'Delete offsets', toDelete)}

@@ -11,8 +11,10 @@ import { icon } from '../lib/icons.js';
 import { useWork } from '../lib/load.js';
 import { empty, failure, faint, note, select } from '../lib/parts.js';
 import { choiceParam, go, hereWith, intParam, param } from '../lib/place.js';
+import { button, refusals } from '../lib/refusals.js';
 import { session, useEvent } from '../lib/state.js';
 import { firstRow, PAGE_ROWS, pagedTable, pager } from '../lib/table.js';
+import { columnCell, columnHeads, columnsForm, shownColumns } from './columns.js';
 import { Export } from './export.js';
 import { formatChoices, formatHints, formats } from './formats.js';
 import { ProtoDialog } from './proto.js';
@@ -31,6 +33,7 @@ const TIPS = {
   where: 'Use . for the value. Also available: $key, $headers, $partition, $offset and $timestamp.',
 };
 const COMPARISONS = /** @type {const} */ (['==', '!=', '<', '<=', '>', '>=', 'contains']);
+const NO_EXPORT = { why: 'in this view, because a file needs a range of offsets', how: 'Choose Newest, Oldest, From offset or From time.' };
 const MAX_LIVE_ROWS = 100;
 const MAX_ROWS = 1000;
 /** @type {Found} */
@@ -97,6 +100,7 @@ function list(records) {
         <td class="number partition">${it.partition}</td>
         <td class="number"><a href=${address} tabindex=${it === stop ? 0 : -1}>${it.offset}</a></td>
         <td class="key">${cell(it.key, sought, 'null')}</td>
+        ${it.cells?.map(columnCell)}
         <td class="value">${recordBadges(it)}${cell(it.value, sought, 'tombstone')}</td>
       </tr>`;
   };
@@ -110,8 +114,8 @@ function list(records) {
     if (chosen) go(target.hash, true);
   };
   return html`
-    <div class="table records"><table aria-label="Records">
-      <thead><tr><th class="when">Time, ${zone(Date.now())}</th><th class="number partition">Partition</th><th class="number">Offset</th><th class="key">Key</th><th class="value">Value</th></tr></thead>
+    <div class="table records ${records[0].cells ? 'has-columns' : ''}"><table aria-label="Records">
+      <thead><tr><th class="when">Time, ${zone(Date.now())}</th><th class="number partition">Partition</th><th class="number">Offset</th><th class="key">Key</th>${columnHeads(records[0].cells ?? [])}<th class="value">Value</th></tr></thead>
       <tbody onKeyDown=${step}>${records.map(row)}</tbody>
     </table></div>`;
 }
@@ -119,22 +123,23 @@ function list(records) {
 /** @param {{topic: string}} props Its key is the request, so another request starts afresh. */
 function Results({ topic }) {
   const [scan, from] = [scanOf(topic), start()];
+  const columns = { columns: shownColumns(scan.filter?.where), showsSearched: true };
   const [found, setFound] = useState(NOTHING);
   const [isPaused, setPaused] = useState(false);
   const work = useWork();
   /** @param {string} [cursor] */
   const read = (cursor) => work.start((signal) => {
     if (!cursor) setFound(NOTHING);
-    const follow = (/** @type {AbortSignal} */ signal) => api.scan({ ...scan, cursor }, (event) => setFound((before) => added(before, event, scan)), signal);
+    const follow = (/** @type {AbortSignal} */ signal) => api.scan({ ...scan, ...columns, cursor }, (event) => setFound((before) => added(before, event, scan)), signal);
     if (from !== 'table') return from === 'live' ? endless(signal, follow) : follow(signal);
-    return api.table({ topic, filter: scan.filter, ...formats(), offset: firstRow(), limit: PAGE_ROWS }, (event) => setFound({ ...NOTHING, ...event }), signal);
+    return api.table({ topic, filter: scan.filter, ...formats(), ...columns, offset: firstRow(), limit: PAGE_ROWS }, (event) => setFound({ ...NOTHING, ...event }), signal);
   });
   useLayoutEffect(() => void read(), []);
   useEvent('changed', () => from !== 'live' && read());
 
   // Live rows stand still while the user reads one of them.
   const shown = useRef(found.records);
-  const isStill = from === 'live' && (isPaused || param('at') !== '');
+  const isStill = from === 'live' && (isPaused || (param('at') !== '' && shown.current.length > 0));
   if (!isStill) shown.current = found.records;
   const records = shown.current;
 
@@ -160,7 +165,7 @@ function Results({ topic }) {
       ${!work.isRunning && html`<button class="quiet" onClick=${() => read()}>${from === 'live' ? 'Start again' : 'Refresh'}</button>`}
     </div>
     ${failure(work.problem)}
-    ${found.notes.map((it) => note('warning', it))}
+    ${[...new Set(found.notes)].map((it) => note('warning', it))}
     ${formatHints(records)}
     ${records.length > 0 ? list(records) : !isWaiting && none}
     ${from === 'table' && !work.isRunning && pager(keys)}
@@ -194,7 +199,7 @@ function controls(partitions) {
         ${from === 'time' && field('time', 'Time', { type: 'datetime-local', step: 1, defaultValue: time(startTime()).slice(0, 19).replace(' ', 'T') })}
         <span class="spacer"></span>
         ${from !== 'table' && select('Partition', { p: 'All partitions', ...numbers }, `p${intParam('partition') ?? ''}`, (it) => set({ partition: it.slice(1) }))}
-        <button type="button" disabled=${!canExport()} onClick=${() => go(hereWith({ do: 'export' }))}>Export</button>
+        ${button({ label: 'Export', area: 'export', reasons: [canExport() ? undefined : NO_EXPORT], onClick: () => go(hereWith({ do: 'export' })) })}
       </div>
       <div class="bar">
         ${select('Search by', SEARCHES, by, (it) => set({ by: it }))}
@@ -207,7 +212,9 @@ function controls(partitions) {
         <button>Search</button>
         <div class="formats">${formatChoices()}</div>
       </div>
-    </form>`;
+    </form>
+    ${columnsForm()}
+    ${refusals('export')}`;
 }
 
 /** @param {{topic: string, partitions: number}} props */
@@ -215,17 +222,19 @@ export function Records({ topic, partitions }) {
   const at = /^(\d{1,9})-(\d{1,19})$/.exec(param('at'));
   const close = () => go(hereWith({ at: null }));
   const box = useRef(/** @type {HTMLElement|null} */ (null));
-  // The field keeps the focus through a search, and still follows the browser's Back.
-  useLayoutEffect(() => {
-    const field = box.current?.querySelector('[name=q]');
-    if (field instanceof HTMLInputElement) field.value = param('q');
-  }, [param('q')]);
+  // These fields keep the focus through a search, and still follow the browser's Back.
+  for (const name of ['q', 'select']) {
+    useLayoutEffect(() => {
+      const field = box.current?.querySelector(`[name=${name}]`);
+      if (field instanceof HTMLInputElement) field.value = param(name);
+    }, [param(name)]);
+  }
   const onKey = (/** @type {KeyboardEvent} */ event) => event.key === 'Escape' && at && !param('do') && close();
   return html`
     <div ref=${box} onKeyDown=${onKey}>
       ${controls(partitions)}
       <div class=${at ? 'split' : ''}>
-        <div>${h(Results, { topic, key: JSON.stringify([scanOf(topic), firstRow()]) })}</div>
+        <div>${h(Results, { topic, key: JSON.stringify([scanOf(topic), firstRow(), param('select')]) })}</div>
         ${at && h(RecordPanel, { key: at[0], place: { topic, partition: Number(at[1]), offset: at[2] }, close })}
       </div>
       ${dialogs({ proto: (of) => h(ProtoDialog, { topic, part: of === 'key' ? 'key' : 'value' }) })}

@@ -2,13 +2,14 @@
 
 import { h } from 'preact';
 import * as api from '../api.js';
-import { action, change, dialogs, maybeWhole, needs, rowAction, whole } from '../lib/change.js';
+import { action, change, dialogs, maybeWhole, rowAction, whole } from '../lib/change.js';
 import { chart, share } from '../lib/chart.js';
 import { bytes, compact, count, moment, rate, UNKNOWN } from '../lib/format.js';
 import { html } from '../lib/html.js';
 import { useLoad } from '../lib/load.js';
 import { badge, empty, figures, heading, link, loaded, note, section, tabs } from '../lib/parts.js';
 import { href } from '../lib/place.js';
+import { needs } from '../lib/refusals.js';
 import { pagedTable } from '../lib/table.js';
 import { Acls } from './access.js';
 import { elect, move } from './brokers.js';
@@ -55,7 +56,7 @@ function partitionsTab({ topic, partitions, skew, history, denied }) {
       [isTiered ? 'On disk' : 'Size', (it) => bytes(it.bytes), 'number wide'],
       ...(isTiered ? TIER_COLUMNS : []),
       ['Actions', (it) => html`${mayElect(it) && rowAction('elect', 'Elect', it.partition)}${rowAction('move', 'Move', it.partition)}`, 'end'],
-    ]), action('grow', 'Add partitions', needs(denied, 'ALTER')))}`;
+    ]), action('grow', 'Add partitions', needs(denied, 'ALTER', 'topic', name)))}`;
 }
 
 /** @param {{topic: string}} props */
@@ -110,7 +111,7 @@ export function Topic({ name, tab }) {
     if (current === 'acls') return h(Acls, { topic: name });
     return it.groups.length === 0 ? empty('No group reads this topic', 'A group appears here when it commits an offset.') : pagedTable('Groups', it.groups, groupColumns(false));
   };
-  const [toDelete, toWrite] = ['DELETE', 'WRITE'].map((it) => needs(load.data?.denied, it));
+  const [toDelete, toWrite] = ['DELETE', 'WRITE'].map((it) => needs(load.data?.denied, it, 'topic', name));
   const actions = html`
     <a class="button" href=${href(['sql'], { sql: load.data?.query })}>Query</a>
     ${action('truncate', 'Delete records', toDelete)}${action('delete', 'Delete topic', toDelete)}
