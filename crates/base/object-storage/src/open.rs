@@ -1,7 +1,7 @@
 //! Opens a store from Aiven plug-in settings or their short form, a URL. Sends no requests.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use url::{Url, form_urlencoded};
 
@@ -124,7 +124,7 @@ fn open_by_url(url: &str, settings: &mut Settings) -> Result<Bucket> {
     // A mistyped URL, such as `s3:/bucket`, must not become a directory.
     let Some((scheme, rest)) = url
         .split_once(':')
-        .filter(|(scheme, _)| !scheme.contains('/'))
+        .filter(|(scheme, _)| !scheme.contains('/') && !Path::new(url).is_absolute())
     else {
         let lacks_colon = url
             .split_once("//")
