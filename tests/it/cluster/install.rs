@@ -33,6 +33,7 @@ const STAND_INS: [(&str, &str); 9] = [
         r#"case "$*" in
             *is-active*) [ ! -e "$ROOT/exited" ] ;;
             *InvocationID*) echo 1 ;;
+            *ExecMainPID*) echo 77 ;;
             *Monotonic*) echo "$(cut -d . -f 1 /proc/uptime)000000" ;;
             *ExecStart*) echo "$ROOT/config/server.properties" ;;
         esac"#,
@@ -162,6 +163,22 @@ fn install_succeeds_only_if_the_node_runs_or_waits_for_the_others() {
         said.contains("the port is taken\ninstall: node 1 has exited"),
         "{said}"
     );
+}
+
+#[test]
+fn install_prints_a_reason_that_the_journal_has_only_under_the_process_id() {
+    let machine = Machine::new();
+    let journalctl = r#"#!/bin/sh
+        case "$*" in
+            *_PID=77*) echo the port is taken ;;
+            *' INVOCATION_ID=1') echo Main process exited ;;
+        esac"#;
+    machine.write_script("bin/journalctl", journalctl);
+    machine.write("exited", "");
+
+    let said = machine.install("").expect_err("it has exited");
+
+    assert!(said.contains("the port is taken\ninstall:"), "{said}");
 }
 
 #[test]

@@ -170,7 +170,7 @@ sync -f "$config" "$units"
 [ -n "$may_run" ] && systemctl --quiet is-active ottla || systemctl restart ottla
 
 property() { systemctl show --property "$1" --value ottla; }
-invocation=$(property InvocationID)
+invocation=$(property InvocationID) pid=$(property ExecMainPID)
 if [ -z "$invocation" ] && systemctl --quiet is-active ottla; then
     echo "Installed node @NODE@, but did not start it, because systemd does not run here."
     exit
@@ -178,13 +178,17 @@ fi
 property ExecStart | grep -qF "$config/server.properties" ||
     echo "The unit's ExecStart does not name $config/server.properties. See 'systemctl cat ottla'." >&2
 
-log() { journalctl --quiet --no-pager --output cat "${1-_SYSTEMD_}INVOCATION_ID=$invocation"; }
-has_logged() { log | grep -qE "$1"; }
+log() { journalctl --quiet --no-pager --output cat "$@"; }
+has_logged() { log "_SYSTEMD_INVOCATION_ID=$invocation" | grep -qE "$1"; }
 
 # Prints the node's last lines, or systemd's if it could not run the node, and fails.
 fail_with_log() {
     journalctl --sync || :
-    { log | grep . || log ''; } | tail -n 3 >&2
+    # A line that journald reads only after the node's exit has no invocation id.
+    {
+        log --boot "_SYSTEMD_INVOCATION_ID=$invocation" + _SYSTEMD_UNIT=ottla.service "_PID=$pid" | grep . ||
+            log "INVOCATION_ID=$invocation"
+    } | tail -n 3 >&2
     fail "node @NODE@ $1, for the reason above. Fix it, and run this again; 'journalctl -u ottla' has the whole log"
 }
 
