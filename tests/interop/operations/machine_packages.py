@@ -1,10 +1,13 @@
 """Takes real machines through the life of a package: an upgrade from 0.4.0, a rollback, a removal and
 a purge. Then it runs docs/broker/one-node.md, and installs a folder beside the tar.
 
-The old package has the files of tests/machines/0.4.0, around the program under test.
+The old package has the files of tests/machines/0.4.0, around the program that OTTLA_EARLIER names,
+or else the program under test.
 """
 
 import json
+import os
+import shlex
 import shutil
 from pathlib import Path
 
@@ -19,7 +22,7 @@ UNIT, PROPERTIES = "/etc/systemd/system/ottla.service", "/etc/ottla/server.prope
 CONTROL = "Package: ottla\nVersion: 0.4.0~released\nArchitecture: all\nMaintainer: ottla <ottla@localhost>\nDescription: ottla\n"
 
 
-def build_released_package(site):
+def build_released_package(site, program):
     root = site.home / "released"
     for folder, name in {"lib/systemd/system": "ottla.service", "etc/ottla": "server.properties"}.items():
         (root / folder).mkdir(parents=True)
@@ -29,7 +32,7 @@ def build_released_package(site):
     (root / "DEBIAN/conffiles").write_text(f"{PROPERTIES}\n")
     site.ask(f"""
         cp {RELEASED}/postinst {RELEASED}/prerm released/DEBIAN
-        install -D "$(command -v ottla)" released/usr/bin/ottla
+        install -D {program} released/usr/bin/ottla
         dpkg-deb -Znone --root-owner-group --build released released.deb
         rm -r released""")
 
@@ -61,6 +64,13 @@ def install_folder(site, id, folder="cluster", expect=""):
     return site.ask(f"{expect} ssh kafka-{id} sudo sh kafka-{id}/install --clean-up 2>&1")
 
 
+def pause_journal_until_exit(site, id):
+    """Makes journald read the lines of the node's next process only after that has exited."""
+    signal = "systemctl kill systemd-journald --signal"
+    wait = "until systemctl show ottla | grep -qx SubState=auto-restart; do sleep 0.2; done"
+    site.on(id, f"systemd-run sh -c '{wait}; {signal} CONT'; {signal} STOP")
+
+
 def upgrade(site, load):
     step("upgrade from 0.4.0; kafka-2 has an edited unit, and kafka-3 a drop-in")
     edits = "s/=180/=600/; /^PrivateTmp/d; s/server.properties$/& --override num.partitions=7/; /^User/a Environment=A=b"
@@ -89,6 +99,7 @@ def upgrade(site, load):
 
     expect_new_unit_and_edits()
     processes = [site.unit(id, "InvocationID") for id in (1, 2, 3)]
+    site.ask("ottla cluster init cluster")
     for id in (1, 2, 3):
         assert "which runs" in install_folder(site, id)
     assert [site.unit(id, "InvocationID") for id in (1, 2, 3)] == processes, "install has restarted a node"
@@ -111,10 +122,14 @@ def remove_and_purge(site):
     site.ask("ottla health --wait")
     assert site.unit(1, "UnitFileState") == "enabled"
 
-    # The first purge also deletes the properties, which dpkg knows from 0.4.0.
+    # At the first purge, dpkg still knows the properties from 0.4.0.
     for has_properties in (False, True):
         step("purge the package, and install it again")
+        properties = site.file(1, PROPERTIES).read_text()
         site.on(1, "apt-get purge -y ottla")
+        assert site.file(1, PROPERTIES).read_text() == properties
+        if not has_properties:
+            site.on(1, f"rm {PROPERTIES}")
         apt_install(site, 1)
         assert site.file(1, PROPERTIES).exists() == has_properties
         assert site.unit(1, "ActiveState") != "active"
@@ -130,8 +145,12 @@ def remove_and_purge(site):
 
     step("install a node that cannot start")
     site.on(1, f"systemctl stop ottla; echo log.retention.ms=abc >> {PROPERTIES}")
-    said = install_folder(site, 1, expect="!")
-    assert "Invalid value abc" in said and "node 1 has exited" in said, said
+    for is_journal_late in (False, True):
+        if is_journal_late:
+            site.on(1, "systemctl stop ottla")
+            pause_journal_until_exit(site, 1)
+        said = install_folder(site, 1, expect="!")
+        assert "Invalid value abc" in said and "node 1 has exited" in said, said
     site.on(1, f"rm {PROPERTIES}")
     assert "which runs" in install_folder(site, 1)
     site.ask("ottla health --wait")
@@ -189,8 +208,9 @@ def tar_and_other_directories(site):
 
 def follow_packages(site):
     step("install 0.4.0")
-    build_released_package(site)
-    cluster_id = json.loads(site.ask("ottla cluster init cluster kafka-1 kafka-2 kafka-3 --output json"))["clusterId"]
+    earlier = shlex.quote(os.environ.get("OTTLA_EARLIER") or site.suite.tool("ottla"))
+    build_released_package(site, earlier)
+    cluster_id = json.loads(site.ask(f"{earlier} cluster init cluster kafka-1 kafka-2 kafka-3 --output json"))["clusterId"]
     for id in (1, 2, 3):
         install_as_released(site, id, cluster_id)
     site.ask("ottla profile create admin --command-config cluster/admin/client.properties --use; ottla health --wait")
