@@ -284,3 +284,62 @@ fn record_headers_and_live_bursts_are_not_truncated() {
         "{page}"
     );
 }
+
+/// `tests/golden/records` says which programs wrote these records.
+#[test]
+fn records_of_other_programs_show_their_values() {
+    let golden = |name: &str| {
+        let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/records");
+        std::fs::read_to_string(format!("{folder}/{name}")).unwrap()
+    };
+    let (_serve, browser) = start();
+    for topic in ["fluentd", "otlp", "spring"] {
+        browser.change("topic/create", json!({"topic": topic, "partitions": 1}));
+        let lines = golden(&format!("{topic}.jsonl"));
+        browser.change("records/import", json!({"topic": topic, "lines": lines}));
+    }
+    let value = |topic: &str, request: Value| browser.records(topic, request)[0]["value"].clone();
+
+    let decoded = value("fluentd", json!({"valueFormat": "msgpack"}));
+    assert_eq!(decoded["text"], golden("fluentd.expected.jsonl").trim());
+    let guessed = value("fluentd", json!({"guesses": true}));
+    assert_eq!(guessed["looksLike"], "msgpack");
+    assert!(guessed["text"].as_str().unwrap().contains("payment failed"));
+    assert!(
+        value("fluentd", json!({}))["text"]
+            .as_str()
+            .unwrap()
+            .starts_with("0x87")
+    );
+
+    let proto = |name: &str| golden(&format!("opentelemetry/proto/{name}/v1/{name}.proto"));
+    let imports = ["resource", "common"]
+        .map(|name| json!({"name": format!("{name}.proto"), "text": proto(name)}));
+    let request = json!({
+        "valueFormat": "protobuf",
+        "valueProto": {"text": proto("logs"), "message": "LogsData", "imports": imports},
+        "filter": {"where": ".resourceLogs[0].scopeLogs[0].logRecords[0].attributes[0].value.intValue == 9007199254740994"},
+    });
+    let found = browser.records("otlp", request);
+    assert_eq!((found.len(), &found[0]["offset"]), (1, &json!("1")));
+
+    let letters = browser.records("spring", json!({"guesses": true}));
+    assert_eq!(
+        letters[1]["headers"][6]["value"]["text"],
+        "0x00000000000000c8 (as long: 200)"
+    );
+}
+
+#[test]
+fn an_avro_file_with_imports_reads_the_single_object_frame() {
+    let (_serve, browser) = start();
+    let value = json!({"text": "c301 0102030405060708 0e", "as": "hex"});
+    browser.change("records/produce", json!({"topic": "typed", "value": value}));
+
+    let record = |name: &str, kind: &str| {
+        json!({"type": "record", "name": name, "fields": [{"name": "n", "type": kind}]}).to_string()
+    };
+    let file = json!({"text": record("A", "B"), "imports": [{"name": "b.avsc", "text": record("B", "int")}]});
+    let records = browser.records("typed", json!({"valueFormat": "avro", "valueProto": file}));
+    assert_eq!(records[0]["value"]["text"], r#"{"n":{"n":7}}"#);
+}

@@ -387,3 +387,25 @@ fn health_names_a_query_that_is_paused_or_skips_records() {
     assert_eq!(connection.produce("t", 0, batch(&["{"]), -1).error_code, 0);
     await_health("1 query dropping or skipping records: CSAS_COPY_", true);
 }
+
+#[test]
+fn the_services_of_a_cluster_outlast_a_rolling_restart() {
+    let mut cluster = Node::start("schema-registry", &["--nodes", "3"]);
+
+    let _restarted = [1, 2, 3].map(|id| {
+        let file = cluster.path(&format!("data/node-{id}/server.properties"));
+        let child = std::fs::read_dir("/proc")
+            .expect("the processes")
+            .filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok())
+            .find(|id| read_proc_file(*id, "cmdline").contains(&*file.to_string_lossy()));
+        signal(child.expect("the node's process"), Signal::TERM);
+        cluster.logs(&[&format!("node {id} has ended")]);
+
+        let mut again = test_support::programs::program("ottla");
+        again.args(["serve", "--config"]).arg(file);
+        test_support::broker::Broker::start_command(&mut again)
+    });
+
+    assert!(cluster.process.try_wait().expect("a state").is_none());
+    cluster.serves("schema-registry");
+}

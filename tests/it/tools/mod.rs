@@ -2,6 +2,8 @@
 
 mod acls;
 mod arguments;
+#[cfg(target_os = "linux")]
+mod binary_records;
 mod broker_api_versions;
 #[cfg(target_os = "linux")]
 mod browse;

@@ -99,6 +99,19 @@ async fn commands_find_the_broker_and_its_registry() {
         );
     }
 
+    // Another registry may have given the id of a record in another topic to another schema.
+    let notice = "which the local registry has only as users-value";
+    user.types(r#"echo '{"value": {"base64": "AAAAAAEGQWRh"}}' | ottla produce other --create --input json"#)
+        .await;
+    for (command, is_noticed) in [
+        ("ottla consume users", false),
+        ("ottla consume other", true),
+        ("ottla sql 'SELECT * FROM other'", true),
+    ] {
+        let shown = user.types(&format!("{command} 2>&1")).await;
+        assert_eq!(shown.contains(notice), is_noticed, "{shown}");
+    }
+
     Screen::start(call("ottla browse users"))
         .shows(&[r#"{"name":"Ada"}"#])
         .await;

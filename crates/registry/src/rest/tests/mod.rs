@@ -393,6 +393,16 @@ async fn settings_take_effect() {
 }
 
 #[tokio::test]
+async fn apicurios_paths_point_to_confluents_serializers() {
+    let registry = Registry::start(Topic::from_records(&[]));
+    let text = registry.text("GET /apis/registry/v3/groups").await;
+    assert!(
+        text.contains("404") && text.contains("Confluent's serializers"),
+        "{text}"
+    );
+}
+
+#[tokio::test]
 async fn unsupported_features_are_rejected_by_name() {
     let registry = Registry::start(Topic::from_records(&[]));
     for (request, name) in [
