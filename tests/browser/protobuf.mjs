@@ -1,6 +1,9 @@
 // The steps for Protobuf, with and without a registry.
 
 import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
 import { clientOf } from './data.mjs';
 import { eventually, LINK, serve } from './servers.mjs';
 import { Visitor } from './visitor.mjs';
@@ -10,6 +13,13 @@ import "google/protobuf/timestamp.proto";
 message Item { string id = 1; int32 price = 2; }
 message Order { string id = 1; repeated Item items = 2; google.protobuf.Timestamp at = 3; }`;
 const ORDER = '0a016112050a01621005';
+const GOLDEN = fileURLToPath(new URL('../golden/records', import.meta.url));
+
+/** Returns the first value that another program has written. */
+function goldenValue(/** @type {string} */ name) {
+  const [line] = readFileSync(join(GOLDEN, `${name}.jsonl`), 'utf8').split('\n');
+  return Buffer.from(JSON.parse(line).value.base64, 'base64');
+}
 
 /** @type {import('./cluster.mjs').Steps} */
 export const protobufSteps = {
@@ -31,6 +41,31 @@ export const protobufSteps = {
     await visitor.open('topics/parcels');
     await visitor.change('Produce', { fields: { Value: '{"id": "typed"}' }, command: /u0005typed/ });
     await visitor.row('{"id":"typed",').waitFor();
+  },
+
+  async 'protobuf with imports, and msgpack'({ visitor, client }) {
+    for (const topic of ['fluentd', 'otlp']) {
+      await client.create(topic);
+      await client.send(topic, [{ value: goldenValue(topic) }]);
+    }
+    await visitor.open('topics/fluentd');
+    await visitor.sees('payment failed', 'look like MessagePack');
+    await visitor.look('msgpack-guess');
+    await visitor.click('Try MessagePack');
+    await visitor.sees('"order":9007199254740993');
+
+    const proto = (/** @type {string} */ name) => join(GOLDEN, `opentelemetry/proto/${name}/v1/${name}.proto`);
+    await visitor.open('topics/otlp');
+    await visitor.click('Try Protobuf');
+    await visitor.click('Add a .proto file');
+    await visitor.fill({ 'Text of the .proto or .avsc file': readFileSync(proto('logs'), 'utf8'), Message: 'LogsData' });
+    for (const name of ['common', 'resource']) {
+      await visitor.dialog.getByLabel('Imported files').setInputFiles(proto(name));
+      await visitor.sees(`${name}.proto`);
+    }
+    await visitor.look('protobuf-imports');
+    await visitor.click('Save');
+    await visitor.sees('"stringValue":"shop"');
   },
 
   async 'protobuf message and sample'() {
