@@ -84,6 +84,7 @@ def start_host(name: str, address: str) -> Host:
 def place_ottla(program: Path) -> None:
     """Gives the hosts ottla under the names of Kafka's scripts, and the stand-ins for Java."""
     shutil.copytree(Path(__file__).with_name("shims"), "opt/shims")
+    Path("opt/shims/jps").symlink_to("jcmd")
     native, scripts = Path("opt/ottla"), Path("opt/kafka-dev/bin")
     for folder in (native, scripts):
         folder.mkdir(parents=True)

@@ -5,8 +5,7 @@ use ottla_sql_language::{Name, NoTypes, parse_statement};
 
 use crate::statement::ensure_semicolon;
 
-/// A link to docs/sql/standard-functions.md.
-const MANUAL: &str = include_str!("standard-functions.txt");
+const MANUAL: &str = include_str!("../../../../docs/sql/standard-functions.md");
 
 /// Returns the name and description of the function in a DESCRIBE FUNCTION statement, unless it is
 /// unknown or the same as ksqlDB's.
