@@ -30,6 +30,11 @@ class Advisories(Scratch):
         self.commit(self.database)
         self.check_is_skipped("ends on 2020-02-02")
 
+    def test_the_accepted_advisory_is_ignored_only_while_rsa_has_its_fix(self):
+        self.assertEqual(re.findall(r"--ignore (\S+)", (ROOT / ".ci/advisories").read_text()), ["RUSTSEC-2023-0071"])
+        locked = re.findall(r'name = "rsa"\nversion = "(\d+)\.(\d+)\.\d+"', (ROOT / "Cargo.lock").read_text())
+        self.assertEqual([(int(major), int(minor)) >= (0, 10) for major, minor in locked], [True])
+
     def test_a_current_database_decides(self):
         self.git("init", self.database)
         self.commit(self.database)
