@@ -17,6 +17,7 @@ const { createInterface } = require("node:readline");
 /** @typedef {typeof import("./index.js")} Declared What index.d.ts promises. */
 /** @typedef {import("node:net").Socket} Socket */
 
+const IS_WINDOWS = process.platform === "win32";
 const START_TIMEOUT_SECONDS = 120;
 const MAX_LOG_LENGTH = 1_000_000;
 // A cluster uses one of these blocks of ports, which lie below those that the system assigns. The
@@ -24,7 +25,7 @@ const MAX_LOG_LENGTH = 1_000_000;
 const PORT_BLOCKS = { first: 10_000, size: 20, count: 1000 };
 
 /** @type {Declared["program"]} */
-const program = join(__dirname, "bin", "ottla");
+const program = join(__dirname, "bin", IS_WINDOWS ? "ottla.exe" : "ottla");
 
 /** @type {string | undefined} */
 let toolsDirectory;
@@ -75,8 +76,8 @@ async function reservePorts() {
 function makeDirectory() {
   const path = mkdtempSync(join(tmpdir(), "ottla-"));
   const words = ["-c", 'read line; command -p rm -rf "$0"', path];
-  // A minimal container has no shell. There only `remove` deletes the directory.
-  const cleaner = existsSync("/bin/sh")
+  // Windows and a minimal container have no shell. There only `remove` deletes the directory.
+  const cleaner = !IS_WINDOWS && existsSync("/bin/sh")
     ? spawn("/bin/sh", words, { stdio: ["pipe", "ignore", "ignore"], detached: true })
     : undefined;
   const pipe = /** @type {Socket | undefined} */ (cleaner?.stdin);
@@ -84,7 +85,8 @@ function makeDirectory() {
   pipe?.unref();
 
   const remove = () => {
-    rmSync(path, { recursive: true, force: true });
+    // On Windows, a virus scanner may still have a file open.
+    rmSync(path, { recursive: true, force: true, maxRetries: 5 });
     pipe?.destroy();
   };
   return { path, pipe, remove };
@@ -116,11 +118,12 @@ async function serve(options, ports, shared) {
   const words = ["serve", "--listen", `localhost:${ports.broker}`, "--until-stdin-ends", ...options];
   if (ports.registry) words.push("--with", `schema-registry=${ports.registry}`);
   // Its input ends with this process, however that ends. In a session of its own, it gets no signal
-  // that is meant for the test runner's process group.
+  // that is meant for the test runner's process group. A hidden console does the same on Windows.
   const child = spawn(program, words, {
     env: shared.env,
     stdio: ["pipe", "pipe", "pipe", shared.pipe ?? "ignore"],
-    detached: true,
+    detached: !IS_WINDOWS,
+    windowsHide: true,
   });
   const ended = once(child, "close");
   const [stdin, stdout, stderr] = /** @type {Socket[]} */ ([child.stdin, child.stdout, child.stderr]);
@@ -148,7 +151,9 @@ async function serve(options, ports, shared) {
   for (const handle of handles) handle.unref();
   const end = async () => {
     for (const handle of handles) handle.ref();
-    child.kill();
+    // On Windows, kill() would not let it shut down.
+    if (IS_WINDOWS) stdin.destroy();
+    else child.kill();
     await ended;
   };
   return { bootstrapServers: addresses[0], schemaRegistryUrl: addresses[1], end };

@@ -15,6 +15,7 @@ import json
 import os
 import secrets
 import shutil
+import signal
 import socket
 import subprocess
 import sys
@@ -30,6 +31,11 @@ __all__ = ["Broker", "program", "tools"]
 _Self = TypeVar("_Self", bound="Broker")
 
 _START_TIMEOUT_SECONDS = 120
+# With this flag, Ctrl-C in the test runner's console does not reach the broker.
+if sys.platform == "win32":
+    _CREATION_FLAGS = subprocess.CREATE_NEW_PROCESS_GROUP
+else:
+    _CREATION_FLAGS = 0
 # A cluster uses one of these blocks of ports, which lie below those that the system assigns. The
 # npm package has the same blocks.
 _PORT_BLOCKS = range(10_000, 30_000, 20)
@@ -37,7 +43,7 @@ _PORT_BLOCKS = range(10_000, 30_000, 20)
 
 def program() -> Path:
     """Returns the path of the program, which is the broker and every tool."""
-    return Path(__file__).parent / "bin" / "ottla"
+    return Path(__file__).parent / "bin" / ("ottla.exe" if sys.platform == "win32" else "ottla")
 
 
 def tools() -> Path:
@@ -78,8 +84,11 @@ def _reserve_ports() -> socket.socket:
 
 
 def _end(process: subprocess.Popen[bytes]) -> None:
-    """Ends a process and waits for it. Closing its input is not enough: a fork may hold a copy."""
-    process.terminate()
+    """Ends a process and waits for it."""
+    # Closing its input is not enough if a fork holds a copy. Windows has no forks, and there
+    # terminate() would kill the process instead of shutting it down.
+    if sys.platform != "win32":
+        process.terminate()
     _close_pipes(process)
     process.wait()
 
@@ -108,6 +117,25 @@ def _port(address: str) -> str:
     return address.rsplit(":", 1)[1]
 
 
+class _Log:
+    """A temporary file that a broker writes, and that can be read meanwhile and afterwards."""
+
+    def __init__(self) -> None:
+        self.file = tempfile.TemporaryFile()  # noqa: SIM115 - it lives as long as this object
+        # The broker writes at the file's position, so a read must not move that. Windows has no
+        # pread(), and needs a second handle, which O_TEMPORARY allows beside the first.
+        if sys.platform == "win32":
+            self._reader = open(os.open(self.file.name, os.O_RDONLY | os.O_TEMPORARY), "rb")  # noqa: SIM115
+
+    def read(self) -> bytes:
+        if sys.platform == "win32":
+            self._reader.seek(0)
+            return self._reader.read()
+        else:
+            descriptor = self.file.fileno()
+            return os.pread(descriptor, os.fstat(descriptor).st_size, 0)
+
+
 class Broker:
     """A broker on a free port, or a cluster of several `nodes`.
 
@@ -132,7 +160,7 @@ class Broker:
     ) -> None:
         self._owner = os.getpid()
         self._environment = {"KAFKA_LOG": "warn", **os.environ}
-        self._log = tempfile.TemporaryFile()  # noqa: SIM115 - log() reads it after stop() too
+        self._log = _Log()
         self._process: subprocess.Popen[bytes] | None = None
         self._cleaner: subprocess.Popen[bytes] | None = None
         self._is_stopped = False
@@ -164,8 +192,8 @@ class Broker:
     def _make_directory(self) -> str:
         """Makes a temporary directory, which is deleted even if this process is killed."""
         directory = tempfile.mkdtemp(prefix="ottla-")
-        # A minimal container has no shell. There only stop() deletes the directory.
-        if os.path.exists("/bin/sh"):
+        # Windows and a minimal container have no shell. There only stop() deletes the directory.
+        if sys.platform != "win32" and os.path.exists("/bin/sh"):
             # This process and the broker hold the shell's input, so it ends after both have.
             self._cleaner = subprocess.Popen(
                 ["/bin/sh", "-c", 'read line; command -p rm -rf "$0"', directory],
@@ -188,10 +216,11 @@ class Broker:
             [*command, *self._options, *more],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
-            stderr=self._log,
+            stderr=self._log.file,
             env=self._environment,
             pass_fds=[self._cleaner.stdin.fileno()] if self._cleaner and self._cleaner.stdin else [],
             start_new_session=True,
+            creationflags=_CREATION_FLAGS,
         )
         is_late = threading.Event()
 
@@ -221,9 +250,7 @@ class Broker:
 
     def log(self) -> str:
         """Returns what the broker has written to its log."""
-        # The broker writes at the file's position, so that must not move.
-        file = self._log.fileno()
-        return os.pread(file, os.fstat(file).st_size, 0).decode(errors="replace")
+        return self._log.read().decode(errors="replace")
 
     def restart(self) -> None:
         """Shuts all nodes and the registry down, and starts them with their data on the same ports."""
@@ -258,4 +285,8 @@ class Broker:
 
 def main() -> None:
     """Runs the program with the arguments of this process."""
+    if sys.platform == "win32":
+        # Windows cannot replace a process. The program gets Ctrl-C too, and decides when to end.
+        signal.signal(signal.SIGINT, signal.SIG_IGN)
+        sys.exit(subprocess.call([program(), *sys.argv[1:]]))
     os.execv(program(), ["ottla", *sys.argv[1:]])
