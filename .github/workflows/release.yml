@@ -18,14 +18,14 @@ jobs:
     runs-on: ubuntu-24.04
     steps:
       - uses: actions/checkout@v5
-      - name: Check that Cargo.toml names this tag, and this repository for cargo binstall
+      - name: Check that Cargo.toml names this tag
         if: github.event_name == 'push'
         run: |
           field() { cargo metadata --no-deps --format-version 1 | jq -r ".packages[] | select(.name == \"ottla\") | .$1"; }
           [ "v$(field version)" = "$GITHUB_REF_NAME" ] ||
               { echo "::error::Cargo.toml has the version $(field version), but the tag is $GITHUB_REF_NAME"; exit 1; }
           [ "$(field repository)" = "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" ] ||
-              { echo "::error::Set repository = \"$GITHUB_SERVER_URL/$GITHUB_REPOSITORY\" in [package] of Cargo.toml"; exit 1; }
+              echo "::notice::cargo binstall needs --pkg-url until Cargo.toml has repository = \"$GITHUB_SERVER_URL/$GITHUB_REPOSITORY\""
 
   gate:
     needs: manifest
@@ -42,7 +42,7 @@ jobs:
       - run: .ci/advisories --strict
       - run: packaging/release licences
 
-  # A program needs the glibc that it was linked with, and these images have 2.28.
+  # The tests that are built here know the checkout's path, which is the same in every container.
   build-linux:
     needs: manifest
     strategy:
@@ -51,14 +51,14 @@ jobs:
           - { machine: x86_64, runner: ubuntu-24.04 }
           - { machine: aarch64, runner: ubuntu-24.04-arm }
     runs-on: ${{ matrix.runner }}
-    container: quay.io/pypa/manylinux_2_28_${{ matrix.machine }}
+    container: rust:1.95.0-bookworm
     timeout-minutes: 120
     steps:
       - uses: actions/checkout@v5
-      - uses: dtolnay/rust-toolchain@1.95.0
       - run: |
           git config --global --add safe.directory "$PWD"
-          PATH=/opt/python/cp312-cp312/bin:$PATH packaging/release build
+          .ci/debian-packages python3-venv
+          packaging/release build
           # An artifact does not keep the modes of its files.
           tar -cf target/built.tar target/dist
       - uses: actions/upload-artifact@v6
@@ -84,11 +84,14 @@ jobs:
     steps:
       - name: Free disk space, because a runner may have only 14 GB
         run: find /unused -mindepth 1 -delete
+      # The tests of completion read the scripts of an earlier commit.
       - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0
       - run: |
           git config --global --add safe.directory "$PWD"
           apt-get update -q
-          apt-get install -y -q default-jdk-headless maven python3-venv iproute2 iptables
+          apt-get install -y -q default-jdk-headless maven python3-venv iproute2 iptables postgresql-15-postgis-3
       - uses: actions/setup-node@v5
         with:
           node-version: 22
@@ -110,7 +113,7 @@ jobs:
         run: |
           apt-get install -y -q gh
           latest=$(gh release list --exclude-drafts --limit 1 | cut -f3)
-          if [ -z "$latest" ]; then echo 'EARLIER_SKIP=|roll-from-earlier-release' >> "$GITHUB_ENV"; exit; fi
+          if [ -z "$latest" ]; then echo 'EARLIER_SKIP=|OTTLA_EARLIER does not name' >> "$GITHUB_ENV"; exit; fi
           mkdir target/earlier
           gh release download "$latest" --pattern 'ottla-*-${{ matrix.machine }}-linux.tar.gz' --dir target/earlier
           tar -C target/earlier --strip-components=1 -xzf target/earlier/*.tar.gz
@@ -121,14 +124,94 @@ jobs:
       - run: >-
           packaging/release ${EARLIER:+--earlier "$EARLIER"}
           --allow-skip "pwsh is not installed|no trigger_fs_error|the comparison: counted with${EARLIER_SKIP-}"
-          downloads install released monitoring power-cuts browser containers
+          downloads install old-glibc scenarios released monitoring power-cuts browser containers
           interop-clients interop-security interop-services interop-rest ${{ matrix.more }}
-      - name: Check that the packages run with glibc 2.28
-        run: grep -E 'manylinux_2_(1[0-9]|2[0-8])_' target/dist/packages/SHA256SUMS
+      - name: Check that the packages ask for no more than glibc 2.17
+        run: grep -F manylinux_2_17_ target/dist/packages/SHA256SUMS
       - uses: actions/upload-artifact@v6
         with:
           name: packages-${{ matrix.machine }}-linux
           path: target/dist/packages
+
+  static:
+    needs: manifest
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - { machine: x86_64, runner: ubuntu-24.04 }
+          - { machine: aarch64, runner: ubuntu-24.04-arm }
+    runs-on: ${{ matrix.runner }}
+    container:
+      image: rust:1.95.0-bookworm
+      options: --privileged --init
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 22
+      - run: |
+          git config --global --add safe.directory "$PWD"
+          .ci/debian-packages default-jdk-headless maven python3-venv
+      - run: packaging/release --ship static
+      - uses: actions/upload-artifact@v6
+        with:
+          name: packages-${{ matrix.machine }}-linux-static
+          path: target/dist/packages-static
+
+  # The packages for Windows are built on Linux. Under Wine they also reach servers on Linux.
+  wine:
+    needs: build-linux
+    runs-on: ubuntu-24.04
+    container:
+      image: rust:1.95.0-bookworm
+      options: --privileged --init
+    timeout-minutes: 150
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 22
+      - uses: mamba-org/setup-micromamba@v3
+        with:
+          init-shell: none
+      - uses: actions/download-artifact@v7
+        with:
+          name: built-x86_64
+          path: target
+      - run: |
+          git config --global --add safe.directory "$PWD"
+          .ci/debian-packages default-jdk-headless maven
+          tar -xf target/built.tar
+      - run: packaging/release --ship windows
+      - uses: actions/upload-artifact@v6
+        with:
+          name: passed-under-wine
+          path: target/dist/packages-windows
+
+  windows:
+    needs: wine
+    runs-on: windows-2025
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-python@v6
+        with:
+          python-version: '3.11'
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 22
+      - uses: actions/download-artifact@v7
+        with:
+          name: passed-under-wine
+          path: target/packages
+      # It reports that it skips the scenarios with servers on Linux.
+      - run: python -X utf8 tests/platforms/run target/packages
+      - uses: actions/upload-artifact@v6
+        with:
+          name: packages-x86_64-windows
+          path: target/packages
 
   # A job of its own, because it needs a checkout of Apache Kafka.
   system:
@@ -170,7 +253,7 @@ jobs:
       - uses: actions/setup-python@v6
         with:
           python-version: '3.11'
-      - run: packaging/release install released
+      - run: packaging/release --allow-skip 'names no cluster' install scenarios released
       # From here on the tests need GNU's tools, and a browser on the PATH.
       - run: |
           brew install bash coreutils kcat
@@ -188,8 +271,12 @@ jobs:
           name: packages-aarch64-macos
           path: target/dist/packages
 
+  # It waits for macOS and Windows, but needs only Linux. A job uploads its packages after their tests.
   publish:
-    needs: [gate, source, linux, system, macos]
+    needs: [gate, source, linux, static, system, macos, windows]
+    if: >-
+      !cancelled() && needs.gate.result == 'success' && needs.source.result == 'success' &&
+      needs.linux.result == 'success' && needs.static.result == 'success' && needs.system.result == 'success'
     runs-on: ubuntu-24.04
     permissions:
       contents: write

@@ -47,6 +47,9 @@ class Publish(Scratch):
         self.write("packaging/helm/ottla/values.yaml", "repository: other\n")
         self.assertEqual(self.publish("1.11.0", code=1), "")
 
+    def test_the_notes_have_the_address_for_binstall(self):
+        self.assertIn("--pkg-url 'https://github.invalid/Acme/Ottla/releases/download/v1.11.0/binstall-", self.publish("1.11.0"))
+
     def test_only_the_highest_full_release_is_the_latest(self):
         for version, flags in (("1.11.0", "--latest"), ("1.9.1", "--latest=false"), ("2.0.0-rc1", "--latest=false --prerelease")):
             calls = self.publish(version)

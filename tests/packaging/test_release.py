@@ -19,6 +19,13 @@ chmod +x "$1/ottla"
 cp tools/ottla-simulator "$1"
 cp tools/released "$1/tests"
 """
+CROSS = """#!/bin/sh
+case $2 in
+    cargo) echo "$0 $*" >> "$CALLS" ;;
+    packaging/build) mkdir -p "$OUT"; echo "$PROGRAM" > "$OUT/ottla-$1" ;;
+    *) echo "linked for $1" >> "$CALLS"; shift; exec "$@" ;;
+esac
+"""
 BUILD = f"""{SCRIPT}
 mkdir -p "$OUT" target/top/bin
 cp "$PROGRAM" target/top/bin
@@ -38,6 +45,9 @@ class Release(Scratch):
         scripts = ".ci/run .ci/advisories benches/instructions packaging/test tests/interop/run tests/system/run"
         for name in (*scripts.split(), "tests/interop/power_cuts/run", "tools/ottla", "tools/ottla-simulator"):
             self.write(name, SCRIPT, 0o755)
+        for name in ("run", "quickstart", "wine", "with-clusters"):
+            self.write(f"tests/platforms/{name}", SCRIPT, 0o755)
+        self.write("packaging/cross", CROSS, 0o755)
         self.write("packaging/compile", COMPILE, 0o755)
         self.write("packaging/build", BUILD, 0o755)
         for name in ("tools/released", "tools/deps/released-0123"):
@@ -58,8 +68,8 @@ class Release(Scratch):
         self.said, self.calls = done.stdout + done.stderr, (self.work / "calls").read_text()
         self.assertEqual(done.returncode, code, self.said)
         summary = done.stdout.partition("== release of")[2]
-        states = dict(re.findall(r"^([a-z-]+) +(\S+)", summary, re.MULTILINE))
-        self.commits = dict(re.findall(r"^([a-z-]+) +\S+ +(\w+) +\d+ s +\d+ s of CPU$", summary, re.MULTILINE))
+        states = dict(re.findall(r"^([a-z][a-z0-9-]*) +(\S+)", summary, re.MULTILINE))
+        self.commits = dict(re.findall(r"^([a-z][a-z0-9-]*) +\S+ +(\w+) +\d+ s +\d+ s of CPU$", summary, re.MULTILINE))
         is_whole = set(states.values()) == {"ok"} and len(set(self.commits.values())) == 1 and "--trial" not in words
         self.assertEqual("passed whole" in self.said, is_whole, self.said)
         return states
@@ -116,6 +126,28 @@ class Release(Scratch):
     def test_kubernetes_gets_the_image_of_the_release(self):
         self.release(0, "kubernetes", ACT='echo "$3 has $IMAGE_FILES"')
         self.assertIn(f"kubernetes has {self.repo}/target/dist/packages/image-ottla-1.2.3.tar.gz\n", self.said)
+
+    def test_the_program_is_linked_for_old_glibc_and_runs_with_it(self):
+        self.release(0, "old-glibc")
+        self.assertIn("linked for old-glibc\npackaging/compile", self.calls)
+        self.assertIn(f"quickstart old-glibc {self.repo}/target/dist/unpacked/bin/ottla\n", self.calls)
+
+    def test_other_systems_are_optimized_only_to_ship_and_their_packages_are_tested(self):
+        for words, profile in (([], "debug"), (["--ship"], "release")):
+            self.release(0, "static", "windows", *words)
+            self.assertEqual(self.calls.count("--release --all-features"), 2 * len(words))
+            for name in ("static", "windows"):
+                folder = self.repo / f"target/dist/packages-{name}"
+                self.assertIn(f"/{profile}/ottla", (folder / f"ottla-{name}").read_text())
+                self.assertIn(f"  ottla-{name}\n", (folder / "SHA256SUMS").read_text())
+                self.assertIn(f"tests/platforms/run {folder}\n", self.calls)
+
+    def test_the_workflow_runs_every_step_that_its_runners_can(self):
+        workflow = (ROOT / ".github/workflows/release.yml").read_text()
+        commands = re.sub(r"(?m)^ *#.*|^ *needs: .*", "", workflow)
+        missing = [name for name in self.release(1, "--status") if not re.search(rf"[ /]{name}(?![\w:-])", commands)]
+        # The first runs on real arm64 there, and the others need cgroup v1.
+        self.assertEqual(missing, ["arm64", "machines", "kubernetes"])
 
     def test_a_skip_is_not_a_pass(self):
         states = self.release(3, ACT='[ "$1" != macos ] || echo SKIPPED macos: no network')
