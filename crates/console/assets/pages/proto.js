@@ -14,7 +14,7 @@ const storageKey = (/** @type {string} */ part) => `ottla-proto:${JSON.stringify
 export function storedProto(part) {
   const stored = new URLSearchParams(localStorage.getItem(storageKey(part)) ?? '');
   const text = stored.get('text');
-  return text ? { text, message: stored.get('message') || undefined, imports: JSON.parse(stored.get('imports') ?? '[]') } : undefined;
+  return text ? { text, message: stored.get('message') || undefined, imports: api.parsePasted(stored.get('imports') ?? '[]') } : undefined;
 }
 
 /** @type {(file: api.Proto|undefined) => 'avro'|'protobuf'|undefined} An Avro schema is JSON. */
