@@ -133,7 +133,7 @@ fn metadata_client_config(
         .map_or("", String::as_str);
     let ports: Vec<u16> = servers
         .split(',')
-        .filter_map(|server| server.rsplit(':').next()?.trim().parse().ok())
+        .filter_map(|server| server.rsplit(':').next()?.trim().parse::<u16>().ok())
         .collect();
     let by_port = config
         .advertised_listeners
