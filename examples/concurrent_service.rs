@@ -17,7 +17,10 @@ use ottla::client::consumer::{CLOSE_TIMEOUT, ConsumerEvent, RebalanceEvent};
 use ottla::client::{
     ClientConfig, ClientKind, Consumer, ConsumerError, ConsumerRecord, Producer, ProducerRecord,
 };
+#[cfg(unix)]
 use tokio::signal::unix::{SignalKind, signal};
+#[cfg(windows)]
+use tokio::signal::windows::{ctrl_break, ctrl_c};
 use tokio::task::JoinHandle;
 
 /// The service does not poll while it has this many jobs. So they have to finish within
@@ -31,8 +34,13 @@ async fn main() -> anyhow::Result<()> {
         .with_writer(std::io::stderr)
         .init();
 
-    let mut terminate = signal(SignalKind::terminate())?;
-    let mut interrupt = signal(SignalKind::interrupt())?;
+    #[cfg(unix)]
+    let (mut terminate, mut interrupt) = (
+        signal(SignalKind::terminate())?,
+        signal(SignalKind::interrupt())?,
+    );
+    #[cfg(windows)]
+    let (mut terminate, mut interrupt) = (ctrl_break()?, ctrl_c()?);
     let shutdown = async move {
         tokio::select! {
             _ = terminate.recv() => {}

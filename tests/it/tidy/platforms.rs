@@ -260,7 +260,8 @@ fn only_the_platform_layer_names_the_interfaces_of_a_system() {
         is_test || is_simulator || path.starts_with("crates/base/sys/")
     };
     let read_all = |extension| {
-        let folders = ["src", "crates", "examples"].map(|folder| root().join(folder));
+        // The examples are applications, which cannot use the platform layer.
+        let folders = ["src", "crates"].map(|folder| root().join(folder));
         let files = folders
             .iter()
             .flat_map(|folder| files_below(folder, extension));
