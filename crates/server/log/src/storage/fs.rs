@@ -17,6 +17,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, mpsc};
 
 use ottla_sys::files::{self, PositionalIo, create_dirs, inherit_owner};
+use ottla_wire::common::random::Random;
 
 use super::bad_blocks::split_into_blocks;
 use super::errors::StorageError;
@@ -257,12 +258,25 @@ pub fn rename_unsynced(from: &Path, to: &Path) -> Result<(), StorageError> {
     for _ in 0..RETRIES {
         match rename_once(from, to) {
             Err(error) if files::may_be_in_use(&error.reason) => {
-                std::thread::sleep(std::time::Duration::from_millis(50));
+                if displace_deleted(to).is_none() {
+                    std::thread::sleep(std::time::Duration::from_millis(50));
+                }
             }
             renamed => return renamed,
         }
     }
     rename_once(from, to)
+}
+
+/// Frees the name of a deleted segment's file that a reader still has open. FAT, SMB shares and
+/// Wine can rename such a file, but cannot replace it.
+fn displace_deleted(path: &Path) -> Option<()> {
+    path.extension().filter(|found| *found == "deleted")?;
+
+    let unique = Random::from_entropy().next_u64();
+    let aside = path.with_file_name(format!("{unique:x}.deleted"));
+    rename_once(path, &aside).ok()?;
+    remove_file(&aside).ok()
 }
 
 fn rename_once(from: &Path, to: &Path) -> Result<(), StorageError> {
@@ -776,6 +790,20 @@ mod tests {
         assert!(write_atomically(&path, b"new").is_err());
         faults::clear();
         assert_eq!(read(&path).expect("read"), b"old");
+    }
+
+    #[test]
+    fn a_deleted_file_is_replaced_even_where_an_open_file_cannot_be() {
+        let dir = tempfile::tempdir().expect("temporary directory");
+        let [path, deleted] = ["0.log", "0.log.deleted"].map(|name| dir.path().join(name));
+        write(&deleted, b"old").expect("written");
+        write(&path, b"new").expect("written");
+
+        faults::deny_renames(|from| with_suffix(from, ".deleted").exists());
+        rename(&path, &deleted).expect("renamed");
+
+        assert_eq!(read(&deleted).expect("read"), b"new");
+        assert_eq!(list(dir.path()).expect("listed"), [deleted]);
     }
 
     #[test]
