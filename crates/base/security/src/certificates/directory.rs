@@ -458,10 +458,11 @@ impl Directory {
 /// Returns the absolute path. Fails if it is not usable in a `${file:PATH:key}` reference.
 fn validate_path(path: &Path) -> Result<PathBuf, CertificatesError> {
     let path = std::path::absolute(path).map_err(io_error("use", path))?;
-    if path
-        .to_str()
-        .is_none_or(|text| text.contains([':', '}', '\n']))
-    {
+
+    // A reference allows the colon of a drive, as in `C:\`.
+    let drive_len = if cfg!(windows) { 2 } else { 0 };
+    let after_drive = path.to_str().and_then(|text| text.get(drive_len..));
+    if after_drive.is_none_or(|text| text.contains([':', '}', '\n'])) {
         return Err(CertificatesError(format!(
             "cannot use {path:?} in a Kafka properties file: choose a path without ':' and '}}'"
         )));
