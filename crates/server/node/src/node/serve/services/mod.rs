@@ -11,6 +11,8 @@ mod supervisor;
 
 use std::collections::BTreeMap;
 use std::io::Write;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Context, anyhow};
 use ottla_control_plane::config::BrokerConfig;
@@ -82,6 +84,7 @@ struct SupervisedService {
 #[derive(Default)]
 pub(super) struct RunningServices {
     services: Vec<SupervisedService>,
+    is_stopping: Arc<AtomicBool>,
     /// Each service's ready line, and a note to append to it.
     ready_lines: Vec<(watch::Receiver<Option<String>>, String)>,
     /// The supervisors' runtime, and its shutdown signal.
@@ -114,7 +117,11 @@ impl RunningServices {
             let (bound_sender, bound) = oneshot::channel();
             let (stop, stopped) = oneshot::channel();
             let (line_sender, ready_line) = watch::channel(None);
-            let supervisor = Supervisor::new(service.colocated.name, format);
+            let supervisor = Supervisor::new(
+                service.colocated.name,
+                format,
+                Arc::clone(&self.is_stopping),
+            );
             let supervisor = self.runtime()?.spawn(supervisor.run(
                 context_receiver,
                 bound_sender,
@@ -226,6 +233,8 @@ impl RunningServices {
     }
 
     pub(super) async fn stop(self) {
+        self.is_stopping.store(true, Ordering::Relaxed);
+
         let latest = Instant::now() + TOTAL_STOP_TIMEOUT;
         for SupervisedService { stop, supervisor } in self.services.into_iter().rev() {
             let _ = stop.send(latest.min(Instant::now() + STOP_TIMEOUT));

@@ -4,6 +4,8 @@
 
 use std::collections::BTreeMap;
 use std::process::ExitStatus;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use ottla_service::colocated::messages::{Report, ServiceCommand};
@@ -116,6 +118,8 @@ fn describe(status: Option<ExitStatus>) -> String {
 pub(super) struct Supervisor {
     name: &'static str,
     format: LogFormat,
+    /// Whether the node has begun to stop its services, one at a time.
+    is_node_stopping: Arc<AtomicBool>,
     process: Option<Process>,
     ready_at: Option<Instant>,
     /// Gets the service's URL and topics, or why its settings are invalid. `None` once it has.
@@ -125,10 +129,15 @@ pub(super) struct Supervisor {
 }
 
 impl Supervisor {
-    pub(super) fn new(name: &'static str, format: LogFormat) -> Supervisor {
+    pub(super) fn new(
+        name: &'static str,
+        format: LogFormat,
+        is_node_stopping: Arc<AtomicBool>,
+    ) -> Supervisor {
         Supervisor {
             name,
             format,
+            is_node_stopping,
             process: None,
             ready_at: None,
             bound: None,
@@ -289,6 +298,11 @@ impl Supervisor {
                 }
                 Some(Report::Signalled) => {
                     sleep(SIGNAL_TIMEOUT).await;
+                    // The services that stop before this one may still need it.
+                    if self.is_node_stopping.load(Ordering::Relaxed) {
+                        continue;
+                    }
+
                     process.stop(Instant::now() + STOP_TIMEOUT).await;
                     return "it received a stop signal".to_owned();
                 }
