@@ -381,6 +381,13 @@ def single(site):
     kafka.helm("test", "kafka")
 
 
+def short_lived_ca(site):
+    kafka = site.use(Release(replicas=1, tls={"existingSecret": "own"}))
+    own_certificate(kafka)
+    kafka.upgrade()
+    assert "the CA lasts only 90 days" in kafka.notes, kafka.notes
+
+
 def mistakes(site):
     reader = {"name": "reader", "acls": ["consume topic '*' group \"*\""]}
     kafka = site.use(Release(replicas=1, users=[reader], topics=[ORDERS]))

@@ -21,14 +21,14 @@ WORK = Path(os.environ["CLUSTER"])
 NUMBERS = itertools.count(1)
 
 
-def run(*words, stdin="", fails=False):
-    """Returns standard output, or all output of a command that must fail."""
+def run(*words, stdin="", fails=False, with_stderr=False):
+    """Returns standard output, or all output on request and of a command that must fail."""
     words = [str(word) for word in words]
     done = subprocess.run(words, input=stdin, capture_output=True, text=True, check=False, timeout=900)
     said = done.stdout + done.stderr
     assert bool(done.returncode) == fails, f"{' '.join(words)}: exit {done.returncode}\n{said[-3000:]}"
     assert "violate PodSecurity" not in said, said
-    return said if fails else done.stdout
+    return said if fails or with_stderr else done.stdout
 
 
 def wait_for(what, condition, seconds=300):
@@ -165,7 +165,7 @@ class Release(Namespace):
     def upgrade(self, fails=False, **values):
         """Installs or upgrades the release with these further values."""
         words = ["upgrade", "--install", "kafka", CHART, "--values", "-", "--timeout", "10m"]
-        self.notes = self.helm(*words, stdin=json.dumps(self.values | values), fails=fails)
+        self.notes = self.helm(*words, stdin=json.dumps(self.values | values), fails=fails, with_stderr=True)
         if not fails:
             self.values |= values
             self.settle()
