@@ -259,7 +259,7 @@ async fn close_output(
 
     match written {
         Ok(()) => end,
-        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => {
+        Err(error) if ottla_sys::streams::is_closed_pipe(&error) => {
             EndReason::Stopped(StopReason::HangUp)
         }
         Err(error) => {

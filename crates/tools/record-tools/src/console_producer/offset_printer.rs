@@ -62,7 +62,7 @@ impl OffsetPrinter {
         drop(self.queue);
         match self.thread.await? {
             // The reader, such as `head`, has seen enough.
-            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
+            Err(error) if ottla_sys::streams::is_closed_pipe(&error) => Ok(()),
             printed => printed.context("cannot print the offsets"),
         }
     }

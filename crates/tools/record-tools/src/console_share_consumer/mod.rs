@@ -148,7 +148,7 @@ async fn consume(
             session.out = out;
             match result {
                 Ok(()) => {}
-                Err(error) if error.kind() == io::ErrorKind::BrokenPipe => {
+                Err(error) if ottla_sys::streams::is_closed_pipe(&error) => {
                     end = EndReason::Stopped(StopReason::HangUp);
                 }
                 Err(error) => {
