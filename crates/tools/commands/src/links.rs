@@ -146,7 +146,13 @@ fn is_hard_link(path: &Path, program: &Path) -> bool {
 /// Links or copies `program` into `dir`, and returns its new path.
 fn place_program(program: &Path, dir: &Path) -> io::Result<PathBuf> {
     let placed = dir.join(WINDOWS_PROGRAM);
-    if !is_hard_link(&placed, program) {
+
+    // A link or a copy that is up to date stays, because it may be running.
+    let version = |path: &Path| {
+        let file = path.metadata().ok()?;
+        Some((file.len(), file.modified().ok()?))
+    };
+    if version(&placed).is_none_or(|found| Some(found) != version(program)) {
         remove_if_exists(&placed)?;
         files::link_program(program, &placed).or_else(|_| fs::copy(program, &placed).map(drop))?;
     }
