@@ -65,6 +65,9 @@ pub fn accept_loss(log: &CheckedLog) -> Result<Vec<Damage>, StorageError> {
             fs::remove_file(&segment_path(&log.dir, segment.base_offset(), suffix, ""))?;
         }
         fs::sync_dir(&log.dir)?;
+
+        // Some file systems cannot replace an open file.
+        segment.close_files();
         fs::rename(&cleaned, segment.path())?;
         lost.extend(damage);
     }

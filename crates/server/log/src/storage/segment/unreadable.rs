@@ -194,6 +194,8 @@ impl Segment {
     /// directory.
     pub(in crate::storage) fn replace_file(&self, path: &Path) -> Result<(), StorageError> {
         let mut known = self.damage.list();
+        // Some file systems cannot replace an open file. A reader may open it again meanwhile.
+        self.file.close();
         fs::rename_unsynced(path, self.path())?;
         self.file.close();
         self.padding.mark_removed();
