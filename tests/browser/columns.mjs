@@ -28,6 +28,7 @@ export const columnSteps = {
     await client.send('sales', [
       { key: '{"shop":7}', value: sale('failed', '812.50'), headers: { 'trace-id': 'abc' } }, { key: 'b', value: sale('paid', 5) }, { key: 'c', value: null },
     ]);
+    await eventually('the console lists the topic', async () => (await visitor.ask('topics', { search: 'sales' })).total > 0);
     const heads = page.locator('.records th.chosen');
     const shows = (...texts) => eventually(`the first row has ${texts}`, async () => String(await page.locator('.records tbody tr:first-child td.chosen').allInnerTexts()) === String(texts));
     const field = (name) => page.locator('.record').getByRole('button', { name, exact: true });

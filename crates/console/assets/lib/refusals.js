@@ -76,7 +76,7 @@ export function connectorsLocked() {
   const { isColocated, allowsConnectors } = session.startup;
   if (allowsConnectors) return undefined;
   const how = isColocated ? 'restart the node with `--override ui.allow.connectors=true`' : 'restart `ottla ui` with `--allow-connectors`';
-  return { why: "because a connector can access the server's files and other hosts", how: `To allow that, ${how}. The command \`ottla connect\` works without a restart.` };
+  return { why: "because a connector can access the server's files and other hosts", how: `To allow that, ${how}. Or use \`ottla connect apply\` and \`ottla connect delete\`, which need no restart.` };
 }
 
 /**

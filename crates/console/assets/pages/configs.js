@@ -1,12 +1,13 @@
 // The configs of a topic, a broker or a group.
 
 import * as api from '../api.js';
-import { action, change, dialogs, rowAction } from '../lib/change.js';
+import { action, change, dialogs } from '../lib/change.js';
 import { bytes, millis, words } from '../lib/format.js';
 import { html } from '../lib/html.js';
 import { useLoad } from '../lib/load.js';
 import { badge, empty, faint, loaded } from '../lib/parts.js';
 import { param } from '../lib/place.js';
+import { refusals } from '../lib/refusals.js';
 import { pagedTable, searchBar } from '../lib/table.js';
 
 /** @param {api.Config} config */
@@ -23,8 +24,8 @@ const STATIC = { why: 'for configs that cannot change while the broker runs', ho
 
 /** @param {api.Config} config */
 const rowActions = ({ name, isOwn, isReadOnly }) => html`
-  ${isOwn && !isReadOnly && rowAction('reset-config', 'Reset', name)}
-  ${action('set-config', 'Edit', { of: name, kind: 'quiet', refusal: isReadOnly ? STATIC : undefined })}`;
+  ${isOwn && !isReadOnly && action('reset-config', 'Reset', { of: name, kind: 'quiet', area: 'configs' })}
+  ${action('set-config', 'Edit', { of: name, kind: 'quiet', area: 'configs', refusal: isReadOnly ? STATIC : undefined })}`;
 
 /** @param {api.Resource} props */
 export function Configs({ resource, name }) {
@@ -47,7 +48,8 @@ export function Configs({ resource, name }) {
   const reset = (/** @type {string} */ key) =>
     change(api.alterConfigs, { title: `Reset ${key}`, verb: 'Reset', request: () => ({ resource, name, changes: { [key]: null } }) });
   return html`
-    ${searchBar('Search configs', action('set-config', 'Set a config'))}
+    ${searchBar('Search configs', action('set-config', 'Set a config', { area: 'configs' }))}
+    ${refusals('configs')}
     ${loaded(load, ({ rows }) => {
       const found = rows.filter((it) => it.name.includes(param('search').trim().toLowerCase())).sort((a, b) => rank(a) - rank(b));
       return html`

@@ -46,7 +46,7 @@ export function Export({ scan }) {
       <h2>Export ${scan.filter ? 'search results' : 'records'}</h2>
       <fieldset>${KINDS.map(([kind, title, hint]) => html`
         <div class="field">
-          <label class="toggle field"><input type="radio" name="as" checked=${kind === as} aria-describedby="${kind}-hint" onChange=${() => setAs(kind)} />${title}</label>
+          <label class="toggle field"><input type="radio" name="as" checked=${kind === as} autofocus=${kind === as} aria-describedby="${kind}-hint" onChange=${() => setAs(kind)} />${title}</label>
           <small id="${kind}-hint">${hint}</small>
         </div>`)}
       </fieldset>

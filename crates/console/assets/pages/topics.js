@@ -46,13 +46,14 @@ export function topicSize({ isTiered, bytes: local, remoteBytes }) {
   return remoteBytes !== null && remoteBytes > (local ?? 0) ? `${bytes(remoteBytes)} in the bucket` : `${bytes(local)} on disk`;
 }
 
-const CLEANUP_POLICIES = { '': "The cluster's default", delete: 'Delete old records', compact: 'Compact: keep the latest by key', 'compact,delete': 'Compact, and delete old records' };
+const CLEANUP_POLICIES = { '': 'Default', delete: 'Delete old records', compact: 'Compact: keep the latest by key', 'compact,delete': 'Compact, and delete old records' };
 
 /** @param {import('../lib/change.js').Values} values */
 function configsOf({ retention, cleanup, configs }) {
   const all = Object.fromEntries(pairs(configs));
   // Retention has no effect on a topic that is only compacted, so its field is hidden then.
   const age = cleanup === 'compact' ? '' : retention.trim().replace(/^forever$/i, '-1');
+  if (/^\d+$/.test(age)) throw mistake('The retention needs a unit.', `Write ${age}d for days, or ${age}ms for milliseconds.`);
   for (const [name, value] of [['retention.ms', age], ['cleanup.policy', cleanup]].filter(([, it]) => it)) {
     if (Object.hasOwn(all, name)) throw mistake(`${name} is set twice.`, 'Remove it from the configs, or leave its field empty.');
     all[name] = value;
