@@ -64,11 +64,18 @@ def install_folder(site, id, folder="cluster", expect=""):
     return site.ask(f"{expect} ssh kafka-{id} sudo sh kafka-{id}/install --clean-up 2>&1")
 
 
-def pause_journal_until_exit(site, id):
-    """Makes journald read the lines of the node's next process only after that has exited."""
-    signal = "systemctl kill systemd-journald --signal"
+def expect_reason(site, id, reason):
+    """Installs a node that exits. The second time, journald reads its lines only after the exit."""
+    said = install_folder(site, id, expect="!")
+    assert reason in said and f"node {id} has exited" in said, said
+
+    drop_in, signal = f"{UNIT}.d/late-journal.conf", "systemctl kill systemd-journald --signal"
     wait = "until systemctl show ottla | grep -qx SubState=auto-restart; do sleep 0.2; done"
-    site.on(id, f"systemd-run sh -c '{wait}; {signal} CONT'; {signal} STOP")
+    site.on(id, f"systemctl stop ottla; systemd-run sh -c '{wait}; {signal} CONT'")
+    site.file(id, drop_in).write_text(f"[Service]\nExecStartPre=+{signal} STOP\nRestartSec=1h\n")
+    said = install_folder(site, id, expect="!")
+    assert reason in said and f"node {id} has exited" in said, said
+    site.on(id, f"systemctl stop ottla; rm {drop_in}")
 
 
 def upgrade(site, load):
@@ -145,12 +152,7 @@ def remove_and_purge(site):
 
     step("install a node that cannot start")
     site.on(1, f"systemctl stop ottla; echo log.retention.ms=abc >> {PROPERTIES}")
-    for is_journal_late in (False, True):
-        if is_journal_late:
-            site.on(1, "systemctl stop ottla")
-            pause_journal_until_exit(site, 1)
-        said = install_folder(site, 1, expect="!")
-        assert "Invalid value abc" in said and "node 1 has exited" in said, said
+    expect_reason(site, 1, "Invalid value abc")
     site.on(1, f"rm {PROPERTIES}")
     assert "which runs" in install_folder(site, 1)
     site.ask("ottla health --wait")
