@@ -10,6 +10,8 @@ from pathlib import Path
 from screen import COLUMNS, ROWS
 
 CTRL_C = b"\x03"
+#: Follows the last output where the pipe may stay open.
+END_OF_OUTPUT = b"\xff"
 
 if sys.platform == "win32":
     import _winapi
@@ -44,12 +46,11 @@ if sys.platform == "win32":
 
         def __init__(self, command: list[str], folder: Path, env: dict[str, str]) -> None:
             keys, self.keyboard = os.pipe()
-            self.display, output = os.pipe()
+            self.display, self.output = os.pipe()
             self.console = wintypes.HANDLE()
-            handles = [wintypes.HANDLE(msvcrt.get_osfhandle(end)) for end in (keys, output)]
+            handles = [wintypes.HANDLE(msvcrt.get_osfhandle(end)) for end in (keys, self.output)]
             check(KERNEL.CreatePseudoConsole(COLUMNS | ROWS << 16, *handles, 0, ctypes.byref(self.console)) == 0)
             os.close(keys)
-            os.close(output)
 
             size = ctypes.c_size_t()
             KERNEL.InitializeProcThreadAttributeList(None, 1, 0, ctypes.byref(size))
@@ -86,6 +87,10 @@ if sys.platform == "win32":
         def hang_up(self) -> None:
             """Ends the programs that still run, and with them the output."""
             KERNEL.ClosePseudoConsole(self.console)
+            # Wine's console has ended by now, but its desktop process may have inherited the pipe.
+            if IS_WINE:
+                os.write(self.output, END_OF_OUTPUT)
+            os.close(self.output)
             os.close(self.keyboard)
 
 else:

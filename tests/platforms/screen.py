@@ -8,8 +8,15 @@ ROWS, COLUMNS = 100, 250
 TOKEN = re.compile(r"\x1b\[([?>]?[\d;]*) ?([@-~])|\x1b\][^\x07\x1b]*(?:\x07|\x1b\\)|\x1b.|(.)", re.DOTALL)
 
 
+def scroll(rows: list[list[str]], row: int) -> int:
+    """Drops rows at the top until this one is on the screen, and returns its new number."""
+    for _ in range(row + 1 - ROWS):
+        rows[:] = [*rows[1:], [" "] * COLUMNS]
+    return min(row, ROWS - 1)
+
+
 def render(written: str) -> str:
-    """Knows the sequences with which a Windows console redraws its lines. Nothing may scroll."""
+    """Knows the sequences with which a Windows console redraws its lines."""
     rows = [[" "] * COLUMNS for _ in range(ROWS)]
     row = column = 0
 
@@ -27,7 +34,7 @@ def render(written: str) -> str:
                 column += 8 - column % 8
             case "", _ if character >= " ":
                 if column >= COLUMNS:
-                    row, column = row + 1, 0
+                    row, column = scroll(rows, row + 1), 0
                 rows[row][column] = character
                 column += 1
             case "A", _:
@@ -50,7 +57,7 @@ def render(written: str) -> str:
                 if command == "J":
                     for other in rows[0 if first else row + 1 :]:
                         other[:] = " " * COLUMNS
-        row = min(row, ROWS - 1)
+        row = scroll(rows, row)
 
     text = "\n".join("".join(cells).rstrip() for cells in rows).rstrip("\n")
     return f"{text}\n" if text else ""

@@ -9,7 +9,7 @@ import sys
 import threading
 from pathlib import Path
 
-from pseudo_terminal import PseudoTerminal
+from pseudo_terminal import END_OF_OUTPUT, PseudoTerminal
 from screen import render
 from support import PATIENCE_SECONDS, User, Word, wait_for
 
@@ -30,7 +30,9 @@ class Terminal:
         # Linux reports the end of a terminal's output as an error.
         with contextlib.suppress(OSError):
             while chunk := os.read(self.device.display, 65536):
-                self.written += chunk
+                self.written += chunk.removesuffix(END_OF_OUTPUT)
+                if chunk.endswith(END_OF_OUTPUT):
+                    break
 
     def close(self) -> None:
         if self.is_open:
