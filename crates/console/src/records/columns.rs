@@ -7,8 +7,8 @@ use ottla_record_tools::lens::{RecordInspector, Search};
 use ottla_record_tools::query::Query;
 use serde_json::Value;
 
-use super::filter::searched_fields;
-use super::matcher::{MAX_TIME_FOR_FETCH, decode};
+use super::filter::{MAX_TIME_FOR_FETCH, searched_fields};
+use super::formats::decode;
 use crate::call::ApiCall;
 use crate::fields::Fields;
 use crate::problem::{Cause, Problem, Result, to_sentence};

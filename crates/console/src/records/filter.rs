@@ -3,6 +3,8 @@
 //! Invariant: only `where` is evaluated as jq code, which can read only the record and has resource
 //! limits. Field paths and values are passed to jq only as literals.
 
+use std::time::Duration;
+
 use ottla_record_tools::console_consumer::deserializer::Deserializer;
 use ottla_record_tools::lens::Search;
 use ottla_record_tools::query::Query;
@@ -12,6 +14,8 @@ use super::formats::Format;
 use crate::fields::{Fields, invalid_field};
 use crate::problem::{Cause, Result};
 
+/// How long jq may run for the records of one fetch.
+pub(super) const MAX_TIME_FOR_FETCH: Duration = Duration::from_secs(60);
 const MAX_FILTER_BYTES: usize = 10_000;
 /// The maximum number of trailing path segments that are also tried as one dotted name.
 const MAX_DOTTED_STEPS: usize = 8;

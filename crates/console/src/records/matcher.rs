@@ -12,17 +12,16 @@ use serde_json::Value;
 
 use super::columns::{Columns, as_object};
 use super::fetch::TxnOutcome;
-use super::filter::parse_searches;
-use super::formats::{Format, Formats};
+use super::filter::{MAX_TIME_FOR_FETCH, parse_searches};
+use super::formats::{Format, Formats, decode};
 use super::secrets::{copy_denied, hidden};
 use super::{csv, show};
 use crate::call::ApiCall;
 use crate::fields::Fields;
 use crate::problem::{Cause, Problem, Result, to_sentence};
 
-/// How often a scan with a slow jq filter checks for cancellation, and its time limit per fetch.
+/// How often a scan with a slow jq filter checks for cancellation.
 const YIELD_AFTER: Duration = Duration::from_millis(20);
-pub(super) const MAX_TIME_FOR_FETCH: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ExportFormat {
@@ -49,12 +48,6 @@ pub(crate) struct Matcher {
     refusal: Option<Problem>,
     /// The time spent in jq conditions since the last check and since the last yield.
     spent: Option<[Duration; 2]>,
-}
-
-pub(super) async fn decode(lens: &mut RecordInspector, record: &ConsumerRecord) {
-    if !lens.decode(record) {
-        lens.fetch_and_decode(record).await;
-    }
 }
 
 impl Matcher {
