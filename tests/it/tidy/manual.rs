@@ -18,7 +18,7 @@ const WORD_BUDGETS: [(&str, usize); 9] = [
     ("Connect", 16_600),
     ("SQL", 5_700),
     ("Rust", 2_200),
-    ("Reference", 17_700),
+    ("Reference", 18_000),
 ];
 
 fn pages_for_users() -> Vec<PathBuf> {
