@@ -146,8 +146,9 @@ pub fn service_lines(prefix: &str, key: &str, urls: &[&str]) -> String {
     }
 }
 
+/// Makes one value of a properties file. On Windows, generated PEM has CRLF line ends.
 fn indent_pem(pem: &str) -> String {
-    pem.trim().replace('\n', " \\\n  ")
+    Vec::from_iter(pem.trim().lines()).join(" \\\n  ")
 }
 
 fn truststore(state: &State) -> String {
@@ -243,4 +244,16 @@ pub fn escape(value: &str) -> String {
         _ => format!("\\u{unit:04x}"),
     };
     value.encode_utf16().map(escape).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_line_of_a_pem_value_is_continued_whatever_its_line_ends() {
+        for pem in ["A\nB\n", "A\r\nB\r\n"] {
+            assert_eq!(indent_pem(pem), "A \\\n  B");
+        }
+    }
 }
