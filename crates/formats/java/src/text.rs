@@ -51,14 +51,22 @@ pub fn binary_integer(bytes: &[u8]) -> Option<i64> {
     as_text(bytes).is_none().then_some(number)
 }
 
-/// Reads a header's value as a [`binary_integer`], as UTF-8, or else as hex. Spring and Camel write
+/// Reads a header's value as a [`binary_integer`], as text, or else as hex. Spring and Camel write
 /// numeric headers beside text headers.
 pub fn mixed_text(bytes: &[u8]) -> Cow<'_, str> {
     match (binary_integer(bytes), str::from_utf8(bytes)) {
         (Some(number), _) => number.to_string().into(),
         (None, Ok(text)) => text.into(),
+        (None, Err(_)) if is_damaged_text(bytes) => exact_text(bytes),
         (None, Err(_)) => hex_text(bytes).into(),
     }
+}
+
+/// Returns whether the bytes are text apart from a few, as in Latin-1 or after a cut character.
+fn is_damaged_text(bytes: &[u8]) -> bool {
+    let mut valid = bytes.utf8_chunks().map(|chunk| chunk.valid().as_bytes());
+    let invalid: usize = bytes.utf8_chunks().map(|chunk| chunk.invalid().len()).sum();
+    invalid * 5 <= bytes.len() && valid.all(|part| as_text(part).is_some())
 }
 
 #[cfg(test)]
@@ -86,6 +94,9 @@ mod tests {
             (b"checkout", "checkout"),
             (b"a\x01b", "a\u{1}b"),
             (b"\0\xff", "0x00ff"),
+            (b"timeout for M\xc3", "timeout for M\u{fffd}[c3]"),
+            (b"\0\0\0\0\0\xff", "0x0000000000ff"),
+            (b"a\xffb\xfec", "0x61ff62fe63"),
             (b"", ""),
         ] {
             assert_eq!(mixed_text(bytes), text);
