@@ -1,6 +1,8 @@
 //! Converts MessagePack to JSON. What JSON lacks becomes a string: binary data, timestamps, NaN,
 //! and keys of other types.
 
+use std::collections::HashMap;
+
 use jiff::Timestamp;
 use ottla_java::text::{as_text, exact_text, hex_text};
 use rmpv::ValueRef;
@@ -19,11 +21,11 @@ pub(super) fn to_json(mut bytes: &[u8]) -> Option<Value> {
     }
 
     let value = read_value_ref_with_max_depth(&mut bytes, MAX_DEPTH).ok()?;
-    bytes.is_empty().then(|| convert(&value))?
+    bytes.is_empty().then(|| convert(&value))
 }
 
-fn convert(value: &ValueRef<'_>) -> Option<Value> {
-    Some(match value {
+fn convert(value: &ValueRef<'_>) -> Value {
+    match value {
         ValueRef::Nil => Value::Null,
         ValueRef::Boolean(flag) => Value::from(*flag),
         ValueRef::Integer(number) => match number.as_i64() {
@@ -37,16 +39,13 @@ fn convert(value: &ValueRef<'_>) -> Option<Value> {
         ValueRef::Binary(bytes) => {
             as_text(bytes).map_or_else(|| hex_text(bytes).into(), Value::from)
         }
-        ValueRef::Array(items) => items.iter().map(convert).collect::<Option<_>>()?,
-        ValueRef::Map(members) => members
-            .iter()
-            .map(|(key, value)| Some((key_text(key)?, convert(value)?)))
-            .collect::<Option<_>>()?,
+        ValueRef::Array(items) => items.iter().map(convert).collect(),
+        ValueRef::Map(members) => convert_map(members),
         ValueRef::Ext(kind, data) => match timestamp(data).filter(|_| *kind == TIMESTAMP_TYPE) {
             Some(time) => time.to_string().into(),
             None => json!({"type": kind, "data": hex_text(data)}),
         },
-    })
+    }
 }
 
 fn float(number: f64) -> Value {
@@ -54,13 +53,36 @@ fn float(number: f64) -> Value {
     Number::from_f64(number).map_or_else(name, Value::Number)
 }
 
-/// Rejects a key that contains keys, because each level would double their escapes.
+/// Returns an object, or `[key, value]` pairs if the keys do not give different names, as with `1`
+/// and `"1"`. In an object, the last value of a repeated key counts.
+fn convert_map(members: &[(ValueRef<'_>, ValueRef<'_>)]) -> Value {
+    let mut keys = HashMap::new();
+    let names: Option<Vec<String>> = members
+        .iter()
+        .map(|(key, _)| {
+            let name = key_text(key)?;
+            let first = *keys.entry(name.clone()).or_insert(key);
+            (first == key).then_some(name)
+        })
+        .collect();
+
+    let values = members.iter().map(|(_, value)| convert(value));
+    match names {
+        Some(names) => names.into_iter().zip(values).collect(),
+        None => values
+            .zip(members)
+            .map(|(value, (key, _))| Value::Array(vec![convert(key), value]))
+            .collect(),
+    }
+}
+
+/// Returns `None` for a key that may contain keys, because each level would double their escapes.
 fn key_text(key: &ValueRef<'_>) -> Option<String> {
     if matches!(key, ValueRef::Array(_) | ValueRef::Map(_)) {
         return None;
     }
 
-    Some(match convert(key)? {
+    Some(match convert(key) {
         Value::String(text) => text,
         other => other.to_string(),
     })

@@ -38,6 +38,18 @@ fn msgpack_types_become_json() {
 }
 
 #[test]
+fn msgpack_maps_keep_every_key() {
+    for (bytes, json) in [
+        (&b"\x82\x01\x02\xa11\x03"[..], r#"[[1,2],["1",3]]"#),
+        (b"\x81\x92\x01\x02\x03", "[[[1,2],3]]"),
+        (b"\x81\x80\x01", "[[{},1]]"),
+        (b"\x82\xa1a\x01\xa1a\x02", r#"{"a":2}"#),
+    ] {
+        assert_eq!(msgpack(bytes).as_deref(), Some(json));
+    }
+}
+
+#[test]
 fn invalid_deep_and_large_records_are_rejected() {
     let nested = |depth| [vec![0x91; depth], b"\xa1a".to_vec()].concat();
     assert!(msgpack(&nested(50)).is_some());
@@ -50,7 +62,6 @@ fn invalid_deep_and_large_records_are_rejected() {
         b"\xc1",
         b"{}",
         b"\xdd\xff\xff\xff\xff",
-        b"\x81\x80\x01",
     ] {
         assert_eq!(msgpack(bytes), None);
     }
