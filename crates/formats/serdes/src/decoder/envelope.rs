@@ -44,6 +44,13 @@ impl Envelope {
         Some((envelope, bytes.get(size..)?))
     }
 
+    /// Returns whether the bytes begin with Glue's frame and a random (version 4) UUID. Data
+    /// without a frame hardly ever does.
+    pub(super) fn has_glue_uuid(bytes: &[u8]) -> bool {
+        matches!(bytes, [3, 0 | 5, ..])
+            && matches!(bytes.get(8..11), Some([0x40..=0x4f, _, 0x80..=0xbf]))
+    }
+
     pub fn name(self) -> &'static str {
         match self {
             Envelope::SingleObject => "Avro's single-object frame",

@@ -66,6 +66,13 @@ impl FileReader {
         notices: &Notices,
         out: &mut Vec<u8>,
     ) -> Result<Decoded> {
+        // A frame can also be valid Avro, if a byte of its id happens to be the length of the rest.
+        if Envelope::has_glue_uuid(bytes)
+            && let Some(decoded) = self.decode_envelope(bytes, notices, out)
+        {
+            return Ok(decoded);
+        }
+
         let read_unframed = |out: &mut Vec<u8>| {
             self.reader
                 .read(None, &[], bytes, out)

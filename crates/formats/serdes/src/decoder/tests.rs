@@ -275,3 +275,24 @@ fn a_schema_file_reads_the_frames_of_other_registries() {
     let repeated = [&[0][..], &[8, 5].repeat(9 << 20)].concat();
     assert_eq!(json(&protobuf, &glue(5, &zlib(&repeated))), None);
 }
+
+#[test]
+fn a_glue_frame_that_is_also_valid_avro_is_read_as_a_frame() {
+    let decoder = local_decoder(
+        r#"{"type": "record", "name": "R", "fields": [{"name": "a", "type": "int"},
+            {"name": "b", "type": "int"}, {"name": "c", "type": "bytes"}]}"#,
+    );
+
+    // Without a frame, the UUID's first byte says that 18 bytes follow.
+    for (uuid, start) in [
+        (b"\x24aaaaa\x45a\x9aaaaaaaa", r#"{"a":1,"b":2,"#),
+        (b"\x24aaaaaaaaaaaaaaa", r#"{"a":-2,"b":0,"#),
+    ] {
+        let bytes = [&[3, 0][..], &uuid[..], &[2, 4, 0][..]].concat();
+        let mut out = Vec::new();
+        decoder.decode("t", &[], &bytes, &mut out).unwrap();
+
+        let json = String::from_utf8(out).unwrap();
+        assert!(json.starts_with(start), "{json}");
+    }
+}
