@@ -112,6 +112,37 @@ pub fn fetch<'a>(
     })
 }
 
+/// Warns if a registry that the user has not named knows a record's id only from other topics. The
+/// record may then come from another registry, which gave the id to another schema.
+pub async fn warn_about_other_topic(
+    registry: &Registry,
+    topic: &str,
+    id: SchemaId,
+    notices: &Notices,
+) {
+    let (SchemaId::Id(id), true) = (id, registry.is_discovered()) else {
+        return;
+    };
+
+    // A subject that is named after a record type says nothing about topics. Dead letter topics and
+    // mirrors, such as `orders.DLT`, have the records of the topic that they are named after.
+    let is_of_other_topic = |(subject, _): &(String, i32)| {
+        let owner = subject
+            .strip_suffix("-value")
+            .or(subject.strip_suffix("-key"));
+        owner.is_some_and(|owner| !topic.contains(owner))
+    };
+    let usages = registry.usages(id, None, false).await.unwrap_or_default();
+    if let Some((subject, _)) = usages.first()
+        && usages.iter().all(is_of_other_topic)
+    {
+        notices.warn(&format!(
+            "{topic} is decoded with schema {id}, which the local registry has only as {subject}; \
+             if its producer uses another registry, add --schema-registry URL"
+        ));
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -169,35 +200,5 @@ mod tests {
         assert_eq!(writers.get("t", SchemaId::Id(0)), Some(Ok(&())));
         tokio::time::advance(OUTAGE_BACKOFF).await;
         assert_eq!(count_requests(&mut writers, 1..1_000, &down), 1);
-    }
-}
-
-/// Warns if a registry that the user has not named knows a record's id only from other topics. The
-/// record may then come from another registry, which gave the id to another schema.
-pub async fn warn_about_other_topic(
-    registry: &Registry,
-    topic: &str,
-    id: SchemaId,
-    notices: &Notices,
-) {
-    let (SchemaId::Id(id), true) = (id, registry.is_discovered()) else {
-        return;
-    };
-
-    // A subject that is named after a record type says nothing about topics.
-    let is_of_other_topic = |(subject, _): &(String, i32)| {
-        let owner = subject
-            .strip_suffix("-value")
-            .or(subject.strip_suffix("-key"));
-        owner.is_some_and(|owner| owner != topic)
-    };
-    let usages = registry.usages(id, None, false).await.unwrap_or_default();
-    if let Some((subject, _)) = usages.first()
-        && usages.iter().all(is_of_other_topic)
-    {
-        notices.warn(&format!(
-            "{topic} is decoded with schema {id}, which the local registry has only as {subject}; \
-             if its producer uses another registry, add --schema-registry URL"
-        ));
     }
 }

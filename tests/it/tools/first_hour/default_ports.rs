@@ -103,7 +103,10 @@ async fn commands_find_the_broker_and_its_registry() {
     let notice = "which the local registry has only as users-value";
     user.types(r#"echo '{"value": {"base64": "AAAAAAEGQWRh"}}' | ottla produce other --create --input json"#)
         .await;
+    user.types(r#"echo '{"value": {"base64": "AAAAAAEGQWRh"}}' | ottla produce users-dlt --create --input json"#)
+        .await;
     for (command, is_noticed) in [
+        ("ottla consume users-dlt", false),
         ("ottla consume users", false),
         ("ottla consume other", true),
         ("ottla sql 'SELECT * FROM other'", true),
