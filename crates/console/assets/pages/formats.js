@@ -48,9 +48,9 @@ export const formatHints = (records) => PARTS.map(([part]) => {
   if (chosen !== 'auto' || all.length === 0 || all.some((it) => it.kind !== 'hex')) return null;
 
   const link = (/** @type {Format} */ format, /** @type {string} */ text) => html`<a href=${hereWith({ [`${part}-format`]: format })}>${text}</a>`;
-  const guess = all[0].looksLike;
+  const guess = all.find((it) => it.looksLike)?.looksLike;
   const size = all[0].bytes;
-  if (guess && all.every((it) => it.looksLike === guess)) {
+  if (guess && all.filter((it) => it.looksLike === guess).length > all.length / 2) {
     return html`<p class="hint">These ${part}s look like ${FORMATS[guess]}. ${link(guess, `Try ${FORMATS[guess]}`)}</p>`;
   }
   if ((size === 4 || size === 8) && all.every((it) => it.bytes === size)) {
