@@ -173,6 +173,18 @@ fn only_listed_files_call_current_exe() {
     );
 }
 
+/// Windows denies such a lock, and Wine does not, so no scenario notices it.
+#[test]
+fn no_file_is_locked_that_is_open_only_for_appending() {
+    let is_found = |text: &str| {
+        let is_append_only = |statement: &str| {
+            statement.contains(".append(true)") && !statement.contains(".read(true)")
+        };
+        text.split(';').any(is_append_only) && text.contains("lock.lock()")
+    };
+    assert_only_listed(&[], &["src", "crates"], is_found, "add .read(true)");
+}
+
 #[test]
 fn a_mac_can_check_out_every_file() {
     let mut folders = Vec::from(

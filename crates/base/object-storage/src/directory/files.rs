@@ -190,7 +190,9 @@ impl Root {
     /// Takes the cross-process lock for conditional writes, and checks the condition.
     fn lock_and_check_condition(&self, key: &str, condition: &Condition) -> Result<File> {
         let path = self.0.join(WORK_DIR).join("lock");
+        // Windows cannot lock a file that is open only for appending.
         let lock = File::options()
+            .read(true)
             .append(true)
             .create(true)
             .open(&path)
