@@ -36,6 +36,25 @@ def file_is_missing(user: User) -> None:
 
 
 @scenario
+def secret_is_outside_its_directory(user: User) -> None:
+    folder = user.folder / "secrets"
+    folder.mkdir()
+    user.write("secrets/inside", "FOUND")
+    outside = user.write("outside", "FOUND")
+
+    for key in ("inside", "../outside", r"..\outside", str(outside)):
+        lines = [
+            "config.providers=dir",
+            "config.providers.dir.class=org.apache.kafka.common.config.provider.DirectoryConfigProvider",
+            f"config.providers.dir.param.allowed.paths={folder}",
+            f"security.protocol=${{dir:{folder}:{key}}}",
+        ]
+        file = user.write("client.properties", "\n".join(lines).replace("\\", "\\\\"))
+        errors = user.fail("kafka-topics", "--list", "-b", "127.0.0.1:1", "--command-config", file)
+        assert ("FOUND" in errors) == (key == "inside"), f"{key}: {errors}"
+
+
+@scenario
 def names_differ_only_in_case(user: User) -> None:
     broker = started(user, "one\n")
     if (user.folder / "DATA").exists():

@@ -399,8 +399,12 @@ fn look_up(
             Ok(file.properties.remove(reference.key))
         }
         Provider::Directory(_) => {
+            // A key with a separator or a drive would name a file outside the directory.
+            let is_name = Path::new(reference.key)
+                .file_name()
+                .is_some_and(|name| name == reference.key);
             let file = path.join(reference.key);
-            if reference.key.contains('/') || !file.is_file() {
+            if !is_name || !file.is_file() {
                 return Ok(None);
             }
             std::fs::read_to_string(&file)
