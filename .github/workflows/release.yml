@@ -74,7 +74,7 @@ jobs:
       fail-fast: false
       matrix:
         include:
-          - { machine: x86_64, runner: ubuntu-24.04, more: simulator instructions macos }
+          - { machine: x86_64, runner: ubuntu-24.04, more: simulator instructions }
           - { machine: aarch64, runner: ubuntu-24.04-arm, more: '' }
     runs-on: ${{ matrix.runner }}
     container:
