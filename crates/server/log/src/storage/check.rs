@@ -245,6 +245,7 @@ impl<'a> Checker<'a> {
     /// Checks a log directory (one of `log.dirs`). Fails if the directory cannot be read at all.
     pub fn check_dir(&mut self, dir: &Path) -> Result<(), StorageError> {
         let paths = fs::list(dir)?;
+        fs::dir_renames::reject_interrupted(dir)?;
         self.check_meta_properties(dir);
 
         let log_start_offsets = self.read_checkpoint(dir, LOG_START_OFFSET_CHECKPOINT);

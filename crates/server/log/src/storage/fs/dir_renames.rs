@@ -78,6 +78,17 @@ fn move_with_marker(from: &Path, to: &Path) -> Result<(), StorageError> {
     })
 }
 
+/// Fails if a crash has interrupted a move, because a log is then in two directories.
+pub(in crate::storage) fn reject_interrupted(log_dir: &Path) -> Result<(), StorageError> {
+    let marker = log_dir.join(MARKER_FILE);
+    if !exists(&marker) {
+        return Ok(());
+    }
+
+    let reason = "a log is only half renamed; start the broker, which finishes that, and try again";
+    Err(StorageError::new(marker, io::Error::other(reason)))
+}
+
 /// Finishes the move that a crash has interrupted, if there is one.
 pub(in crate::storage) fn finish_interrupted(log_dir: &Path) -> Result<(), StorageError> {
     let marker = log_dir.join(MARKER_FILE);

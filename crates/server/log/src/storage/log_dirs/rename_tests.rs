@@ -6,6 +6,7 @@ use std::io::ErrorKind;
 use super::damage_tests::{Replica, overwrite, transactional_replica};
 use super::tests::{complete_move, tp};
 use super::*;
+use crate::storage::check::Checker;
 use crate::storage::cleaner::tests::{clean_within, committed};
 use crate::storage::fs::faults;
 use crate::storage::log::FetchIsolation;
@@ -112,9 +113,18 @@ fn a_crash_at_any_step_leaves_all_segments_under_one_name() {
         faults::clear();
 
         drop(replica.dirs);
+        let log_dir = replica.node.dirs[0].path();
+        let can_check = || {
+            Checker::new(&mut |_| (), &|_| ())
+                .check_dir(log_dir)
+                .is_ok()
+        };
+        let is_split = fs::list_dirs(log_dir).expect("listed").len() > 1;
+        assert!(!(is_split && can_check()), "after {operations}");
+
         let dirs = replica.node.start();
-        assert!(!dirs.has_offline_directory());
-        let found = fs::list_dirs(replica.node.dirs[0].path()).expect("listed");
+        assert!(!dirs.has_offline_directory() && can_check());
+        let found = fs::list_dirs(log_dir).expect("listed");
         assert_eq!(found.len(), 1, "after {operations}: {found:?}");
 
         let mut segments = fs::list(&found[0]).expect("listed");
