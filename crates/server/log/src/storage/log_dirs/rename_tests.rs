@@ -130,7 +130,9 @@ fn a_crash_at_any_step_leaves_all_segments_under_one_name() {
         let mut segments = fs::list(&found[0]).expect("listed");
         segments.retain(|path| path.extension().is_some_and(|found| found == "log"));
         let read = |path: &PathBuf| fs::read(path).expect("read");
-        assert!(segments.iter().flat_map(read).eq(content), "{operations}");
+        // Only recovery trims the active segment's file, and a stray log is not recovered.
+        let stored: Vec<u8> = segments.iter().flat_map(read).collect();
+        assert!(stored.starts_with(&content), "{operations}");
 
         if is_renamed {
             assert!(operations > 10 && dirs.log(&tp(0)).is_none());
@@ -165,7 +167,8 @@ fn a_move_ends_after_its_renames_were_denied() {
     while dirs.copy_to_future(&tp(0), 1000).expect("copied") > 0 {}
 
     faults::deny_renames(|path| {
-        path.to_string_lossy().contains("-future") && !path.to_string_lossy().ends_with(".tmp")
+        let name = path.to_string_lossy();
+        name.contains("-future") && (path.is_dir() || name.ends_with(".log"))
     });
     dirs.promote_future(&tp(0)).expect_err("the copy is in use");
     assert_eq!(replica.log().dir(), source.join("t-0"));
