@@ -146,8 +146,8 @@ class Release(Scratch):
         workflow = (ROOT / ".github/workflows/release.yml").read_text()
         commands = re.sub(r"(?m)^ *#.*|^ *needs: .*", "", workflow)
         missing = [name for name in self.release(1, "--status") if not re.search(rf"[ /]{name}(?![\w:-])", commands)]
-        # The first runs on real arm64 there, and the others need cgroup v1.
-        self.assertEqual(missing, ["arm64", "machines", "kubernetes"])
+        # arm64 and macOS run for real there, and the others need cgroup v1.
+        self.assertEqual(missing, ["arm64", "machines", "kubernetes", "macos"])
 
     def test_a_skip_is_not_a_pass(self):
         states = self.release(3, ACT='[ "$1" != macos ] || echo SKIPPED macos: no network')
