@@ -24,7 +24,8 @@ class Cluster:
         else:
             storage, serve = [suite.tool("kafka-storage")], [suite.tool("ottla"), "serve"]
         files = {node: self.write_properties(node) for node in nodes}
-        for node, process in [(node, self.start(node, *storage, "format", "-t", CLUSTER_ID, "-c", files[node])) for node in nodes]:
+        formatting = [*storage, "format", "-t", CLUSTER_ID, *self.format_options()]
+        for node, process in [(node, self.start(node, *formatting, "-c", files[node])) for node in nodes]:
             if process.wait() != 0:
                 raise self.failure(node, "could not be formatted")
         self.processes = {node: self.start(node, *serve, files[node]) for node in nodes}
@@ -33,9 +34,12 @@ class Cluster:
     def path(self, node: int, suffix: str) -> Path:
         return Path(self.suite.work, f"{self.kind}-{node}{suffix}")
 
-    def write_properties(self, node: int) -> str:
+    def format_options(self) -> list[str]:
+        return []
+
+    def properties(self, node: int) -> dict[str, object]:
         port = self.ports[node]
-        properties = {
+        return {
             "process.roles": "broker,controller",
             "node.id": node,
             "controller.quorum.voters": ",".join(f"{voter}@127.0.0.1:{self.ports[voter] + 1}" for voter in self.nodes),
@@ -49,8 +53,10 @@ class Cluster:
             "log.segment.delete.delay.ms": 100,
             "log.initial.task.delay.ms": 0,
         }
+
+    def write_properties(self, node: int) -> str:
         file = self.path(node, ".properties")
-        file.write_text("".join(f"{name}={value}\n" for name, value in properties.items()))
+        file.write_text("".join(f"{name}={value}\n" for name, value in self.properties(node).items()))
         return str(file)
 
     def start(self, node: int, *words: str) -> subprocess.Popen[bytes]:
@@ -59,10 +65,13 @@ class Cluster:
     def failure(self, node: int, what: str) -> SystemExit:
         return SystemExit(f"node {node} of {self.kind} {what}:\n{self.path(node, '.log').read_text()[-1500:]}")
 
-    def is_ready(self) -> bool:
+    def check_running(self) -> None:
         for node, process in self.processes.items():
             if process.poll() is not None:
                 raise self.failure(node, "has ended")
+
+    def is_ready(self) -> bool:
+        self.check_running()
         try:
             # Metadata of no topics begins with the throttle time and the number of brokers.
             answers = [Connection(port, 5).call(3, 4, bytes(5)) for port in self.ports.values()]

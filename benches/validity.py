@@ -1,4 +1,4 @@
-"""Decides whether a measurement of benches/side-by-side describes the broker.
+"""Decides whether a measurement of a benchmark describes the broker.
 
 Each rule returns the reason why it does not, or None.
 """
@@ -8,7 +8,7 @@ from __future__ import annotations
 import os
 import resource
 import time
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -24,6 +24,8 @@ MAX_OTHER_CORES, OTHER_SLACK_SECONDS = 0.15, 0.05
 MAX_STEAL_SHARE = 0.1
 #: The share of a core from which the load generator's one thread limits the throughput.
 MAX_GENERATOR_SHARE = 0.9
+#: The share of all cores from which the brokers and their clients wait for a core.
+MAX_BUSY_SHARE = 0.85
 #: The share of the offered rate that must arrive.
 MIN_RECEIVED_SHARE = 0.98
 #: The share of records that may wait because the producer has its five requests in flight.
@@ -71,6 +73,14 @@ def generator_is_limit(usage: Usage) -> str | None:
     return None
 
 
+def saturation(usage: Usage) -> str | None:
+    """Checks that a load at a fixed rate left some of the CPU time unused."""
+    share = (usage.broker + usage.generator) / (usage.elapsed * usage.cores)
+    if share > MAX_BUSY_SHARE:
+        return f"the brokers and their clients used {share:.0%} of all cores"
+    return None
+
+
 def generator_is_late(result: Mapping[str, float], percentile: str) -> str | None:
     """Checks a result of `load latency`, which counts from the time when a record is due."""
     late, latency = result[f"late {percentile} ms"], result[f"{percentile} ms"]
@@ -86,7 +96,8 @@ def overload(result: Mapping[str, float]) -> str | None:
     first, last = result["first third p50 ms"], result["last third p50 ms"]
     if last > 2 * first + 1:
         return f"a queue grew: the median rose from {first:.1f} to {last:.1f} ms"
-    share = result["held back"] / result["records"]
+    # Only load.rs knows which records have waited.
+    share = result.get("held back", 0) / result["records"]
     if share > MAX_HELD_BACK_SHARE:
         return f"a queue stood: {share:.0%} of the records waited for earlier requests"
     return None
@@ -120,19 +131,28 @@ def tasks(folder: str) -> dict[int, Task]:
 
 
 class Snapshot:
-    """The CPU clocks at one moment. `broker` is a process id, or None before its start."""
+    """The CPU clocks at one moment.
 
-    def __init__(self, broker: int | None, proc: str = "/proc") -> None:
+    `broker` is a process id, those of a cluster, or None before the start. `generator` is the
+    process id of a load generator that still runs; one that has ended counts without it.
+    """
+
+    def __init__(
+        self, broker: int | Sequence[int] | None, proc: str = "/proc", generator: int | None = None
+    ) -> None:
         self.time = time.perf_counter()
+        brokers = [broker] if isinstance(broker, int) else broker or []
         processes = tasks(proc)
-        self.broker = processes[broker].seconds if broker else 0.0
-        threads = tasks(f"{proc}/{broker}/task") if broker else {}
-        self.compilers = {id: it.seconds for id, it in threads.items() if "CompilerThre" in it.name}
+        self.broker = sum(processes[id].seconds for id in brokers)
+        threads = [it for id in brokers for it in tasks(f"{proc}/{id}/task").items()]
+        self.compilers = {id: it.seconds for id, it in threads if "CompilerThre" in it.name}
         # Kernel threads do not count, because they write the broker's files.
-        others = (it for id, it in processes.items() if id not in (broker, os.getpid()))
+        others = (it for id, it in processes.items() if id not in (*brokers, generator, os.getpid()))
         self.others = sum(it.seconds + it.children_seconds for it in others if not it.is_kernel)
         children = resource.getrusage(resource.RUSAGE_CHILDREN)
         self.generator = children.ru_utime + children.ru_stime
+        if generator:
+            self.generator += processes[generator].seconds
         self.steal = int(Path(proc, "stat").read_text().split()[8]) / TICKS
 
     def since(self, start: Snapshot) -> Usage:

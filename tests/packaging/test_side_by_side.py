@@ -78,7 +78,7 @@ class Rules(unittest.TestCase):
 
 
 class Clocks(unittest.TestCase):
-    def snapshot(self, seconds):
+    def snapshot(self, seconds, is_cluster=False):
         """Returns the clocks of a machine on which every task has used so many seconds of each kind."""
         with tempfile.TemporaryDirectory() as proc:
             ticks, me = seconds * validity.TICKS, os.getpid()
@@ -90,15 +90,27 @@ class Clocks(unittest.TestCase):
                 (f"{me + 1}/task/2", "data-plane-kafk", 0),
                 (me + 2, "kworker/u4:0", validity.PF_KTHREAD),
                 (me + 3, "a (b) c", 0),
+                *([(me + 4, "java", 0), (f"{me + 4}/task/3", "C1 CompilerThre", 0), (me + 5, "clients", 0)] if is_cluster else []),
             ]:
                 path = Path(proc, str(folder))
                 path.mkdir(parents=True)
                 (path / "stat").write_text(f"1 ({name}) S 1 1 1 0 -1 {flags} 9 9 9 9 {ticks} {ticks} {ticks} {ticks} 20 0\n")
+            if is_cluster:
+                return validity.Snapshot([me + 1, me + 4], proc, generator=me + 5)
             return validity.Snapshot(me + 1, proc)
 
     def test_the_broker_the_script_and_the_kernel_are_not_other_processes(self):
         used = self.snapshot(3).since(self.snapshot(2))
         self.assertEqual((used.broker, used.jit, used.others, used.steal), (2, 2, 4, 1))
+
+    def test_the_nodes_of_a_cluster_and_a_running_generator_are_not_other_processes(self):
+        used = self.snapshot(3, is_cluster=True).since(self.snapshot(2, is_cluster=True))
+        self.assertEqual((used.broker, used.jit, used.others), (4, 4, 4))
+        self.assertAlmostEqual(used.generator, 2)
+
+    def test_brokers_and_clients_saturate_the_cores_together(self):
+        self.assertIsNone(validity.saturation(dataclasses.replace(QUIET, broker=13)))
+        self.assertIn("90% of all cores", validity.saturation(dataclasses.replace(QUIET, broker=15)))
 
 
 class Rows(unittest.TestCase):
