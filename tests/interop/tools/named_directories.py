@@ -21,6 +21,10 @@ SCRIPTS = {
         "--only ottla --partitions 10 --warm-seconds 1 --write-seconds 1 --idle-seconds 1",
         "sums of three nodes",
     ),
+    "benches/production": (
+        "--only ottla --applications 1 --seconds 1 --rounds 1 --warm-up 1",
+        "Every record arrived",
+    ),
     "benches/replication": ("--short --only ottla --rounds 1 --gigabytes 0.05", "a request"),
     "benches/sql": ("--parts filter --records 200", "peak MB"),
     "benches/streams": ("--only ottla --parts count --records 200", "CPU"),
@@ -37,6 +41,9 @@ def stays(suite, script):
     suite.need_java()
     if script in ("benches/flush", "benches/replication"):
         suite.example("load")
+    if script == "benches/production":
+        suite.need("openssl")
+        suite.go_program("applications")
     named = Path(suite.folder(f"named-{Path(script).name}"))
     # The scripts use some of these names for directories of their own.
     for name in ("notes", "codecs/notes", "new-ottla/data/notes", "ottla-1/notes"):
