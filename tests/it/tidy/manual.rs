@@ -10,15 +10,15 @@ use super::{files_below, root};
 
 /// The most words that each part of `docs/README.md` may have, with code and table borders.
 const WORD_BUDGETS: [(&str, usize); 9] = [
-    ("Start", 3_400),
-    ("Tools", 9_300),
-    ("Production", 12_400),
-    ("Other security", 4_700),
-    ("Schema Registry", 2_600),
-    ("Connect", 16_600),
-    ("SQL", 5_700),
-    ("Rust", 2_200),
-    ("Reference", 18_000),
+    ("Start", 4_410),
+    ("Tools", 9_070),
+    ("Production", 12_340),
+    ("Other security", 4_370),
+    ("Schema Registry", 2_210),
+    ("Connect", 16_390),
+    ("SQL", 5_480),
+    ("Rust", 1_900),
+    ("Reference", 18_830),
 ];
 
 fn pages_for_users() -> Vec<PathBuf> {
@@ -168,6 +168,40 @@ fn each_part_stays_within_its_budget() {
         );
     }
     assert!(words.is_empty(), "these parts have no budget: {words:?}");
+}
+
+#[test]
+fn the_manual_has_the_names_that_newcomers_search_for() {
+    let manual: String = pages_for_users()
+        .iter()
+        .map(|page| std::fs::read_to_string(page).expect("a page"))
+        .collect();
+
+    for name in [
+        "--override advertised.listeners=",
+        "KAFKA_ADVERTISED_LISTENERS",
+        "ScramLoginModule",
+        r#"{"base64":"#,
+        "`%h`",
+        "TopicNameMatches",
+        "WINDOW_TYPE",
+        "kafkastore.bootstrap.servers",
+    ] {
+        assert!(manual.contains(name), "no page has {name}");
+    }
+}
+
+#[test]
+fn the_listeners_for_docker_are_those_of_the_tested_compose_file() {
+    let page = include_str!("../../../docs/broker/containers.md");
+    let compose_file = include_str!("../../../packaging/image/compose/one-node.yml");
+
+    let (_, rest) = page.split_once("```yaml\n").expect("an example");
+    let (example, _) = rest.split_once("```").expect("its end");
+    for variable in example.lines() {
+        let is_tested = compose_file.lines().any(|line| line.trim() == variable);
+        assert!(is_tested, "one-node.yml lacks {variable}");
+    }
 }
 
 #[test]
