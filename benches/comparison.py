@@ -22,8 +22,9 @@ FETCH_CPU = "CPU seconds per GB fetched"
 RATE = 1000
 LATENCY = {it: f"End-to-end latency at {RATE:,} records/s, {it}, ms" for it in ("p50", "p99")}
 LOADED_MEMORY = "Memory after these loads, MB"
-#: The README shows the first four of these that are valid.
-HEADLINES = (START, IDLE_MEMORY, PRODUCE, LATENCY["p50"], PRODUCE_CPU, TOOL)
+#: The README shows the first README_ROWS of these that are valid, in this order.
+HEADLINES = (TOOL, START, IDLE_MEMORY, PRODUCE, LATENCY["p50"], PRODUCE_CPU, FETCH)
+README_ROWS = 5
 
 
 @dataclass(frozen=True)
@@ -108,10 +109,9 @@ def publish(root: Path, method: str, rows: Sequence[Row]) -> None:
     """Writes between the markers of the README and of the performance page, or of neither."""
     kinds = ["ottla", "apache"]
     accepted = {it.name: it for it in rows if not it.rejection}
-    chosen = [name for name in HEADLINES if name in accepted][:4]
-    if len(chosen) < 4:
+    headlines = [accepted[name] for name in HEADLINES if name in accepted][:README_ROWS]
+    if len(headlines) < README_ROWS:
         raise SystemExit("too many rows were rejected, so nothing is written; run it on a quiet machine")
-    headlines = [it for it in rows if it.name in chosen]
     performance = root / "docs/reference/performance.md"
     texts = {
         root / "README.md": table(headlines, kinds, with_spread=False) + replay_row(performance.read_text()),

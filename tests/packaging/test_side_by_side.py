@@ -150,7 +150,7 @@ class Pages(unittest.TestCase):
     def test_the_pages_get_no_rejected_row_and_no_floor(self):
         before = [it.read_text() for it in self.pages]
         readme, performance = self.publish(comparison.PRODUCE)
-        self.assertEqual((readme.count("| 777 | 888 |"), performance.count("| 777 (")), (4, 5))
+        self.assertEqual((readme.count("| 777 | 888 |"), performance.count("| 777 (")), (5, 6))
         self.assertIn(f"- {comparison.PRODUCE}: a queue grew.", performance)
         for old, new in zip(before, (readme, performance)):
             self.assertNotIn(f"| {comparison.PRODUCE} |", new)
@@ -162,6 +162,11 @@ class Pages(unittest.TestCase):
         row = comparison.replay_row(self.pages[1].read_text())
         self.assertIn(row, self.pages[0].read_text())
         self.assertIn(f"| 777 | 888 |\n{row}", self.publish()[0])
+
+    def test_the_readme_names_the_machine_of_its_table(self):
+        readme, performance = (it.read_text() for it in self.pages)
+        machine = performance.split("\nMachine: ")[1].split(",")[0]
+        self.assertIn(f" on {machine};", readme.split("<!-- end -->")[1])
 
     def test_too_few_rows_change_no_page(self):
         before = [it.read_text() for it in self.pages]

@@ -157,11 +157,16 @@ impl User {
     }
 }
 
-/// Runs the examples of a page in their order. The first one starts the broker.
+/// Starts the broker as the page does, and then runs its other examples in their order.
 async fn run_examples(page: &str, has_default_ports: bool) -> (User, Child) {
     let mut user = User::new();
-    let examples = examples(page);
-    let ((serve, shown), commands) = examples.split_first().expect("examples");
+    let mut commands = examples(page);
+    let serve_index = commands
+        .iter()
+        .position(|(command, _)| command.starts_with("ottla serve"))
+        .expect("an example starts the broker");
+    let (serve, shown) = commands.remove(serve_index);
+
     let listen = if has_default_ports {
         ""
     } else {
@@ -184,7 +189,7 @@ async fn run_examples(page: &str, has_default_ports: bool) -> (User, Child) {
                 text.replace(theirs, ours)
             })
     };
-    assert!(is_shown(&here(shown), &ready), "{serve} prints\n{ready}");
+    assert!(is_shown(&here(&shown), &ready), "{serve} prints\n{ready}");
 
     if has_default_ports {
         assert_eq!(addresses, DEFAULT_ADDRESSES);
@@ -200,7 +205,7 @@ async fn run_examples(page: &str, has_default_ports: bool) -> (User, Child) {
     }
 
     assert!(commands.len() >= 5, "{commands:?}");
-    for (command, shown) in commands {
+    for (command, shown) in &commands {
         let output = user.types(&here(command)).await;
         assert!(
             is_shown(shown, &output),
@@ -215,6 +220,21 @@ async fn run_examples(page: &str, has_default_ports: bool) -> (User, Child) {
 #[tokio::test]
 async fn the_examples_of_the_readme_print_what_it_shows() {
     run_examples(README, false).await;
+}
+
+#[test]
+fn the_first_screen_of_the_readme_shows_the_four_tools() {
+    let first_screen: Vec<&str> = README.lines().take(30).collect();
+    for tool in [
+        "kafka-topics",
+        "kafka-console-producer",
+        "kafka-console-consumer",
+        "kafka-consumer-groups",
+    ] {
+        let prompt = format!("$ {tool} ");
+        let is_example = |line: &&str| line.starts_with(&prompt);
+        assert!(first_screen.iter().any(is_example), "{tool} is missing");
+    }
 }
 
 #[tokio::test]

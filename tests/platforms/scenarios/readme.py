@@ -37,7 +37,9 @@ def is_taken(port: int) -> bool:
 
 @scenario
 def examples_print_what_it_shows(user: User) -> None:
-    (serve, _, ready), *others = examples()
+    # The README shows the tools before the command that starts their broker.
+    serve, _, ready = next(it for it in examples() if it[0].startswith("ottla serve"))
+    others = [it for it in examples() if it[0] != serve]
     if taken := [port for port in re.findall(r"localhost:(\d+)", ready) if is_taken(int(port))]:
         raise Skip(f"another program has the port {taken[0]}")
 
