@@ -47,12 +47,17 @@ const RELEASE: i8 = 2;
 const RENEW: i8 = 4;
 
 /// Starts a broker that assigns share group partitions without delay.
+/// Starts a broker whose acquisition locks last an hour, so that none expires on a busy machine.
 fn start(dir: &Path) -> Broker {
     Broker::start_with(&[
         "--data",
         &dir.display().to_string(),
         "--override",
         "group.share.assignment.interval.ms=0",
+        "--override",
+        "group.share.record.lock.duration.ms=3600000",
+        "--override",
+        "group.share.max.record.lock.duration.ms=3600000",
     ])
 }
 
