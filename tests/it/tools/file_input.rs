@@ -308,6 +308,22 @@ async fn unnamed_and_repeated_columns_are_named_by_position() {
 }
 
 #[tokio::test]
+async fn the_type_line_of_powershell_is_not_the_header() {
+    let broker = Broker::start();
+    broker.connect().create_topic("t", 1);
+
+    for (flags, input, expected) in [
+        ("", "#TYPE System.Object\r\n'a'\r\n'x'\r\n", "{'a':'x'}"),
+        ("", "#TYPE System.Object\na,b\nx,y\n", "{'a':'x','b':'y'}"),
+        ("", "#TYPE\nx\n", "{'#TYPE':'x'}"),
+        ("--header-line 1", "#TYPE a\nx\n", "{'#TYPE a':'x'}"),
+    ] {
+        let (records, messages) = preview_csv(&broker, flags, input).await;
+        assert_eq!(records, expected, "{input}: {messages}");
+    }
+}
+
+#[tokio::test]
 async fn a_preamble_as_wide_as_the_table_causes_a_warning() {
     let broker = Broker::start();
     broker.connect().create_topic("t", 1);

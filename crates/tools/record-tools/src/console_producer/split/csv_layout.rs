@@ -56,7 +56,8 @@ pub(super) fn filled_cells(row: &ByteRecord) -> usize {
         .count()
 }
 
-/// Skips Excel's `sep=` line and the lines before `--header-line`, and detects the layout.
+/// Skips Excel's `sep=` line, PowerShell's `#TYPE` line and the lines before `--header-line`, and
+/// detects the layout.
 pub(super) fn detect(
     stream: &mut Stream,
     settings: &Settings,
@@ -76,6 +77,13 @@ pub(super) fn detect(
         _ => (None, 0),
     };
     stream.consume(length);
+
+    // Above a single column, this line would be taken for the header.
+    if settings.header_line.is_none() && stream.pending().starts_with(b"#TYPE ") {
+        while !matches!(stream.peek(0)?, None | Some(b'\r' | b'\n')) {
+            stream.consume(1);
+        }
+    }
 
     while settings.header_line.is_some_and(|line| stream.line < line) && stream.peek(0)?.is_some() {
         stream.consume(1);
