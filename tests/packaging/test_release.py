@@ -54,7 +54,7 @@ class Release(Scratch):
             self.write(name, RELEASED, 0o755)
         self.write("tests/released/sample", "")
         self.write("Cargo.toml", 'version = "1.2.3"\n')
-        self.write("CHANGELOG.md", "# Changelog\n## 1.2.3\n")
+        self.write("CHANGELOG.md", "# Changelog\n## 1.2.3\n\nReleased on 2027-01-01.\n")
         self.write(".gitignore", "/target\n")
         shutil.copy(ROOT / "packaging/release", self.repo / "packaging")
         self.head = self.commit()
@@ -182,6 +182,14 @@ class Release(Scratch):
         self.assertEqual(self.release(1, "build", COMMIT="0123456789ab")["build"], "FAILED")
         self.assertEqual(self.release(1, "licences", ACT="echo changed > tests/released/sample")["licences"], "FAILED")
         self.release(2, "licences")
+
+    def test_the_version_needs_a_dated_section_in_the_changelog(self):
+        earlier = "\n## 1.2.2\n\nReleased on 2027-01-01.\n"
+        for heading in ("Unreleased", "1.2.3"):
+            self.write("CHANGELOG.md", f"# Changelog\n## {heading}\n\nA summary.\n{earlier}")
+            self.commit()
+            self.assertEqual(self.release(1, "build")["build"], "FAILED")
+            self.assertIn("CHANGELOG.md has no section 1.2.3", self.said)
 
     def test_a_trial_compiles_nothing_and_leaves_no_result_for_a_release(self):
         self.release(0, "--trial", "tools/ottla")

@@ -97,6 +97,7 @@ fn links(page: &Path) -> Vec<(PathBuf, Option<String>)> {
 fn every_link_leads_to_a_file_and_a_heading() {
     let mut pages = files_below(&root().join("docs"), "md");
     pages.extend(["README.md", "CHANGELOG.md", "CONTRIBUTING.md"].map(|name| root().join(name)));
+    pages.extend(files_below(&root().join("changelogs"), "md"));
 
     let mut checked = 0;
     let mut broken = Vec::new();
