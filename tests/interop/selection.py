@@ -53,6 +53,8 @@ NOT_IN_ONCE = (
     r"tiered-(swap|mixed)-(s3|encrypted)",
     # These test the benchmarks' scripts.
     r"named-directory-of-(?!run).*",
+    # These need programs that the suite does not install, and a skip would leave a release partial.
+    r"client-guide-(fluentd|ansible)",
     # These need another build: that of the Rust tests, or that of an old commit.
     r"wire-golden-.*",
     r"roll-from-b98e06e.*",
