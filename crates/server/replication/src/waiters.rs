@@ -30,6 +30,9 @@ use dirty_partitions::Watch;
 pub struct Waiter {
     notify: Notify,
     wake_state: Mutex<WakeState>,
+    /// Whether the request runs as soon as it is woken, and so may be the head of a chain. A
+    /// pipelined produce request does not: it waits for the requests before it.
+    may_be_head: bool,
 }
 
 #[derive(Debug, Default)]
@@ -60,6 +63,15 @@ impl Waiter {
         Arc::default()
     }
 
+    /// Returns a waiter for a request that is the only one of its connection.
+    #[doc(hidden)]
+    pub fn for_fetch() -> Arc<Waiter> {
+        Arc::new(Waiter {
+            may_be_head: true,
+            ..Waiter::default()
+        })
+    }
+
     /// Completes the pending [`Waiter::woken`] call, or else the next one.
     pub fn wake(&self) {
         self.notify.notify_one();
@@ -84,6 +96,7 @@ impl Waiter {
             // Only a sleeping waiter has the `SleepGuard` that passes a wake-up on.
             WakeState::Awake => return self.wake(),
             asleep if head.is_some() => *asleep = WakeState::Chained,
+            _ if !self.may_be_head => return self.wake(),
             asleep => *asleep = WakeState::ChainHead(Vec::new()),
         }
 
@@ -163,8 +176,7 @@ impl WaiterSet {
         self.wake_each(|waiter| waiter.wake());
     }
 
-    /// Wakes one waiter, which wakes the others when it runs. This is meant for the few followers
-    /// of a partition.
+    /// Wakes one fetch, which wakes the remaining waiters when it runs.
     ///
     /// Tokio runs one woken task on the current thread, but a second task unparks another thread.
     /// That costs more than the fetch response, and would send the response before the whole
@@ -178,10 +190,11 @@ impl WaiterSet {
         self.wake_ups.fetch_add(1, Ordering::AcqRel);
 
         let mut waiters = self.lock();
-        waiters.registered.values().for_each(&mut wake);
+        // Watches come first, because each belongs to a fetch, which can be the head of a chain.
         while let Some(watch) = waiters.watches.pop() {
             watch.fire().iter().for_each(&mut wake);
         }
+        waiters.registered.values().for_each(&mut wake);
     }
 
     fn lock(&self) -> MutexGuard<'_, Waiters> {
@@ -220,7 +233,7 @@ mod tests {
     fn chained_waiters_all_wake_even_if_the_first_is_cancelled() {
         for gives_up in [false, true] {
             let set = Arc::new(WaiterSet::default());
-            let waiters = [(); 3].map(|()| Waiter::new());
+            let waiters = [(); 3].map(|()| Waiter::for_fetch());
             let _registrations = waiters.each_ref().map(|waiter| set.register(waiter));
             let context = &mut std::task::Context::from_waker(std::task::Waker::noop());
             let [mut first, mut second] = [0, 1].map(|at| Box::pin(waiters[at].woken()));
@@ -246,6 +259,20 @@ mod tests {
                 "it did not sleep yet"
             );
         }
+    }
+
+    #[test]
+    fn no_waiter_depends_on_a_produce_request_that_is_not_polled() {
+        let set = Arc::new(WaiterSet::default());
+        let waiters = [Waiter::new(), Waiter::for_fetch(), Waiter::new()];
+        let _registrations = waiters.each_ref().map(|waiter| set.register(waiter));
+        let context = &mut std::task::Context::from_waker(std::task::Waker::noop());
+        let mut sleeps = waiters.each_ref().map(|waiter| Box::pin(waiter.woken()));
+        let mut is_woken = |at: usize| sleeps[at].as_mut().poll(context).is_ready();
+        assert_eq!([0, 1, 2].map(&mut is_woken), [false; 3]);
+
+        set.wake_chained();
+        assert_eq!([1, 2, 0].map(&mut is_woken), [true; 3]);
     }
 
     #[test]

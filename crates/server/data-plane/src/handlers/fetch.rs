@@ -459,7 +459,7 @@ pub async fn read_or_wait(
         drop(pass);
 
         let (waiter, wait_started, registrations) = waiting.get_or_insert_with(|| {
-            let waiter = Waiter::new();
+            let waiter = Waiter::for_fetch();
             context.wake_on_change(&waiter);
             (
                 waiter,

@@ -309,7 +309,7 @@ impl<L: ReplicaLog> Partition<L> {
             self.host.request_isr_change(&self.topic_partition);
         }
         if effects.wakes_clients {
-            self.waiters.wake_all();
+            self.waiters.wake_chained();
         }
         Ok(())
     }
