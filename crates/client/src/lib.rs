@@ -67,6 +67,7 @@ mod reachability;
 pub mod retry;
 mod service_replicas;
 pub mod share_consumer;
+mod stop_signal;
 
 pub use admin::Admin;
 pub use cluster::Cluster;

@@ -239,7 +239,12 @@ macro_rules! write_through {
                 context: &mut Context<'_>,
                 slices: &[IoSlice<'_>],
             ) -> Poll<io::Result<usize>> {
-                Pin::new(&mut self.$field).poll_write_vectored(context, slices)
+                let inner = Pin::new(&mut self.$field);
+                match slices {
+                    // This becomes `send`, which skips the kernel's checks for files.
+                    [bytes] => inner.poll_write(context, bytes),
+                    _ => inner.poll_write_vectored(context, slices),
+                }
             }
 
             fn is_write_vectored(&self) -> bool {

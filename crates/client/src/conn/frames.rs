@@ -1,6 +1,7 @@
 //! A connection's writer and reader tasks. The reader also detects non-Kafka servers.
 
 use std::io;
+use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes, BytesMut};
@@ -13,6 +14,7 @@ use super::buffer_pool::BufferPool;
 use super::login::Session;
 use super::writer::Writer;
 use super::{Disconnect, OutgoingRequest, Shared, io_error_text, tls};
+use crate::stop_signal::until_stopped;
 
 /// The maximum allocation ahead of the received bytes while reading a frame.
 const READ_AHEAD_BYTES: usize = 8 << 20;
@@ -41,10 +43,8 @@ pub(super) async fn write_frames(
         }
         Ok(())
     };
-    tokio::select! {
-        biased;
-        _ = shared.ended() => {}
-        Err(reason) = writing => shared.close(reason),
+    if let Some(Err(reason)) = until_stopped(shared.shutdown.subscribe(), pin!(writing)).await {
+        shared.close(reason);
     }
 }
 
@@ -59,9 +59,9 @@ impl Drop for CloseOnDrop<'_> {
 
 pub(super) async fn read_frames(mut socket: ReadHalf, shared: Arc<Shared>) {
     let _closing = CloseOnDrop(&shared);
-    tokio::select! {
-        _ = shared.ended() => {}
-        io_error_text = read_until_closed(&mut socket, &shared) => shared.close(io_error_text),
+    let reading = pin!(read_until_closed(&mut socket, &shared));
+    if let Some(reason) = until_stopped(shared.shutdown.subscribe(), reading).await {
+        shared.close(reason);
     }
 }
 

@@ -12,10 +12,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use ottla_client::internal::until_stopped;
 use ottla_control_plane::authentication::ListenerSecurity;
 use ottla_security::transport::Transport;
 use ottla_server_common::request_context::Peer;
-use ottla_server_common::tasks::is_stopping;
 use ottla_wire::protocol::api_key::Api;
 use tokio::net::TcpStream;
 use tracing::{debug, info, warn};
@@ -59,15 +59,16 @@ pub fn serve(
     held: impl Send + 'static,
 ) -> impl Future<Output = ()> + Send {
     let mut socket = Socket::new(Transport::Plain(stream), dispatcher.role.node(), &peer);
-    let mut shutdown = dispatcher.role.shutdown_signal();
+    let shutdown = dispatcher.role.shutdown_signal();
     let cleanup = CleanupGuard { dispatcher, peer };
 
     async move {
-        tokio::select! {
-            biased;
-            _ = shutdown.wait_for(is_stopping) => {}
-            () = serve_requests(&cleanup.dispatcher, &mut socket, &cleanup.peer, None) => {}
-        }
+        let CleanupGuard { dispatcher, peer } = &cleanup;
+        until_stopped(
+            shutdown,
+            pin!(serve_requests(dispatcher, &mut socket, peer, None)),
+        )
+        .await;
 
         drop(cleanup);
         drop(held);
@@ -82,7 +83,7 @@ pub(crate) async fn serve_secured(
     mut peer: Peer,
     held: impl Send + 'static,
 ) {
-    let mut shutdown = dispatcher.role.shutdown_signal();
+    let shutdown = dispatcher.role.shutdown_signal();
 
     let serving = async move {
         // If a disk stalls, the broker closes its followers' connections through a duplicate of
@@ -120,12 +121,7 @@ pub(crate) async fn serve_secured(
         }
     };
 
-    tokio::select! {
-        biased;
-        _ = shutdown.wait_for(is_stopping) => {}
-        () = Box::pin(serving) => {}
-    }
-
+    until_stopped(shutdown, Box::pin(serving).as_mut()).await;
     drop(held);
 }
 

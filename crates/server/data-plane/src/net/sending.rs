@@ -6,7 +6,10 @@
 //! - With TLS, a response of any size passes through one small buffer.
 //! - Pages that were evicted since the fetch read them are loaded on another thread.
 
+use std::future::poll_fn;
 use std::io::{self, IoSlice};
+use std::pin::pin;
+use std::task::Poll;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
@@ -61,13 +64,25 @@ pub(super) async fn send_encrypted(
             left -= len;
 
             if filled == buffer.len() || left == 0 {
-                timeout(idle, stream.write_all(&buffer[..filled])).await??;
+                write_within(idle, stream.write_all(&buffer[..filled])).await?;
                 filled = 0;
             }
         }
     }
 
-    timeout(idle, stream.flush()).await?
+    write_within(idle, stream.flush()).await
+}
+
+/// Like [`timeout`], but creates no timer if the socket takes the bytes at once, as it mostly does.
+async fn write_within(
+    idle: Duration,
+    write: impl Future<Output = io::Result<()>>,
+) -> io::Result<()> {
+    let mut write = pin!(write);
+    match poll_fn(|context| Poll::Ready(write.as_mut().poll(context))).await {
+        Poll::Ready(written) => written,
+        Poll::Pending => timeout(idle, write).await?,
+    }
 }
 
 pub(super) struct PlainSender<'a> {
