@@ -3,25 +3,27 @@
 //! Partitions share a request's size limit, and only the first non-empty partition may exceed it.
 //! Partitions that returned records move to the back, so that busy partitions cannot starve others.
 
-use std::collections::BTreeMap;
+use std::hash::Hash;
+
+use ottla_wire::internal::LookupMap;
 
 /// The order in which partitions are listed in a Fetch request.
 #[derive(Debug)]
 pub struct FetchOrder<K> {
-    turns: BTreeMap<K, u64>,
+    turns: LookupMap<K, u64>,
     last_turn: u64,
 }
 
 impl<K> Default for FetchOrder<K> {
     fn default() -> FetchOrder<K> {
         FetchOrder {
-            turns: BTreeMap::new(),
+            turns: LookupMap::default(),
             last_turn: 0,
         }
     }
 }
 
-impl<K: Ord + Clone> FetchOrder<K> {
+impl<K: Eq + Hash + Clone> FetchOrder<K> {
     /// Moves a partition to the back of the queue. Used when it is new or has returned records.
     pub fn move_to_end(&mut self, partition: &K) {
         self.last_turn += 1;

@@ -1,6 +1,7 @@
 //! Internals for ottla's other crates. They may change in any release.
 
 pub use crate::common::backoff::Backoff;
+pub use crate::common::lookup_map::{LookupMap, LookupState};
 
 pub mod address {
     pub use crate::common::address::*;

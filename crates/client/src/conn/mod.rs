@@ -32,8 +32,8 @@ use std::{fmt, io};
 
 use bytes::{Bytes, BytesMut};
 use ottla_wire::common::random::Random;
-use ottla_wire::internal::Backoff;
 use ottla_wire::internal::sync::Mutex;
+use ottla_wire::internal::{Backoff, LookupMap};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
@@ -114,7 +114,7 @@ impl ConnectionOptions {
 /// The APIs and features that a broker announces.
 #[derive(Clone, Debug, Default)]
 pub struct ServedApis {
-    ranges: HashMap<i16, VersionRange>,
+    ranges: LookupMap<i16, VersionRange>,
     /// Finalized feature levels, for example of `metadata.version`.
     pub finalized_features: HashMap<String, i16>,
     /// The finalized features epoch, which increases with each change; -1 if unknown.
@@ -189,7 +189,7 @@ struct OutgoingRequest {
 
 struct State {
     next_correlation_id: i32,
-    pending: HashMap<i32, oneshot::Sender<ResponseBytes>>,
+    pending: LookupMap<i32, oneshot::Sender<ResponseBytes>>,
     /// When a request was last queued or a response last arrived.
     last_used: Instant,
     answered_at: Instant,
@@ -661,7 +661,7 @@ impl Connection {
 
         let state = State {
             next_correlation_id: FIRST_CORRELATION_ID,
-            pending: HashMap::new(),
+            pending: LookupMap::default(),
             last_used: Instant::now(),
             answered_at: Instant::now(),
             timed_out_at: None,

@@ -1,12 +1,13 @@
-//! Caches the topics that a connection may read or write, until the ACLs change.
+//! Caches the topics that a connection may read or write, and whether it may fetch as a follower,
+//! until the ACLs change.
 //!
 //! Denials are not cached, because each one goes to the audit log.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use ottla_security::acl::Resource;
 use ottla_security::principal::Principal;
+use ottla_wire::internal::LookupMap;
 use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::acls::{AclOperation, ResourceType};
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -24,8 +25,8 @@ pub struct PermissionCache(Mutex<Option<Box<CachedPermissions>>>);
 struct CachedPermissions {
     version: u64,
     principal: Arc<Principal>,
-    /// A bitmask of allowed operations, keyed by topic name.
-    topics: HashMap<Box<str>, u8>,
+    /// A bitmask of allowed operations, keyed by the resource's name.
+    topics: LookupMap<Box<str>, u8>,
     bytes: usize,
 }
 
@@ -42,6 +43,7 @@ impl PermissionCache {
         let bit = match (resource.resource_type, operation) {
             (ResourceType::Topic, AclOperation::Read) => 1,
             (ResourceType::Topic, AclOperation::Write) => 2,
+            (ResourceType::Cluster, AclOperation::ClusterAction) => 4,
             _ => return decide(),
         };
         let mut rights = self.0.lock();
@@ -51,7 +53,7 @@ impl PermissionCache {
             Box::new(CachedPermissions {
                 version,
                 principal: Arc::clone(principal),
-                topics: HashMap::new(),
+                topics: LookupMap::default(),
                 bytes: 0,
             })
         });
@@ -117,6 +119,17 @@ mod tests {
         ] {
             assert!(!is_remembered(allowed, asked), "{asked:?}");
         }
+    }
+
+    #[test]
+    fn a_followers_permission_is_cached_apart_from_a_topic_of_the_same_name() {
+        let follows = (1, "a", AclOperation::ClusterAction, Resource::CLUSTER);
+        let reads = (1, "a", Read, Resource::topic(Resource::CLUSTER.name));
+
+        assert!(is_remembered(follows, follows));
+        assert!(!is_remembered(follows, (2, "a", follows.2, follows.3)));
+        assert!(!is_remembered(follows, reads));
+        assert!(!is_remembered(reads, follows));
     }
 
     #[test]

@@ -53,7 +53,6 @@
 //! - A change that wakes no waiter: each partition is read every five to ten minutes, a few with
 //!   each request.
 
-use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::net::IpAddr;
 use std::sync::{Arc, MutexGuard};
@@ -65,6 +64,7 @@ use ottla_replication::waiters::dirty_partitions::{DirtyPartitions, Watch, Watch
 use ottla_security::principal::Principal;
 use ottla_wire::common::random::Random;
 use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::LookupMap;
 use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::fetch_response::PartitionData;
@@ -102,6 +102,8 @@ pub struct PartitionFetch {
     /// The follower's log start offset, or -1 for a consumer.
     pub(crate) log_start_offset: i64,
     pub(crate) max_bytes: i32,
+    /// The partition's index in its session, which sets it. It saves a lookup by name or id.
+    pub(crate) session_index: usize,
 }
 
 #[derive(Clone, Debug)]
@@ -173,9 +175,7 @@ impl FetchContext {
     /// Marks a partition idle until the returned watch fires. Call after [`FetchSessions::close`].
     pub(crate) fn rest(&self, wanted: &PartitionFetch) -> Option<Arc<Watch>> {
         let mut session = self.kind.session()?;
-        let at = *session
-            .index
-            .get(&(wanted.topic.clone(), wanted.partition))?;
+        let at = session.index_of(wanted)?;
         let guard = session.dirty.watch(at);
         let watch = guard.watch();
         session.partitions[at].as_mut()?.watch = Some(guard);
@@ -211,7 +211,7 @@ struct FetchSession {
     /// A removed partition leaves `None`, because watches refer to partitions by index.
     partitions: Vec<Option<CachedPartition>>,
     /// The position of each partition in `partitions`.
-    index: HashMap<(TopicKey, i32), usize>,
+    index: LookupMap<(TopicKey, i32), usize>,
     /// The highest read-order number assigned so far.
     last_read_order: u64,
     /// The indexes of all awake partitions. Between requests it may contain stale entries.
@@ -252,7 +252,7 @@ pub struct FetchSessions {
 
 #[derive(Debug)]
 struct SessionCache {
-    slots: HashMap<i32, SessionSlot>,
+    slots: LookupMap<i32, SessionSlot>,
     random: Random,
     evictions: u64,
 }
@@ -262,7 +262,7 @@ impl FetchSessions {
         FetchSessions {
             max_sessions,
             state: Mutex::new(SessionCache {
-                slots: HashMap::new(),
+                slots: LookupMap::default(),
                 random,
                 evictions: 0,
             }),
@@ -387,12 +387,10 @@ impl FetchSessions {
             }
             SessionKind::Incremental(session, _) => {
                 let mut session = session.lock();
-                results.retain(|(topic, data)| {
-                    let Some(&at) = session.index.get(&(topic.clone(), data.partition_index))
-                    else {
-                        return true;
-                    };
-                    session.must_respond(at, data)
+                let mut wanted = context.wanted.iter();
+                results.retain(|(_, data)| {
+                    let at = wanted.next().and_then(|wanted| session.index_of(wanted));
+                    at.is_none_or(|at| session.must_respond(at, data))
                 });
                 (session.id, results)
             }
@@ -439,7 +437,7 @@ impl FetchSessions {
             is_privileged,
             reader,
             partitions: Vec::new(),
-            index: HashMap::new(),
+            index: LookupMap::default(),
             last_read_order: 0,
             awake: Vec::new(),
             dirty: Arc::default(),
@@ -509,6 +507,14 @@ impl SessionCache {
 }
 
 impl FetchSession {
+    /// Returns the index of a partition that a request has read, unless a later request has removed
+    /// or moved it.
+    fn index_of(&self, wanted: &PartitionFetch) -> Option<usize> {
+        let at = wanted.session_index;
+        let known = &self.partitions.get(at)?.as_ref()?.wanted;
+        (known.partition == wanted.partition && known.topic == wanted.topic).then_some(at)
+    }
+
     /// Applies an incremental request: adds or changes `requested`, and removes `forgotten`.
     fn update(&mut self, requested: &[PartitionFetch], forgotten: &[(TopicKey, i32)]) {
         for wanted in requested {
@@ -516,16 +522,21 @@ impl FetchSession {
                 .index
                 .entry((wanted.topic.clone(), wanted.partition))
                 .or_insert(self.partitions.len());
+            let wanted = PartitionFetch {
+                session_index: at,
+                ..wanted.clone()
+            };
+
             match self.partitions.get_mut(at).and_then(Option::as_mut) {
                 Some(cached) => {
-                    cached.wanted = wanted.clone();
+                    cached.wanted = wanted;
                     self.wake(at);
                 }
                 None => {
                     self.last_read_order += 1;
                     let turn = self.last_read_order;
                     let cached = CachedPartition {
-                        wanted: wanted.clone(),
+                        wanted,
                         turn,
                         high_watermark: -1,
                         log_start_offset: -1,
@@ -554,6 +565,7 @@ impl FetchSession {
         self.partitions.retain(Option::is_some);
         for (at, cached) in self.partitions.iter_mut().flatten().enumerate() {
             cached.watch = None;
+            cached.wanted.session_index = at;
             self.index
                 .insert((cached.wanted.topic.clone(), cached.wanted.partition), at);
         }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use ottla_log::internal::Task;
 use ottla_log::storage::errors::AppendError;
+use ottla_wire::internal::LookupMap;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::fetch_response::PartitionData;
 use tokio::sync::{Semaphore, oneshot};
@@ -136,7 +137,7 @@ pub(crate) struct FetchStates {
     host: Arc<Host>,
     /// `replica.fetch.backoff.ms`.
     max_backoff_ms: u64,
-    followed: BTreeMap<PartitionKey, FollowedPartition>,
+    followed: LookupMap<PartitionKey, FollowedPartition>,
     pub(crate) session: LeaderSession,
     /// The partitions in backoff, with the time of their next fetch.
     retries: BTreeMap<PartitionKey, u64>,
@@ -155,7 +156,7 @@ impl FetchStates {
             leader,
             host,
             max_backoff_ms,
-            followed: BTreeMap::new(),
+            followed: LookupMap::default(),
             session: LeaderSession::default(),
             retries: BTreeMap::new(),
             rebuilds: BTreeMap::new(),

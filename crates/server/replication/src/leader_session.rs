@@ -1,10 +1,11 @@
 //! The follower side of an incremental fetch session (KIP-227). Tracks what the leader has cached,
 //! and builds the next request. No I/O. Source: `FetchSessionHandler`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use ottla_client::internal::FetchOrder;
 use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::LookupMap;
 use ottla_wire::protocol::messages::FetchRequest;
 use ottla_wire::protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
 
@@ -34,7 +35,7 @@ pub struct LeaderSession {
     /// The epoch of the next request.
     epoch: i32,
     is_denied: bool,
-    wanted: BTreeMap<PartitionKey, FetchTarget>,
+    wanted: LookupMap<PartitionKey, FetchTarget>,
     /// The partitions whose position has not been sent to the leader yet.
     unsent: BTreeSet<PartitionKey>,
     /// The partitions to remove from the session in the next request.

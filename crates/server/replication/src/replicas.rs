@@ -18,14 +18,13 @@ mod strays;
 mod switch_off;
 mod tiers;
 
+use std::collections::BTreeSet;
 use std::collections::hash_map::Entry;
-use std::collections::{BTreeSet, HashMap};
-use std::hash::{BuildHasher, RandomState};
 use std::num::NonZeroU32;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
-use foldhash::fast::FixedState;
+use ottla_wire::internal::LookupMap;
 use ottla_wire::internal::sync::{Mutex, RwLock};
 use tracing::{debug, error, info, warn};
 
@@ -74,7 +73,7 @@ pub struct Replicas {
     /// The configs of a topic without overrides, as of the last image.
     log_defaults: Mutex<Arc<LogConfig>>,
     record_limits: RecordLimits,
-    topics: RwLock<HashMap<String, HostedTopic, FixedState>>,
+    topics: RwLock<LookupMap<String, HostedTopic>>,
     /// The last image that was applied to the partitions.
     image: RwLock<Arc<MetadataImage>>,
     /// Whether an image containing this process's broker registration has been applied.
@@ -95,14 +94,7 @@ pub struct Replicas {
 
 struct HostedTopic {
     id: Uuid,
-    partitions: HashMap<i32, Arc<Partition>, FixedState>,
-}
-
-/// Returns a map with a faster hash than the default, because requests look up each of their
-/// partitions. The seed comes from the standard library, because foldhash's own is derived only
-/// from addresses.
-fn lookup_map<K, V>() -> HashMap<K, V, FixedState> {
-    HashMap::with_hasher(FixedState::with_seed(RandomState::new().hash_one(0)))
+    partitions: LookupMap<i32, Arc<Partition>>,
 }
 
 impl Replicas {
@@ -124,7 +116,7 @@ impl Replicas {
             log_configs,
             log_defaults: Mutex::default(),
             record_limits: Box::new(|_, _| None),
-            topics: RwLock::new(lookup_map()),
+            topics: RwLock::default(),
             image: RwLock::default(),
             loaded: AtomicBool::new(false),
             changing: Mutex::default(),
@@ -595,7 +587,7 @@ impl Replicas {
 
             let empty_topic = || HostedTopic {
                 id: topic.id,
-                partitions: lookup_map(),
+                partitions: LookupMap::default(),
             };
             let hosted = topics.entry(topic.name.clone()).or_insert_with(empty_topic);
             let replaced =

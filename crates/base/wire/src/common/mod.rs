@@ -23,6 +23,7 @@ pub mod java_hash;
 #[doc(hidden)]
 pub mod java_options;
 pub mod loggers;
+pub(crate) mod lookup_map;
 pub mod pattern;
 pub mod placement;
 pub mod properties;

@@ -12,6 +12,7 @@ fn partition_fetch(partition: i32) -> PartitionFetch {
         last_fetched_epoch: -1,
         log_start_offset: -1,
         max_bytes: 100,
+        session_index: 0,
     }
 }
 

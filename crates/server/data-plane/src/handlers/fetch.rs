@@ -263,6 +263,7 @@ fn requested_partitions(request: &FetchRequest, by_id: bool) -> Vec<PartitionFet
             last_fetched_epoch: partition.last_fetched_epoch,
             log_start_offset: partition.log_start_offset,
             max_bytes: partition.partition_max_bytes,
+            session_index: 0,
         }));
     }
     requested

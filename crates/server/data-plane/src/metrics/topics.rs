@@ -1,10 +1,10 @@
 //! Counts the records and bytes that pass through each topic, and through all topics together.
 //! Source: `BrokerTopicMetrics`.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use ottla_wire::internal::LookupMap;
 use ottla_wire::internal::sync::RwLock;
 
 macro_rules! counters {
@@ -73,7 +73,7 @@ fn add(counter: &AtomicU64, by: usize) {
 
 #[derive(Debug, Default)]
 pub struct TopicMetrics {
-    by_topic: RwLock<HashMap<String, Arc<TopicCounters>>>,
+    by_topic: RwLock<LookupMap<String, Arc<TopicCounters>>>,
     /// The counts of deleted topics, so that the sum over all topics never decreases.
     deleted: TopicCounters,
 }
