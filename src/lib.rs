@@ -105,7 +105,7 @@ pub mod connect;
 pub mod registry;
 
 #[doc(hidden)]
-pub use mimalloc::MiMalloc as Allocator;
+pub use ottla_allocator::Allocator;
 
 /// Defines the `main` of an executable, and its allocator. A response consists of many small pieces
 /// that are freed together. With glibc's allocator this took a third of the time of a Metadata

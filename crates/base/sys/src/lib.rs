@@ -1,7 +1,7 @@
 //! The platform layer: what differs between Linux, macOS and Windows, behind one API.
 //!
-//! Invariant: no other crate names `std::os`, rustix, libc or a Unix signal, and none has unsafe
-//! code. `tests/it/tidy` checks this.
+//! Invariant: no other crate names `std::os`, rustix, libc or a Unix signal, and none but the
+//! allocator has unsafe code. `tests/it/tidy` checks this.
 //! Invariant: nothing here needs a C compiler, so `cargo check` works for every system.
 
 pub mod aborts;
