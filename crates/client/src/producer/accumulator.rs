@@ -49,11 +49,26 @@ pub(super) struct BatchConfig {
     pub(super) one_at_a_time: bool,
 }
 
-pub(super) enum AppendResult {
-    Done {
-        delivery: Delivery,
-        wake_sender: bool,
-    },
+/// A record that is now in a batch.
+pub(super) struct Appended<'a> {
+    result: &'a Arc<BatchResult>,
+    index: u32,
+    timestamp: i64,
+    pub(super) wake_sender: bool,
+}
+
+impl Appended<'_> {
+    pub(super) fn delivery(&self) -> Delivery {
+        Delivery {
+            result: Arc::clone(self.result),
+            index: self.index,
+            timestamp: self.timestamp,
+        }
+    }
+}
+
+/// Why a record was not appended.
+pub(super) enum AppendError {
     /// The record needs a new batch: reserve this much of `buffer.memory` and retry.
     NeedsMemory(usize),
     /// The topic or partition is missing from the accumulator's metadata.
@@ -70,6 +85,8 @@ struct Queue {
     in_flight: usize,
     /// The uncompressed size of the last full batch, used to preallocate the next batch.
     filled_bytes: usize,
+    /// The number of callbacks of that batch, for the same purpose.
+    filled_callbacks: usize,
 }
 
 impl Queue {
@@ -274,12 +291,12 @@ impl Accumulator {
         }
     }
 
-    /// Returns the next partition if the round-robin partitioner is configured.
+    /// Returns the round-robin partitioner's next partition, if the topic has metadata.
     pub(super) fn next_round_robin(&mut self, topic: &str) -> Option<i32> {
         let topic = self
             .topics
             .get_mut(topic)
-            .filter(|topic| self.batching.round_robin && !topic.metadata.partitions.is_empty())?;
+            .filter(|topic| topic.is_known())?;
         Some(topic.round_robin.partition(&topic.metadata))
     }
 
@@ -291,22 +308,22 @@ impl Accumulator {
         clock: &dyn Clock,
         memory: &mut Option<OwnedSemaphorePermit>,
         callback: &mut Option<Callback>,
-    ) -> AppendResult {
+    ) -> Result<Appended<'_>, AppendError> {
         if let Some(error) = &self.fatal {
-            return AppendResult::Refused(error.clone());
+            return Err(AppendError::Refused(error.clone()));
         }
         if self.closed {
-            return AppendResult::Refused(ClientError::Closed("producer"));
+            return Err(AppendError::Refused(ClientError::Closed("producer")));
         }
         if let Some(transactions) = &mut self.transactions
             && let Err(error) = transactions.check_send()
         {
-            return AppendResult::Refused(error);
+            return Err(AppendError::Refused(error));
         }
 
         let batch_size = self.batching.batch_size;
         let Some(topic) = self.topics.get_mut(record.topic) else {
-            return AppendResult::NeedsMetadata;
+            return Err(AppendError::NeedsMetadata);
         };
 
         // Choose the partition: the record's own, else by its key, else the sticky one.
@@ -322,8 +339,8 @@ impl Accumulator {
             {
                 (partition, false)
             }
-            Some(_) => return AppendResult::NeedsMetadata,
-            None if partition_count == 0 => return AppendResult::NeedsMetadata,
+            Some(_) => return Err(AppendError::NeedsMetadata),
+            None if partition_count == 0 => return Err(AppendError::NeedsMetadata),
             None if partitioner.is_random && record.key.is_some() => {
                 (topic.sticky.draw(&topic.metadata, &mut self.random), false)
             }
@@ -361,6 +378,7 @@ impl Accumulator {
                 if !fits {
                     if let Some(builder) = last.builder() {
                         queue.filled_bytes = builder.uncompressed_size_bytes();
+                        queue.filled_callbacks = last.callbacks.len();
                     }
                     last.close();
                 }
@@ -370,12 +388,17 @@ impl Accumulator {
 
         if !fits {
             let Some(permit) = memory.take() else {
-                return AppendResult::NeedsMemory(batch_size.max(batch_size_upper_bound(record)));
+                return Err(AppendError::NeedsMemory(
+                    batch_size.max(batch_size_upper_bound(record)),
+                ));
             };
+
+            // Without a margin, the last record would make the buffer double, which copies it.
+            let capacity = queue.filled_bytes + queue.filled_bytes / 16;
             let builder = BatchBuilder::new(self.batching.compression)
                 .compression_level(self.batching.compression_level)
                 .estimated_compression_ratio(topic.ratio.estimate())
-                .reserve(queue.filled_bytes)
+                .reserve(capacity)
                 .transactional(self.transactions.is_some());
             let topic_partition = TopicPartition::new(record.topic, partition);
             // Only needed for a new batch: an open one is already part of the current transaction.
@@ -385,7 +408,7 @@ impl Accumulator {
 
             let listeners = self.listeners.clone();
             topic.used = Instant::now();
-            let batch = Batch::new(
+            let mut batch = Batch::new(
                 self.next_batch_id,
                 topic_partition,
                 builder,
@@ -393,6 +416,7 @@ impl Accumulator {
                 Some(permit),
                 listeners,
             );
+            batch.callbacks.reserve(queue.filled_callbacks);
 
             self.incomplete.insert(batch.id, Arc::clone(&batch.result));
             self.next_batch_id += 1;
@@ -402,15 +426,15 @@ impl Accumulator {
 
         // The last batch is open at this point, so neither of these fails.
         let Some(batch) = queue.batches.back_mut() else {
-            return AppendResult::NeedsMetadata;
+            return Err(AppendError::NeedsMetadata);
         };
         let Some(builder) = batch.builder() else {
-            return AppendResult::NeedsMetadata;
+            return Err(AppendError::NeedsMetadata);
         };
 
         let before = builder.estimated_size_bytes();
         if let Err(error) = builder.append(timestamp, record.key, record.value, record.headers) {
-            return AppendResult::Refused(super::to_client_error(&error));
+            return Err(AppendError::Refused(super::to_client_error(&error)));
         }
         let appended = builder.estimated_size_bytes() - before;
 
@@ -419,11 +443,6 @@ impl Accumulator {
         if let Some(callback) = callback.take() {
             batch.callbacks.push((index, timestamp, callback));
         }
-        let delivery = Delivery {
-            result: Arc::clone(&batch.result),
-            index,
-            timestamp,
-        };
 
         // A new batch has a `linger.ms` deadline for the sender to track, and a full one is due.
         let full = batch.is_full(batch_size);
@@ -432,10 +451,12 @@ impl Accumulator {
             topic.sticky.produced(appended, batch_size, full);
         }
 
-        AppendResult::Done {
-            delivery,
+        Ok(Appended {
+            result: &batch.result,
+            index,
+            timestamp,
             wake_sender,
-        }
+        })
     }
 
     /// Returns the batches that can be sent according to `metadata`, and gives the sticky
@@ -899,8 +920,8 @@ mod tests {
         };
         let mut memory = Arc::new(Semaphore::new(1)).try_acquire_owned().ok();
         match accumulator.append(&record, &*SystemClock::shared(), &mut memory, &mut None) {
-            AppendResult::Done { delivery, .. } => Some(delivery.partition()),
-            AppendResult::NeedsMetadata => None,
+            Ok(appended) => Some(appended.delivery().partition()),
+            Err(AppendError::NeedsMetadata) => None,
             _ => panic!("there is memory and no transaction"),
         }
     }

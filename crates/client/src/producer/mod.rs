@@ -39,7 +39,7 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use accumulator::{Accumulator, AppendResult, BatchConfig, batch_size_upper_bound};
+use accumulator::{Accumulator, AppendError, BatchConfig, batch_size_upper_bound};
 use batch::{BatchResult, Callback, Outcome};
 pub use batch::{Delivery, DeliveryListener, FailureListener, RecordMetadata};
 use ottla_wire::common::clock::{Clock, SystemClock};
@@ -275,6 +275,34 @@ impl Producer {
             .await
     }
 
+    /// Returns a function that adds a tagged record to an open batch, without a [`Delivery`]. If it
+    /// returns false, the record was not accepted and must go to [`Producer::send_tagged`].
+    ///
+    /// The function holds the producer's lock, so that many records cost no atomic operation. It
+    /// must be dropped before the caller waits or uses the producer in any other way.
+    #[doc(hidden)]
+    pub fn tagged_appender(&self) -> impl FnMut(&ProducerRecord<'_>, u64) -> bool {
+        let mut accumulator = self.shared.accumulator();
+        let max_size = self.max_request_size.min(self.buffer_memory);
+
+        move |record, tag| {
+            if self.shared.batching.round_robin || batch_size_upper_bound(record) > max_size {
+                return false;
+            }
+
+            let mut callback = Some(Callback::Tagged(tag));
+            let Ok(appended) = accumulator.append(record, &*self.clock, &mut None, &mut callback)
+            else {
+                return false;
+            };
+
+            if appended.wake_sender {
+                self.shared.wake.notify_one();
+            }
+            true
+        }
+    }
+
     /// Sets the listener for failed tagged records. It applies to later sends.
     pub fn set_failure_listener(&self, listener: Arc<FailureListener>) {
         self.shared.accumulator().listeners.failure = Some(listener);
@@ -315,28 +343,27 @@ impl Producer {
         loop {
             let appended = {
                 let mut accumulator = self.shared.accumulator();
-                if record.partition.is_none() {
+                if record.partition.is_none() && self.shared.batching.round_robin {
                     record.partition = accumulator.next_round_robin(record.topic);
                 }
-                accumulator.append(&record, &*self.clock, &mut memory, callback)
+                accumulator
+                    .append(&record, &*self.clock, &mut memory, callback)
+                    .map(|appended| (appended.delivery(), appended.wake_sender))
             };
 
             match appended {
-                AppendResult::Done {
-                    delivery,
-                    wake_sender,
-                } => {
+                Ok((delivery, wake_sender)) => {
                     if wake_sender {
                         self.shared.wake.notify_one();
                     }
                     return Ok(delivery);
                 }
-                AppendResult::Refused(error) => return Err(error),
-                AppendResult::NeedsMemory(bytes) => {
+                Err(AppendError::Refused(error)) => return Err(error),
+                Err(AppendError::NeedsMemory(bytes)) => {
                     let deadline = *deadline.get_or_insert_with(|| Instant::now() + self.max_block);
                     memory = Some(self.allocate(bytes, deadline).await?);
                 }
-                AppendResult::NeedsMetadata => {
+                Err(AppendError::NeedsMetadata) => {
                     let deadline = *deadline.get_or_insert_with(|| Instant::now() + self.max_block);
                     self.wait_for_metadata(&record, deadline).await?;
                 }
