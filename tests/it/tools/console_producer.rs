@@ -191,6 +191,78 @@ async fn what_was_read_before_a_bad_line_is_sent() {
     assert_eq!(log(&broker, "t", 0), ["0 [] 'k' 'v'"]);
 }
 
+/// Most lines of a block go straight into an open batch, and the others take the general path.
+#[tokio::test]
+async fn many_lines_keep_their_order_and_their_numbers_in_errors() {
+    let broker = Broker::start();
+    let mut lines: Vec<String> = (1..=300)
+        .map(|number| format!("k{number}\tv{number}\n"))
+        .collect();
+    lines[99] = format!("large\t{}\n", "x".repeat(900));
+    let stored: Vec<String> = (1..=300)
+        .filter(|number| *number != 100)
+        .enumerate()
+        .map(|(offset, number)| format!("{offset} ['h'='1'] 'k{number}' 'v{number}'"))
+        .collect();
+
+    // Without compression the main thread sends the batches, and otherwise a second one.
+    for codec in ["none", "gzip"] {
+        broker.connect().create_topic(codec, 1);
+        let flags = format!(
+            "--topic {codec} --compression-codec {codec} --batch-size 2000 --header h:1 \
+             --reader-property parse.key=true --command-property max.request.size=800"
+        );
+        let arguments: Vec<&str> = flags.split(' ').collect();
+
+        let transcript = send(&broker, &arguments, lines.concat().as_bytes()).await;
+        let report = printed(&transcript);
+        assert!(report.contains("line 100 was not delivered"), "{report}");
+        assert!(report.ends_with("exit code 1\n"), "{report}");
+        assert_eq!(log(&broker, codec, 0), stored);
+    }
+}
+
+#[tokio::test]
+async fn compat_mode_replaces_invalid_utf8_in_every_line() {
+    let broker = Broker::start();
+    broker.connect().create_topic("t", 1);
+    let address = broker.address.to_string();
+
+    call(&format!(
+        "kafka-console-producer --topic t --bootstrap-server {address}"
+    ))
+    .variable("KAFKA_CLI_COMPAT", "4.3")
+    .input(b"\xff\nvalid\n\xff\n")
+    .transcript()
+    .await;
+    assert_eq!(
+        log(&broker, "t", 0),
+        [
+            r"0 [] - '\xef\xbf\xbd'",
+            "1 [] - 'valid'",
+            r"2 [] - '\xef\xbf\xbd'"
+        ]
+    );
+}
+
+#[tokio::test]
+async fn every_line_of_a_rejected_batch_is_counted() {
+    let broker = Broker::start();
+    broker
+        .connect()
+        .create_topic_with("t", 1, &[("max.message.bytes", "200")]);
+    let large = format!("{}\n", "x".repeat(300));
+    let input = format!("first\nsecond\n{}last\n", large.repeat(3));
+
+    let transcript = send(&broker, &["--topic", "t"], input.as_bytes()).await;
+    let summary = "3 of 6 records were not delivered, beginning with line 3: ";
+    assert!(transcript.contains(summary), "{transcript}");
+    assert_eq!(
+        log(&broker, "t", 0),
+        ["0 [] - 'first'", "1 [] - 'second'", "2 [] - 'last'"]
+    );
+}
+
 #[tokio::test]
 async fn undelivered_records_are_reported_and_fail_the_command() {
     let broker = Broker::start();

@@ -7,6 +7,7 @@
 //! waiting for a full block.
 
 use std::io::{self, Read};
+use std::ops::Deref;
 
 use memchr::{memchr2, memrchr2};
 use tokio::sync::mpsc;
@@ -17,10 +18,43 @@ const READ_SIZE_BYTES: usize = 256 * 1024;
 /// The capacity of the queue of input blocks.
 const QUEUE_CAPACITY: usize = 8;
 
+/// Input bytes in a reusable buffer, which never shrinks so that it is zeroed only once.
+#[derive(Default)]
+pub(super) struct Block {
+    buffer: Vec<u8>,
+    length: usize,
+}
+
+impl Block {
+    /// Returns the space for the next read.
+    fn free_space(&mut self) -> &mut [u8] {
+        let end = self.length + READ_SIZE_BYTES;
+        if self.buffer.len() < end {
+            self.buffer.resize(end, 0);
+        }
+        &mut self.buffer[self.length..end]
+    }
+
+    /// Replaces the contents with `bytes`, which are at most those of one read.
+    fn set(&mut self, bytes: &[u8]) {
+        self.length = 0;
+        self.free_space()[..bytes.len()].copy_from_slice(bytes);
+        self.length = bytes.len();
+    }
+}
+
+impl Deref for Block {
+    type Target = [u8];
+
+    fn deref(&self) -> &[u8] {
+        &self.buffer[..self.length]
+    }
+}
+
 /// Receives blocks of input from the reader thread.
 pub(super) struct BlockReader {
-    blocks: mpsc::Receiver<io::Result<Vec<u8>>>,
-    recycled: std::sync::mpsc::Sender<Vec<u8>>,
+    blocks: mpsc::Receiver<io::Result<Block>>,
+    recycled: std::sync::mpsc::Sender<Block>,
 }
 
 impl BlockReader {
@@ -39,12 +73,12 @@ impl BlockReader {
     }
 
     /// Returns the next block, or `None` at the end of the input. Cancel-safe.
-    pub(super) async fn next(&mut self) -> io::Result<Option<Vec<u8>>> {
+    pub(super) async fn next(&mut self) -> io::Result<Option<Block>> {
         self.blocks.recv().await.transpose()
     }
 
     /// Returns a block's buffer to the reader thread for reuse.
-    pub(super) fn recycle(&self, block: Vec<u8>) {
+    pub(super) fn recycle(&self, block: Block) {
         // Ignore errors: the reader thread exits at EOF.
         let _ = self.recycled.send(block);
     }
@@ -54,26 +88,22 @@ impl BlockReader {
 /// `max_line_bytes` may be split across blocks.
 fn read_blocks(
     mut input: impl Read,
-    blocks: &mpsc::Sender<io::Result<Vec<u8>>>,
-    reusable: &std::sync::mpsc::Receiver<Vec<u8>>,
+    blocks: &mpsc::Sender<io::Result<Block>>,
+    reusable: &std::sync::mpsc::Receiver<Block>,
     max_line_bytes: usize,
 ) {
-    let mut block = Vec::new();
+    let mut block = Block::default();
     loop {
-        let start = block.len();
-        block.resize(start + READ_SIZE_BYTES, 0);
-        let count = match input.read(&mut block[start..]) {
+        let start = block.length;
+        let count = match input.read(block.free_space()) {
             Ok(count) => count,
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => {
-                block.truncate(start);
-                continue;
-            }
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
             Err(error) => {
                 let _ = blocks.blocking_send(Err(error));
                 return;
             }
         };
-        block.truncate(start + count);
+        block.length += count;
 
         if count == 0 {
             if !block.is_empty() {
@@ -85,10 +115,9 @@ fn read_blocks(
         let full = if let Some(last) = memrchr2(b'\n', b'\r', &block[start..]) {
             // The incomplete line after the last line end starts the next block.
             let end = start + last + 1;
-            let mut next: Vec<u8> = reusable.try_recv().unwrap_or_default();
-            next.clear();
-            next.extend_from_slice(&block[end..]);
-            block.truncate(end);
+            let mut next = reusable.try_recv().unwrap_or_default();
+            next.set(&block[end..]);
+            block.length = end;
             std::mem::replace(&mut block, next)
         } else if block.len() > max_line_bytes {
             std::mem::take(&mut block)
@@ -197,7 +226,7 @@ mod tests {
         let mut lines = LineSplitter::default();
         let mut found = Vec::new();
         while let Some(block) = blocks.next().await.unwrap() {
-            let mut rest = block.as_slice();
+            let mut rest = &block[..];
             while let Some(line) = lines.next(&mut rest) {
                 found.push(String::from_utf8(line.to_vec()).unwrap());
             }
@@ -226,6 +255,16 @@ mod tests {
         );
     }
 
+    #[test]
+    fn a_reused_block_shows_nothing_of_its_former_contents() {
+        let mut block = Block::default();
+        block.set(b"a longer line\n");
+        block.set(b"rest");
+
+        assert_eq!(&block[..], b"rest");
+        assert_eq!(block.free_space().len(), READ_SIZE_BYTES);
+    }
+
     #[tokio::test]
     async fn input_without_line_ends_comes_in_pieces() {
         let (sender, mut receiver) = mpsc::channel(4);
@@ -238,8 +277,8 @@ mod tests {
                 10,
             )
         });
-        assert_eq!(receiver.recv().await.unwrap().unwrap(), b"short\n");
-        assert_eq!(receiver.recv().await.unwrap().unwrap(), b"01234567890");
+        assert_eq!(&receiver.recv().await.unwrap().unwrap()[..], b"short\n");
+        assert_eq!(&receiver.recv().await.unwrap().unwrap()[..], b"01234567890");
         assert!(receiver.recv().await.is_none());
     }
 }

@@ -90,7 +90,7 @@ impl SendLoop<'_> {
             let Some(block) = block else { return Ok(()) };
 
             self.read_ms = None;
-            let mut rest = block.as_slice();
+            let mut rest = &block[..];
             if self.line == 0 {
                 // The `.sh` names do not decode, but a mark cannot be meant as part of a field.
                 if args.behavior.skips_editor_artifacts && args.input.has_fields() {
@@ -113,7 +113,7 @@ impl SendLoop<'_> {
                 self.handle_fragment(session, fragment, is_first).await?;
             }
 
-            while let Some(line) = lines.next(&mut rest) {
+            while let Some(line) = self.buffer_plain_lines(&mut lines, &mut rest) {
                 if args.behavior.replaces_invalid_utf8 && std::str::from_utf8(line).is_err() {
                     let replaced = String::from_utf8_lossy(line);
                     self.send_line(session, replaced.as_bytes()).await?;
@@ -129,6 +129,60 @@ impl SendLoop<'_> {
             self.show_progress();
             // This loop may never block, so yield to let signals and the producer's task run.
             tokio::task::yield_now().await;
+        }
+    }
+
+    /// Adds lines to the producer's open batches, at a fraction of the cost of `send_line`.
+    /// Returns the first line that needs that function, or `None` at the end of the block.
+    ///
+    /// Such a line starts a batch, gets a new timestamp, is invalid, or needs one of the steps of
+    /// `send_record`.
+    fn buffer_plain_lines<'b>(
+        &mut self,
+        lines: &mut LineSplitter,
+        rest: &mut &'b [u8],
+    ) -> Option<&'b [u8]> {
+        let args = self.args;
+        let Input::Lines(reader) = &args.input else {
+            return lines.next(rest);
+        };
+
+        let base = ProducerRecord {
+            timestamp: self.read_ms,
+            ..args.base_record()
+        };
+        let is_plain = self.read_ms.is_some()
+            && !reader.parses_headers()
+            && !self.presentation.has_prompt()
+            && self.sends_unchanged(&base);
+        if !is_plain {
+            return lines.next(rest);
+        }
+
+        let mut try_send = self.producer.tagged_appender();
+        loop {
+            let line = lines.next(rest)?;
+            let number = self.line + 1;
+            if number.is_multiple_of(LINES_PER_TIMESTAMP)
+                || (args.behavior.replaces_invalid_utf8 && std::str::from_utf8(line).is_err())
+            {
+                return Some(line);
+            }
+
+            let Ok(parsed) = reader.parse(line, number, &mut self.headers) else {
+                return Some(line);
+            };
+            let record = ProducerRecord {
+                key: parsed.key.or(base.key),
+                value: parsed.value,
+                ..base
+            };
+            if !try_send(&record, number) {
+                return Some(line);
+            }
+
+            self.line = number;
+            self.deliveries.accepted += 1;
         }
     }
 

@@ -1,7 +1,7 @@
 //! Turns the input into records and passes them to the producer.
 //!
-//! [`SendLoop::send_all`] chooses how to read the input, and every record goes through
-//! [`SendLoop::send_record`].
+//! [`SendLoop::send_all`] chooses how to read the input, and records go through
+//! [`SendLoop::send_record`]. Only plain lines that need none of its steps bypass it.
 
 mod dry_run;
 mod import;
@@ -272,6 +272,21 @@ impl<'a> SendLoop<'a> {
             tokio::task::yield_now().await;
         }
         Ok(())
+    }
+
+    /// Returns whether [`SendLoop::send_record`] would only count a record that is not imported,
+    /// and pass it to the producer.
+    fn sends_unchanged(&self, record: &ProducerRecord<'_>) -> bool {
+        let args = self.args;
+        let has_steps = self.is_validating
+            || self.encoder.is_some()
+            || self.pacer.is_some()
+            || self.is_round_robin
+            || args.is_dry_run
+            || args.sync
+            || args.prints_offsets;
+
+        !has_steps && (!args.behavior.checks_destination || self.destination.is_known(record))
     }
 
     /// Passes a record to the producer. `exported_from` is the source topic of an imported record.
