@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use ottla_sys::signals::{Listener, Stop};
+use tokio::runtime::Runtime;
 
 use super::exit::Exit;
 
@@ -72,15 +73,17 @@ impl Signals {
 /// after a signal, for example while decoding a record. A clean shutdown that waits for brokers
 /// does yield, so it may take longer.
 ///
-/// Requires a runtime with a worker thread. `work` must register its signal handlers immediately.
+/// The watchdog runs on `runtime`, which needs a worker thread. `work` must register its signal
+/// handlers immediately.
 pub async fn exit_if_stuck<T>(
+    runtime: &Runtime,
     program: String,
     work: impl Future<Output = anyhow::Result<T>>,
 ) -> anyhow::Result<T> {
     let turns = Arc::new(PollCounter::default());
     let watching = async {
         let signals = Signals::listen().context("cannot listen for signals")?;
-        tokio::spawn(watch(program, signals, Arc::clone(&turns)));
+        runtime.spawn(watch(program, signals, Arc::clone(&turns)));
         std::future::pending().await
     };
     // Poll the work first to register its handlers, or a signal could reach only the watchdog.

@@ -103,6 +103,7 @@ pub(crate) fn run(
         .build()
         .context("cannot start the runtime")?;
     let result = runtime.block_on(exit_if_stuck(
+        &runtime,
         session.program().to_owned(),
         consume(session, &request, decoding, search),
     ));

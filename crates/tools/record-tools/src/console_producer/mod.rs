@@ -90,18 +90,49 @@ pub(crate) fn run(
     let args = ProducerArgs::read(session, options, behavior, confluent_format)?;
     let config = options::producer_config(session, options, behavior)?;
 
-    // The main thread reads the records; the runtime's thread compresses and sends the batches.
-    let runtime = tokio::runtime::Builder::new_multi_thread()
+    let background = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
         .enable_all()
         .build()
         .context("cannot start the runtime")?;
+    let local = sends_on_main_thread(session, &args, &config)
+        .then(|| {
+            tokio::runtime::Builder::new_current_thread()
+                .enable_all()
+                .build()
+        })
+        .transpose()
+        .context("cannot start the runtime")?;
+
+    // The main thread reads the records, and the producer's tasks run on the chosen runtime.
     let program = session.program().to_owned();
-    let result = runtime.block_on(exit_if_stuck(program, produce(session, &args, &config)));
+    let work = exit_if_stuck(&background, program, produce(session, &args, &config));
+    let result = local.as_ref().unwrap_or(&background).block_on(work);
 
     // Do not wait for pending DNS lookups.
-    runtime.shutdown_background();
+    if let Some(local) = local {
+        local.shutdown_background();
+    }
+    background.shutdown_background();
     result
+}
+
+/// Returns whether the thread that reads the records should also send them.
+///
+/// For plain lines, waking a second thread for each batch costs more than parsing them. That thread
+/// is worth it if records are converted or compressed, and is needed if the main thread prints
+/// between records, because a terminal or pipe that blocks must not stop the delivery.
+fn sends_on_main_thread(session: &Session, args: &ProducerArgs, config: &ClientConfig) -> bool {
+    let is_plain = matches!(args.input, Input::Lines(_))
+        && args.split.is_none()
+        && args.schemas.is_none()
+        && config.string("compression.type") == Some("none");
+    let may_print = session.terminals.stdin
+        || session.has_console()
+        || (session.terminals.stderr && !session.quiet())
+        || args.prints_offsets;
+
+    is_plain && !may_print
 }
 
 /// Checks the schemas and files, connects, sends the records, and reports the outcome.

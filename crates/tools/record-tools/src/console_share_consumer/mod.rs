@@ -68,6 +68,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         .context("cannot start the runtime")?;
     let decoding = request.decoding.take();
     let result = runtime.block_on(exit_if_stuck(
+        &runtime,
         session.program().to_owned(),
         consume(session, &request, decoding),
     ));
