@@ -22,6 +22,8 @@ const READ_AHEAD_BYTES: usize = 8 << 20;
 const MIN_READ_BYTES: usize = 16 << 10;
 /// A frame with at least this many bytes outstanding gets a dedicated buffer.
 const LARGE_FRAME_BYTES: usize = 128 << 10;
+/// Limits how much is written before throttling and the SASL session are checked again.
+const MAX_JOINED_BYTES: usize = 128 << 10;
 
 /// Writes the queued requests in order, waiting out throttling and renewing the SASL session. A
 /// failure closes the connection.
@@ -32,12 +34,21 @@ pub(super) async fn write_frames(
 ) {
     let shared = Arc::clone(&writer.shared);
     let writing = async {
-        while let Some(outgoing) = queue.recv().await {
+        while let Some(mut outgoing) = queue.recv().await {
             while let Some(until) = shared.throttled_until() {
                 sleep_until(until).await;
             }
             if let Some(session) = &mut session {
                 session.maybe_renew(&mut writer).await?;
+            }
+
+            // Requests that are already queued share one system call.
+            while outgoing.written.is_none()
+                && outgoing.chunks.iter().map(Bytes::len).sum::<usize>() < MAX_JOINED_BYTES
+                && let Ok(next) = queue.try_recv()
+            {
+                outgoing.chunks.extend(next.chunks);
+                outgoing.written = next.written;
             }
             writer.write(outgoing).await?;
         }
