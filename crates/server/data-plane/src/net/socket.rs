@@ -1,8 +1,8 @@
 //! Reads and writes length-prefixed request and response frames on a socket.
 //!
 //! Invariants:
-//! - A frame's declared length is first checked against `socket.request.max.bytes`. Its buffer then
-//!   grows with the bytes received, not with the declared length.
+//! - A frame's declared length is first checked against `socket.request.max.bytes`. Unless memory
+//!   is reserved for it, its buffer grows with the bytes received, not with the declared length.
 //! - An idle connection holds no buffer. The first read uses a thread-local buffer.
 //! - On a broker listener, memory is reserved before the rest of a large request is read.
 
@@ -30,7 +30,7 @@ use crate::context::Node;
 /// The size of the first read, which uses the thread-local buffer. Most requests fit, including a
 /// produce request with a default-sized batch. These need no reservation.
 const FIRST_READ_BYTES: usize = 20 * 1024;
-/// A request buffer first grows to this size, then to at most twice the bytes received.
+/// Without a reservation, a buffer first grows to this size, then to twice the bytes received.
 const READ_AHEAD_BYTES: usize = 256 * 1024;
 
 thread_local! {
@@ -227,7 +227,11 @@ impl Socket {
 
         // Overallocating is cheap: memory that is never written is not resident.
         let received = self.buffer.len();
-        let read_ahead = received.max(READ_AHEAD_BYTES);
+        let read_ahead = match self.upload {
+            // Growing in steps would copy the request, and touch fresh pages each time.
+            Some(_) => end,
+            None => received.max(READ_AHEAD_BYTES),
+        };
         self.buffer.reserve((end - received).min(read_ahead));
 
         let read = self.stream.read_buf(&mut self.buffer);
