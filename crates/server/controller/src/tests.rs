@@ -5,6 +5,7 @@ mod invariants;
 mod policy;
 mod recreated_replicas;
 mod sim;
+mod tiering_default;
 mod tokens;
 mod validation_backup;
 

@@ -14,7 +14,7 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_log::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
+use ottla_log::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage, TopicImage};
 use ottla_log::metadata::record::VersionedRecord;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::validation_configs;
@@ -29,6 +29,10 @@ use super::topic_policy::is_true;
 use super::validation_backup::{AUTOMATIC_OVERRIDES, backup_record, backup_value};
 
 type Configs = BTreeMap<String, String>;
+
+/// The feature of a broker that downloads remote records when tiering is disabled. It is never
+/// finalized, and only shows in the broker's registration.
+pub const DOWNLOAD_FEATURE: &str = "ottla.tiering.download";
 
 /// Kafka requires this config to disable tiering.
 const DELETE_ON_DISABLE: &str = "remote.log.delete.on.disable";
@@ -150,7 +154,7 @@ impl Controller {
             // A change of the brokers' cleanup policy does not end the tiering of a topic.
             let may_end = after.stored.contains_key(CLEANUP_POLICY) || !is_tiered(stored);
             if may_end && self.is_compacted(&after.stored) {
-                self.disable_tiering(stored, &mut after)?;
+                self.disable_tiering(topic, stored, &mut after)?;
             } else {
                 after.add_unless_declared(REMOTE_STORAGE_ENABLE, "true");
             }
@@ -204,8 +208,13 @@ impl Controller {
     }
 
     /// Disables tiering for a compacted topic. The replicas then download the remote records within
-    /// local retention, so this fails unless that covers all records.
-    fn disable_tiering(&self, before: &Configs, after: &mut Overrides) -> Result<(), ApiError> {
+    /// local retention, so this fails unless that covers all records and every replica can do so.
+    fn disable_tiering(
+        &self,
+        topic: &TopicImage,
+        before: &Configs,
+        after: &mut Overrides,
+    ) -> Result<(), ApiError> {
         let accepts_loss =
             is_true(after.stored.get(DELETE_ON_DISABLE)) && !is_true(before.get(DELETE_ON_DISABLE));
         let must_keep_records = is_tiered(before) && !accepts_loss;
@@ -232,7 +241,30 @@ impl Controller {
             }
         }
 
+        if must_keep_records && let Some(broker) = self.broker_without_download(topic) {
+            let text = format!(
+                "A compacted topic cannot be tiered, and broker {broker} runs Apache Kafka or an \
+                 older ottla, so it may drop the records that are only in remote storage. To keep \
+                 them, finish the migration or upgrade first. To delete them, also set \
+                 {REMOTE_STORAGE_ENABLE}=false,{DELETE_ON_DISABLE}=true."
+            );
+            return Err(ApiError::new(ErrorCode::InvalidConfig, text));
+        }
+
         Ok(())
+    }
+
+    /// Returns a broker that has a replica of `topic` and lacks [`DOWNLOAD_FEATURE`]. An Apache
+    /// Kafka leader deletes the remote segments at once. Followers count too, because they keep
+    /// only their local segments and can be elected.
+    fn broker_without_download(&self, topic: &TopicImage) -> Option<i32> {
+        topic
+            .partitions
+            .values()
+            .flat_map(|partition| &partition.replicas)
+            .filter_map(|&id| self.image.cluster.broker(id))
+            .find(|broker| !broker.supported_features.contains_key(DOWNLOAD_FEATURE))
+            .map(|broker| broker.id)
     }
 
     fn is_compacted(&self, overrides: &Configs) -> bool {

@@ -79,6 +79,7 @@ use self::stored_state::StoredQuorum;
 use self::thread::{OpenedQuorum, QuorumThread};
 use crate::controller_link::link::ControllerLink;
 use crate::schema_validation::registry;
+use ottla_controller::tiering_default::DOWNLOAD_FEATURE;
 pub use ottla_log::metadata::cache::MetadataCache;
 use ottla_log::metadata::features;
 use ottla_log::metadata::image::{Endpoint, MetadataImage, ScramImage};
@@ -195,13 +196,15 @@ impl BrokerOptions {
                     ..Default::default()
                 });
 
-        let features =
-            supported_features().map(|(name, range)| broker_registration_request::Feature {
+        let download = (DOWNLOAD_FEATURE, VersionRange::new(0, 1));
+        let features = supported_features().chain([download]).map(|(name, range)| {
+            broker_registration_request::Feature {
                 name: name.to_owned(),
                 min_supported_version: range.min,
                 max_supported_version: range.max,
                 ..Default::default()
-            });
+            }
+        });
 
         BrokerRegistrationRequest {
             broker_id: node_id,

@@ -17,7 +17,6 @@
 use std::sync::atomic::Ordering;
 
 use ottla_control_plane::controller_link::envelope::is_forwardable;
-use ottla_controller::schema_validation;
 use ottla_log::metadata::features;
 use ottla_log::metadata::image::MetadataImage;
 use ottla_server_common::request_context::{ListenerKind, RequestContext};
@@ -176,11 +175,12 @@ fn supported(image: &MetadataImage, node_id: i32, version: i16) -> Vec<Supported
             .map(|controller| &controller.supported_features)
     });
 
-    // Hide the internal feature, which admin tools would otherwise offer to upgrade.
+    // Hide ottla's own features, which admin tools would otherwise offer to upgrade.
     // Clients before version 4 cannot handle a minimum version of 0.
-    let shown = features.into_iter().flatten().filter(|&(name, &(min, _))| {
-        name != schema_validation::VALIDATION_FEATURE && (version >= 4 || min > 0)
-    });
+    let shown = features
+        .into_iter()
+        .flatten()
+        .filter(|&(name, &(min, _))| !name.starts_with("ottla.") && (version >= 4 || min > 0));
     shown
         .map(|(name, &(min_version, max_version))| SupportedFeatureKey {
             name: name.clone(),
