@@ -269,21 +269,20 @@ pub(crate) async fn advertised(config: &BrokerConfig, ports: &Ports) -> Advertis
         .filter(is_open)
         .find(|endpoint| Some(&endpoint.listener) == first);
     let controller = controller.map(|endpoint| advertised_controller(config, endpoint));
-    let named = |endpoint: &Endpoint| endpoint.host.clone().filter(|host| !is_wildcard(host));
 
     // The machine's name takes a DNS lookup, so get it only if it is needed.
     let are_all_named = config
         .advertised_listeners
         .iter()
         .chain(&controller)
-        .all(|endpoint| named(endpoint).is_some());
+        .all(|endpoint| named_host(endpoint).is_some());
     let machine = if are_all_named {
         String::new()
     } else {
-        host_name::fully_qualified_name().await
+        host_name::fully_qualified_name(listener_without_address(config, controller.as_ref())).await
     };
 
-    let host = |endpoint: &Endpoint| named(endpoint).unwrap_or_else(|| machine.clone());
+    let host = |endpoint: &Endpoint| named_host(endpoint).unwrap_or(&machine).to_owned();
     let port = |endpoint: &Endpoint| match endpoint.port {
         0 => ports.get(endpoint.listener.as_str()).copied().unwrap_or(0),
         port => port,
@@ -309,6 +308,25 @@ pub(crate) async fn advertised(config: &BrokerConfig, ports: &Ports) -> Advertis
     }
 }
 
+fn named_host(endpoint: &Endpoint) -> Option<&str> {
+    endpoint.host.as_deref().filter(|host| !is_wildcard(host))
+}
+
+/// Returns the first listener that clients or nodes can find only by the machine's name. Nodes find
+/// a controller that is in `controller.quorum.voters` at the address that is given there.
+fn listener_without_address<'a>(
+    config: &'a BrokerConfig,
+    controller: Option<&'a Endpoint>,
+) -> Option<&'a str> {
+    let is_listed = config.quorum_voters().any(|(id, _)| id == config.node_id);
+    config
+        .advertised_listeners
+        .iter()
+        .chain(controller.filter(|_| !is_listed))
+        .find(|endpoint| named_host(endpoint).is_none())
+        .map(|endpoint| endpoint.listener.as_str())
+}
+
 /// Returns the controller's listener, with the address from `advertised.listeners` if there is one.
 fn advertised_controller(config: &BrokerConfig, listener: &Endpoint) -> Endpoint {
     let advertised = config
@@ -316,4 +334,53 @@ fn advertised_controller(config: &BrokerConfig, listener: &Endpoint) -> Endpoint
         .iter()
         .find(|advertised| advertised.listener == listener.listener);
     advertised.unwrap_or(listener).clone()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const VOTERS: (&str, &str) = ("controller.quorum.voters", "1@kafka:9093");
+    const BOOTSTRAP: (&str, &str) = ("controller.quorum.bootstrap.servers", "kafka:9093");
+    const ADVERTISED: (&str, &str) = ("advertised.listeners", "PLAINTEXT://kafka:9092");
+
+    /// Returns the listener that a node warns about if its machine's name does not resolve.
+    fn reported(overrides: &[(&str, &str)]) -> Option<String> {
+        let common = [
+            ("node.id", "1"),
+            ("process.roles", "broker,controller"),
+            ("listeners", "PLAINTEXT://:9092,CONTROLLER://:9093"),
+            ("controller.listener.names", "CONTROLLER"),
+        ];
+        let properties = common
+            .iter()
+            .chain(overrides)
+            .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
+            .collect();
+        let config = BrokerConfig::from_properties(&properties).expect("valid");
+
+        let listener = config.controller_listeners().next().expect("a listener");
+        let controller = advertised_controller(&config, listener);
+        listener_without_address(&config, Some(&controller)).map(str::to_owned)
+    }
+
+    #[test]
+    fn an_unresolvable_name_is_not_reported_if_all_addresses_are_configured() {
+        let both = (
+            "advertised.listeners",
+            "PLAINTEXT://kafka:9092,CONTROLLER://kafka:9093",
+        );
+
+        assert_eq!(reported(&[VOTERS, ADVERTISED]), None);
+        assert_eq!(reported(&[BOOTSTRAP, both]), None);
+    }
+
+    #[test]
+    fn an_unresolvable_name_is_reported_with_the_listener_that_needs_it() {
+        assert_eq!(reported(&[VOTERS]).as_deref(), Some("PLAINTEXT"));
+        assert_eq!(
+            reported(&[BOOTSTRAP, ADVERTISED]).as_deref(),
+            Some("CONTROLLER")
+        );
+    }
 }

@@ -12,8 +12,9 @@ use tracing::warn;
 
 const DNS_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Returns the machine's full name, such as `kafka1.example.com`.
-pub(crate) async fn fully_qualified_name() -> String {
+/// Returns the machine's full name, such as `kafka1.example.com`. If the lookup fails, returns a
+/// fallback, with a warning if that is to be the address of a `listener`.
+pub(crate) async fn fully_qualified_name(listener: Option<&str>) -> String {
     let host_name = local_host_name();
     let (sender, receiver) = oneshot::channel();
     let name = host_name.clone();
@@ -21,23 +22,19 @@ pub(crate) async fn fully_qualified_name() -> String {
     // A dedicated thread, as the lookup cannot be cancelled and would block runtime shutdown.
     std::thread::spawn(move || sender.send(canonical_name(&name, addresses_of, reverse_lookup)));
 
-    match tokio::time::timeout(DNS_TIMEOUT, receiver).await {
-        Ok(Ok(Some(canonical))) => canonical,
-        Ok(_) => {
-            warn!(
-                "this machine's name, {host_name}, does not resolve: clients are told localhost \
-                 unless advertised.listeners is set"
-            );
-            "localhost".to_owned()
-        }
-        Err(_) => {
-            warn!(
-                "looking up the full name of {host_name} took too long: clients are told \
-                 {host_name} unless advertised.listeners is set"
-            );
-            host_name
-        }
+    let (fallback, problem) = match tokio::time::timeout(DNS_TIMEOUT, receiver).await {
+        Ok(Ok(Some(canonical))) => return canonical,
+        Ok(_) => ("localhost", "does not resolve"),
+        Err(_) => (host_name.as_str(), "took too long to look up"),
+    };
+
+    if let Some(listener) = listener {
+        warn!(
+            "this machine's name, {host_name}, {problem}, so listener {listener} is advertised as \
+             {fallback}; give it a host in advertised.listeners"
+        );
     }
+    fallback.to_owned()
 }
 
 /// Returns the reverse DNS name of the host's address, if it resolves back to that address. Falls

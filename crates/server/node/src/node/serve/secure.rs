@@ -144,7 +144,7 @@ fn ensure_certificates(
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_time()
             .build()?;
-        own_names.push(runtime.block_on(host_name::fully_qualified_name()));
+        own_names.push(runtime.block_on(host_name::fully_qualified_name(None)));
     }
 
     let aliases = own_names.iter().map(String::as_str).chain(hosts).collect();
