@@ -56,6 +56,7 @@ mod narrow;
 #[cfg(target_os = "linux")]
 mod pasting;
 mod perf;
+mod produce_create;
 mod profile;
 mod queries;
 mod reassign_partitions;

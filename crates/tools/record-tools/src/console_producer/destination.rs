@@ -12,20 +12,23 @@ use ottla_cli::retry_notices::{self, RetryKind};
 use ottla_cli::session::Session;
 use ottla_cli::time;
 use ottla_client::ClientError;
-use ottla_client::admin::{Admin, NewPartitions};
+use ottla_client::admin::{Admin, NewPartitions, NewTopic};
 use ottla_client::cluster::{AutoCreate, Topics};
 use ottla_client::metadata::TopicMetadata;
 use ottla_client::producer::{Producer, ProducerRecord};
 use ottla_wire::common::clock::{Clock, SystemClock};
-use ottla_wire::common::suggest;
+use ottla_wire::common::{suggest, topic_name};
 use ottla_wire::protocol::error_code::ErrorCode;
 
+use super::options::ProducerArgs;
 use super::topic_configs;
 
 /// The minimum record age that triggers a check of the topic's retention.
 const RETENTION_CHECK_AGE_MS: i64 = 60_000;
 /// How many topics are looked up one by one.
 const MAX_SINGLE_LOOKUPS: usize = 8;
+/// How long `--create` lets the brokers auto-create a topic before it sends CreateTopics.
+const AUTO_CREATE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A record whose destination must be checked before it is sent.
 #[derive(Clone, Copy)]
@@ -45,6 +48,8 @@ pub(super) struct Destination<'a> {
     max_block: Duration,
     /// Whether a missing topic is an error, even if the brokers would create it.
     needs_topic: bool,
+    /// Whether a missing topic is created, even if the brokers do not auto-create it.
+    creates_topic: bool,
     /// Whether a missing topic is only reported.
     is_dry_run: bool,
     /// The topic of the last record, and how many partitions it has.
@@ -55,7 +60,7 @@ pub(super) struct Destination<'a> {
     kept_since: BTreeMap<String, i64>,
     /// Whether each topic that a dry run has looked up is compacted.
     compacted: BTreeMap<String, bool>,
-    /// The topics auto-created by this run, to which partitions may be added.
+    /// The topics created by this run, to which partitions may be added.
     created: BTreeSet<String>,
     /// How many partitions the records need, if that is known in advance.
     needed: Option<i32>,
@@ -69,14 +74,14 @@ impl<'a> Destination<'a> {
     pub(super) fn new(
         producer: &'a Producer,
         max_block: Duration,
-        needs_topic: bool,
-        is_dry_run: bool,
+        args: &ProducerArgs,
     ) -> Destination<'a> {
         Destination {
             producer,
             max_block,
-            needs_topic,
-            is_dry_run,
+            needs_topic: args.needs_topic,
+            creates_topic: args.is_short && !args.needs_topic,
+            is_dry_run: args.is_dry_run,
             known: None,
             oldest: i64::MIN,
             kept_since: BTreeMap::new(),
@@ -233,6 +238,10 @@ impl<'a> Destination<'a> {
             return Ok(i32::MAX);
         }
 
+        // An internal topic needs the settings that only its coordinator gives it.
+        if !exists && self.creates_topic && !topic_name::is_internal(topic) {
+            Box::pin(self.create(topic)).await?;
+        }
         let count = self.wait_for_topic(session, topic).await?;
 
         // Records with explicit partitions need the source topic's partition count.
@@ -283,6 +292,31 @@ impl<'a> Destination<'a> {
             session.warn(format_args!("created topic '{topic}'{suggestion}"));
         }
         Ok(count)
+    }
+
+    /// Creates a missing topic. Auto-creation is tried first, because it uses the broker's defaults
+    /// and CreateTopics those of the controller. Brokers do not say whether it is enabled.
+    async fn create(&self, topic: &str) -> anyhow::Result<()> {
+        retry_notices::ignore(RetryKind::MissingTopic);
+        let auto_creation = self.producer.partitions_for(topic);
+        if let Ok(Ok(_)) = tokio::time::timeout(AUTO_CREATE_TIMEOUT, auto_creation).await {
+            return Ok(());
+        }
+
+        let new = [NewTopic {
+            name: topic.to_owned(),
+            ..NewTopic::default()
+        }];
+        let created = self.admin().create_topics(&new, false).await.remove(topic);
+        let Some(Err(error)) = created else {
+            return Ok(());
+        };
+
+        // Auto-creation may have been slow, and is the only way with brokers before Kafka 2.4.
+        if error.is(ErrorCode::TopicAlreadyExists) || error.is(ErrorCode::UnsupportedVersion) {
+            return Ok(());
+        }
+        Err(anyhow::Error::from(error).context(format!("cannot create topic '{topic}'")))
     }
 
     /// Waits for the topic's metadata, which may auto-create it, and returns its partition count.

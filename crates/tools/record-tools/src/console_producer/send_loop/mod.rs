@@ -116,12 +116,7 @@ impl<'a> SendLoop<'a> {
                 .then(|| KeyPartitioner::of(config)),
             placements: BTreeMap::new(),
             max_request_size: config.size("max.request.size"),
-            destination: Destination::new(
-                producer,
-                config.millis("max.block.ms"),
-                args.needs_topic,
-                args.is_dry_run,
-            ),
+            destination: Destination::new(producer, config.millis("max.block.ms"), args),
             has_schema: encoder
                 .as_ref()
                 .map_or([false; 2], RecordEncoder::has_schema),
