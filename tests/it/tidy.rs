@@ -487,6 +487,17 @@ fn the_docs_list_what_is_served() {
 }
 
 #[test]
+fn the_chart_has_the_version_of_the_program() {
+    let path = root().join("packaging/helm/ottla/Chart.yaml");
+    let chart = std::fs::read_to_string(path).expect("the chart");
+
+    for key in ["version: ", "appVersion: "] {
+        let version = chart.lines().find_map(|line| line.strip_prefix(key));
+        assert_eq!(version, Some(env!("CARGO_PKG_VERSION")), "{key}");
+    }
+}
+
+#[test]
 fn every_module_has_a_logger_whose_level_users_can_set() {
     // The simulator is not part of the product.
     for owner in crate_names().iter().filter(|owner| *owner != "simulator") {

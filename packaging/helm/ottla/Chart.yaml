@@ -1,7 +1,7 @@
 apiVersion: v2
 name: ottla
 description: A secured cluster of ottla, which is compatible with Apache Kafka
-# A release replaces both versions with its own.
+# Both versions equal the one in Cargo.toml.
 version: 0.4.0
 appVersion: 0.4.0
 kubeVersion: ">=1.32.0-0"
