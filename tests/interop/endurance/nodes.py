@@ -1,4 +1,4 @@
-"""Runs the folders of the reference cluster as three processes, in namespaces that lead nowhere.
+"""Runs the folders of the three-machine cluster as three processes, in isolated namespaces.
 
 The run measures the nodes and not their machines, so it needs neither systemd nor cgroup v1.
 """

@@ -1,5 +1,5 @@
-"""Builds the reference cluster from the commands of its page, and runs the page's procedures and
-ordinary faults on it. site.py provides the machines, and MinIO is the bucket.
+"""Builds the three-machine cluster from the commands of its page, and runs the page's procedures
+and ordinary faults on it. site.py provides the machines, and MinIO is the bucket.
 """
 
 import json
