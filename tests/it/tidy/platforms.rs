@@ -29,6 +29,10 @@ const MAY_NAME_LINUX_PATHS: &[(&str, &str)] = &[
         "the test runs only on Linux",
     ),
     (
+        "crates/base/sys/src/limits/unix.rs",
+        "the test runs only on Linux",
+    ),
+    (
         "crates/base/sys/src/files/linux.rs",
         "the calling thread asks for the file's name",
     ),

@@ -23,6 +23,20 @@ pub fn raise_open_files() {
     );
 }
 
+/// Grows the kernel's table of file descriptors ahead of need. Call it before starting threads.
+///
+/// Linux doubles the table whenever it is full. In a process with several threads, each doubling
+/// blocks every thread that opens a file or accepts a connection for 10 ms or more.
+pub fn reserve_open_files() {
+    /// The table takes 8 bytes for each.
+    const MAX_DESCRIPTORS: usize = 65_536;
+
+    if cfg!(target_os = "linux") {
+        let highest = open_files().min(MAX_DESCRIPTORS) as i32 - 1;
+        let _ = rustix::io::fcntl_dupfd_cloexec(std::io::stderr(), highest);
+    }
+}
+
 /// Returns the effective open file limit on macOS, whose "unlimited" hard limit has a hidden cap. A
 /// higher soft limit fails or is ignored, and the broker needs the real number.
 fn max_on_macos(maximum: Option<u64>, cap: Option<u64>) -> u64 {
@@ -59,6 +73,18 @@ pub fn allocation() -> Option<usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn the_table_of_descriptors_stays_large_after_the_reservation() {
+        let expected = open_files().min(65_536);
+        reserve_open_files();
+
+        let status = std::fs::read_to_string("/proc/self/status").expect("read");
+        let size = status.lines().find_map(|line| line.strip_prefix("FDSize:"));
+        let size: usize = size.expect("listed").trim().parse().expect("a number");
+        assert!(size >= expected, "{size} of {expected}");
+    }
 
     #[test]
     fn on_macos_the_limit_is_neither_above_the_hard_limit_nor_above_the_cap() {

@@ -2,6 +2,8 @@
 
 pub fn raise_open_files() {}
 
+pub fn reserve_open_files() {}
+
 pub fn open_files() -> usize {
     usize::MAX
 }

@@ -140,6 +140,10 @@ fn run(
         );
     }
 
+    // Formatting a directory already starts threads.
+    open_files::raise_limit();
+    ottla_sys::limits::reserve_open_files();
+
     let mut file = options.properties(temporary.as_ref().map(tempfile::TempDir::path))?;
     options.take_services(colocated_services, &mut file)?;
     services::report_starting(&options.services);
@@ -183,7 +187,6 @@ fn run(
     let has_registry = services::has_registry(&options.services)
         || std::env::var_os(own_registry::READ_STDIN_ENV).is_some();
     registry::init_validator(open_validator, config.originals(), has_registry);
-    open_files::raise_limit();
     let runtime = Workers::start().context("cannot start the runtime")?;
     let result = runtime.block_on(serve(config, secured.as_ref(), &options, &topics));
 
