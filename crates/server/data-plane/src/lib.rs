@@ -42,3 +42,4 @@ pub mod reply;
 pub mod respond;
 pub mod schema_validation;
 pub mod share;
+mod time_slice;

@@ -53,6 +53,7 @@ use crate::leader_endpoints;
 use crate::reply::OptionalResponse;
 use crate::respond::{ReplyFuture, respond};
 use crate::schema_validation::topic::{ProducedBatch, RETRIABLE_ERROR, Rejection};
+use crate::time_slice::TimeSlice;
 
 /// The client id that may write to internal topics.
 const ADMIN_CLIENT_ID: &str = "__admin_client";
@@ -229,6 +230,7 @@ async fn handle(
     };
 
     let mut pending = Vec::new();
+    let mut slice = TimeSlice::default();
     let mut responses: Vec<TopicProduceResponse> = Vec::with_capacity(request.topic_data.len());
     for topic in request
         .topic_data
@@ -236,7 +238,7 @@ async fn handle(
         .filter(|topic| !topic.partition_data.is_empty())
     {
         let topic_index = responses.len();
-        responses.push(append_topic(&produce, topic, topic_index, &mut pending).await);
+        responses.push(append_topic(&produce, topic, topic_index, &mut pending, &mut slice).await);
     }
 
     if acks == 0 {
@@ -604,6 +606,7 @@ async fn append_topic(
     topic: TopicProduceData,
     topic_index: usize,
     pending: &mut Vec<PendingAck>,
+    slice: &mut TimeSlice,
 ) -> TopicProduceResponse {
     let &ProduceContext {
         broker, ctx, image, ..
@@ -639,6 +642,8 @@ async fn append_topic(
 
     let counters = has_metrics.then(|| broker.metrics.topics.of(&response.name));
     for data in topic.partition_data {
+        slice.next_partition().await;
+
         let index = data.index;
         let partition_index = response.partition_responses.len();
         let bytes = data.records.as_ref().map_or(0, Records::len);
