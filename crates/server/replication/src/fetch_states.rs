@@ -12,7 +12,8 @@ use ottla_log::storage::errors::AppendError;
 use ottla_wire::internal::LookupMap;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::fetch_response::PartitionData;
-use tokio::sync::{Semaphore, oneshot};
+use ottla_wire::protocol::records::Records;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::task::{JoinSet, spawn_blocking};
 use tracing::{debug, warn};
 
@@ -37,22 +38,27 @@ const SKIP_AFTER_FAILURES_MS: u64 = 60_000;
 const MAX_CONCURRENT_DISK_WORK: usize = 32;
 /// The longest wait of a fetch during [`DiskWork`]. Interrupting the fetch whenever one ends could
 /// cost a session and a connection each time.
-const DISK_WORK_FETCH_WAIT_MS: u64 = 10;
+const DISK_WORK_FETCH_WAIT_MS: u64 = 2;
 
-/// The number of new logs in one response whose topic id the fetcher syncs itself. That is faster
-/// for a small topic, because its records need not be fetched again.
-const MAX_INLINE_SYNCS: u32 = 3;
+/// The fetcher creates a segment itself, which is quicker for that partition, if no other has begun
+/// for this long.
+const SEGMENT_BURST_GAP_MS: u64 = 100;
+/// The records that may wait for [`DiskWork::NewSegment`].
+const MAX_QUEUED_BYTES: usize = 16 << 20;
 
-/// Work with fsyncs, for which the other partitions must not wait.
+/// Work that syncs or creates files, for which the other partitions must not wait.
 #[derive(Clone, Copy)]
 enum DiskWork {
-    /// Makes a new log's topic id durable, which its first append needs.
-    SyncTopicId,
+    /// Appends records that begin a segment. If the queue has no room for them, it only makes a new
+    /// log's topic id durable, and they are fetched again.
+    NewSegment,
     /// Truncates to the point of divergence, given the diverging epoch from the leader's response.
     Diverged(EpochEnd),
     /// Resets the log into the range of the leader's.
     Reset { start: i64, end: i64 },
 }
+
+type DiskJob = Box<dyn FnOnce() -> Result<Position, PartitionAppendError> + Send>;
 
 /// The state of a follower's rebuilds from remote storage; see [`super::tier_rebuild`].
 #[derive(Default)]
@@ -64,6 +70,7 @@ struct Rebuilds {
     failures: u32,
 }
 
+#[derive(Clone)]
 struct FollowedPartition {
     partition: Arc<Partition>,
     leader_epoch: i32,
@@ -115,6 +122,29 @@ impl FollowedPartition {
         Ok(position)
     }
 
+    /// Returns [`FollowedPartition::append`] as a job for another thread. The job changes only a
+    /// copy of this state, which the partition's next response brings up to date.
+    fn deferred_append(
+        &self,
+        host: &Arc<Host>,
+        asked: Position,
+        data: &PartitionData,
+        room: OwnedSemaphorePermit,
+    ) -> DiskJob {
+        // Sharing the records would keep the whole response in memory.
+        let data = PartitionData {
+            records: Some(Records::Bytes(records_of(data).to_vec().into())),
+            ..data.clone()
+        };
+        let host = Arc::clone(host);
+        let mut followed = self.clone();
+
+        Box::new(move || {
+            let _room = room;
+            followed.append(&host, asked, &data)
+        })
+    }
+
     /// Returns whether the replication quota applies. It exempts ISR members and followers caught
     /// up within `replica.lag.time.max.ms`: the high watermark, and so producers, wait for them.
     fn is_throttled(&self, host: &Host, now_ms: u64) -> bool {
@@ -148,6 +178,11 @@ pub(crate) struct FetchStates {
     busy: BTreeMap<PartitionKey, Option<DiskWork>>,
     disk_work: JoinSet<(PartitionKey, Result<Position, PartitionAppendError>)>,
     disk_permits: Arc<Semaphore>,
+    /// Appends without a sync run one at a time, because they need the CPU rather than the disk.
+    append_permit: Arc<Semaphore>,
+    queued_bytes: Arc<Semaphore>,
+    /// Until when a new segment counts as part of a burst.
+    burst_until_ms: u64,
 }
 
 impl FetchStates {
@@ -164,6 +199,9 @@ impl FetchStates {
             busy: BTreeMap::new(),
             disk_work: JoinSet::new(),
             disk_permits: Arc::new(Semaphore::new(MAX_CONCURRENT_DISK_WORK)),
+            append_permit: Arc::new(Semaphore::new(1)),
+            queued_bytes: Arc::new(Semaphore::new(MAX_QUEUED_BYTES)),
+            burst_until_ms: 0,
         }
     }
 
@@ -331,10 +369,23 @@ impl FetchStates {
             return follow_ups.tiered.push((key, RebuildCause::Behind(offset)));
         }
 
-        if !records.is_empty() && partition.log().is_ok_and(|log| log.has_unsynced_id()) {
-            follow_ups.new_logs += 1;
-            if follow_ups.new_logs > MAX_INLINE_SYNCS {
-                return self.start_disk_work(key, DiskWork::SyncTopicId);
+        if !records.is_empty()
+            && let Ok(log) = partition.log()
+            && (log.has_unsynced_id() || log.would_create_segment(records))
+        {
+            let needs_sync = log.has_unsynced_id();
+            let now_ms = self.host.clock.monotonic_ms();
+            let is_burst = now_ms < self.burst_until_ms;
+            self.burst_until_ms = now_ms + SEGMENT_BURST_GAP_MS;
+
+            let room = Arc::clone(&self.queued_bytes).try_acquire_many_owned(records.len() as u32);
+            match room {
+                Ok(room) if needs_sync || is_burst => {
+                    let append = followed.deferred_append(&self.host, asked, data, room);
+                    return self.spawn_disk_work(key, DiskWork::NewSegment, needs_sync, append);
+                }
+                Err(_) if needs_sync => return self.start_disk_work(key, DiskWork::NewSegment),
+                _ => {}
             }
         }
 
@@ -415,11 +466,9 @@ impl FetchStates {
         else {
             return;
         };
-        self.session.forget(key);
-        self.busy.insert(key, Some(work));
 
         let run = move || match work {
-            DiskWork::SyncTopicId => {
+            DiskWork::NewSegment => {
                 let log = partition.log().map_err(PartitionAppendError::Refused)?;
                 log.sync_topic_id_and_epochs().map_err(AppendError::from)?;
                 partition.position(leader_epoch)
@@ -439,7 +488,18 @@ impl FetchStates {
             ),
         };
 
-        let permits = Arc::clone(&self.disk_permits);
+        self.spawn_disk_work(key, work, true, Box::new(run));
+    }
+
+    fn spawn_disk_work(&mut self, key: PartitionKey, work: DiskWork, syncs: bool, run: DiskJob) {
+        self.session.forget(key);
+        self.busy.insert(key, Some(work));
+
+        let permits = Arc::clone(if syncs {
+            &self.disk_permits
+        } else {
+            &self.append_permit
+        });
         self.disk_work.spawn(Task::new(async move {
             let _permit = permits.acquire().await;
             // After a panic the partition backs off, as after any other failure.
@@ -455,7 +515,7 @@ impl FetchStates {
             let work = self.busy.remove(&key).flatten();
             if let (Some(work), Some(followed)) = (work, self.followed.get_mut(&key)) {
                 match work {
-                    DiskWork::SyncTopicId => {}
+                    DiskWork::NewSegment => {}
                     DiskWork::Diverged(_) => followed.is_start_verified = false,
                     DiskWork::Reset { .. } => followed.is_start_verified |= result.is_ok(),
                 }
@@ -587,8 +647,6 @@ fn records_of(data: &PartitionData) -> &[u8] {
 /// The partitions that need an offset reset or a rebuild before the next fetch.
 #[derive(Default)]
 pub(crate) struct FollowUps {
-    /// The number of logs in this response whose topic id was not durable yet.
-    new_logs: u32,
     /// Partitions whose fetch offset is outside the leader's log.
     pub(crate) out_of_range: Vec<PartitionKey>,
     /// Partitions whose next records may be in remote storage.

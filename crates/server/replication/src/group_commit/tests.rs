@@ -6,7 +6,7 @@ use ottla_log::metadata::delta::MetadataDelta;
 use ottla_log::metadata::image::Provenance;
 use ottla_log::storage::config::LogConfig;
 use ottla_log::storage::log::{AppendOrigin, FetchIsolation, LogOptions};
-use ottla_wire::common::clock::SystemClock;
+use ottla_wire::common::clock::{ManualClock, SystemClock};
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::batch::BatchBuilder;
@@ -339,6 +339,17 @@ fn next_fetch_offset(states: &FetchStates, index: i32) -> Option<i64> {
     position.map(|position| position.fetch_offset)
 }
 
+/// Returns a response with the record at `offset`, and the high watermark before it.
+fn response_at(offset: i64) -> PartitionData {
+    let mut records = batch(offset as i32).to_vec();
+    records[..8].copy_from_slice(&offset.to_be_bytes());
+    PartitionData {
+        records: Some(Records::Bytes(records.into())),
+        high_watermark: offset,
+        ..Default::default()
+    }
+}
+
 /// Returns the response of a leader that has none of the follower's records.
 fn diverging_response() -> PartitionData {
     PartitionData {
@@ -358,6 +369,7 @@ fn other_partitions_are_replicated_during_a_truncation_or_a_reset() {
             [(); 2].map(|()| Fixture::new(LogConfig::default(), 2, &[BROKER, 2]));
         let _entered = fixture.runtime.enter();
         let mut states = fixture.copied();
+        other.log.append_as_follower(&batch(0)).expect("appended");
         states.follow((TOPIC, 1), Arc::clone(&other.partition), EPOCH);
 
         let held = fixture.hold_syncs();
@@ -366,14 +378,10 @@ fn other_partitions_are_replicated_during_a_truncation_or_a_reset() {
         } else {
             states.apply_response((TOPIC, 0), &diverging_response(), &mut FollowUps::default());
         }
-        let data = PartitionData {
-            records: Some(Records::Bytes(batch(0))),
-            ..Default::default()
-        };
-        states.apply_response((TOPIC, 1), &data, &mut FollowUps::default());
+        states.apply_response((TOPIC, 1), &response_at(1), &mut FollowUps::default());
         assert!(states.resume_due().is_some());
         assert_eq!(next_fetch_offset(&states, 0), None);
-        assert_eq!(next_fetch_offset(&states, 1), Some(1));
+        assert_eq!(next_fetch_offset(&states, 1), Some(2));
         assert_eq!(fixture.log.log_end_offset(), 1);
 
         drop(held);
@@ -407,29 +415,86 @@ fn the_backoff_grows_until_a_fetch_succeeds() {
 }
 
 #[test]
-fn a_fetcher_syncs_only_a_few_new_logs_itself() {
-    let new_log = |()| Fixture::with_topic_id(LogConfig::default(), 2, &[BROKER, 2], Some(TOPIC));
-    let logs = [(); 4].map(new_log);
-    let last = &logs[3];
-    let _entered = last.runtime.enter();
-    let mut states = FetchStates::new(2, Arc::clone(&last.host), 1000);
-    let data = PartitionData {
-        records: Some(Records::Bytes(batch(0))),
-        ..Default::default()
+fn a_new_log_is_synced_beside_the_fetcher_and_fetched_again_only_if_its_records_are_large() {
+    for (size_bytes, end_offset) in [(batch(0).len(), 1), (17 << 20, 0)] {
+        let fixture = Fixture::with_topic_id(LogConfig::default(), 2, &[BROKER, 2], Some(TOPIC));
+        let _entered = fixture.runtime.enter();
+        let mut states = FetchStates::new(2, Arc::clone(&fixture.host), 1000);
+        states.follow((TOPIC, 0), Arc::clone(&fixture.partition), EPOCH);
+
+        let mut records = batch(0).to_vec();
+        records.resize(size_bytes, 0);
+        let data = PartitionData {
+            records: Some(Records::Bytes(records.into())),
+            ..Default::default()
+        };
+
+        let held = fixture.hold_syncs();
+        states.apply_response((TOPIC, 0), &data, &mut FollowUps::default());
+        assert_eq!(next_fetch_offset(&states, 0), None);
+        assert!(fixture.log.has_unsynced_id());
+
+        drop(held);
+        fixture.finish_truncations(&mut states);
+        assert!(!fixture.log.has_unsynced_id());
+        assert_eq!(next_fetch_offset(&states, 0), Some(end_offset));
+    }
+}
+
+#[test]
+fn a_fetcher_rolls_only_the_first_log_of_a_burst_itself() {
+    // Each batch fills a segment, except in the third log.
+    let [first, queued, unrolled, later] = [100, 100, 1000, 100].map(|segment_bytes| {
+        let config = LogConfig {
+            segment_bytes,
+            ..LogConfig::default()
+        };
+        Fixture::new(config, 2, &[BROKER, 2])
+    });
+    let _entered = queued.runtime.enter();
+    let clock = Arc::new(ManualClock::new(0));
+    let host = Arc::new(Host::new(BROKER, clock.clone(), 30_000));
+    let mut states = FetchStates::new(2, host, 1000);
+
+    let mut copy_second_record = |index: i32, fixture: &Fixture| {
+        fixture.log.append_as_follower(&batch(0)).expect("appended");
+        states.follow((TOPIC, index), Arc::clone(&fixture.partition), EPOCH);
+        states.apply_response((TOPIC, index), &response_at(1), &mut FollowUps::default());
+        next_fetch_offset(&states, index)
     };
 
-    let held = last.hold_syncs();
-    let mut response = FollowUps::default();
-    for (index, fixture) in (0..4).rev().zip(&logs) {
-        states.follow((TOPIC, index), Arc::clone(&fixture.partition), EPOCH);
-        states.apply_response((TOPIC, index), &data, &mut response);
-    }
-    assert_eq!(next_fetch_offset(&states, 1), Some(1));
-    assert_eq!(next_fetch_offset(&states, 0), None);
+    let held = queued.hold_syncs();
+    assert_eq!(copy_second_record(0, &first), Some(2));
+    assert_eq!(copy_second_record(1, &queued), None);
+    assert_eq!(copy_second_record(2, &unrolled), Some(2));
+    clock.advance(1000);
+    assert_eq!(copy_second_record(3, &later), Some(2));
+    assert_eq!(queued.log.log_end_offset(), 1);
 
     drop(held);
-    last.finish_truncations(&mut states);
-    assert!(!last.log.has_unsynced_id());
+    queued.finish_truncations(&mut states);
+    assert_eq!(next_fetch_offset(&states, 1), Some(2));
+    assert_eq!(queued.log.segment_count(), 2);
+    assert_eq!(queued.log.high_watermark(), 1);
+}
+
+#[test]
+fn a_queued_append_is_fenced_by_a_new_leader_epoch() {
+    let fixture = Fixture::with_topic_id(LogConfig::default(), 2, &[BROKER, 2], Some(TOPIC));
+    let _entered = fixture.runtime.enter();
+    let mut states = FetchStates::new(2, Arc::clone(&fixture.host), 1000);
+    states.follow((TOPIC, 0), Arc::clone(&fixture.partition), EPOCH);
+    let held = fixture.hold_syncs();
+    states.apply_response((TOPIC, 0), &response_at(0), &mut FollowUps::default());
+
+    let mut registration = fixture.partition.registration();
+    Arc::make_mut(&mut registration).leader_epoch = EPOCH + 1;
+    fixture.partition.update(&registration);
+    states.follow((TOPIC, 0), Arc::clone(&fixture.partition), EPOCH + 1);
+
+    drop(held);
+    fixture.finish_truncations(&mut states);
+    assert_eq!(fixture.log.log_end_offset(), 0);
     assert_eq!(next_fetch_offset(&states, 0), Some(0));
 }
 

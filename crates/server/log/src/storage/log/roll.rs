@@ -8,11 +8,13 @@
 
 use std::sync::Arc;
 
+use ottla_wire::protocol::batch::BatchHeader;
+
 use super::{Log, OffsetMetadata, WriterState};
 use crate::storage::config::LogConfig;
 use crate::storage::errors::StorageError;
 use crate::storage::fs::sync_rule::block_for_sync;
-use crate::storage::segment::Segment;
+use crate::storage::segment::{RollParams, Segment};
 
 impl Log {
     /// Rolls a new segment at the log end offset, unless the active segment is empty.
@@ -20,6 +22,28 @@ impl Log {
         let mut writer = self.lock_writer_if_open()?;
         let rolled = self.roll_at(&mut writer, &self.config(), self.log_end_offset());
         self.fail_dir_unless_full(rolled)
+    }
+
+    /// Returns whether an append of `records` is likely to create a segment's files, which takes
+    /// many times as long as the write.
+    #[doc(hidden)]
+    pub fn would_create_segment(&self, records: &[u8]) -> bool {
+        let Ok(first) = BatchHeader::parse(records) else {
+            return false;
+        };
+
+        let config = self.config();
+        let roll = RollParams {
+            max_segment_ms: config.max_segment_ms(),
+            max_segment_bytes: config.segment_bytes.max(0) as u64,
+            max_timestamp: first.max_timestamp,
+            last_offset: first.last_offset(),
+            append_bytes: records.len() as u64,
+            now_ms: self.clock.now_ms(),
+        };
+        let active = self.active();
+        // The append itself reports an error.
+        !active.is_created() || active.should_roll(&roll).unwrap_or(false)
     }
 
     /// Begins a new segment that can hold the offsets from `first_offset` to `last_offset`.
