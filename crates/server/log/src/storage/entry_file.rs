@@ -79,7 +79,7 @@ impl<const SIZE: usize> EntryFile<SIZE> {
     /// Creates an empty file, or empties an existing one.
     pub(super) fn create(path: PathBuf) -> Result<EntryFile<SIZE>, StorageError> {
         let mut created = EntryFile::new_uncreated(path);
-        fs::set_len(&*created.writable()?, created.path(), 0)?;
+        fs::make_empty(&*created.writable()?, created.path())?;
         Ok(created)
     }
 

@@ -607,6 +607,18 @@ pub fn set_len(file: &File, path: &Path, len: u64) -> Result<(), StorageError> {
     file.set_len(len).map_err(to_storage_error(path))
 }
 
+/// Empties a file. Truncating one that is empty would cost almost as much as creating it.
+pub(super) fn make_empty(file: &File, path: &Path) -> Result<(), StorageError> {
+    let call = Call::begin_fast(path)?;
+    let metadata = file.metadata().map_err(to_storage_error(path))?;
+    drop(call);
+
+    if metadata.len() == 0 {
+        return Ok(());
+    }
+    set_len(file, path, 0)
+}
+
 /// Copies the range `bytes` of `source` (at path `from`) to the file `to`, and returns that file
 /// unsynced. Unreadable blocks are replaced with zeroes.
 pub(super) fn copy_range(
@@ -779,6 +791,22 @@ mod tests {
         write_atomically(&path, b"short").expect("written");
         assert_eq!(read(&path).expect("read"), b"short");
         assert_eq!(list(dir.path()).expect("listed"), [path]);
+    }
+
+    #[test]
+    fn only_a_file_with_content_is_truncated_to_empty_it() {
+        let dir = tempfile::tempdir().expect("temporary directory");
+        let path = dir.path().join("index");
+        write(&path, b"stale").expect("written");
+        let file = open_for_writing(&path).expect("opened");
+
+        make_empty(&file, &path).expect("emptied");
+        assert_eq!(read(&path).expect("read"), b"");
+
+        faults::fail_after(0);
+        let emptied = make_empty(&file, &path);
+        faults::clear();
+        assert!(emptied.is_ok());
     }
 
     #[test]

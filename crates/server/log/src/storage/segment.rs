@@ -265,7 +265,7 @@ impl Segment {
         let path = |suffix| segment_path(dir, base_offset, suffix, extra_suffix);
         let file = LazyFile::new(path(LOG_SUFFIX));
         if create {
-            fs::set_len(&*file.open_or_create()?, file.path(), 0)?;
+            fs::make_empty(&*file.open_or_create()?, file.path())?;
         }
 
         let inner = Inner {
