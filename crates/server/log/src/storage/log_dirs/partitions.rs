@@ -20,10 +20,7 @@ use std::time::Duration;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
 
-use super::{
-    DELETE_DIR_SUFFIX, Dir, HostedLog, LogDirs, LogDirsError, STRAY_DIR_SUFFIX,
-    SYNCFS_FILE_THRESHOLD,
-};
+use super::{DELETE_DIR_SUFFIX, Dir, HostedLog, LogDirs, LogDirsError, STRAY_DIR_SUFFIX};
 use crate::storage::config::LogConfig;
 use crate::storage::dir_names::unique_dir_name;
 use crate::storage::errors::StorageError;
@@ -33,6 +30,9 @@ use crate::storage::quarantine::start_retention;
 
 /// The logs whose small files are synced together. A flush or truncation of one waits for them all.
 const LOGS_PER_SYNC: usize = 32;
+/// For more new logs than this, the whole file system is synced. That delays other appends on the
+/// disk, but the groups would take more than a second.
+pub(super) const MAX_NEW_LOGS_IN_GROUPS: usize = 768;
 const REMOVAL_BACKOFF_MS: u64 = 5000;
 
 /// A per-partition creation lock. It expires if its directory fails, as the holder may hang.
@@ -349,13 +349,19 @@ impl LogDirs {
         let hosted = self.logs_in(index);
         let logs = hosted.iter().map(|(_, log)| &**log);
         let new_logs: Vec<&Log> = logs.clone().filter(|log| log.has_unsynced_id()).collect();
-        if new_logs.len() > SYNCFS_FILE_THRESHOLD {
+        if new_logs.len() > MAX_NEW_LOGS_IN_GROUPS {
             health.note(fs::sync_file_system(path))?;
             new_logs.into_iter().for_each(Log::topic_id_is_synced);
         }
 
-        let due: Vec<&Log> = logs.filter(|log| log.prepare_small_files()).collect();
-        due.chunks(LOGS_PER_SYNC)
-            .try_for_each(|logs| health.note_unless_full(Log::sync_small_files(logs)))
+        // Each group is prepared just before its sync, which keeps the journal's commits small.
+        let mut due = logs.filter(|log| log.prepare_small_files());
+        loop {
+            let group: Vec<&Log> = due.by_ref().take(LOGS_PER_SYNC).collect();
+            if group.is_empty() {
+                return Ok(());
+            }
+            health.note_unless_full(Log::sync_small_files(&group))?;
+        }
     }
 }

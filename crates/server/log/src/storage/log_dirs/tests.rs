@@ -1,6 +1,7 @@
 use ottla_wire::common::clock::ManualClock;
 
 use super::clean_shutdown::CLEAN_SHUTDOWN_FILE;
+use super::partitions::MAX_NEW_LOGS_IN_GROUPS;
 use super::*;
 use crate::storage::log::tests::{START_MS, plain_batch, produce};
 
@@ -293,6 +294,22 @@ fn a_new_partition_is_a_directory_with_its_topic_id() {
         .filter_map(|path| Some(path.extension()?.to_str()?.to_owned()))
         .collect();
     assert_eq!(names, ["index", "log", "timeindex", "deleted", "metadata"]);
+}
+
+#[test]
+fn one_sweep_syncs_the_small_files_of_all_new_logs() {
+    // The first count takes several groups, and the second a sync of the file system.
+    for count in [70, MAX_NEW_LOGS_IN_GROUPS + 1] {
+        let node = Node::new(1);
+        let dirs = node.start();
+        let logs: Vec<_> = (0..=count as i32)
+            .map(|partition| node.create(&dirs, partition))
+            .collect();
+        produce(&logs[count], &plain_batch(START_MS, &["a"]));
+
+        dirs.remove_deleted();
+        assert!(logs.iter().all(|log| !log.prepare_small_files()));
+    }
 }
 
 #[test]
