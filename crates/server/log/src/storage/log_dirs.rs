@@ -46,6 +46,7 @@ mod moves;
 mod partitions;
 pub(crate) mod quarantined;
 pub(crate) mod rebuild;
+mod retention;
 mod rolled;
 pub(crate) mod scrub;
 mod strays;

@@ -10,19 +10,37 @@ use crate::storage::errors::{StorageError, ignore_disk_full};
 use crate::storage::fs;
 use crate::storage::segment::Segment;
 
+/// How much of retention to apply.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Extent {
+    /// Only moves the log start offset in memory, as DeleteRecords does.
+    StartOffset,
+    Segments,
+}
+
 impl Log {
     /// Applies retention: always by log start offset, and by time and size if the policy includes
     /// delete. Returns the number of deleted segments.
     pub fn delete_old_segments(&self) -> Result<usize, StorageError> {
+        self.apply_retention(Extent::Segments)
+    }
+
+    /// Moves the log start offset past the records that [`Log::delete_old_segments`] would delete,
+    /// and leaves the checkpoint to the caller. Does nothing in a tiered log.
+    pub(in crate::storage) fn expire_old_records(&self) -> Result<(), StorageError> {
+        self.apply_retention(Extent::StartOffset).map(drop)
+    }
+
+    fn apply_retention(&self, extent: Extent) -> Result<usize, StorageError> {
         let _files = self.files.lock();
         self.check_open()?;
-        let deleted = self.delete_past_retention();
+        let deleted = self.delete_past_retention(extent);
         self.fail_dir_unless_full(deleted)
     }
 
     /// Deletes segments by log start offset, then by size and by age. Returns how many.
-    fn delete_past_retention(&self) -> Result<usize, StorageError> {
-        if self.is_frozen() {
+    fn delete_past_retention(&self, extent: Extent) -> Result<usize, StorageError> {
+        if self.is_frozen() || (extent == Extent::StartOffset && self.is_tiered()) {
             return Ok(0);
         }
 
@@ -30,7 +48,7 @@ impl Log {
         let log_start_offset = self.log_start_offset();
         let before_start =
             |_: &Segment, next: Option<i64>| Ok(next.is_some_and(|next| next <= log_start_offset));
-        let mut deleted = self.delete_while(&config, "log start offset", before_start)?;
+        let mut deleted = self.delete_while(&config, extent, "log start offset", before_start)?;
 
         if let Some(tier) = self.tier_config() {
             deleted += self.delete_uploaded(&tier)?;
@@ -48,7 +66,7 @@ impl Log {
         // A negative `retention.bytes` means no limit.
         if let Ok(limit) = u64::try_from(config.retention_bytes) {
             let mut surplus = self.size_bytes().saturating_sub(limit);
-            deleted += self.delete_while(&config, "retention.bytes", |segment, _| {
+            deleted += self.delete_while(&config, extent, "retention.bytes", |segment, _| {
                 let size = segment.size_bytes();
                 let breached = surplus > 0 && surplus >= size;
                 if breached {
@@ -71,7 +89,7 @@ impl Log {
                 segment.verify_max_timestamp()?;
                 is_old(segment)
             };
-            deleted += self.delete_while(&config, "retention.ms", expired)?;
+            deleted += self.delete_while(&config, extent, "retention.ms", expired)?;
         }
 
         Ok(deleted)
@@ -82,6 +100,7 @@ impl Log {
     fn delete_while(
         &self,
         config: &LogConfig,
+        extent: Extent,
         reason: &str,
         mut breached: impl FnMut(&Segment, Option<i64>) -> Result<bool, StorageError>,
     ) -> Result<usize, StorageError> {
@@ -101,7 +120,7 @@ impl Log {
         }
 
         // The log always needs an active segment.
-        if deletable.len() == segments.len() {
+        if deletable.len() == segments.len() && extent == Extent::Segments {
             match self.roll_at(&mut writer, config, self.log_end_offset()) {
                 // No space to roll: keep the active segment, and delete the others to free space.
                 Err(error) if error.is_full() && deletable.len() > 1 => drop(deletable.pop()),
@@ -116,17 +135,20 @@ impl Log {
         let new_start = self
             .higher_segment(last.base_offset())
             .map_or(self.log_end_offset(), |next| next.base_offset());
-        tracing::info!(
-            topic_partition = %self.topic_partition,
-            count,
-            reason,
-            new_start,
-            "deleting old segments"
-        );
-        if self.increment_log_start_offset(&mut writer, new_start)? {
+        let has_moved = self.increment_log_start_offset(&mut writer, new_start)?;
+        drop(writer);
+        if has_moved {
             self.chores.mark_log_start_advanced(&self.topic_partition);
         }
-        drop(writer);
+
+        let topic_partition = &self.topic_partition;
+        if extent == Extent::StartOffset {
+            if has_moved {
+                tracing::info!(%topic_partition, reason, new_start, "expiring old records");
+            }
+            return Ok(0);
+        }
+        tracing::info!(%topic_partition, count, reason, new_start, "deleting old segments");
 
         // Until the checkpoint follows, the epochs and the next segment's name record the start.
         ignore_disk_full(self.sync_topic_id_and_epochs())?;

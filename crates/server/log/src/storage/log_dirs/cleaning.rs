@@ -315,28 +315,6 @@ impl LogDirs {
         }
     }
 
-    /// Applies retention to the logs that the cleaner does not handle
-    /// (`log.retention.check.interval.ms`). Returns the number of deleted segments.
-    pub fn delete_old_segments(&self) -> usize {
-        let cleaner_deletes = self.cleaner_config().enable;
-        let mut deleted = 0;
-        for log in self.logs() {
-            if log.dir_health().unresponsive_ms() != 0 {
-                continue;
-            }
-            if cleaner_deletes && log.config().cleanup_policy.compact && !log.is_tiered() {
-                continue;
-            }
-
-            if log.offset_awaiting_confirmation().is_some() {
-                log.wake_tier();
-            }
-            // Ignore errors, which have already taken the directory offline.
-            deleted += log.delete_old_segments().unwrap_or(0);
-        }
-        deleted
-    }
-
     /// Applies retention to compacted logs. A log that is being cleaned keeps its segments until
     /// its round ends.
     fn delete_old_segments_of_compacted(&self) {
