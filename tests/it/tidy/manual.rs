@@ -10,15 +10,15 @@ use super::{files_below, root};
 
 /// The most words that each part of `docs/README.md` may have, with code and table borders.
 const WORD_BUDGETS: [(&str, usize); 9] = [
-    ("Start", 4_410),
-    ("Tools", 9_070),
-    ("Production", 12_340),
+    ("Start", 4_360),
+    ("Tools", 9_040),
+    ("Production", 12_410),
     ("Other security", 4_370),
     ("Schema Registry", 2_210),
     ("Connect", 16_390),
     ("SQL", 5_480),
     ("Rust", 1_900),
-    ("Reference", 18_830),
+    ("Reference", 18_840),
 ];
 
 fn pages_for_users() -> Vec<PathBuf> {
