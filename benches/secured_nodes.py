@@ -3,6 +3,7 @@
 import contextlib
 import http.client
 import re
+from collections.abc import Iterator
 from pathlib import Path
 
 import bench  # noqa: F401 (This puts the harness on the path.)
@@ -109,6 +110,22 @@ class SecuredNodes(Cluster):
             return all(count == partitions * len(self.applications) for count in counts)
 
         harness.wait_for(has_all_logs, f"the replicas of {self.kind}", 300, pause=0.5)
+
+    @contextlib.contextmanager
+    def temporary_topic(self, partitions: int) -> Iterator[str]:
+        """Creates a topic that the first application may write to, and then frees its disk space."""
+        topic = self.new_topic_name()
+        self.tool("acls", "--add", "--allow-principal", f"User:{self.applications[0]}", "--producer", "--topic", topic)
+        # A leader that has lost a follower must refuse the load, because it would do less work.
+        replicas = ["--replication-factor", str(len(self.nodes)), "--config", f"min.insync.replicas={len(self.nodes)}"]
+        self.tool("topics", "--create", "--topic", topic, "--partitions", str(partitions), *replicas)
+        yield topic
+
+        def is_deleted() -> bool:
+            return not any(any(self.path(node, "").glob(f"{topic}-*")) for node in self.nodes)
+
+        self.tool("topics", "--delete", "--topic", topic)
+        harness.wait_for(is_deleted, f"the deletion of {topic}", pause=0.05)
 
     def lacks_replicas(self) -> bool:
         return "Partition:" in self.tool("topics", "--describe", "--under-replicated-partitions")

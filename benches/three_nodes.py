@@ -82,6 +82,10 @@ class Cluster:
     def cpu_seconds(self) -> float:
         return float(sum(bench.cpu_seconds(process.pid) for process in self.processes.values()))
 
+    def stored_bytes(self, topic: str) -> list[int]:
+        """Returns the size of the topic's logs on each node."""
+        return [sum(file.stat().st_size for file in self.path(node, "").glob(f"{topic}-*/*.log")) for node in self.nodes]
+
     def new_topic_name(self) -> str:
         self.topics += 1
         return f"load-{self.topics}"

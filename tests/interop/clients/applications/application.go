@@ -52,10 +52,30 @@ func newApplication(index int) *application {
 	}
 	slices.SortFunc(app.records, func(a, b record) int { return cmp.Compare(a.due, b.due) })
 
-	for range valueBytes - 8 {
-		app.filler = append(app.filler, byte(random.Uint32()))
-	}
+	app.filler = randomBytes(random, valueBytes-8)
 	return app
+}
+
+func randomBytes(random *rand.Rand, count int) []byte {
+	result := make([]byte, count)
+	for i := range result {
+		result[i] = byte(random.Uint32())
+	}
+	return result
+}
+
+func login(user string) kgo.Opt {
+	return kgo.SASL(scram.Auth{User: user, Pass: *password}.AsSha512Mechanism())
+}
+
+func producerOptions(user, topic string) []kgo.Opt {
+	return []kgo.Opt{
+		login(user),
+		kgo.DefaultProduceTopic(topic),
+		kgo.ProducerLinger(linger),
+		kgo.ProducerBatchCompression(kgo.NoCompression()),
+		kgo.RecordPartitioner(kgo.ManualPartitioner()),
+	}
 }
 
 // value returns the value of a record, which begins with its number.
@@ -67,19 +87,12 @@ func (app *application) value(number int) []byte {
 // connect returns when a marker has passed through every partition, also through the idle ones.
 // By then the clients have all their connections, and are past the records of earlier loads.
 func (app *application) connect(common []kgo.Opt) (err error) {
-	login := kgo.SASL(scram.Auth{User: app.name, Pass: *password}.AsSha512Mechanism())
-	app.producer, err = kgo.NewClient(slices.Concat(common, []kgo.Opt{
-		login,
-		kgo.DefaultProduceTopic(app.name),
-		kgo.ProducerLinger(linger),
-		kgo.ProducerBatchCompression(kgo.NoCompression()),
-		kgo.RecordPartitioner(kgo.ManualPartitioner()),
-	})...)
+	app.producer, err = kgo.NewClient(slices.Concat(common, producerOptions(app.name, app.name))...)
 	if err != nil {
 		return err
 	}
 	app.consumer, err = kgo.NewClient(slices.Concat(common, []kgo.Opt{
-		login,
+		login(app.name),
 		kgo.ConsumeTopics(app.name),
 		kgo.ConsumerGroup(app.name),
 		kgo.AutoCommitInterval(commitInterval),

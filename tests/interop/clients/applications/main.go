@@ -1,7 +1,8 @@
-// The load of benches/production: applications that each produce to a topic and consume it.
+// The load of benches/production: applications that each produce to a topic and consume it, or
+// the bulk load of bulk.go.
 //
-// It prints "ready" when all are connected, and starts when it reads a line. When every record has
-// arrived, it prints the result as a line of JSON. It disconnects when its input ends, so that the
+// It prints "ready" when all are connected, and starts when it reads a line. When the load is
+// complete, it prints the result as a line of JSON. It disconnects when its input ends, so that the
 // caller can measure the brokers without the cost of logins and of leaving the groups.
 package main
 
@@ -35,6 +36,9 @@ var (
 	rate         = flag.Float64("rate", 30, "records per second of each application")
 	seconds      = flag.Float64("seconds", 30, "the duration of the load")
 	seed         = flag.Uint64("seed", 1, "decides the times, keys and values")
+	bulkTopic    = flag.String("bulk", "", "a topic that app-0 fills, instead of the applications' load")
+	megabytes    = flag.Float64("megabytes", 500, "the size of the bulk load's values")
+	batchBytes   = flag.Int("batch-bytes", 1_000_000, "the limit of the bulk load's batches")
 )
 
 // franz-go's default. The applications start spread over it, so that they do not commit together.
@@ -118,41 +122,54 @@ func figures(records []record) map[string]float64 {
 	}
 }
 
-func main() {
-	log.SetFlags(0)
-	flag.Parse()
-
-	apps := make([]*application, *applications)
-	for index := range apps {
-		apps[index] = newApplication(index)
-	}
-	requests := &requestCounter{counts: map[string]int{}}
-	common := []kgo.Opt{kgo.SeedBrokers(*bootstrap), kgo.DialTLSConfig(tlsConfig()), kgo.WithHooks(requests)}
-	inParallel(apps, func(app *application) error {
-		time.Sleep(commitInterval * time.Duration(app.index) / time.Duration(len(apps)))
-		return app.connect(common)
-	})
-	defer inParallel(apps, (*application).close)
-
+// whenStarted runs a load between the lines that the top of this file describes.
+func whenStarted(load func() map[string]any) {
 	fmt.Println("ready")
 	input := bufio.NewReader(os.Stdin)
 	if _, err := input.ReadString('\n'); err != nil {
 		return
 	}
 
-	requests.take()
-	start := time.Now()
-	inParallel(apps, func(app *application) error { return app.run(start) })
-	counts := requests.take()
-
-	var records []record
-	for _, app := range apps {
-		records = append(records, app.records...)
-	}
-	result := map[string]any{"figures": figures(records), "requests": counts}
-	if err := json.NewEncoder(os.Stdout).Encode(result); err != nil {
+	if err := json.NewEncoder(os.Stdout).Encode(load()); err != nil {
 		log.Fatal(err)
 	}
-
 	io.Copy(io.Discard, input)
+}
+
+func runApplications(common []kgo.Opt, requests *requestCounter) {
+	apps := make([]*application, *applications)
+	for index := range apps {
+		apps[index] = newApplication(index)
+	}
+	inParallel(apps, func(app *application) error {
+		time.Sleep(commitInterval * time.Duration(app.index) / time.Duration(len(apps)))
+		return app.connect(common)
+	})
+	defer inParallel(apps, (*application).close)
+
+	whenStarted(func() map[string]any {
+		requests.take()
+		start := time.Now()
+		inParallel(apps, func(app *application) error { return app.run(start) })
+		counts := requests.take()
+
+		var records []record
+		for _, app := range apps {
+			records = append(records, app.records...)
+		}
+		return map[string]any{"figures": figures(records), "requests": counts}
+	})
+}
+
+func main() {
+	log.SetFlags(0)
+	flag.Parse()
+
+	requests := &requestCounter{counts: map[string]int{}}
+	common := []kgo.Opt{kgo.SeedBrokers(*bootstrap), kgo.DialTLSConfig(tlsConfig()), kgo.WithHooks(requests)}
+	if *bulkTopic != "" {
+		runBulk(common, requests)
+	} else {
+		runApplications(common, requests)
+	}
 }
