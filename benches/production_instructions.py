@@ -27,7 +27,10 @@ REPLICAS = {
     "led": [COUNTED, OTHER, CONTROLLER],
     "followed": [OTHER, COUNTED, CONTROLLER],
 }
-RUNS, STEPS = 4, 8 * PARTITIONS
+#: The runs and their requests, by whether it is a debug build. Some run must fit between two checks
+#: of the node's certificates, which are five seconds apart.
+SIZES = {False: (4, 8 * PARTITIONS), True: (6, 2 * PARTITIONS)}
+IDLE_RUNS = 4
 
 
 class CountedNodes(SecuredNodes):
@@ -118,11 +121,11 @@ class CountedNodes(SecuredNodes):
 
     def idle_rate(self) -> float:
         """Returns the instructions per second of the node's timers, without the rare ones."""
-        runs = [self.run(lambda: time.sleep(1), steps=1) for _ in range(RUNS)]
+        runs = [self.run(lambda: time.sleep(1), steps=1) for _ in range(IDLE_RUNS)]
         return min(instructions / seconds for instructions, seconds in runs)
 
 
-def count_requests(nodes: CountedNodes) -> dict[str, int]:
+def count_requests(nodes: CountedNodes, runs: int, requests: int) -> dict[str, int]:
     (user,) = nodes.applications
     rights = ["--producer", "--consumer", "--group", user, *(f"--topic={name}" for name in REPLICAS)]
     nodes.tool("acls", "--add", "--allow-principal", f"User:{user}", *rights)
@@ -148,9 +151,9 @@ def count_requests(nodes: CountedNodes) -> dict[str, int]:
         "commit": lambda: member.commit(topics["alone"]),
     }
     # The lowest run has the least periodic work, and the first warms what is lazy.
-    runs = {name: min(nodes.run(step, STEPS) for _ in range(RUNS)) for name, step in steps.items()}
+    lowest = {name: min(nodes.run(step, requests) for _ in range(runs)) for name, step in steps.items()}
     idle_rate = nodes.idle_rate()
-    cost = {name: round((total - idle_rate * seconds) / STEPS) for name, (total, seconds) in runs.items()}
+    cost = {name: round((total - idle_rate * seconds) / requests) for name, (total, seconds) in lowest.items()}
 
     # A fetch waits for a produce, so its cost is what it adds to a produce that nobody fetches.
     return {
@@ -162,10 +165,10 @@ def count_requests(nodes: CountedNodes) -> dict[str, int]:
     }
 
 
-def counts(suite: harness.Suite, glibc_tunables: str) -> dict[str, int]:
+def counts(suite: harness.Suite, glibc_tunables: str, is_debug: bool) -> dict[str, int]:
     """Returns the instructions of each kind of request, by the name of its budget."""
     nodes = CountedNodes(suite, glibc_tunables)
     try:
-        return count_requests(nodes)
+        return count_requests(nodes, *SIZES[is_debug])
     finally:
         nodes.end()

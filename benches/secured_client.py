@@ -119,8 +119,9 @@ class Producer(Client):
         record = b"\0\0\0" + b"".join(bench.varint(len(it)) + it for it in (KEY, VALUE)) + b"\0"
         now_ms = int(time.time() * 1000)
         body = struct.pack(">hiqqqhii", 0, 0, now_ms, now_ms, self.id, self.epoch, sequence, 1)
-        body += bench.varint(len(record)) + record
-        return struct.pack(">qiibI", 0, 9 + len(body), -1, 2, bench.crc32c(body)) + body
+        body += bytes(bench.varint(len(record))) + record
+        header = struct.pack(">qiibI", 0, 9 + len(body), -1, 2, bench.crc32c(body))
+        return header + body
 
     def produce(self) -> None:
         """Writes one record to the next partition in turn."""
