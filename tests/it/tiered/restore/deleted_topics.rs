@@ -92,8 +92,12 @@ fn deleted_topics_come_back_into_the_running_cluster() {
         "{group}"
     );
 
-    tiered.produce("t", 35..46);
-    tiered.await_offset("t", LATEST_TIERED, 44);
+    // The leader rolls its segment for the new follower within a second, possibly among these
+    // records. So the segments' boundaries are unknown, but at most ten records stay behind.
+    tiered.produce("t", 35..56);
+    wait_until("the new records are uploaded", || {
+        tiered.offset("t", LATEST_TIERED) >= 45
+    });
 
     for id in [1, 2] {
         tiered.take(id).terminate();
@@ -102,7 +106,7 @@ fn deleted_topics_come_back_into_the_running_cluster() {
             (tiered.offset("t", EARLIEST), &clients.read("state", None)),
             (12, &state)
         );
-        tiered.assert_has("t", 12..45);
+        tiered.assert_has("t", 12..56);
     }
 
     // A deleted compacted topic's backup is also removed after the grace period.
