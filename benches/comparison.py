@@ -24,7 +24,17 @@ LATENCY = {it: f"End-to-end latency at {RATE:,} records/s, {it}, ms" for it in (
 LOADED_MEMORY = "Memory after these loads, MB"
 #: The README shows the first README_ROWS of these that are valid, in this order.
 HEADLINES = (TOOL, START, IDLE_MEMORY, PRODUCE, LATENCY["p50"], PRODUCE_CPU, FETCH)
-README_ROWS = 5
+README_ROWS = 4
+#: The README's rows from other benchmarks. Each pattern finds the figures of ottla and of Apache Kafka
+#: on the performance page.
+TOOL_ROWS = {
+    f"`{tool}`, CPU µs per record": rf"`{tool}` \| (\S+) \| \S+ \| (\S+) \|"
+    for tool in ("kafka-console-producer", "kafka-console-consumer")
+}
+BROKER_ROWS = {
+    "Three secured nodes under 30 applications, CPU µs per record": r"900 records/s: CPU µs per record \| (\S+) [^|]*\| (\S+) ",
+    "End-to-end latency while consumers replay old records, p99, ms": r"Four consumers replay old records \| (\S+) / \S+ \| (\S+) /",
+}
 
 
 @dataclass(frozen=True)
@@ -97,12 +107,22 @@ def report(method: str, rows: Sequence[Row], kinds: Sequence[str]) -> str:
     return f"{method}\n\n{table(rows, kinds)}" + (f"\nRejected rows:\n{rejected}" if rejected else "")
 
 
-def replay_row(performance: str) -> str:
-    """Returns the README's row for the latency beside a replay, which benches/disk-latency measures."""
-    found = re.search(r"^\| Four consumers replay old records \| (\S+) / \S+ \| (\S+) /", performance, re.MULTILINE)
-    if not found:
-        raise SystemExit("the performance page lacks the latency beside a replay, so nothing is written")
-    return f"| End-to-end latency while consumers replay old records, p99, ms | {found[1]} | {found[2]} |\n"
+def repeated_rows(patterns: Mapping[str, str], performance: str) -> list[str]:
+    """Returns the README's rows for figures that other benchmarks have put on the performance page."""
+    rows = []
+    for name, pattern in patterns.items():
+        found = re.search(rf"^\| {pattern}", performance, re.MULTILINE)
+        if not found:
+            raise SystemExit(f"the performance page lacks the figures for '{name}', so nothing is written")
+        rows.append(f"| {name} | {found[1]} | {found[2]} |")
+    return rows
+
+
+def readme_table(headlines: Sequence[Row], kinds: Sequence[str], performance: str) -> str:
+    """Returns the README's table, which begins with the tools."""
+    head, rule, *measured = table(headlines, kinds, with_spread=False).splitlines()
+    tools, broker = repeated_rows(TOOL_ROWS, performance), repeated_rows(BROKER_ROWS, performance)
+    return "\n".join([head, rule, *tools, *measured, *broker]) + "\n"
 
 
 def publish(root: Path, method: str, rows: Sequence[Row]) -> None:
@@ -114,7 +134,7 @@ def publish(root: Path, method: str, rows: Sequence[Row]) -> None:
         raise SystemExit("too many rows were rejected, so nothing is written; run it on a quiet machine")
     performance = root / "docs/reference/performance.md"
     texts = {
-        root / "README.md": table(headlines, kinds, with_spread=False) + replay_row(performance.read_text()),
+        root / "README.md": readme_table(headlines, kinds, performance.read_text()),
         performance: report(method, rows, kinds),
     }
     pages = {}

@@ -150,7 +150,7 @@ class Pages(unittest.TestCase):
     def test_the_pages_get_no_rejected_row_and_no_floor(self):
         before = [it.read_text() for it in self.pages]
         readme, performance = self.publish(comparison.PRODUCE)
-        self.assertEqual((readme.count("| 777 | 888 |"), performance.count("| 777 (")), (5, 6))
+        self.assertEqual((readme.count("| 777 | 888 |"), performance.count("| 777 (")), (4, 6))
         self.assertIn(f"- {comparison.PRODUCE}: a queue grew.", performance)
         for old, new in zip(before, (readme, performance)):
             self.assertNotIn(f"| {comparison.PRODUCE} |", new)
@@ -158,10 +158,13 @@ class Pages(unittest.TestCase):
             self.assertEqual(old.split("<!-- side-by-side -->")[0], new.split("<!-- side-by-side -->")[0])
             self.assertEqual(old.split("<!-- end -->")[1], new.split("<!-- end -->")[1])
 
-    def test_the_readme_repeats_the_latency_beside_a_replay(self):
-        row = comparison.replay_row(self.pages[1].read_text())
-        self.assertIn(row, self.pages[0].read_text())
-        self.assertIn(f"| 777 | 888 |\n{row}", self.publish()[0])
+    def test_the_readme_repeats_the_figures_of_other_benchmarks(self):
+        readme, performance = (it.read_text() for it in self.pages)
+        rows = comparison.repeated_rows(comparison.TOOL_ROWS | comparison.BROKER_ROWS, performance)
+        published = self.publish()[0]
+        for row in rows:
+            self.assertIn(row, readme)
+            self.assertIn(row, published)
 
     def test_the_readme_names_the_machine_of_its_table(self):
         readme, performance = (it.read_text() for it in self.pages)
@@ -171,5 +174,5 @@ class Pages(unittest.TestCase):
     def test_too_few_rows_change_no_page(self):
         before = [it.read_text() for it in self.pages]
         with self.assertRaisesRegex(SystemExit, "nothing is written"):
-            self.publish(*comparison.HEADLINES[:3])
+            self.publish(*comparison.HEADLINES[:4])
         self.assertEqual([it.read_text() for it in self.pages], before)
