@@ -408,7 +408,7 @@ fn state_machines_use_no_system_clock_or_file_directly() {
         "SystemTime::now",
         "Instant::now",
         "Timestamp::now",
-        "Zoned::now",
+        "ZonedDateTime::now",
     ];
     const FILES: [&str; 4] = ["std::fs::", "File::open", "File::create", "OpenOptions"];
 

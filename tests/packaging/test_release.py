@@ -50,7 +50,7 @@ class Release(Scratch):
         self.write("packaging/cross", CROSS, 0o755)
         self.write("packaging/compile", COMPILE, 0o755)
         self.write("packaging/build", BUILD, 0o755)
-        for name in ("tools/released", "tools/deps/released-0123"):
+        for name in ("tools/released", "tools/build/ottla-released-tests/0123/out/released-0123"):
             self.write(name, RELEASED, 0o755)
         self.write("tests/released/sample", "")
         self.write("Cargo.toml", 'version = "1.2.3"\n')

@@ -10,13 +10,15 @@ pub fn directory() -> PathBuf {
     if let Some(directory) = env::var_os("OTTLA_BIN_DIR") {
         return directory.into();
     }
-    // Older cargo versions lack this variable, and put tests in `deps`, next to `ottla`.
-    let sibling = env::var_os("CARGO_BIN_EXE_ottla").map(PathBuf::from);
-    let sibling = sibling.or_else(|| Some(env::current_exe().ok()?.parent()?.to_owned()));
-    sibling
-        .as_ref()
-        .and_then(|path| path.parent())
-        .expect("the directory of the programs")
+
+    // Cargo names the program only to the tests of its own package. Other tests are somewhere
+    // below its directory.
+    let start = env::var_os("CARGO_BIN_EXE_ottla").map(PathBuf::from);
+    let start = start.unwrap_or_else(|| env::current_exe().expect("this program"));
+    start
+        .ancestors()
+        .find(|directory| directory.join("ottla").is_file())
+        .expect("ottla is built")
         .to_owned()
 }
 

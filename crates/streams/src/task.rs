@@ -281,7 +281,7 @@ impl Task {
             .flat_map(|(_, numbers)| numbers)
         {
             for store in &description.stores {
-                let newest = Some(store.time).filter(|_| store.kind.expires());
+                let newest = store.kind.expires().then_some(store.time);
                 for register in newest.into_iter().chain([store.expiry_time]) {
                     if description.registers[register.0].name.as_ref() == Some(&name) {
                         self.cx.state.raise(register, time);
@@ -612,7 +612,7 @@ impl Task {
             .enumerate()
             .filter_map(|(at, register)| {
                 let number = self.cx.state.register(Register(at));
-                Some((register.name.as_deref()?, number)).filter(|_| number != register.initial)
+                (number != register.initial).then_some((register.name.as_deref()?, number))
             });
 
         let numbers: Vec<_> = registers.collect();

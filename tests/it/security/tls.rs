@@ -37,7 +37,7 @@ fn with_client_cert(
 async fn records_of_every_size_pass_every_protocol_unchanged() {
     let node = SecuredBroker::start("");
     let sizes = [1, 4000, 4096, 16_383, 16_385, 131_072, 900_000, 7, 900_001];
-    let line = |size: usize| (0..size).map(|at| b'a' + (at % 23) as u8).chain([b'\n']);
+    let line = |size: usize| (0..size).map(|at| b'a' + (at % 23) as u8).chain(*b"\n");
     let lines: Vec<u8> = sizes.into_iter().flat_map(line).collect();
     for protocol in ["SSL", "SASL_PLAINTEXT", "SASL_SSL"] {
         let produced = node

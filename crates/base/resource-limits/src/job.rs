@@ -69,7 +69,7 @@ impl Job {
             let _ = self
                 .0
                 .slow_runs
-                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |runs| {
+                .try_update(Ordering::Relaxed, Ordering::Relaxed, |runs| {
                     runs.checked_sub(1)
                 });
         }

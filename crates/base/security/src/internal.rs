@@ -56,9 +56,8 @@ pub mod http_client {
 
     /// Parses the date of a header such as `Retry-After`.
     pub fn parse_date(text: &str) -> Option<std::time::SystemTime> {
-        jiff::fmt::rfc2822::parse(text)
-            .ok()
-            .map(|date| date.timestamp().into())
+        let date = jiff::fmt::rfc2822::parse(text).ok()?;
+        date.timestamp().try_into().ok()
     }
 }
 

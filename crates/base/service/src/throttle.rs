@@ -76,8 +76,9 @@ impl Throttle {
         let mut turn = None;
 
         if !was_accepted && !was_refused() {
+            let locked = failures.lock().await;
             // An attempt ahead in the queue may have tried the same password.
-            turn = Some(failures.lock().await).filter(|_| !was_refused());
+            turn = (!was_refused()).then_some(locked);
         }
 
         if let Some(pause_ends) = turn

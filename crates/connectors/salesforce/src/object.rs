@@ -193,7 +193,7 @@ fn value(json: &Json, schema: &Schema) -> Option<Value> {
                 .as_str()?
                 .parse::<Date>()
                 .ok()?
-                .to_zoned(TimeZone::UTC)
+                .to_zoned_datetime(TimeZone::UTC)
                 .ok()?;
             Value::Date(i32::try_from(midnight.timestamp().as_second() / 86_400).ok()?)
         }

@@ -51,9 +51,12 @@ impl Reader {
         context: Context,
         offsets: &Offsets,
     ) -> Result<Reader> {
-        let since = config
-            .optional("salesforce.since")
-            .and_then(|day| day.parse::<Date>().ok()?.to_zoned(TimeZone::UTC).ok());
+        let since = config.optional("salesforce.since").and_then(|day| {
+            day.parse::<Date>()
+                .ok()?
+                .to_zoned_datetime(TimeZone::UTC)
+                .ok()
+        });
         let stored = offsets
             .get(&position::partition(config.string("salesforce.object")))
             .map(Position::from_offset)

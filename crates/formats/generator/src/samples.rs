@@ -165,7 +165,7 @@ fn datetime_template(text: &str) -> Option<Template> {
     let from = date
         .parse::<Date>()
         .ok()?
-        .to_zoned(TimeZone::UTC)
+        .to_zoned_datetime(TimeZone::UTC)
         .ok()?
         .timestamp()
         .as_second();

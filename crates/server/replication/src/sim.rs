@@ -319,7 +319,7 @@ impl Sim {
         let epoch = self.next_epoch;
 
         // The registration says whether the broker stopped cleanly.
-        let unclean = Some(id).filter(|_| std::mem::take(&mut self.broker(id).lost_records));
+        let unclean = std::mem::take(&mut self.broker(id).lost_records).then_some(id);
         self.fence(id, unclean);
 
         self.commit(None, |cluster, _| {
@@ -535,7 +535,7 @@ impl Sim {
                 }
 
                 let is_lost = !self.is_healed && self.random.one_in(10);
-                let response = Some(response).filter(|_| !is_lost);
+                let response = (!is_lost).then_some(response);
                 self.send(Message::PartitionAltered {
                     to: from,
                     broker_epoch,

@@ -45,14 +45,14 @@ pub(crate) fn check_statement(
             }
 
             (
-                Some((&create.name, create.kind)).filter(|_| create.or_replace),
+                create.or_replace.then_some((&create.name, create.kind)),
                 None,
             )
         }
         Statement::CreateAsSelect(create) => {
             let is_new = !exists(&create.name.name);
             (
-                Some((&create.name, create.kind)).filter(|_| create.or_replace),
+                create.or_replace.then_some((&create.name, create.kind)),
                 Some((&create.query, is_new)),
             )
         }

@@ -191,7 +191,7 @@ pub(crate) fn plan_sink_topic(
     let partitions = wanted.partitions.unwrap_or(model.partitions);
     wanted.replicas = wanted
         .replicas
-        .or(Some(model.replicas).filter(|_| settings.is_on(INHERIT_REPLICAS)));
+        .or(settings.is_on(INHERIT_REPLICAS).then_some(model.replicas));
 
     let retention = wanted
         .retention_ms

@@ -96,7 +96,7 @@ impl MemoryReservation {
         let add = |taken: usize| taken.checked_add(more).filter(|sum| *sum <= limit);
         self.budget
             .taken
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, add)
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, add)
             .map_err(|_| OverBudget::LargeRows(limit))?;
         self.bytes += more;
         Ok(())

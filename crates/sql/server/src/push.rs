@@ -46,7 +46,7 @@ impl RowSink {
     fn take(&self, row: OutputRow) {
         let Ok(left) = self
             .left
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| {
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, |left| {
                 left.checked_sub(1)
             })
         else {

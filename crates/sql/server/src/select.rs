@@ -219,11 +219,8 @@ async fn select(
         text: text.to_owned(),
         properties,
     });
-    view.plans.keep(
-        Some(body).filter(|_| forwarded.is_none()),
-        &statement,
-        &pull,
-    );
+    view.plans
+        .keep(forwarded.is_none().then_some(body), &statement, &pull);
     pull::run(node, &pull, forwarded, caller)
         .await
         .map(|answer| (answer, false))

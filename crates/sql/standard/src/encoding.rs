@@ -206,10 +206,11 @@ impl<'a> KeyReader<'a> {
                 .map(Value::structure),
             Type::Map(name, item) => {
                 let parts = self.sequence([&**name, &**item].into_iter().cycle())?;
+                let (entries, _) = parts.as_chunks();
                 Some(Value::map(
-                    parts
-                        .chunks_exact(2)
-                        .map(|entry| (entry[0].clone(), entry[1].clone())),
+                    entries
+                        .iter()
+                        .map(|[key, value]| (key.clone(), value.clone())),
                 ))
             }
             _ => Some(from_ordinal(from_sortable_bytes(self.take()?), ty)),

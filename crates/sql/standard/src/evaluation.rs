@@ -97,9 +97,9 @@ impl Frame {
                 )
             }
             (Kind::Case, [whens @ .., default]) => {
-                for pair in whens.chunks_exact(2) {
-                    if self.holds(&pair[0])? {
-                        return self.evaluate(&pair[1]);
+                for [condition, result] in whens.as_chunks().0 {
+                    if self.holds(condition)? {
+                        return self.evaluate(result);
                     }
                 }
                 self.evaluate(default)

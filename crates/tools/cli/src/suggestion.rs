@@ -302,7 +302,7 @@ impl TypedFlags {
 
         // A file or a property that names the brokers is among the other flags.
         let address = match named {
-            Some(named) => Some(named).filter(|_| self.has_pipe),
+            Some(named) => self.has_pipe.then_some(named),
             None => implied,
         };
 

@@ -12,7 +12,7 @@
 
 use jiff::civil::{Date, DateTime};
 use jiff::tz::{Offset, TimeZone};
-use jiff::{SignedDuration, Timestamp, Zoned};
+use jiff::{SignedDuration, Timestamp, ZonedDateTime};
 
 /// The tolerance for timestamps in the future, to allow for clock skew.
 const CLOCK_SKEW_MS: i64 = 2000;
@@ -178,7 +178,7 @@ fn parse_rfc3339(text: &str, zone: TimeZone) -> Option<i64> {
     // The parsers below would ignore a time zone in brackets.
     if text.contains('[') {
         return text
-            .parse::<Zoned>()
+            .parse::<ZonedDateTime>()
             .ok()
             .map(|zoned| zoned.timestamp().as_millisecond());
     }
@@ -196,7 +196,7 @@ fn parse_rfc3339(text: &str, zone: TimeZone) -> Option<i64> {
         };
         let offset = Offset::from_hours(hours).ok()?;
         return datetime
-            .to_zoned(offset.to_time_zone())
+            .to_zoned_datetime(offset.to_time_zone())
             .ok()
             .map(|zoned| zoned.timestamp().as_millisecond());
     }
@@ -210,7 +210,7 @@ fn parse_rfc3339(text: &str, zone: TimeZone) -> Option<i64> {
     };
 
     datetime
-        .to_zoned(zone)
+        .to_zoned_datetime(zone)
         .ok()
         .map(|zoned| zoned.timestamp().as_millisecond())
 }
@@ -346,7 +346,7 @@ pub fn utc_text(ms: i64) -> String {
 pub fn local_text(ms: i64) -> String {
     match Timestamp::from_millisecond(ms) {
         Ok(timestamp) => timestamp
-            .to_zoned(TimeZone::system())
+            .to_zoned_datetime(TimeZone::system())
             .strftime("%Y-%m-%dT%H:%M:%S%:z")
             .to_string(),
         Err(_) => ms.to_string(),
@@ -357,7 +357,7 @@ pub fn local_text(ms: i64) -> String {
 pub fn local_minute(ms: i64) -> String {
     match Timestamp::from_millisecond(ms) {
         Ok(timestamp) => timestamp
-            .to_zoned(TimeZone::system())
+            .to_zoned_datetime(TimeZone::system())
             .strftime("%Y-%m-%dT%H:%M")
             .to_string(),
         Err(_) => ms.to_string(),
@@ -396,7 +396,10 @@ impl TimeFormat {
         if !text.contains('%') {
             return Err(invalid(""));
         }
-        match jiff::fmt::strtime::format(text, &Timestamp::UNIX_EPOCH.to_zoned(TimeZone::UTC)) {
+        match jiff::fmt::strtime::format(
+            text,
+            &Timestamp::UNIX_EPOCH.to_zoned_datetime(TimeZone::UTC),
+        ) {
             Ok(_) => Ok(TimeFormat::Pattern(text.to_owned())),
             Err(error) => Err(invalid(&format!(" ({error})"))),
         }
@@ -409,7 +412,7 @@ impl TimeFormat {
         };
         let local = |pattern: &str| {
             timestamp
-                .to_zoned(TimeZone::system())
+                .to_zoned_datetime(TimeZone::system())
                 .strftime(pattern)
                 .to_string()
         };

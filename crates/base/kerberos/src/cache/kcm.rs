@@ -37,13 +37,12 @@ pub(super) fn read(socket: &str, name: &str) -> io::Result<Contents> {
         .and_then(|reply| format::read_principal(&mut Cursor(&reply)))
         .ok_or_else(missing)?;
 
+    let id_list = call(&mut daemon, GET_CRED_UUID_LIST, &name)?.ok_or_else(missing)?;
+    let (ids, _) = id_list.as_chunks::<16>();
+
     let mut tickets = Vec::new();
-    for id in call(&mut daemon, GET_CRED_UUID_LIST, &name)?
-        .ok_or_else(missing)?
-        .chunks_exact(16)
-        .take(MAX_TICKETS)
-    {
-        let reply = call(&mut daemon, GET_CRED_BY_UUID, &[&name, id].concat())?;
+    for id in ids.iter().take(MAX_TICKETS) {
+        let reply = call(&mut daemon, GET_CRED_BY_UUID, &[&name[..], id].concat())?;
         tickets.extend(
             reply
                 .and_then(|reply| format::read_ticket(&mut Cursor(&reply), false))

@@ -61,7 +61,7 @@ impl Connector {
     /// only to port 443.
     pub(super) fn forwarding_proxy(&self, url: &Uri) -> Option<&Proxy> {
         if let ProxyMode::Through(proxy) = &self.way {
-            Some(proxy).filter(|_| !is_secure(url))
+            (!is_secure(url)).then_some(proxy)
         } else {
             None
         }

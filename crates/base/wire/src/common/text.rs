@@ -32,11 +32,12 @@ impl Encoding {
 
     /// Decodes and drains UTF-16 from `bytes`, leaving a partial character unless `is_at_end`.
     fn take_utf16(self, bytes: &mut Vec<u8>, is_at_end: bool) -> String {
-        let unit = |pair: &[u8]| match self {
-            Encoding::Utf16BigEndian => u16::from_be_bytes([pair[0], pair[1]]),
-            _ => u16::from_le_bytes([pair[0], pair[1]]),
+        let unit = |pair: &[u8; 2]| match self {
+            Encoding::Utf16BigEndian => u16::from_be_bytes(*pair),
+            _ => u16::from_le_bytes(*pair),
         };
-        let mut units: Vec<u16> = bytes.chunks_exact(2).map(unit).collect();
+        let (pairs, _) = bytes.as_chunks();
+        let mut units: Vec<u16> = pairs.iter().map(unit).collect();
 
         // Leave a trailing high surrogate until its pair arrives.
         if !is_at_end

@@ -115,7 +115,7 @@ pub(crate) fn set_level(logger: &str, level: &str) -> Vec<String> {
         .filter(|(name, _)| is_below(name))
     {
         // This fails only if logging is not initialized.
-        let _ = loggers().set_level(&name, Some(level).filter(|_| name == logger));
+        let _ = loggers().set_level(&name, (name == logger).then_some(level));
         if before != level {
             modified.insert(name.clone(), now);
             affected.push(name);

@@ -178,7 +178,7 @@ impl Layout {
             Some(
                 text.parse::<jiff::civil::DateTime>()
                     .ok()?
-                    .to_zoned(self.zone.clone())
+                    .to_zoned_datetime(self.zone.clone())
                     .ok()?
                     .timestamp(),
             )
@@ -250,7 +250,7 @@ impl Layout {
     }
 
     /// Returns the start of the period that contains `time_ms`, in the configured time zone.
-    fn period(&self, time_ms: i64, duration_ms: i64) -> Option<jiff::Zoned> {
+    fn period(&self, time_ms: i64, duration_ms: i64) -> Option<jiff::ZonedDateTime> {
         let time = Timestamp::from_millisecond(time_ms).ok()?;
         let local_ms = time_ms + i64::from(self.zone.to_offset(time).seconds()) * 1000;
         let start =
@@ -258,7 +258,7 @@ impl Layout {
                 .ok()?;
         TimeZone::UTC
             .to_datetime(start)
-            .to_zoned(self.zone.clone())
+            .to_zoned_datetime(self.zone.clone())
             .ok()
     }
 

@@ -293,19 +293,17 @@ impl Settings {
             .map(str::to_owned)
             .into_iter()
             .collect();
-        let incrementing = Some(ColumnChoice::new(
+        let incrementing = mode.contains("incrementing").then_some(ColumnChoice::new(
             config,
             named,
             "incrementing.column.mapping",
-        )?)
-        .filter(|_| mode.contains("incrementing"));
+        )?);
         let named = config.list("timestamp.column.name").to_vec();
-        let timestamps = Some(ColumnChoice::new(
+        let timestamps = mode.contains("timestamp").then_some(ColumnChoice::new(
             config,
             named,
             "timestamp.columns.mapping",
-        )?)
-        .filter(|_| mode.contains("timestamp"));
+        )?);
 
         let query = config.optional("query").or(config.optional("query.masked"));
         let suffix = config.string("query.suffix");

@@ -28,7 +28,7 @@ pub(super) fn evaluate_default(column: &ColumnDefinition) -> Option<Cell<'static
         (Literal::Bytes(bytes), kind) if kind.has_charset() => {
             let (text, is_exact) =
                 Charset::from_name(column.charset.as_deref()?)?.decode_checked(bytes);
-            from_text(column, Some(&text).filter(|_| is_exact)?)
+            from_text(column, is_exact.then_some(&text)?)
         }
         (Literal::Bytes(bytes), _) => Some(Cell::Bytes(bytes.clone().into())),
         (Literal::Number(number), _) => from_number(column, number),

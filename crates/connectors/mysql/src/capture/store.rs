@@ -298,12 +298,12 @@ fn append_lines(path: &std::path::Path, entries: &[String]) -> io::Result<()> {
         .append(true)
         .create(true)
         .open(path)?;
-    let mut last = [b'\n'];
+    let mut last = *b"\n";
     if file.seek(io::SeekFrom::End(-1)).is_ok() {
         file.read_exact(&mut last)?;
     }
 
-    if last != [b'\n'] {
+    if last != *b"\n" {
         // Only a torn entry may be truncated. Anything else is another program's file.
         let bytes = std::fs::read(path)?;
         let complete_len = bytes

@@ -288,10 +288,10 @@ impl ToSql for Parameter {
 
 fn unhex(text: &str) -> Option<Vec<u8>> {
     let digit = |byte: u8| char::from(byte).to_digit(16);
-    text.strip_prefix("\\x")?
-        .as_bytes()
-        .chunks_exact(2)
-        .map(|pair| u8::try_from(digit(pair[0])? * 16 + digit(pair[1])?).ok())
+    let (pairs, _) = text.strip_prefix("\\x")?.as_bytes().as_chunks();
+    pairs
+        .iter()
+        .map(|&[high, low]| u8::try_from(digit(high)? * 16 + digit(low)?).ok())
         .collect()
 }
 

@@ -344,7 +344,7 @@ impl Describer<'_> {
             (&self.snapshot.defaults, DYNAMIC_DEFAULT_BROKER),
             (self.statics, STATIC_BROKER),
         ];
-        let shown = |text: String| Some(text).filter(|_| !is_sensitive);
+        let shown = |text: String| (!is_sensitive).then_some(text);
         let mut found = Vec::new();
 
         for (layer, source) in layers {

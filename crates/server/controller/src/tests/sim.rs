@@ -202,8 +202,10 @@ impl Sim {
             20..=22 => self.alter_partition().into(),
             23 if self.random.one_in(4) => {
                 let broker_id = self.pick(&BROKERS);
-                let broker_epoch =
-                    Some(self.broker_epoch(broker_id)).filter(|_| self.random.one_in(2));
+                let broker_epoch = self
+                    .random
+                    .one_in(2)
+                    .then_some(self.broker_epoch(broker_id));
                 EndedBroker {
                     broker_id,
                     broker_epoch,
@@ -366,7 +368,7 @@ impl Sim {
         let request = alter_configs_request(
             type_,
             &name,
-            &[(config, operation, Some(value).filter(|_| operation != 1))],
+            &[(config, operation, (operation != 1).then_some(value))],
         );
         IncrementalAlterConfigsRequest {
             validate_only: self.random.one_in(10),

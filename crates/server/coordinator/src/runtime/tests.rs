@@ -140,7 +140,7 @@ impl PartitionLoader for MemoryLog {
 
     fn lacks_log(&self, _partition: i32) -> bool {
         self.missing_for
-            .fetch_update(Ordering::SeqCst, Ordering::SeqCst, |times| {
+            .try_update(Ordering::SeqCst, Ordering::SeqCst, |times| {
                 times.checked_sub(1)
             })
             .is_ok()

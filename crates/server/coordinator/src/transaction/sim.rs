@@ -236,12 +236,12 @@ impl Reader {
         aborted.sort_by_key(|aborted| std::cmp::Reverse(aborted.first_offset));
 
         let mut aborting = BTreeSet::new();
-        for offset in self.position..end {
+        for (offset, entry) in log.entries.iter().enumerate().take(end).skip(self.position) {
             while let Some(begun) = aborted.pop_if(|aborted| aborted.first_offset <= offset) {
                 aborting.insert(begun.producer_id);
             }
 
-            match log.entries[offset] {
+            match *entry {
                 Entry::Data {
                     producer_id,
                     transaction,

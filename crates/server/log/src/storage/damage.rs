@@ -69,10 +69,9 @@ pub fn start_verifying_recent_writes() {
 
 /// Counts down the process-wide window in which reads verify recent writes.
 pub fn tick_verification_window() {
-    let _ =
-        VERIFY_RECENT_WRITES_TICKS.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |ticks| {
-            ticks.checked_sub(1)
-        });
+    let _ = VERIFY_RECENT_WRITES_TICKS.try_update(Ordering::Relaxed, Ordering::Relaxed, |ticks| {
+        ticks.checked_sub(1)
+    });
 }
 
 pub(super) fn skips_verifying_recent_writes() -> bool {

@@ -877,7 +877,7 @@ fn open_dir(
 pub fn java_date(now_ms: i64) -> String {
     let time = jiff::Timestamp::from_millisecond(now_ms)
         .unwrap_or_default()
-        .to_zoned(jiff::tz::TimeZone::UTC);
+        .to_zoned_datetime(jiff::tz::TimeZone::UTC);
     time.strftime("%a %b %d %H:%M:%S UTC %Y").to_string()
 }
 

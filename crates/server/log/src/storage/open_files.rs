@@ -374,8 +374,8 @@ mod tests {
             &fs::with_suffix(fixture.files[0].path(), ".deleted"),
         )
         .expect("renamed");
-        for n in 1..5 {
-            fixture.files[n].open().expect("opened");
+        for other in &fixture.files[1..5] {
+            other.open().expect("opened");
         }
         let file = fixture.files[0].open().expect("still open");
         let mut found = [0; 7];

@@ -31,8 +31,9 @@ impl AbortedTxn {
             self.last_offset,
             self.last_stable_offset,
         ];
-        for (bytes, field) in entry[2..].chunks_exact_mut(8).zip(fields) {
-            bytes.copy_from_slice(&field.to_be_bytes());
+        let (slots, _) = entry[2..].as_chunks_mut();
+        for (slot, field) in slots.iter_mut().zip(fields) {
+            *slot = field.to_be_bytes();
         }
         entry
     }

@@ -82,7 +82,7 @@ impl Partition {
         let previous =
             self.sync_state
                 .0
-                .fetch_update(Ordering::SeqCst, Ordering::SeqCst, unless_failed);
+                .try_update(Ordering::SeqCst, Ordering::SeqCst, unless_failed);
         previous == Ok(IDLE)
     }
 

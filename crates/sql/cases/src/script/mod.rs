@@ -152,7 +152,7 @@ impl Test {
             Statement::Define { name, value } => self.variables.define(name, value),
             Statement::Undefine { name } => drop(self.variables.undefine(&name)),
             Statement::RunScript(path) => {
-                let beside = Some(self.folder.join(&path)).filter(|_| !Path::new(&path).exists());
+                let beside = (!Path::new(&path).exists()).then_some(self.folder.join(&path));
                 let script = read_text(beside.as_deref().unwrap_or(Path::new(&path)))
                     .map_err(|reason| format!("Could not read {path}: {reason}"))?;
                 for piece in split(&script) {

@@ -101,7 +101,12 @@ impl KeyPlanner<'_> {
             // the right table's producer.
             let sides = [
                 None,
-                Some(right_side).filter(|_| right.source.key_format.format.uses_registry()),
+                right
+                    .source
+                    .key_format
+                    .format
+                    .uses_registry()
+                    .then_some(right_side),
             ];
             let columns = prefix_columns(first, &first.source.schema)
                 .key()

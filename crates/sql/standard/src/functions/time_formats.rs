@@ -218,8 +218,9 @@ fn pattern(text: &str, is_unpadded: bool) -> Option<(FormatSegment, usize)> {
 }
 
 fn format_time(micros: i64, pieces: &[FormatSegment]) -> Result<String, jiff::Error> {
-    let time =
-        BrokenDownTime::from(&jiff::Timestamp::from_microsecond(micros)?.to_zoned(TimeZone::UTC));
+    let time = BrokenDownTime::from(
+        &jiff::Timestamp::from_microsecond(micros)?.to_zoned_datetime(TimeZone::UTC),
+    );
     let mut whole = String::new();
     for FormatSegment {
         format,

@@ -48,9 +48,10 @@ impl SqliteGenerator<'_> {
                 format!("({left} {} {right})", operator.symbol())
             }
             (Kind::Case, [whens @ .., default]) => {
-                let whens: String = whens
-                    .chunks_exact(2)
-                    .map(|pair| format!("WHEN {} THEN {} ", pair[0], pair[1]))
+                let (pairs, _) = whens.as_chunks();
+                let whens: String = pairs
+                    .iter()
+                    .map(|[condition, result]| format!("WHEN {condition} THEN {result} "))
                     .collect();
                 if whens.is_empty() {
                     default.clone()
@@ -183,9 +184,10 @@ impl SqliteGenerator<'_> {
                     return Ok(Stored::Null);
                 };
                 // Undo `as_json_string`: the low four bits of each character are half a byte.
-                let bytes: Vec<u8> = digits
-                    .chunks_exact(2)
-                    .map(|pair| (pair[0] & 15) << 4 | pair[1] & 15)
+                let (pairs, _) = digits.as_chunks();
+                let bytes: Vec<u8> = pairs
+                    .iter()
+                    .map(|[high, low]| (high & 15) << 4 | low & 15)
                     .collect();
                 let Value::Array(only) = from_sqlite(ValueRef::Blob(&bytes), &holder) else {
                     return Ok(Stored::Null);

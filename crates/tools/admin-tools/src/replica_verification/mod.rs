@@ -314,7 +314,7 @@ async fn offsets(
 
 fn format_now() -> String {
     let now = Timestamp::from_millisecond(SystemClock::new().now_ms()).unwrap_or_default();
-    now.to_zoned(TimeZone::system())
+    now.to_zoned_datetime(TimeZone::system())
         .strftime("%Y-%m-%d %H:%M:%S,%3f")
         .to_string()
 }

@@ -461,7 +461,7 @@ impl<'a> Copier<'a> {
         let status = json!({
             "transactionalId": self.request.transactional_id,
             "stage": stage,
-            "time": jiff::Zoned::now().strftime("%Y/%m/%d %H:%M:%S:%3f").to_string(),
+            "time": jiff::ZonedDateTime::now().strftime("%Y/%m/%d %H:%M:%S:%3f").to_string(),
             "totalProcessed": self.copied,
             "consumed": self.copied_since_rebalance,
             "remaining": self.remaining,

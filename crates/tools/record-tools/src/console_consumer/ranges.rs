@@ -18,7 +18,8 @@ pub(super) fn parse_partitions(
     let is_list = texts.len() > 1 || texts.iter().any(has_separator);
     if mode.kafka_syntax || !is_list {
         let partition = options.parsed("partition")?;
-        return Ok(partition.map(|partition| vec![partition..=partition]));
+        let range = partition.map(|partition| partition..=partition);
+        return Ok(range.map(|range| vec![range]));
     }
 
     texts

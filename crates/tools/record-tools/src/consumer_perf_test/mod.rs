@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressStyle};
-use jiff::Zoned;
+use jiff::ZonedDateTime;
 use ottla_cli::args::Options;
 use ottla_cli::connect;
 use ottla_cli::exit::Exit;
@@ -164,7 +164,7 @@ async fn run_benchmark(
     };
     let _printing = session.report_lost_brokers(consumer.cluster());
     let started = Instant::now();
-    let started_at = Zoned::now();
+    let started_at = ZonedDateTime::now();
     let joining = RebalanceTimer {
         assigned: HashSet::new(),
         since: started,
@@ -231,7 +231,7 @@ fn print_results(
     session: &mut Session,
     request: &PerfArgs,
     all: PeriodStats,
-    started_at: &Zoned,
+    started_at: &ZonedDateTime,
     timed_out: bool,
 ) -> anyhow::Result<()> {
     if session.format() == Format::Json {
@@ -374,7 +374,11 @@ impl ConsumeLoop<'_> {
         if session.format() == Format::Json {
             print_json(session, &window.to_json("window"))?;
         } else {
-            let moment = self.request.report.date_format.format_zoned(&Zoned::now());
+            let moment = self
+                .request
+                .report
+                .date_format
+                .format_zoned(&ZonedDateTime::now());
             writeln!(session.out, "{moment}, 0, {}", window.columns(self.count))?;
         }
         Ok(session.out.flush()?)

@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use jiff::Zoned;
+use jiff::ZonedDateTime;
 use ottla_cli::args::Options;
 use ottla_cli::connect;
 use ottla_cli::exit::Exit;
@@ -57,7 +57,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 /// The records that were read during a period.
 #[derive(Clone, Debug)]
 struct PeriodStats {
-    from: Zoned,
+    from: ZonedDateTime,
     elapsed: Duration,
     count: Count,
 }
@@ -125,7 +125,7 @@ async fn run_benchmark(
     };
     let _printing = session.report_lost_brokers(consumers[0].cluster());
     let started = Instant::now();
-    let started_at = Zoned::now();
+    let started_at = ZonedDateTime::now();
     let total = Arc::new(AtomicU64::new(0));
     let (windows, mut reports) = mpsc::unbounded_channel();
     let mut reading = JoinSet::new();
@@ -321,7 +321,7 @@ impl Reader {
     async fn run(self, windows: mpsc::UnboundedSender<Window>) -> anyhow::Result<(usize, Count)> {
         let mut last_read = Instant::now();
         let mut reported = Instant::now();
-        let mut reported_at = Zoned::now();
+        let mut reported_at = ZonedDateTime::now();
         let mut count = Count::default();
         let mut before = Count::default();
 
@@ -350,7 +350,7 @@ impl Reader {
 
             let elapsed = last_read - reported;
             if elapsed >= self.request.limits.reporting_interval {
-                let now = Zoned::now();
+                let now = ZonedDateTime::now();
                 let period = PeriodStats {
                     from: std::mem::replace(&mut reported_at, now),
                     elapsed,
@@ -379,7 +379,7 @@ mod tests {
     #[test]
     fn rates_cover_only_the_reporting_period() {
         let period = PeriodStats {
-            from: Zoned::now(),
+            from: ZonedDateTime::now(),
             elapsed: Duration::from_secs(2),
             count: Count {
                 records: 300,

@@ -4,7 +4,7 @@
 
 mod parse;
 
-use jiff::Zoned;
+use jiff::ZonedDateTime;
 
 use super::calendar::Calendar;
 use super::field::Field;
@@ -35,7 +35,7 @@ impl SimpleDateFormat {
         self.format_in_zone(ms, &ZoneId::UTC)
     }
 
-    pub fn format_zoned(&self, moment: &Zoned) -> String {
+    pub fn format_zoned(&self, moment: &ZonedDateTime) -> String {
         self.format_in_zone(
             moment.timestamp().as_millisecond(),
             &moment.time_zone().clone().into(),

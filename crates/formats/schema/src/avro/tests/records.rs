@@ -133,7 +133,7 @@ fn a_value_has_one_binary_form_and_two_in_json() {
         let is_only_avros = field_type == DECIMAL || field_type.contains("uuid");
         assert_eq!(
             encode(&*plain, &avro_text).ok().as_deref(),
-            Some(bytes).filter(|_| !is_only_avros),
+            (!is_only_avros).then_some(bytes),
             "{avro_text}"
         );
     }

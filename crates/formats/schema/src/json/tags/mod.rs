@@ -248,7 +248,7 @@ fn resolve_source_path<'a>(
     while let Some(word) = words.next() {
         let next = match word {
             "object" if words.peek().is_none() => {
-                return Ok(Some(json).filter(|_| edit.entity == Entity::Record));
+                return Ok((edit.entity == Entity::Record).then_some(json));
             }
             "object" => {
                 let members = json.get(
@@ -276,7 +276,7 @@ fn resolve_source_path<'a>(
                         .sorted(viewer.full_views(members)?)?
                         .get(index)
                         .map(|member| member.json),
-                    _ => Some(json).filter(|_| word != "oneof"),
+                    _ => (word != "oneof").then_some(json),
                 }
             }
             _ => None,

@@ -47,8 +47,9 @@ impl Types {
         let is_entry = |entry: &&MessageType| {
             entry.is_map_entry && entry.index_of(1).and(entry.index_of(2)).is_some()
         };
-        Some(&self.messages[index])
-            .filter(|_| member.is_list)
+        member
+            .is_list
+            .then_some(&self.messages[index])
             .filter(is_entry)
     }
 }

@@ -228,7 +228,7 @@ pub(super) fn check_read(path: &Path, position: u64, len: usize) -> Result<(), S
             &(position..position.saturating_add(len as u64)),
         ) && sector
             .failures_left
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| {
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, |left| {
                 left.checked_sub(1)
             })
             .is_ok()

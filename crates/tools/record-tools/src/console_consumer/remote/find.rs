@@ -190,7 +190,8 @@ fn choose_partitions(
     let wanted = match choice {
         PartitionChoice::Listed(ranges) => ranges.clone(),
         PartitionChoice::All | PartitionChoice::OfKey(..) => {
-            vec![0..=present.last().copied().unwrap_or(0)]
+            let all = 0..=present.last().copied().unwrap_or(0);
+            vec![all]
         }
     };
 
