@@ -2,9 +2,8 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>interop</groupId><artifactId>quarkus</artifactId><version>1</version>
   <properties>
-    <quarkus>3.33.2</quarkus>
-    <maven.compiler.source>17</maven.compiler.source>
-    <maven.compiler.target>17</maven.compiler.target>
+    <quarkus>4.0.2.1</quarkus>
+    <maven.compiler.release>25</maven.compiler.release>
   </properties>
   <dependencyManagement>
     <dependencies>
