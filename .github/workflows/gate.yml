@@ -20,10 +20,11 @@ jobs:
       - uses: actions/checkout@v5
         with:
           fetch-depth: 0
+      - uses: ./.github/actions/languages
       - name: Free disk space, because a runner may have only 14 GB
         run: sudo rm -rf /usr/local/lib/android /usr/local/.ghcup /usr/share/dotnet
       # The gate denies warnings, so a newer Rust could fail it without a commit.
-      - uses: dtolnay/rust-toolchain@1.95.0
+      - uses: dtolnay/rust-toolchain@1.100.1
         id: rust
         with:
           components: clippy, rustfmt

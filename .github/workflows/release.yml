@@ -38,7 +38,8 @@ jobs:
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v5
-      - uses: dtolnay/rust-toolchain@1.95.0
+      - uses: ./.github/actions/languages
+      - uses: dtolnay/rust-toolchain@1.100.1
       - run: .ci/advisories --strict
       - run: packaging/release licences
 
@@ -51,13 +52,13 @@ jobs:
           - { machine: x86_64, runner: ubuntu-24.04 }
           - { machine: aarch64, runner: ubuntu-24.04-arm }
     runs-on: ${{ matrix.runner }}
-    container: rust:1.95.0-bookworm
+    container: rust:1.100.1-bookworm
     timeout-minutes: 120
     steps:
       - uses: actions/checkout@v5
+      - uses: ./.github/actions/languages
       - run: |
           git config --global --add safe.directory "$PWD"
-          .ci/debian-packages python3-venv
           packaging/release build
           # An artifact does not keep the modes of its files.
           tar -cf target/built.tar target/dist
@@ -78,7 +79,7 @@ jobs:
           - { machine: aarch64, runner: ubuntu-24.04-arm, more: '' }
     runs-on: ${{ matrix.runner }}
     container:
-      image: rust:1.95.0-bookworm
+      image: rust:1.100.1-bookworm
       options: --privileged --init --volume /tmp --volume /usr/local/lib/android:/unused --shm-size 2g
     timeout-minutes: 180
     steps:
@@ -88,16 +89,14 @@ jobs:
       - uses: actions/checkout@v5
         with:
           fetch-depth: 0
+      - uses: ./.github/actions/languages
       - run: |
           git config --global --add safe.directory "$PWD"
           apt-get update -q
-          apt-get install -y -q default-jdk-headless maven python3-venv iproute2 iptables postgresql-15-postgis-3
-      - uses: actions/setup-node@v5
-        with:
-          node-version: 22
+          apt-get install -y -q maven iproute2 iptables postgresql-15-postgis-3
       - uses: actions/setup-go@v6
         with:
-          go-version: stable
+          go-version: '1.27'
           cache: false
       - uses: mamba-org/setup-micromamba@v3
         with:
@@ -143,17 +142,15 @@ jobs:
           - { machine: aarch64, runner: ubuntu-24.04-arm }
     runs-on: ${{ matrix.runner }}
     container:
-      image: rust:1.95.0-bookworm
+      image: rust:1.100.1-bookworm
       options: --privileged --init
     timeout-minutes: 120
     steps:
       - uses: actions/checkout@v5
-      - uses: actions/setup-node@v5
-        with:
-          node-version: 22
+      - uses: ./.github/actions/languages
       - run: |
           git config --global --add safe.directory "$PWD"
-          .ci/debian-packages default-jdk-headless maven python3-venv
+          .ci/debian-packages maven
       - run: packaging/release --ship static
       - uses: actions/upload-artifact@v6
         with:
@@ -165,14 +162,12 @@ jobs:
     needs: build-linux
     runs-on: ubuntu-24.04
     container:
-      image: rust:1.95.0-bookworm
+      image: rust:1.100.1-bookworm
       options: --privileged --init
     timeout-minutes: 150
     steps:
       - uses: actions/checkout@v5
-      - uses: actions/setup-node@v5
-        with:
-          node-version: 22
+      - uses: ./.github/actions/languages
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
@@ -182,7 +177,7 @@ jobs:
           path: target
       - run: |
           git config --global --add safe.directory "$PWD"
-          .ci/debian-packages default-jdk-headless maven
+          .ci/debian-packages maven
           tar -xf target/built.tar
       - run: packaging/release --ship windows
       - uses: actions/upload-artifact@v6
@@ -196,12 +191,7 @@ jobs:
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v5
-      - uses: actions/setup-python@v6
-        with:
-          python-version: '3.11'
-      - uses: actions/setup-node@v5
-        with:
-          node-version: 22
+      - uses: ./.github/actions/languages
       - uses: actions/download-artifact@v7
         with:
           name: passed-under-wine
@@ -218,7 +208,7 @@ jobs:
     needs: build-linux
     runs-on: ubuntu-24.04
     container:
-      image: rust:1.95.0-bookworm
+      image: rust:1.100.1-bookworm
       options: --privileged --init
     timeout-minutes: 60
     steps:
@@ -229,17 +219,13 @@ jobs:
           ref: 4.3.0
           sparse-checkout: tests
           path: target/kafka
-      - uses: actions/setup-node@v5
-        with:
-          node-version: 22
+      - uses: ./.github/actions/languages
       - uses: actions/download-artifact@v7
         with:
           name: built-x86_64
           path: target
       - run: |
           git config --global --add safe.directory "$PWD"
-          apt-get update -q
-          apt-get install -y -q python3-venv
           tar -xf target/built.tar
       - run: packaging/release --kafka target/kafka system
 
@@ -249,10 +235,8 @@ jobs:
     timeout-minutes: 240
     steps:
       - uses: actions/checkout@v5
-      - uses: dtolnay/rust-toolchain@1.95.0
-      - uses: actions/setup-python@v6
-        with:
-          python-version: '3.11'
+      - uses: ./.github/actions/languages
+      - uses: dtolnay/rust-toolchain@1.100.1
       - run: packaging/release --allow-skip 'names no cluster' install scenarios released
       # From here on the tests need GNU's tools, and a browser on the PATH.
       - run: |
@@ -263,7 +247,7 @@ jobs:
           printf '%s\n' "$RUNNER_TEMP/bin" "$(brew --prefix coreutils)/libexec/gnubin" >> "$GITHUB_PATH"
       - uses: actions/setup-go@v6
         with:
-          go-version: stable
+          go-version: '1.27'
           cache: false
       - run: packaging/release browser interop-clients
       - uses: actions/upload-artifact@v6

@@ -15,7 +15,7 @@ jobs:
   soak:
     runs-on: ubuntu-24.04
     container:
-      image: rust:1-bookworm
+      image: rust:1.100.1-bookworm
       options: --privileged --init --volume /usr/local/lib/android:/unused --shm-size 2g
     timeout-minutes: 350
     steps:
@@ -31,16 +31,14 @@ jobs:
           ref: 4.3.0
           sparse-checkout: tests
           path: target/kafka
+      - uses: ./.github/actions/languages
       - run: |
           git config --global --add safe.directory "$PWD"
           apt-get update -q
-          apt-get install -y -q default-jdk-headless maven python3-venv iproute2 iptables
-      - uses: actions/setup-node@v5
-        with:
-          node-version: 22
+          apt-get install -y -q maven iproute2 iptables
       - uses: actions/setup-go@v6
         with:
-          go-version: stable
+          go-version: '1.27'
           cache: false
       - uses: mamba-org/setup-micromamba@v3
         with:

@@ -12,7 +12,7 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
-from typing import IO, TypeVar
+from typing import IO
 
 ROOT = Path(__file__).resolve().parents[2]
 IS_WINDOWS = sys.platform == "win32"
@@ -21,7 +21,6 @@ EXE = ".exe" if IS_WINDOWS else ""
 PATIENCE_SECONDS = 180
 HOME_VARIABLES = ["USERPROFILE", "APPDATA", "LOCALAPPDATA"] if IS_WINDOWS else ["HOME"]
 
-T = TypeVar("T")
 Word = str | Path
 
 
@@ -29,7 +28,7 @@ class Skip(Exception):
     """A scenario cannot run here, for this reason."""
 
 
-def wait_for(condition: Callable[[], T | None], describe: Callable[[], str]) -> T:
+def wait_for[T](condition: Callable[[], T | None], describe: Callable[[], str]) -> T:
     """Returns the first true result of the condition."""
     deadline = time.monotonic() + PATIENCE_SECONDS
     while not (found := condition()):
@@ -38,7 +37,7 @@ def wait_for(condition: Callable[[], T | None], describe: Callable[[], str]) -> 
     return found
 
 
-def equal(found: T, expected: T) -> None:
+def equal[T](found: T, expected: T) -> None:
     assert found == expected, f"found {found!r:.2000}, but expected {expected!r:.2000}"
 
 

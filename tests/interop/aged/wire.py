@@ -47,7 +47,7 @@ class Response(io.BytesIO):
     def take(self, layout: str) -> tuple[Any, ...]:
         return struct.unpack(f">{layout}", self.read(struct.calcsize(f">{layout}")))
 
-    def after(self, known: bytes) -> "Response":
+    def after(self, known: bytes) -> Response:
         self.seek(self.getvalue().index(known, self.tell()) + len(known))
         return self
 

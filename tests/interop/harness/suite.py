@@ -19,7 +19,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar, cast
+from typing import TYPE_CHECKING, Any, cast
 
 from .processes import HERE, KAFKA, KAFKA_VERSION, ROOT, sh
 from .records import Digests, by_key, check_consumed
@@ -35,9 +35,6 @@ LIMIT_VARIABLE = "OTTLA_TEST_LIMIT_SECONDS"
 LIMIT_SECONDS = int(os.environ.get(LIMIT_VARIABLE, "1800"))
 PARTITIONS = 4
 KAFKAJS = "kafkajs@2.2.4"
-
-T = TypeVar("T")
-Function = TypeVar("Function", bound=Callable[..., Any])
 
 
 class Skip(Exception):
@@ -62,7 +59,7 @@ class Options:
     tables_seed: int | None = None
 
 
-def made_once(function: Function) -> Function:
+def made_once[Function: Callable[..., Any]](function: Function) -> Function:
     """Keeps the result for the whole run. Tests that need it meanwhile wait for the first."""
 
     @functools.wraps(function)
@@ -233,7 +230,7 @@ class Suite:
         return program
 
     @made_once
-    def client(self, kind: Callable[[Suite], T]) -> T:
+    def client[T](self, kind: Callable[[Suite], T]) -> T:
         return kind(self)
 
     @made_once
@@ -337,7 +334,7 @@ class Suite:
         """Prints a remark on the test that calls this."""
         print(f"        {self.running.test}: {line}\n", end="", flush=True)
 
-    def side_by_side(self, tests: Callable[[T], object], of: Iterable[T], at_once: int = 2) -> None:
+    def side_by_side[T](self, tests: Callable[[T], object], of: Iterable[T], at_once: int = 2) -> None:
         """Calls `tests` for each item, several at once, because most tests wait most of the time."""
         with ThreadPoolExecutor(at_once) as pool:
             try:

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from functools import partial
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from typing import Any, TypeVar
+from typing import Any
 
 from .brokers import Ottla
 from .connect import Worker
@@ -178,10 +178,7 @@ class Rig:
         self.broker.stop()
 
 
-AnyRig = TypeVar("AnyRig", bound=Rig)
-
-
-def run_tests(
+def run_tests[AnyRig: Rig](
     suite: Suite, prefix: str, make: Callable[[], AnyRig], *tests: Callable[[AnyRig], None]
 ) -> None:
     """Runs the selected tests on one rig, which starts with the first of them."""

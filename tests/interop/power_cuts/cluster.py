@@ -7,7 +7,6 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
-from typing import TypeVar
 
 from confluent_kafka import KafkaException
 from confluent_kafka.admin import AdminClient, NewTopic
@@ -21,10 +20,8 @@ TOPICS = {"busy": 2, "quiet": 1}
 WAIT_SECONDS = 180
 MAX_BOOT_INTERVAL_SECONDS = 4
 
-T = TypeVar("T")
 
-
-def wait_until(condition: Callable[[], T | None], what: str) -> T:
+def wait_until[T](condition: Callable[[], T | None], what: str) -> T:
     """Returns the first true result of a condition. Its requests may fail meanwhile."""
     deadline = time.monotonic() + WAIT_SECONDS
     while time.monotonic() < deadline:
@@ -46,7 +43,7 @@ class Node(Broker):
         self.log_path = f"{suite.work}/node-{node_id}.log"
         self.properties = Path(suite.work, f"node-{node_id}.properties")
 
-    def format(self, voters: list["Node"]) -> None:
+    def format(self, voters: list[Node]) -> None:
         min_isr = min(2, len(voters))
         addresses = [f"{voter.id}@{voter.controller_address}" for voter in voters]
         settings = {
