@@ -13,8 +13,7 @@
 //! These changes were measured:
 //! - mimalloc instead of glibc's allocator saves a tenth of the instructions of a small produce
 //!   request, and at least a third of the time of a Metadata request with 2,000 topics. jemalloc
-//!   was as fast, but used 2 MB more in an idle process. Version 3 of mimalloc used 7 MB more, and
-//!   huge pages 15 MB more.
+//!   was as fast, but used 2 MB more in an idle process. Huge pages used 15 MB more.
 //! - One timer for a connection's idle time, instead of one for each read, saves 4 %.
 //! - Computing the summary of a produce request's records without decoding them saves 28 % for
 //!   records of 100 bytes.
