@@ -29,8 +29,9 @@ const POSIX_CLASSES: [(&str, &[u8]); 12] = [
     ("{XDigit}", b"09AFaf"),
 ];
 
-/// Rewrites `\p{Alnum}` and similar classes (Unicode-wide in our engine), and `\<` and `\>` (word
-/// boundaries in our engine), to keep their Java meaning. The result means the same in ECMA 262.
+/// Rewrites `\p{Alnum}` and similar classes (Unicode-wide in our engine), `\<` and `\>` (word
+/// boundaries in our engine), and a `]` that is first in a class (an empty class in ECMA 262), to
+/// keep their Java meaning. The result means the same in ECMA 262.
 pub(super) fn expand_posix_classes(pattern: &str) -> String {
     // With the `U` flag, Java's POSIX classes cover Unicode too, so leave them unchanged.
     let classes = if pattern.contains("(?U") {
@@ -59,8 +60,19 @@ pub(super) fn expand_posix_classes(pattern: &str) -> String {
             }
             (Some(sign @ ('<' | '>')), _) => out.push(sign),
             (Some(other), _) => out.extend([c, other]),
+            (None, _) if c == '[' && !is_in_class => {
+                is_in_class = true;
+                out.push(c);
+                if chars.as_str().starts_with('^') {
+                    out.extend(chars.next());
+                }
+                if chars.as_str().starts_with(']') {
+                    out.push('\\');
+                    out.extend(chars.next());
+                }
+            }
             (None, _) => {
-                is_in_class = c == '[' || (is_in_class && c != ']');
+                is_in_class &= c != ']';
                 out.push(c);
             }
         }
