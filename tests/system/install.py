@@ -21,6 +21,8 @@ PROGRAMS = {
     "ps": "procps",
 }
 JAVA = {"java": "default-jre-headless", "mvn": "maven"}
+#: What ducktape and the suite import. The suite's distutils is in setuptools.
+IMPORTED = "boto3 cryptography jinja2 paramiko psutil pycryptodome pywinrm pyyaml pyzmq requests setuptools"
 
 
 def programs(wanted: dict[str, str] = PROGRAMS) -> None:
@@ -45,9 +47,10 @@ def ducktape(tests: Path) -> Path:
     home = CACHE / f"ducktape-{pinned[1]}"
     if not (home / "complete").exists():
         subprocess.check_call([sys.executable, "-m", "venv", home])
-        # The suite imports distutils, which only setuptools has since Python 3.12.
-        packages = [pinned[0], "cryptography", "requests", "setuptools"]
-        subprocess.check_call([home / "bin/pip", "install", "-q", "--disable-pip-version-check", *packages])
+        install = [str(home / "bin/pip"), "install", "-q", "--disable-pip-version-check"]
+        # ducktape pins versions that have no build for this Python.
+        subprocess.check_call([*install, "--no-deps", pinned[0]])
+        subprocess.check_call([*install, "--no-warn-conflicts", *IMPORTED.split()])
         (home / "complete").touch()
     return home / "bin/python"
 
