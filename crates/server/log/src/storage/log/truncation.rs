@@ -236,7 +236,14 @@ impl Log {
 
     pub(super) fn clear_epochs(&self) -> Result<(), StorageError> {
         self.epochs().clear();
-        Log::sync_small_files(&[self])
+        match Log::sync_small_files(&[self]) {
+            // The metadata log cannot postpone a reset. A later flush writes the file again.
+            Err(error) if error.is_full() && self.records_count_when_flushed => {
+                let (path, _) = self.epochs().checkpoint();
+                fs::remove_file(&path)
+            }
+            written => written,
+        }
     }
 
     /// Rounds `offset` down to the start of any corrupt range it is in, to avoid leaving a hole.
@@ -286,7 +293,11 @@ impl Log {
         }
 
         self.dir_health.checkpoints.mark_starts_due();
-        segment.create_files()?;
+        match segment.create_files() {
+            // The metadata log's snapshot names the new start, and an append creates the files.
+            Err(error) if error.is_full() && self.records_count_when_flushed => {}
+            created => created?,
+        }
         fs::sync_dir(&self.dir())
     }
 

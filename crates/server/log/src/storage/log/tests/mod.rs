@@ -809,6 +809,43 @@ fn an_epoch_is_truncated_on_a_full_disk() {
 }
 
 #[test]
+fn the_metadata_log_is_reset_on_a_full_disk() {
+    for restarts_at_once in [true, false] {
+        let fixture = Fixture::new(LogConfig::default());
+        let open = || {
+            let mut options = fixture.options();
+            options.records_count_when_flushed = true;
+            Log::open(options).expect("opened")
+        };
+        let batch = plain_batch(START_MS, &["value"]);
+        let append = |log: &Log, epoch| log.append_as_leader(&batch, epoch, AppendOrigin::Client);
+        let log = open();
+        append(&log, 3).expect("appended");
+        log.flush().expect("flushed");
+
+        fs::faults::set_free_space(0);
+        log.truncate_fully_and_start_at(20).expect("reset");
+        log.flush().expect("flushed");
+        assert!(append(&log, 2).is_err());
+        assert_eq!((log.is_online(), log.log_end_offset()), (true, 20));
+        fs::faults::clear();
+
+        if restarts_at_once {
+            drop(log);
+            assert_eq!(open().latest_epoch(), None);
+            continue;
+        }
+
+        append(&log, 2).expect("appended");
+        log.flush().expect("flushed");
+        drop(log);
+        let log = open();
+        assert_eq!((log.log_start_offset(), log.log_end_offset()), (20, 21));
+        assert_eq!((log.epoch_of(20), log.latest_epoch()), (Some(2), Some(2)));
+    }
+}
+
+#[test]
 fn a_full_disk_postpones_a_reset_without_changing_the_log() {
     let fixture = Fixture::new(LogConfig {
         index_interval_bytes: 0,
