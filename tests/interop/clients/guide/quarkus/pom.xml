@@ -2,7 +2,7 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>interop</groupId><artifactId>quarkus</artifactId><version>1</version>
   <properties>
-    <quarkus>4.0.2.1</quarkus>
+    <quarkus>3.33.2</quarkus>
     <maven.compiler.release>25</maven.compiler.release>
   </properties>
   <dependencyManagement>
