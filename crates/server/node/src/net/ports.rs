@@ -234,8 +234,11 @@ fn reserve(address: SocketAddr, options: SocketOptions) -> io::Result<ReservedSo
             return Err(error);
         }
         Err(error) if error.kind() == ErrorKind::AddrInUse => {
-            // `listen` shows whether only old, closing connections hold the port.
-            drop(bind(address, options, true)?.listen(1)?);
+            // `listen` shows whether only old, closing connections hold the port. A client that
+            // connects meanwhile is reset, so Linux relies on the bind, which shows the same there.
+            if cfg!(not(target_os = "linux")) {
+                drop(bind(address, options, true)?.listen(1)?);
+            }
             let socket = bind(address, options, true)?;
             allow_rebinding(&socket, false)?;
             socket
