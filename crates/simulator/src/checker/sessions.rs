@@ -27,6 +27,9 @@ struct FetchedPartition {
     /// The exclusive end offset that the leader has reported as fetchable.
     readable_below: i64,
     passed_over: usize,
+    /// The most partitions that the session has had during this wait. A reader can remove those
+    /// that were served before this one.
+    most_partitions: usize,
 }
 
 #[derive(Default)]
@@ -96,17 +99,21 @@ impl Session {
 
         // Kafka moves each served partition to the back, so every partition is served within as
         // many responses as there are partitions.
-        let max_skips = 2 * self.wanted.len() + 2;
+        let partitions = self.wanted.len();
         for (key, wanted) in &mut self.wanted {
             // A broker cannot read from a hung disk, and must keep serving its other disks.
             let waits = wanted.offset < wanted.readable_below
                 && !served.contains(key)
                 && !is_on_hung_disk(*key);
-            wanted.passed_over = if waits {
-                wanted.passed_over + usize::from(!served.is_empty())
-            } else {
-                0
-            };
+            if !waits {
+                wanted.passed_over = 0;
+                wanted.most_partitions = 0;
+                continue;
+            }
+
+            wanted.passed_over += usize::from(!served.is_empty());
+            wanted.most_partitions = wanted.most_partitions.max(partitions);
+            let max_skips = 2 * wanted.most_partitions + 2;
             omissions.extend((wanted.passed_over > max_skips).then_some((
                 *key,
                 FetchOmission::Starved {
@@ -257,6 +264,19 @@ mod tests {
                 }
             )]
         );
+    }
+
+    #[test]
+    fn partitions_that_have_left_the_session_still_count_for_a_wait() {
+        let mut session = Session::default();
+        assert_eq!(fetch(&mut session, [0, 0], (0, 0), None), []);
+        let waiting = session.wanted.values_mut().last().expect("a partition");
+        waiting.most_partitions = 4;
+
+        // Four partitions allow ten skips, and the first response was one of them.
+        let starved_at =
+            (1..20).find(|&at| !fetch(&mut session, [at, 0], (0, at), None).is_empty());
+        assert_eq!(starved_at, Some(10));
     }
 
     #[test]
