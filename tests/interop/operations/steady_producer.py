@@ -13,7 +13,8 @@ class SteadyProducer:
         # Only the Python beside the machines has the library.
         from confluent_kafka import Producer
 
-        site.ask(f"ottla topics create {TOPIC} --partitions {PARTITIONS}")
+        # If a power cut loses acknowledged records, librdkafka takes the gap in its sequence for fatal.
+        site.ask(f"ottla topics create {TOPIC} --partitions {PARTITIONS} --config flush.messages=1")
         log = logging.getLogger("librdkafka")
         log.setLevel(logging.DEBUG)
         handler = logging.FileHandler(site.logs / "librdkafka.log")
