@@ -145,16 +145,23 @@ pub fn send_signal(_id: u32, _number: i32) -> io::Result<()> {
 /// Returns the event that stands in for SIGTERM. A console event would not reach a process that has
 /// no console. Only the user who created the event may set it.
 pub(crate) fn stop_event(id: u32) -> io::Result<OwnedHandle> {
+    open_stop_event(id).map(|(event, _)| event)
+}
+
+/// Like [`stop_event`], but also returns whether the event existed.
+fn open_stop_event(id: u32) -> io::Result<(OwnedHandle, bool)> {
     let name: Vec<u16> = format!("ottla-stop-{id}\0").encode_utf16().collect();
     // SAFETY: the name ends with a NUL, and the handle is new.
-    unsafe { own(CreateEventW(null(), 1, 0, name.as_ptr())) }
+    let event = unsafe { own(CreateEventW(null(), 1, 0, name.as_ptr())) }?;
+    // Opening an event that exists succeeds, and leaves this error. Freeing `name` would clear it.
+    let existed = io::Error::last_os_error().kind() == io::ErrorKind::AlreadyExists;
+    Ok((event, existed))
 }
 
 /// Kills a process that does not listen for the request, as SIGTERM does.
 pub fn request_stop(id: u32) -> io::Result<()> {
-    let event = stop_event(id)?;
-    // Opening an event that exists succeeds, and leaves this error.
-    if io::Error::last_os_error().kind() != io::ErrorKind::AlreadyExists {
+    let (event, is_listening) = open_stop_event(id)?;
+    if !is_listening {
         return kill(id);
     }
 
