@@ -183,6 +183,21 @@ def add_machine(site):
     site.expect_services()
 
 
+def move_offsets_off_first_node(site):
+    """Leaves the groups with one in-sync replica while only the nodes 1 and 2 are restored."""
+    step("move the groups' offsets to the nodes 2, 3 and 4")
+    topic = "__consumer_offsets"
+    [described] = json.loads(site.ask(f"kafka-topics --describe --topic {topic} --output json"))
+    moves = [{"topic": topic, "partition": at, "replicas": [2, 3, 4]} for at in range(len(described["partitions"]))]
+    (site.home / "moves.json").write_text(json.dumps({"version": 1, "partitions": moves}))
+    site.ask("kafka-reassign-partitions --execute --reassignment-json-file moves.json")
+
+    def expect_moved():
+        assert "No partition reassignments" in site.ask("kafka-reassign-partitions --list")
+
+    retry(expect_moved, "the moves")
+
+
 def restore(site, load):
     step("wait until the bucket has all records")
     site.ask("ottla configs --alter --broker-defaults --add-config log.remote.upload.interval.ms=1000")
@@ -206,6 +221,8 @@ def restore(site, load):
     assert "shop-orders" in site.ask("ssh -t kafka-1 sudo sh kafka-1/install --restore --dry-run")
     site.on(1, "test ! -e /var/lib/ottla/data/meta.properties")
     assert "lets everybody in" not in site.run("Restore from the bucket")
+    refused = site.log(2).count("could not append to the coordinator's partition")
+    assert 0 < refused <= 100, f"node 2 has logged {refused} failed appends"
     site.ask("scp -r cluster/nodes/kafka-1 kafka-1:")
     assert "already restored" in site.ask("ssh -t kafka-1 sudo sh kafka-1/install --restore --clean-up")
     assert site.cluster_id() != old_id
@@ -306,6 +323,7 @@ def follow_page(site):
     step("look for each acknowledged record")
     load.check()
 
+    move_offsets_off_first_node(site)
     restart_all(site)
     load.expect_stored()
     assert site.cluster_id() == cluster_id

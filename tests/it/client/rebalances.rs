@@ -71,6 +71,57 @@ async fn a_member_that_was_thrown_out_keeps_its_old_generation_and_stays_out_unt
 }
 
 #[tokio::test]
+async fn a_member_backs_off_while_the_coordinator_forgets_the_ids_that_it_gives_out() {
+    const HOUR_MS: &str = "3600000";
+
+    for backoff_ms in [HOUR_MS, "1"] {
+        let mut rejections = 0..3;
+        let bound = coordinator(vec![vec![0]], |_| ErrorCode::None).await;
+        let bound = bound.on::<JoinGroupRequest>(move |request, _| {
+            let code = if request.member_id.is_empty() {
+                ErrorCode::MemberIdRequired
+            } else if rejections.next().is_some() {
+                ErrorCode::UnknownMemberId
+            } else {
+                ErrorCode::None
+            };
+            Action::Answer(JoinGroupResponse {
+                error_code: code.code(),
+                generation_id: 1,
+                protocol_name: Some("range".to_owned()),
+                leader: "another".to_owned(),
+                member_id: "m-1".to_owned(),
+                ..Default::default()
+            })
+        });
+
+        let broker = bound.start();
+        let settings = [
+            ("group.id", "g"),
+            ("auto.offset.reset", "earliest"),
+            ("retry.backoff.ms", backoff_ms),
+            ("retry.backoff.max.ms", backoff_ms),
+        ];
+        let consumer = consumer(&broker, &settings).await;
+        consumer.subscribe(["t"]).expect("a group");
+        if backoff_ms != HOUR_MS {
+            read(&consumer, 5).await;
+            assert_eq!(broker.requests::<JoinGroupRequest>().len(), 8);
+            continue;
+        }
+
+        tokio::select! {
+            () = broker.wait_for::<JoinGroupRequest>(2) => {}
+            outcome = consumer.poll(LONG_TIMEOUT) => panic!("no join, but {outcome:?}"),
+        }
+        // Poll for a while, so that an early third request would be detected.
+        let polled = consumer.poll(Duration::from_millis(200)).await;
+        assert!(polled.expect("no error").is_empty());
+        assert_eq!(broker.requests::<JoinGroupRequest>().len(), 2);
+    }
+}
+
+#[tokio::test]
 async fn subscribing_right_after_unsubscribing_joins_again() {
     let broker = coordinator(vec![vec![0]], |_| ErrorCode::None)
         .await

@@ -307,6 +307,13 @@ impl Group {
                 sleep(self.cluster.backoff().pause(0)).await;
                 Err(NextStep::Join.into())
             }
+            // While Apache Kafka cannot store a new group, it forgets each id that it gives out.
+            // Differs: Java's member asks for the next one at once.
+            ErrorCode::UnknownMemberId if self.generation < 0 => {
+                self.forget_member(protocol);
+                sleep(self.cluster.backoff().pause(0)).await;
+                Err(NextStep::Wait.into())
+            }
             code => Err(self.refused(protocol, code)),
         }
     }

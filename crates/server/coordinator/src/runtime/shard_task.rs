@@ -16,8 +16,8 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use super::reads::PendingReads;
 use super::{
-    ACTIVE, Completed, EffectsOf, FAILED, PartitionLoader, PartitionWriter, Reply, Shard, ShardJob,
-    TransactionMarker, TransactionalProducer, WaiterId,
+    ACTIVE, Completed, EffectsOf, FAILED, ParkingOperation, PartitionLoader, PartitionWriter,
+    Reply, Shard, ShardJob, TransactionMarker, TransactionalProducer, WaiterId, operation_error,
 };
 use crate::timers::Now;
 
@@ -93,6 +93,8 @@ pub(super) struct ShardTask<S: Shard, W> {
     /// Uncommitted batches in log order. Batches without waiters are tracked too, so that reads
     /// never expose uncommitted state.
     uncommitted: VecDeque<UncommittedBatch<S>>,
+    /// Why the last append has failed, if it has.
+    append_error: Option<ErrorCode>,
 }
 
 type CommitWait = Pin<Box<dyn Future<Output = Result<(), ErrorCode>> + Send>>;
@@ -119,6 +121,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
             next_waiter: 0,
             batches: VecDeque::new(),
             uncommitted: VecDeque::new(),
+            append_error: None,
         }
     }
 
@@ -394,13 +397,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
                 }
                 Some(ShardJob::Park { operation, answer }) => {
                     self.flush().await;
-                    self.next_waiter += 1;
-                    let waiter = WaiterId(self.next_waiter);
-                    self.parked.insert(waiter, answer);
-                    let now = self.now();
-                    let effects = operation(&mut self.shard, now, waiter);
-                    self.queue_effects(effects, None);
-                    self.flush().await;
+                    self.park(operation, answer).await;
                 }
             }
 
@@ -413,6 +410,38 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
 
         self.flush().await;
         true
+    }
+
+    /// Runs an operation that may respond later. If it responds at once and has records, the
+    /// response waits for their append, and becomes an error if that fails.
+    ///
+    /// Differs: Kafka gives out a member id for a new group whose record it then cannot append. It
+    /// rejects that id in the next JoinGroup, and clients repeat the two requests without a backoff.
+    async fn park(
+        &mut self,
+        operation: ParkingOperation<S>,
+        answer: oneshot::Sender<Result<S::Parked, ErrorCode>>,
+    ) {
+        self.next_waiter += 1;
+        let waiter = WaiterId(self.next_waiter);
+        self.parked.insert(waiter, answer);
+
+        let now = self.now();
+        let mut effects = operation(&mut self.shard, now, waiter);
+        let has_records = !effects.records.is_empty();
+        let must_wait = |completed: &mut Completed<_>| has_records && completed.waiter == waiter;
+        let held_back = effects.completed.extract_if(.., must_wait).next();
+        self.queue_effects(effects, None);
+        self.flush().await;
+
+        if let Some(completed) = held_back
+            && let Some(answer) = self.parked.remove(&waiter)
+        {
+            let _ = answer.send(match self.append_error {
+                None => Ok(completed.response),
+                Some(error) => Err(operation_error(error)),
+            });
+        }
     }
 
     /// Sends the responses to parked requests, and adds the records to the current batch.
@@ -510,17 +539,21 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
                 }
             };
 
+            let earlier_error = std::mem::replace(&mut self.append_error, appended.err());
             match appended {
                 Ok(base_offset) => {
                     self.replay_batch(base_offset, batch.producer, batch.replay);
                     self.add_uncommitted(base_offset + count, batch.pending);
                 }
                 Err(error) => {
-                    tracing::warn!(
-                        partition = self.partition,
-                        %error,
-                        "could not append to the coordinator's partition"
-                    );
+                    // Every client retries, so only the first failure of a series is logged.
+                    if earlier_error != Some(error) {
+                        tracing::warn!(
+                            partition = self.partition,
+                            %error,
+                            "could not append to the coordinator's partition"
+                        );
+                    }
                     self.complete_waiters(batch.pending, Err(error));
                 }
             }

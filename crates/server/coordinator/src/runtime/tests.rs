@@ -391,6 +391,41 @@ async fn a_parked_request_is_answered_by_a_deadline() {
 }
 
 #[tokio::test]
+async fn a_new_group_gives_out_no_member_id_while_it_cannot_be_stored() {
+    let fixture = Fixture::loaded().await;
+    fixture.log.commit_everything();
+    let join = async |member_id: String| {
+        let client = ClientContext {
+            api_version: 9,
+            ..client()
+        };
+        let request = JoinGroupRequest {
+            member_id,
+            ..join_request()
+        };
+        let joining = fixture.runtime.park(0, move |shard, now, waiter| {
+            shard.join_group(now, &client, request, waiter)
+        });
+        joining.await.map(|response| match response {
+            ParkedResponse::Join(response) => response,
+            other => panic!("{other:?}"),
+        })
+    };
+
+    *fixture.log.refuse.lock() = Some(ErrorCode::NotEnoughReplicas);
+    for _ in 0..2 {
+        let refused = join(String::new()).await;
+        assert_eq!(refused, Err(ErrorCode::CoordinatorNotAvailable));
+    }
+
+    *fixture.log.refuse.lock() = None;
+    let first = join(String::new()).await.expect("a response");
+    assert_eq!(first.error_code, ErrorCode::MemberIdRequired.code());
+    let second = join(first.member_id).await.expect("a response");
+    assert_eq!((second.error_code, second.generation_id), (0, 1));
+}
+
+#[tokio::test]
 async fn pending_requests_fail_when_the_partition_moves() {
     let fixture = Fixture::loaded().await;
     let commit = fixture.commit_in_log(7).await;
