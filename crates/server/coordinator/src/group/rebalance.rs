@@ -12,6 +12,10 @@ use super::classic_group::{join_error, sync_error};
 use super::records::group_metadata_record;
 use super::{AfterCommit, ClassicGroup, ClassicGroupState, OpContext, TimerAction, TimerKey};
 
+/// The shortest wait for absent static members. With a rebalance timeout of 0, their timer would
+/// always be due, and the shard would serve no other group.
+const MIN_REJOIN_WAIT_MS: i32 = 1000;
+
 impl ClassicGroup {
     pub(super) fn maybe_prepare_rebalance_or_complete_join(
         &mut self,
@@ -127,11 +131,8 @@ impl ClassicGroup {
                 group = self.group_id,
                 "no member has rejoined, still waiting"
             );
-            self.schedule_join(
-                self.rebalance_timeout_ms(),
-                TimerAction::CompleteJoin,
-                context,
-            );
+            let wait_ms = self.rebalance_timeout_ms().max(MIN_REJOIN_WAIT_MS);
+            self.schedule_join(wait_ms, TimerAction::CompleteJoin, context);
             return;
         }
 

@@ -2,7 +2,7 @@
 //! `TransactionStateManager.removeExpiredTransactionalIds`.
 
 use super::metadata::TransactionMetadata;
-use super::{Effects, IDS_PER_SWEEP, TimerKey, TransactionShard};
+use super::{Effects, IDS_PER_SWEEP, SWEEP_BACKOFF_MS, TimerKey, TransactionShard};
 use crate::timers::Now;
 
 impl TransactionShard {
@@ -26,7 +26,7 @@ impl TransactionShard {
         }
 
         let next_sweep_ms = if records.len() == IDS_PER_SWEEP {
-            0
+            SWEEP_BACKOFF_MS
         } else {
             self.config.remove_expired_interval_ms
         };

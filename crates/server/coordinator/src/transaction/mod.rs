@@ -97,6 +97,9 @@ enum TimerKey {
 const RESUME_BACKOFF_MS: i64 = 100;
 /// The maximum number of transactional ids changed per sweep. Reaching it triggers another sweep.
 const IDS_PER_SWEEP: usize = 1000;
+/// The pause before that sweep. If the append has failed, it finds the same ids again, so without a
+/// pause the shard would do nothing else.
+const SWEEP_BACKOFF_MS: i64 = 1000;
 
 #[derive(Clone, Copy)]
 struct StartTime {

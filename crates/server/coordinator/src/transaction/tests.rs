@@ -606,6 +606,52 @@ fn a_transaction_that_is_open_too_long_is_aborted() {
 }
 
 #[test]
+fn a_full_sweep_that_cannot_be_appended_is_not_repeated_at_once() {
+    const IDS: usize = 2 * IDS_PER_SWEEP + 1;
+    let config = TransactionCoordinatorConfig {
+        transactional_id_expiration_ms: 60_000,
+        remove_expired_interval_ms: 70_000,
+        ..TransactionCoordinatorConfig::default()
+    };
+
+    // Open transactions time out, and the other ids expire.
+    for is_open in [true, false] {
+        let mut harness = Harness::with_config(config.clone(), 2);
+        let producer = harness.init(None).expect("an identity");
+        if is_open {
+            harness.add(producer, &["a"], 2).expect("added");
+        }
+        let metadata = harness.metadata().clone();
+        let copy = |number| {
+            harness
+                .shard
+                .record(&format!("id-{number}"), Some(metadata.clone()))
+        };
+        let records = (1..IDS).map(copy).collect();
+        harness.apply(Effects::replaying(records));
+        let unchanged = |harness: &Harness| {
+            let all = harness.shard.transactions.values();
+            all.filter(|other| other.state == metadata.state).count()
+        };
+
+        harness.refuse = Some(ErrorCode::NotEnoughReplicas);
+        harness.advance(60_000);
+        harness.pass(20_000);
+        for _ in 0..2 {
+            if let Some(effects) = harness.shard.poll(harness.now) {
+                harness.apply(effects);
+            }
+        }
+        assert!(harness.shard.next_deadline() > Some(harness.now.monotonic_ms));
+        assert_eq!(unchanged(&harness), IDS);
+
+        harness.refuse = None;
+        harness.advance(5_000);
+        assert_eq!(unchanged(&harness), 0);
+    }
+}
+
+#[test]
 fn wall_clock_jumps_do_not_affect_transaction_timeouts() {
     const HOURS: i64 = 6 * 60 * 60 * 1000;
 

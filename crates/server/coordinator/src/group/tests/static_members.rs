@@ -228,6 +228,36 @@ fn a_static_member_is_not_removed_for_being_late_in_a_rebalance() {
 }
 
 #[test]
+fn the_wait_for_absent_static_members_takes_time_without_a_rebalance_timeout() {
+    let mut harness = Harness::new();
+    let join = |harness: &mut Harness, instance| {
+        let request = JoinGroupRequest {
+            rebalance_timeout_ms: 0,
+            ..with_instance_id(harness.join_request(""), instance)
+        };
+        harness.send_join(request)
+    };
+    join(&mut harness, "i1");
+    join(&mut harness, "i2");
+    let initial_delay_ms = GroupCoordinatorConfig::default().initial_rebalance_delay_ms;
+    harness.now.monotonic_ms += u64::try_from(initial_delay_ms).expect("not negative");
+    let effects = harness
+        .shard
+        .poll(harness.now)
+        .expect("the join phase ends");
+    harness.apply(effects);
+
+    assert_eq!(harness.leave(&[("", Some("i2"))]), [0]);
+    let effects = harness.shard.poll(harness.now).expect("the timeout");
+    harness.apply(effects);
+    assert_eq!(harness.state(), ClassicGroupState::PreparingRebalance);
+    assert!(harness.shard.poll(harness.now).is_none());
+
+    let returning = join(&mut harness, "i1");
+    assert_eq!(harness.joined(returning).generation_id, 2);
+}
+
+#[test]
 fn an_operator_removes_a_static_member_by_its_instance_id() {
     let mut harness = Harness::new();
     let ids = stable_static_group(&mut harness);
