@@ -1,10 +1,13 @@
 //! Tests how metrics, `ottla health` and the tools report on tiered topics.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use ottla::client::admin::IsolationLevel;
 use ottla::client::internal::{PeekRequest, peek};
 use ottla::client::{ClientConfig, ClientKind, Cluster};
+use ottla::protocol::error_code::ErrorCode;
 use ottla_object_storage::{ErrorKind, Fault, Operation};
 use serde_json::{Value, json};
 use test_support::records::{batch, values};
@@ -148,6 +151,35 @@ fn a_failed_read_is_no_problem_after_another_read_has_covered_its_offset() {
         values(&node.connect().fetch("t", 0, 0)).len() > 3
     });
     assert_eq!(finding(&row(&node), "remoteReadFailing"), None);
+}
+
+#[test]
+fn a_failed_read_or_search_ends_with_the_fault_although_its_client_has_left() {
+    let node = Node::start_with_records(2, &[("remote.fetch.max.wait.ms", "20")]);
+    let unreadable = || node.metric("ottla_remote_unreadable_partitions");
+    let denials = Arc::new(AtomicUsize::new(0));
+    let count = Arc::clone(&denials);
+    node.store.set_faults(move |operation, key| {
+        let is_denied = operation == Operation::Get && key.starts_with("t-");
+        count.fetch_add(usize::from(is_denied), Ordering::SeqCst);
+        is_denied.then_some(Fault::Fail(ErrorKind::Denied))
+    });
+    wait_until("the read fails", || {
+        node.connect().fetch("t", 0, 3).error_code != 0
+    });
+    assert_eq!(node.list(1, 0, 60_000), Err(ErrorCode::KafkaStorageError));
+    let errors = topic_metric(&node, "fetcherrors_total");
+
+    let by_clients = denials.load(Ordering::SeqCst);
+    wait_until("the broker has tried again", || {
+        denials.load(Ordering::SeqCst) >= by_clients + 2
+    });
+    assert_eq!(unreadable(), 2.0);
+
+    node.store.clear_faults();
+    wait_until("both failures have ended", || unreadable() == 0.0);
+    assert_eq!(finding(&row(&node), "remoteReadFailing"), None);
+    assert_eq!(topic_metric(&node, "fetcherrors_total"), errors);
 }
 
 #[test]

@@ -17,6 +17,7 @@
 //! Differs: excess reads queue, and failures return KAFKA_STORAGE_ERROR. Kafka returns
 //! UNKNOWN_SERVER_ERROR in both cases.
 
+mod recheck;
 mod request_reads;
 mod stats;
 mod tiers;
@@ -31,6 +32,7 @@ use ottla_wire::internal::sync::Mutex;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
+use self::recheck::Lookup;
 pub(crate) use self::request_reads::RequestReads;
 use self::stats::RemoteReadStats;
 pub use self::stats::TopicFetchCounts;
@@ -66,6 +68,15 @@ struct ReadKey {
     leader_epoch: i32,
     offset: i64,
     is_committed: bool,
+    skips_cache: bool,
+}
+
+/// The arguments of one read.
+#[derive(Clone, Copy)]
+struct RecordsRead {
+    offset: i64,
+    max_bytes: usize,
+    isolation: FetchIsolation,
     skips_cache: bool,
 }
 
@@ -156,42 +167,44 @@ impl RemoteReads {
 
     /// Looks up the offset for a timestamp or [`MAX_TIMESTAMP`] in both local and remote segments.
     pub(crate) async fn offset_for_timestamp(
-        &self,
-        partition: &Partition,
+        self: &Arc<Self>,
+        partition: &Arc<Partition>,
         timestamp: i64,
         deadline: Instant,
     ) -> Result<Option<TimestampAndOffset>, ErrorCode> {
-        let tiers = TieredLogReader::new(&self.tier, partition)?;
-        let search = async {
-            if timestamp == MAX_TIMESTAMP {
-                tiers.latest_record().await
-            } else {
-                tiers.find_by_timestamp(timestamp).await
-            }
-        };
-        let found = timeout_at(deadline, search)
+        let found = timeout_at(deadline, self.search(partition, timestamp))
             .await
             .map_err(|_| ErrorCode::RequestTimedOut)?;
-        found.map_err(|failure| self.account.failed(partition, None, failure))
+        found.map_err(|failure| self.failed(partition, Lookup::Timestamp(timestamp), failure))
+    }
+
+    async fn search(
+        &self,
+        partition: &Partition,
+        timestamp: i64,
+    ) -> Result<Option<TimestampAndOffset>, ReadFailure> {
+        let tiers = TieredLogReader::new(&self.tier, partition)?;
+        if timestamp == MAX_TIMESTAMP {
+            tiers.latest_record().await
+        } else {
+            tiers.find_by_timestamp(timestamp).await
+        }
     }
 
     /// Reads verified batches from remote storage, for an offset below the local log start offset.
     pub(crate) async fn read_verified(
-        &self,
-        partition: &Partition,
+        self: &Arc<Self>,
+        partition: &Arc<Partition>,
         offset: i64,
         max_bytes: usize,
     ) -> Result<Bytes, ErrorCode> {
-        Ok(self
-            .read(
-                partition,
-                offset,
-                max_bytes,
-                FetchIsolation::HighWatermark,
-                false,
-            )
-            .await?
-            .records)
+        let read = RecordsRead {
+            offset,
+            max_bytes,
+            isolation: FetchIsolation::HighWatermark,
+            skips_cache: false,
+        };
+        Ok(self.read(partition, read).await?.records)
     }
 
     /// Returns the job for a key, and whether it is new. Starts one only if `max_bytes` is above 0
@@ -240,15 +253,13 @@ impl RemoteReads {
             FetchIsolation::HighWatermark
         };
 
-        let outcome = self
-            .read(
-                &partition,
-                job.place.offset,
-                job.max_bytes,
-                isolation,
-                job.place.skips_cache,
-            )
-            .await;
+        let read = RecordsRead {
+            offset: job.place.offset,
+            max_bytes: job.max_bytes,
+            isolation,
+            skips_cache: job.place.skips_cache,
+        };
+        let outcome = self.read(&partition, read).await;
 
         // A weak reference, so that uncollected records do not keep a stopped broker in memory.
         let reads = Arc::downgrade(&self);
@@ -285,17 +296,35 @@ impl RemoteReads {
         self.used_bytes() < BUDGET_BYTES / 2 && self.jobs.lock().len() < MAX_JOBS / 2
     }
 
-    /// Acquires a read permit and memory, reads, and records the result in the metrics.
+    /// Reads for a client, and records the result in the metrics.
     async fn read(
+        self: &Arc<Self>,
+        partition: &Arc<Partition>,
+        read: RecordsRead,
+    ) -> Result<ReadBatches, ErrorCode> {
+        let begun = Instant::now();
+        let outcome = self.read_store(partition, read).await;
+        let batches =
+            outcome.map_err(|failure| self.failed(partition, Lookup::Records(read), failure))?;
+
+        self.account
+            .fetched(partition, read.offset, &batches.records, begun.elapsed());
+        Ok(batches)
+    }
+
+    /// Acquires a read permit and memory, and reads.
+    async fn read_store(
         &self,
         partition: &Partition,
-        offset: i64,
-        max_bytes: usize,
-        isolation: FetchIsolation,
-        skips_cache: bool,
-    ) -> Result<ReadBatches, ErrorCode> {
+        read: RecordsRead,
+    ) -> Result<ReadBatches, ReadFailure> {
+        let RecordsRead {
+            offset,
+            max_bytes,
+            isolation,
+            skips_cache,
+        } = read;
         let mut tiers = TieredLogReader::new(&self.tier, partition)?;
-        let begun = Instant::now();
         tiers.skips_cache = skips_cache;
         self.resize_read_permits();
 
@@ -339,14 +368,9 @@ impl RemoteReads {
                 READ_TIMEOUT.as_secs()
             )))
         }) {
-            Ok(read) => {
-                self.account
-                    .fetched(partition, offset, &read.records, begun.elapsed());
-                Ok(read)
-            }
             // Retention deleted the offset meanwhile. The retry gets the real error from the log.
-            Err(_) if tiers.is_deleted(offset) => Err(ErrorCode::ReplicaNotAvailable),
-            Err(failure) => Err(self.account.failed(partition, Some(offset), failure)),
+            Err(_) if tiers.is_deleted(offset) => Err(ErrorCode::ReplicaNotAvailable.into()),
+            outcome => outcome,
         }
     }
 

@@ -13,9 +13,6 @@ use ottla_wire::common::clock::Clock;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::batch::Batches;
-use ottla_wire::protocol::error_code::ErrorCode;
-
-use super::tiers::ReadFailure;
 
 /// The minimum interval between logged failures of one partition.
 const LOG_INTERVAL_MS: u64 = 60_000;
@@ -31,16 +28,29 @@ pub struct TopicFetchCounts {
     pub time: Duration,
 }
 
+/// Tells a failure from the later ones of its partition.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct FailureId(u64);
+
 #[derive(Default)]
 struct LastFailure {
+    id: FailureId,
     /// After an election, the consumers read from the new leader, which reports its own failures.
     leader_epoch: i32,
     /// The offset that could not be read, or `None` for a timestamp lookup.
     offset: Option<i64>,
-    /// `None` once the failed offset has been read successfully.
+    /// `None` once the failed read or search has succeeded.
     reason: Option<String>,
     at_ms: u64,
     logged_ms: Option<u64>,
+}
+
+impl LastFailure {
+    fn is_current(&self, leader_epoch: i32, now_ms: u64) -> bool {
+        self.reason.is_some()
+            && self.leader_epoch == leader_epoch
+            && now_ms < self.at_ms + FAILURE_EXPIRY_MS
+    }
 }
 
 #[derive(Default)]
@@ -119,19 +129,16 @@ impl RemoteReadStats {
         }
     }
 
-    /// Records a failure and returns its error code. `offset` is `None` for a timestamp search.
+    /// Records a client's failed read. `offset` is `None` for a timestamp search.
     pub(super) fn failed(
         &self,
         partition: &Partition,
         offset: Option<i64>,
-        failure: ReadFailure,
-    ) -> ErrorCode {
-        let reason = match (failure, offset) {
-            (ReadFailure::Replica(code), _) => return code,
-            (ReadFailure::Store(cause), Some(offset)) => {
-                format!("offset {offset} cannot be read: {cause}")
-            }
-            (ReadFailure::Store(cause), None) => format!("a search by time has failed: {cause}"),
+        cause: &str,
+    ) -> FailureId {
+        let reason = match offset {
+            Some(offset) => format!("offset {offset} cannot be read: {cause}"),
+            None => format!("a search by time has failed: {cause}"),
         };
 
         let name = partition.topic_partition();
@@ -147,7 +154,9 @@ impl RemoteReadStats {
             .logged_ms
             .is_none_or(|logged_ms| now_ms >= logged_ms + LOG_INTERVAL_MS)
             && self.warning_limiter.admit(now_ms).is_some();
+        let id = FailureId(last_failure.id.0 + 1);
         *last_failure = LastFailure {
+            id,
             leader_epoch,
             offset,
             reason: Some(reason.clone()),
@@ -159,7 +168,27 @@ impl RemoteReadStats {
             tracing::error!("{name}: {reason}; its clients keep trying");
         }
 
-        ErrorCode::KafkaStorageError
+        id
+    }
+
+    /// Returns whether this is the partition's last failure, and has neither ended nor expired.
+    pub(super) fn is_current(&self, partition: &Partition, id: FailureId) -> bool {
+        let leader_epoch = partition.leader_epoch();
+        let state = self.state.lock();
+        let last = state.last_failures.get(partition.topic_partition());
+        last.is_some_and(|last| {
+            last.id == id && last.is_current(leader_epoch, self.clock.monotonic_ms())
+        })
+    }
+
+    /// Ends a failure, unless a later one has replaced it.
+    pub(super) fn end_failure(&self, partition: &Partition, id: FailureId) {
+        let mut state = self.state.lock();
+        if let Some(last) = state.last_failures.get_mut(partition.topic_partition())
+            && last.id == id
+        {
+            last.reason = None;
+        }
     }
 
     /// Returns the remote read counters of each existing topic.
@@ -171,14 +200,13 @@ impl RemoteReadStats {
         state.topics.clone()
     }
 
-    /// Returns why a recent read failed, unless its records have since been read or deleted.
+    /// Returns why a recent read failed, unless it has since succeeded or its records are deleted.
     pub fn recent_failure(&self, partition: &Partition, log_start_offset: i64) -> Option<String> {
         let leader_epoch = partition.leader_epoch();
         let state = self.state.lock();
         let failure = state.last_failures.get(partition.topic_partition())?;
 
-        let is_current = failure.leader_epoch == leader_epoch
-            && self.clock.monotonic_ms() < failure.at_ms + FAILURE_EXPIRY_MS;
+        let is_current = failure.is_current(leader_epoch, self.clock.monotonic_ms());
         let is_deleted = failure
             .offset
             .is_some_and(|offset| offset < log_start_offset);
