@@ -86,6 +86,11 @@ async fn commands_find_the_broker_and_its_registry() {
         user.types("ottla consume users | cat -v").await,
         "^@^@^@^@^A^FAda\n"
     );
+    assert_eq!(
+        user.types("ottla consume users --decode always | cat")
+            .await,
+        "{\"name\":\"Ada\"}\n"
+    );
 
     for naming in [
         "-b localhost:9092",

@@ -260,8 +260,12 @@ impl Settings {
         let always_decodes = options.last("decode") == Some("always");
         let has_file = options.has("key-schema") || options.has("value-schema");
         if self.has_deserializer || (always_decodes && !has_file && !self.is_confluent_formatter) {
-            let registry = schema_registry::require(session, options, &self.registry)?;
-            return Ok(Some((registry, true)));
+            let mut registry = schema_registry::require(session, options, &self.registry);
+            if registry.is_err() && always_decodes && self.registry.is_empty() {
+                let local = runtime()?.block_on(local_registry::find(session, options));
+                registry = local.map_or(registry, Ok);
+            }
+            return Ok(Some((registry?, true)));
         }
 
         let client_properties = options.occurrences(&["command-property", "consumer-property"]);
