@@ -13,6 +13,7 @@ use super::{
     Effects, Group, GroupCoordinatorConfig, GroupShard, OpContext, ParkedResponse,
     StaticMemberReplaced, TimerAction, TimerKey, WaiterId,
 };
+use crate::runtime::operation_error;
 use crate::timers::Now;
 
 /// The member id that a client sends before it has been assigned one.
@@ -48,6 +49,7 @@ impl GroupShard {
         let group_id = request.group_id.clone();
         let is_unknown_member = request.member_id == UNKNOWN_MEMBER_ID;
         let mut tombstones = Vec::new();
+        let mut replaced_group = None;
         match self.groups.get(&group_id) {
             None | Some(Group::Classic(_)) => {}
             Some(Group::Consumer(group)) if !group.is_empty() => {
@@ -64,7 +66,7 @@ impl GroupShard {
             // The existing group is empty, so a new classic group replaces it.
             Some(group) => {
                 group_tombstones(group, &mut tombstones);
-                self.groups.remove(&group_id);
+                replaced_group = self.groups.remove(&group_id);
             }
         }
 
@@ -78,6 +80,7 @@ impl GroupShard {
             let group = ClassicGroup::empty(&group_id, Some(now.wall_ms));
             self.groups
                 .insert(group_id.clone(), Group::Classic(Box::new(group)));
+            self.replaced_group = replaced_group;
         }
 
         let mut effects = self.with_group(now, &group_id, |group, context| {
@@ -106,18 +109,39 @@ impl GroupShard {
         effects
     }
 
-    /// Removes a group whose first record failed to write, and fails its members' parked requests.
-    pub(super) fn revert_group_creation(&mut self, group_id: &str, error: ErrorCode) -> Effects {
+    /// Fails the parked requests of a group whose first record was not committed, and puts back
+    /// what the log has under its id. Without a group, its offsets would be invisible.
+    pub(super) fn revert_group_creation(
+        &mut self,
+        now: Now,
+        group_id: &str,
+        cause: ErrorCode,
+    ) -> Effects {
         let mut effects = Effects::default();
-        if let Some(mut group) = self.remove_classic_group(group_id) {
-            for member_id in group.member_ids() {
-                group.complete_join(
-                    &member_id,
-                    join_error(UNKNOWN_MEMBER_ID, error),
-                    &mut effects,
-                );
-                group.complete_sync(&member_id, sync_error(error), &mut effects);
-            }
+        let Some(mut group) = self.remove_classic_group(group_id) else {
+            return effects;
+        };
+
+        let error = operation_error(cause);
+        for member_id in group.member_ids() {
+            group.complete_join(
+                &member_id,
+                join_error(UNKNOWN_MEMBER_ID, error),
+                &mut effects,
+            );
+            group.complete_sync(&member_id, sync_error(error), &mut effects);
+        }
+
+        // After a timeout the record is in the log. A failed append is reported before any other
+        // operation runs, so the replaced group is this one's.
+        let stored = if cause == ErrorCode::RequestTimedOut {
+            let empty = ClassicGroup::empty(group_id, Some(now.wall_ms));
+            Some(Group::Classic(Box::new(empty)))
+        } else {
+            self.replaced_group.take()
+        };
+        if let Some(stored) = stored {
+            self.groups.insert(group_id.to_owned(), stored);
         }
         effects
     }

@@ -221,6 +221,8 @@ pub struct GroupShard {
     config: GroupCoordinatorConfig,
     streams_settings: StreamsSettings,
     groups: BTreeMap<String, Group>,
+    /// The empty group that the last new classic group has replaced, in case its append fails.
+    replaced_group: Option<Group>,
     offsets: Offsets,
     topics: Topics,
     timers: GroupTimers,
@@ -244,6 +246,7 @@ impl GroupShard {
             config,
             streams_settings: StreamsSettings::default(),
             groups: BTreeMap::new(),
+            replaced_group: None,
             offsets: Offsets::default(),
             topics: Topics::new(image),
             timers: GroupTimers::default(),
@@ -621,7 +624,7 @@ impl Shard for GroupShard {
         match after {
             AfterCommit::GroupCreated { group_id } => match result {
                 Ok(()) => Effects::default(),
-                Err(error) => self.revert_group_creation(&group_id, operation_error(error)),
+                Err(error) => self.revert_group_creation(now, &group_id, error),
             },
             AfterCommit::GroupEmptied { group_id } => {
                 if let Err(error) = result {
