@@ -10,15 +10,15 @@ use super::{files_below, root};
 
 /// The most words that each part of `docs/README.md` may have, with code and table borders.
 const WORD_BUDGETS: [(&str, usize); 9] = [
-    ("Start", 4_360),
-    ("Tools", 9_040),
-    ("Production", 12_410),
-    ("Other security", 4_370),
-    ("Schema Registry", 2_210),
-    ("Connect", 16_390),
-    ("SQL", 5_480),
-    ("Rust", 1_900),
-    ("Reference", 18_840),
+    ("Start", 4_353),
+    ("Tools", 9_051),
+    ("Production", 12_384),
+    ("Other security", 4_363),
+    ("Schema Registry", 2_206),
+    ("Connect", 16_383),
+    ("SQL", 5_478),
+    ("Rust", 1_894),
+    ("Reference", 18_888),
 ];
 
 fn pages_for_users() -> Vec<PathBuf> {

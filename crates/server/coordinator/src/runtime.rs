@@ -298,6 +298,20 @@ pub fn operation_error(error: ErrorCode) -> ErrorCode {
     }
 }
 
+/// How long the response to a write waits if the partition has too few in-sync replicas.
+///
+/// Differs: Kafka appends the records, and responds when their commit times out. Without any delay,
+/// each client would retry ten times a second.
+const REFUSAL_DELAY: Duration = Duration::from_secs(1);
+
+/// Returns [`operation_error`] for a failed write, after the delay that the failure calls for.
+async fn write_failed(error: ErrorCode) -> ErrorCode {
+    if error == ErrorCode::NotEnoughReplicas {
+        tokio::time::sleep(REFUSAL_DELAY).await;
+    }
+    operation_error(error)
+}
+
 /// The maximum number of partitions loaded concurrently.
 const CONCURRENT_LOADS: usize = 4;
 
@@ -520,13 +534,16 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> Runtime<S, W> {
                 Err(error) => (Err(error), Effects::default()),
             };
             let reply: Reply = Box::new(move |committed| {
-                let _ = sender.send(committed.map_err(operation_error).and(answer));
+                let _ = sender.send(committed.map(|()| answer));
             });
             (effects, reply)
         });
 
         let sent = self.send(partition, to_job(operation))?;
-        sent.response(receiver).await?
+        match sent.response(receiver).await? {
+            Ok(answer) => answer,
+            Err(error) => Err(write_failed(error).await),
+        }
     }
 
     /// Runs an operation and returns its result once its records are committed.
@@ -660,6 +677,9 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> Runtime<S, W> {
             operation: Box::new(operation),
             answer,
         };
-        self.send(partition, job)?.response(receiver).await?
+        match self.send(partition, job)?.response(receiver).await? {
+            Ok(response) => Ok(response),
+            Err(error) => Err(write_failed(error).await),
+        }
     }
 }

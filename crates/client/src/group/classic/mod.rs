@@ -141,7 +141,10 @@ impl Group {
                         self.stay(protocol).await
                     }
                     Err(JoinInterruption::Next(next)) => {
-                        failures = 0;
+                        // A new member id alone is no success.
+                        if self.generation >= 0 {
+                            failures = 0;
+                        }
                         next
                     }
                     Err(JoinInterruption::Failed(error)) => {
@@ -311,8 +314,8 @@ impl Group {
             // Differs: Java's member asks for the next one at once.
             ErrorCode::UnknownMemberId if self.generation < 0 => {
                 self.forget_member(protocol);
-                sleep(self.cluster.backoff().pause(0)).await;
-                Err(NextStep::Wait.into())
+                let error = ErrorCode::CoordinatorNotAvailable.into();
+                Err(JoinInterruption::Failed(error))
             }
             code => Err(self.refused(protocol, code)),
         }

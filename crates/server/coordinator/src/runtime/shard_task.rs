@@ -17,7 +17,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 use super::reads::PendingReads;
 use super::{
     ACTIVE, Completed, EffectsOf, FAILED, ParkingOperation, PartitionLoader, PartitionWriter,
-    Reply, Shard, ShardJob, TransactionMarker, TransactionalProducer, WaiterId, operation_error,
+    Reply, Shard, ShardJob, TransactionMarker, TransactionalProducer, WaiterId,
 };
 use crate::timers::Now;
 
@@ -412,11 +412,11 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
         true
     }
 
-    /// Runs an operation that may respond later. If it responds at once and has records, the
-    /// response waits for their append, and becomes an error if that fails.
+    /// Runs an operation that may respond later. If it has records, even an immediate response
+    /// waits for their append, and the request fails if that does.
     ///
     /// Differs: Kafka gives out a member id for a new group whose record it then cannot append. It
-    /// rejects that id in the next JoinGroup, and clients repeat the two requests without a backoff.
+    /// rejects that id in the next JoinGroup, and Java's client repeats both without a backoff.
     async fn park(
         &mut self,
         operation: ParkingOperation<S>,
@@ -424,23 +424,29 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
     ) {
         self.next_waiter += 1;
         let waiter = WaiterId(self.next_waiter);
-        self.parked.insert(waiter, answer);
-
         let now = self.now();
         let mut effects = operation(&mut self.shard, now, waiter);
-        let has_records = !effects.records.is_empty();
-        let must_wait = |completed: &mut Completed<_>| has_records && completed.waiter == waiter;
-        let held_back = effects.completed.extract_if(.., must_wait).next();
-        self.queue_effects(effects, None);
+        if effects.records.is_empty() {
+            self.parked.insert(waiter, answer);
+            self.queue_effects(effects, None);
+            return self.flush().await;
+        }
+
+        let is_own = |completed: &mut Completed<_>| completed.waiter == waiter;
+        let held_back = effects.completed.extract_if(.., is_own).collect();
+        let (sender, mut outcome) = oneshot::channel();
+        let reply: Reply = Box::new(move |result| {
+            let _ = sender.send(result);
+        });
+        self.queue_effects(effects, Some(reply));
         self.flush().await;
 
-        if let Some(completed) = held_back
-            && let Some(answer) = self.parked.remove(&waiter)
-        {
-            let _ = answer.send(match self.append_error {
-                None => Ok(completed.response),
-                Some(error) => Err(operation_error(error)),
-            });
+        // The commit comes later, so only a failure is known by now.
+        if let Ok(Err(error)) = outcome.try_recv() {
+            let _ = answer.send(Err(error));
+        } else {
+            self.parked.insert(waiter, answer);
+            self.answer_parked(held_back);
         }
     }
 
@@ -549,6 +555,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
                     // Every client retries, so only the first failure of a series is logged.
                     if earlier_error != Some(error) {
                         tracing::warn!(
+                            shard = std::any::type_name::<S>().rsplit("::").next(),
                             partition = self.partition,
                             %error,
                             "could not append to the coordinator's partition"

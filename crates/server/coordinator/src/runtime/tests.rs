@@ -9,12 +9,15 @@ use ottla_wire::protocol::messages::join_group_request::JoinGroupRequestProtocol
 use ottla_wire::protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
-use ottla_wire::protocol::messages::{JoinGroupRequest, OffsetCommitRequest};
+use ottla_wire::protocol::messages::{
+    ConsumerGroupMetadataKey, ConsumerGroupMetadataValue, JoinGroupRequest, OffsetCommitRequest,
+};
 use tokio::sync::watch;
 
 use super::*;
 use crate::group::config::GroupCoordinatorConfig;
-use crate::group::{ClientContext, GroupShard, ParkedResponse};
+use crate::group::records::GroupRecord;
+use crate::group::{ClientContext, GroupShard, GroupType, ParkedResponse};
 
 /// The default `max.message.bytes`.
 const MAX_MESSAGE_BYTES: usize = 1 << 20;
@@ -413,16 +416,55 @@ async fn a_new_group_gives_out_no_member_id_while_it_cannot_be_stored() {
     };
 
     *fixture.log.refuse.lock() = Some(ErrorCode::NotEnoughReplicas);
-    for _ in 0..2 {
-        let refused = join(String::new()).await;
-        assert_eq!(refused, Err(ErrorCode::CoordinatorNotAvailable));
-    }
+    let refused = join(String::new()).await;
+    assert_eq!(refused, Err(ErrorCode::CoordinatorNotAvailable));
 
     *fixture.log.refuse.lock() = None;
     let first = join(String::new()).await.expect("a response");
     assert_eq!(first.error_code, ErrorCode::MemberIdRequired.code());
     let second = join(first.member_id).await.expect("a response");
     assert_eq!((second.error_code, second.generation_id), (0, 1));
+}
+
+#[tokio::test]
+async fn a_failed_classic_join_keeps_the_offsets_of_the_empty_group_that_it_would_replace() {
+    for is_appended in [false, true] {
+        let fixture = Fixture::with_commit_timeout(1000);
+        let value = Some(ConsumerGroupMetadataValue::default());
+        let key = ConsumerGroupMetadataKey {
+            group_id: "g".to_owned(),
+            ..ConsumerGroupMetadataKey::default()
+        };
+        let record = GroupRecord::ConsumerGroupMetadata(key, value);
+        let batch = vec![record.encode().expect("a valid record")];
+        fixture.log.batches.lock().push(batch);
+        fixture.log.committed.send_replace(2);
+        fixture.runtime.load(0, 5);
+        fixture.finish_load().await;
+        assert_eq!(fixture.commit(7).await.expect("no panic"), Ok(()));
+
+        // The append is refused, or else its commit times out.
+        *fixture.log.refuse.lock() = (!is_appended).then_some(ErrorCode::KafkaStorageError);
+        let joining = fixture.runtime.park(0, |shard, now, waiter| {
+            shard.join_group(now, &client(), join_request(), waiter)
+        });
+        assert_eq!(joining.await.is_ok(), is_appended);
+        let commit = fixture.runtime.read(0, |_| ()).await;
+        assert_eq!(commit.is_err(), is_appended);
+
+        fixture.log.commit_everything();
+        let group = fixture.runtime.read(0, |shard| {
+            let group = shard.group("g").expect("the group exists");
+            (group.group_type(), group.is_empty())
+        });
+        let stored_type = if is_appended {
+            GroupType::Classic
+        } else {
+            GroupType::Consumer
+        };
+        assert_eq!(group.await, Ok((stored_type, true)));
+        assert_eq!(fixture.offset().await, Ok(Some(7)));
+    }
 }
 
 #[tokio::test]

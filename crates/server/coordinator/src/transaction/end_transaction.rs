@@ -22,9 +22,7 @@ use super::add_partitions::check_producer;
 use super::metadata::{
     EPOCH_BUMP_VERSION, NO_PRODUCER_ID, ProducerIdAndEpoch, TransactionMetadata, TransactionState,
 };
-use super::{
-    AfterCommit, Effects, IDS_PER_SWEEP, SWEEP_BACKOFF_MS, StartTime, TimerKey, TransactionShard,
-};
+use super::{AfterCommit, Effects, IDS_PER_SWEEP, StartTime, TimerKey, TransactionShard};
 use crate::timers::Now;
 
 /// An EndTxn request: a producer commits or aborts its transaction.
@@ -223,13 +221,9 @@ impl TransactionShard {
             }
         }
 
-        let next_sweep_ms = if aborted.len() == IDS_PER_SWEEP {
-            SWEEP_BACKOFF_MS
-        } else {
-            self.config.abort_timed_out_interval_ms
-        };
+        let interval_ms = self.config.abort_timed_out_interval_ms;
         self.timers
-            .schedule(now, TimerKey::AbortTimedOut, next_sweep_ms, ());
+            .schedule(now, TimerKey::AbortTimedOut, interval_ms, ());
         effects.after_commit = (!aborted.is_empty()).then_some(AfterCommit::SendMarkers(aborted));
         effects
     }

@@ -97,8 +97,8 @@ enum TimerKey {
 const RESUME_BACKOFF_MS: i64 = 100;
 /// The maximum number of transactional ids changed per sweep. Reaching it triggers another sweep.
 const IDS_PER_SWEEP: usize = 1000;
-/// The pause before that sweep. If the append has failed, it finds the same ids again, so without a
-/// pause the shard would do nothing else.
+/// The pause after a full sweep of expired ids. If its append has failed, the next one finds the
+/// same ids, so without a pause the shard would do nothing else.
 const SWEEP_BACKOFF_MS: i64 = 1000;
 
 #[derive(Clone, Copy)]
@@ -312,7 +312,13 @@ impl Shard for TransactionShard {
         now: Now,
     ) -> Effects {
         match (after, result) {
-            (AfterCommit::SendMarkers(ids), Ok(())) => self.on_prepare_committed(now, &ids),
+            (AfterCommit::SendMarkers(ids), Ok(())) => {
+                // A full sweep may have left some. Only its success triggers the next one early.
+                if ids.len() == IDS_PER_SWEEP {
+                    self.timers.schedule(now, TimerKey::AbortTimedOut, 0, ());
+                }
+                self.on_prepare_committed(now, &ids)
+            }
             (AfterCommit::SendMarkers(ids), Err(error)) => {
                 tracing::warn!(
                     %error,

@@ -646,7 +646,7 @@ fn a_full_sweep_that_cannot_be_appended_is_not_repeated_at_once() {
         assert_eq!(unchanged(&harness), IDS);
 
         harness.refuse = None;
-        harness.advance(5_000);
+        harness.advance(10_000);
         assert_eq!(unchanged(&harness), 0);
     }
 }

@@ -16,7 +16,7 @@ use super::{READ_TIMEOUT, RecordsRead, RemoteReads};
 /// Longer than a consumer takes to retry, so that no read is added while one waits.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(3);
 
-/// What a client has asked for.
+/// A read or search that can be repeated.
 #[derive(Clone, Copy)]
 pub(super) enum Lookup {
     Records(RecordsRead),
@@ -24,8 +24,7 @@ pub(super) enum Lookup {
 }
 
 impl RemoteReads {
-    /// Returns the error code for a failed lookup. One that the store has failed is also recorded
-    /// and rechecked.
+    /// Returns the error code for a failed lookup. A store failure is also recorded and rechecked.
     pub(super) fn failed(
         self: &Arc<Self>,
         partition: &Arc<Partition>,

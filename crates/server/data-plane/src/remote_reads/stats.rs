@@ -28,7 +28,7 @@ pub struct TopicFetchCounts {
     pub time: Duration,
 }
 
-/// Tells a failure from the later ones of its partition.
+/// Distinguishes a failure from later ones of the same partition.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct FailureId(u64);
 
