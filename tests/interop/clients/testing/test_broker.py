@@ -125,12 +125,14 @@ def test_a_forked_worker_neither_holds_nor_stops_the_broker():
     pool.terminate()
 
 
+# Python runs no handler for a signal that arrives just before a blocking call, until the call returns.
 PYTHON_RUNNER = """
-import signal, ottla
+import select, signal, sys, ottla
 broker = ottla.Broker(nodes=NODES)
 signal.signal(signal.SIGINT, lambda *_: print("caught", flush=True))
 print(broker.bootstrap_servers, flush=True)
-input()
+while not select.select([sys.stdin], [], [], 0.1)[0]:
+    pass
 """
 NODE_RUNNER = """
 require("ottla").start({ nodes: NODES }).then((broker) => {
