@@ -183,6 +183,29 @@ fn a_failed_read_or_search_ends_with_the_fault_although_its_client_has_left() {
 }
 
 #[test]
+fn a_re_created_topic_does_not_inherit_a_failed_read() {
+    let tiered = TieredCluster::start(1, &[]);
+    let failure = || {
+        let report = tiered.try_tool(HEALTH).stdout;
+        finding(&bucket_row(&report), "remoteReadFailing")
+    };
+    tiered.fill("t", "1");
+    for object in tiered.objects("t") {
+        std::fs::remove_file(object).expect("removed");
+    }
+    wait_until("the read fails", || {
+        tiered.leader("t").fetch("t", 0, 3).error_code != 0
+    });
+    assert!(failure().is_some());
+
+    tiered.tool("kafka-topics --delete --topic t");
+    tiered.fill("t", "1");
+
+    assert_eq!(failure(), None);
+    tiered.assert_has("t", 0..35);
+}
+
+#[test]
 fn a_backup_that_fails_shows_with_its_age() {
     let node = Node::start_with_records(
         1,

@@ -11,6 +11,7 @@ use ottla_server_common::rate::{Rate, SampleWindows};
 use ottla_server_common::warning_limiter::WarningLimiter;
 use ottla_wire::common::clock::Clock;
 use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::batch::Batches;
 
@@ -32,11 +33,27 @@ pub struct TopicFetchCounts {
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct FailureId(u64);
 
+/// What a failure applies to. After an election, the consumers read from the new leader, which
+/// reports its own failures. A re-created topic has the same name and epochs, but other segments.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+struct Leadership {
+    topic_id: Uuid,
+    leader_epoch: i32,
+}
+
+impl Leadership {
+    fn of(partition: &Partition) -> Leadership {
+        Leadership {
+            topic_id: partition.topic_id(),
+            leader_epoch: partition.leader_epoch(),
+        }
+    }
+}
+
 #[derive(Default)]
 struct LastFailure {
     id: FailureId,
-    /// After an election, the consumers read from the new leader, which reports its own failures.
-    leader_epoch: i32,
+    leadership: Leadership,
     /// The offset that could not be read, or `None` for a timestamp lookup.
     offset: Option<i64>,
     /// `None` once the failed read or search has succeeded.
@@ -46,9 +63,9 @@ struct LastFailure {
 }
 
 impl LastFailure {
-    fn is_current(&self, leader_epoch: i32, now_ms: u64) -> bool {
+    fn is_current(&self, leadership: Leadership, now_ms: u64) -> bool {
         self.reason.is_some()
-            && self.leader_epoch == leader_epoch
+            && self.leadership == leadership
             && now_ms < self.at_ms + FAILURE_EXPIRY_MS
     }
 }
@@ -142,7 +159,7 @@ impl RemoteReadStats {
         };
 
         let name = partition.topic_partition();
-        let leader_epoch = partition.leader_epoch();
+        let leadership = Leadership::of(partition);
         let now_ms = self.clock.monotonic_ms();
         let mut state = self.state.lock();
         let fetches = state.topics.entry(name.topic.clone()).or_default();
@@ -157,7 +174,7 @@ impl RemoteReadStats {
         let id = FailureId(last_failure.id.0 + 1);
         *last_failure = LastFailure {
             id,
-            leader_epoch,
+            leadership,
             offset,
             reason: Some(reason.clone()),
             at_ms: now_ms,
@@ -173,11 +190,11 @@ impl RemoteReadStats {
 
     /// Returns whether this is the partition's last failure, and has neither ended nor expired.
     pub(super) fn is_current(&self, partition: &Partition, id: FailureId) -> bool {
-        let leader_epoch = partition.leader_epoch();
+        let leadership = Leadership::of(partition);
         let state = self.state.lock();
         let last = state.last_failures.get(partition.topic_partition());
         last.is_some_and(|last| {
-            last.id == id && last.is_current(leader_epoch, self.clock.monotonic_ms())
+            last.id == id && last.is_current(leadership, self.clock.monotonic_ms())
         })
     }
 
@@ -202,11 +219,11 @@ impl RemoteReadStats {
 
     /// Returns why a recent read failed, unless it has since succeeded or its records are deleted.
     pub fn recent_failure(&self, partition: &Partition, log_start_offset: i64) -> Option<String> {
-        let leader_epoch = partition.leader_epoch();
+        let leadership = Leadership::of(partition);
         let state = self.state.lock();
         let failure = state.last_failures.get(partition.topic_partition())?;
 
-        let is_current = failure.is_current(leader_epoch, self.clock.monotonic_ms());
+        let is_current = failure.is_current(leadership, self.clock.monotonic_ms());
         let is_deleted = failure
             .offset
             .is_some_and(|offset| offset < log_start_offset);
