@@ -154,6 +154,106 @@ fn a_setting_lowers_the_minimum_of_obsolete_records() {
     tiered.await_offset(METADATA_TOPIC, EARLIEST, 12);
 }
 
+/// Returns the segment of `t` with the offsets 10 to 19, and one for 12 to 15 that the store lacks.
+fn stored_and_deleted_segment(tiered: &TieredCluster) -> (SegmentMetadata, SegmentMetadata) {
+    let objects = tiered.objects("t");
+    let ids = objects.iter().find_map(|object| {
+        let id = object.file_stem()?.to_str()?;
+        let folder = object.parent()?.parent()?.file_name()?.to_str()?;
+        let topic_id = folder.strip_prefix("t-")?;
+        Some((topic_id, id.strip_prefix("00000000000000000010-")?))
+    });
+    let (topic_id, id) = ids.expect("the second segment");
+
+    let stored = SegmentMetadata {
+        topic: "t".into(),
+        topic_id: topic_id.parse().expect("an id"),
+        id: id.parse().expect("an id"),
+        start_offset: 10,
+        end_offset: 19,
+        leader_epochs: vec![(0, 10)],
+        ..Default::default()
+    };
+    let deleted = SegmentMetadata {
+        id: Uuid::from_u128(7),
+        start_offset: 12,
+        end_offset: 15,
+        leader_epochs: vec![(0, 12)],
+        ..stored.clone()
+    };
+    (stored, deleted)
+}
+
+/// Appends the events to the only partition of the metadata topic, in one batch.
+fn append_events(tiered: &TieredCluster, events: &[Event]) {
+    let mut builder = BatchBuilder::new(Compression::None);
+    for event in events {
+        let value = event.encode().expect("valid");
+        builder
+            .append(0, None, Some(&value[..]), &[])
+            .expect("appended");
+    }
+
+    let mut writer = tiered.leader(METADATA_TOPIC);
+    writer.client_id = "__remote_log_metadata_client_7_producer";
+    let response = writer.produce(METADATA_TOPIC, 0, builder.finish().expect("a batch"), -1);
+    assert_eq!(response.error_code, 0);
+}
+
+#[test]
+fn a_segment_whose_deletion_was_lost_does_not_hide_the_one_that_fills_a_hole() {
+    use SegmentState::{CopyFinished, CopyStarted, DeleteFinished, DeleteStarted};
+
+    let tiered = TieredCluster::start(1, &[ONE_PARTITION]);
+    tiered.fill("t", "1");
+    let (stored, deleted) = stored_and_deleted_segment(&tiered);
+    append_events(
+        &tiered,
+        &[
+            Event::new(&deleted, CopyStarted),
+            Event::new(&deleted, CopyFinished),
+            Event::new(&stored, DeleteStarted),
+            Event::new(&stored, DeleteFinished),
+        ],
+    );
+
+    // Three uploads, the four events, the repair of the hole, and the deletion of the duplicate.
+    tiered.await_offset(METADATA_TOPIC, -1, 6 + 4 + 2 + 2);
+    tiered.assert_has("t", 12..35);
+    assert_eq!(tiered.remote_segments("t"), [0, 10, 20]);
+}
+
+#[test]
+fn the_sweep_removes_a_deleted_duplicate_but_not_the_only_segment_of_some_records() {
+    use SegmentState::{CopyFinished, CopyStarted};
+
+    let mut tiered = TieredCluster::start(1, &[ONE_PARTITION, "remote.log.sweep.interval.ms=200"]);
+    tiered.fill("t", "1");
+    let (_, deleted) = stored_and_deleted_segment(&tiered);
+    let events = [CopyStarted, CopyFinished].map(|state| Event::new(&deleted, state));
+    append_events(&tiered, &events);
+    tiered.take(1).terminate();
+
+    let mut first_segment = tiered.objects("t");
+    first_segment.retain(|object| object.to_string_lossy().contains("00000000000000000000-"));
+    let contents: Vec<_> = first_segment.iter().map(std::fs::read).collect();
+    for object in &first_segment {
+        std::fs::remove_file(object).expect("removed");
+    }
+
+    tiered.start_node(1);
+
+    // Three uploads, and the registration and the deletion of the duplicate.
+    tiered.await_offset(METADATA_TOPIC, -1, 6 + 2 + 2);
+    tiered.assert_has("t", 12..35);
+
+    for (object, content) in first_segment.iter().zip(contents) {
+        std::fs::write(object, content.expect("read")).expect("written");
+    }
+    tiered.assert_has("t", 0..35);
+    assert_eq!(tiered.offset(METADATA_TOPIC, -1), 6 + 2 + 2);
+}
+
 /// Returns a filled cluster whose controller, like Apache Kafka's, does not guard the topic.
 fn start_unprotected() -> TieredCluster {
     let mut tiered = TieredCluster::start(2, &[ONE_PARTITION]);

@@ -1,6 +1,7 @@
 //! Decides which remote segments a replica can read, delete locally, expire and delete remotely.
 //! See `docs/internals/steps/tiering.md` for differences from Kafka's `RemoteLogManager`.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use ottla_wire::common::uuid::Uuid;
@@ -356,6 +357,25 @@ impl<'a> ReplicaView<'a> {
             self.shared_offsets(&entry)
                 .filter(|offsets| offsets.end > entry.end_offset)?,
         )
+    }
+
+    /// Returns the finished segments that are not `in_store`, but that reads prefer to an
+    /// overlapping segment which is.
+    pub fn absent_duplicates(self, in_store: &BTreeSet<Uuid>) -> Vec<SegmentMetadata> {
+        let mut first_stored_offset = i64::MAX;
+        let mut absent = Vec::new();
+
+        // Reads take the first segment in this order that contains their offset.
+        let finished = self.list.finished_segments_from(self.log_start_offset);
+        for entry in finished.rev() {
+            if in_store.contains(&entry.id) {
+                first_stored_offset = first_stored_offset.min(entry.start_offset);
+            } else if first_stored_offset <= entry.end_offset && !self.without.contains(&entry.id) {
+                absent.push(self.list.metadata(entry));
+            }
+        }
+
+        absent
     }
 
     /// Returns the events that re-register a diverged segment, so that it expires normally. Its

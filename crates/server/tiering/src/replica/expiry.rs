@@ -325,6 +325,9 @@ impl TieringRound<'_> {
         // orphan.
         let mut unlisted = self.list_store().await?;
         self.catch_up().await?;
+        let in_store = unlisted.iter().map(|listed| listed.id).collect();
+        self.note_deleted_duplicates(&in_store).await?;
+
         let has_holes = self.view(|view| {
             unlisted.retain(|listed| view.list.state(listed.id).is_none());
             !view.holes().is_empty()

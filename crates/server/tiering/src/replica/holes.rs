@@ -3,11 +3,14 @@
 //!
 //! Differs: Kafka advances the log start past the missing segments.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ottla_server_common::concurrent::run_concurrently;
+use ottla_tiered_storage::list::ReplicaView;
 use ottla_tiered_storage::records::SegmentState;
 use ottla_tiered_storage::{ListedSegment, RemoteError, SegmentMetadata};
+use ottla_wire::common::uuid::Uuid;
 
 use super::{MAX_SEARCHES, TieringRound};
 use crate::{MAX_SEGMENTS_PER_BATCH, TieringError};
@@ -28,6 +31,7 @@ impl TieringRound<'_> {
         };
 
         let mut listed = self.list_store().await?;
+        let in_store = listed.iter().map(|segment| segment.id).collect();
         listed.retain(|segment| segment.is_whole && segment.start_offset < last.end);
         self.view(|view| {
             listed.retain(|segment| view.list.state(segment.id) != Some(SegmentState::CopyFinished))
@@ -49,6 +53,7 @@ impl TieringRound<'_> {
             self.plan_sweep();
         }
 
+        self.note_deleted_duplicates(&in_store).await?;
         self.look()?;
         if let Some(offset) = self
             .view(|view| view.proven_log_start_offset())?
@@ -88,6 +93,38 @@ impl TieringRound<'_> {
             )
             .into()
         }))
+    }
+
+    /// A truncated list may have lost the deletion of a segment that another one has replaced.
+    /// Marks such segments missing, so that they leave the list and reads go to their replacements.
+    pub(super) async fn note_deleted_duplicates(
+        &mut self,
+        in_store: &BTreeSet<Uuid>,
+    ) -> Result<(), TieringError> {
+        for segment in self.trusted(|view| view.absent_duplicates(in_store))? {
+            // The listing may be incomplete, or older than the upload.
+            match self.tiering.storage().confirm(&segment).await {
+                Err(RemoteError::Missing { .. }) => {}
+                Err(error @ RemoteError::Unavailable(_)) => return Err(error.into()),
+                _ => continue,
+            }
+
+            // A segment with records that no other one has stays listed, as its objects may return.
+            let without = [&self.memory.missing[..], &[segment.id]].concat();
+            let replacements = self.view(|view| {
+                let others = ReplicaView {
+                    without: &without,
+                    ..view
+                };
+                others.replacements(&segment)
+            })?;
+            if replacements.is_some() {
+                self.memory.missing = without;
+                self.schedule_round_in(0);
+            }
+        }
+
+        Ok(())
     }
 
     /// Returns the segments whose manifests can be read, and the last failure. With
