@@ -224,6 +224,37 @@ fn a_segment_whose_deletion_was_lost_does_not_hide_the_one_that_fills_a_hole() {
 }
 
 #[test]
+fn a_lower_sweep_interval_brings_back_a_replacement_that_the_list_has_lost() {
+    use SegmentState::{CopyFinished, CopyStarted, DeleteFinished, DeleteStarted};
+
+    let mut tiered = TieredCluster::start(1, &[ONE_PARTITION]);
+    tiered.fill("t", "1");
+    let (stored, deleted) = stored_and_deleted_segment(&tiered);
+    let first_upload = SegmentMetadata {
+        id: deleted.id,
+        ..stored.clone()
+    };
+    append_events(
+        &tiered,
+        &[
+            Event::new(&first_upload, CopyStarted),
+            Event::new(&first_upload, CopyFinished),
+            Event::new(&stored, DeleteStarted),
+            Event::new(&stored, DeleteFinished),
+        ],
+    );
+    tiered.take(1).terminate();
+    tiered.start_node(1);
+    wait_until("the read fails", || {
+        tiered.leader("t").fetch("t", 0, 10).error_code == ErrorCode::KafkaStorageError.code()
+    });
+
+    tiered.alter_brokers("remote.log.sweep.interval.ms=200");
+
+    tiered.assert_has("t", 0..35);
+}
+
+#[test]
 fn the_sweep_removes_a_deleted_duplicate_but_not_the_only_segment_of_some_records() {
     use SegmentState::{CopyFinished, CopyStarted};
 
