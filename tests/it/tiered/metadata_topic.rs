@@ -95,10 +95,8 @@ fn records_before_the_oldest_listed_segment_are_deleted() {
     assert_eq!(tiered.delete_records("expired", 30), ErrorCode::None);
 
     tiered.await_offset(METADATA_TOPIC, -1, 18);
-    let mut writer = tiered.leader(METADATA_TOPIC);
-    writer.client_id = "__remote_log_metadata_client_7_producer";
 
-    let mut events = BatchBuilder::new(Compression::None);
+    let mut events = Vec::new();
     for id in 0..2500 {
         let segment = SegmentMetadata {
             id: Uuid::from_u128(id),
@@ -107,23 +105,10 @@ fn records_before_the_oldest_listed_segment_are_deleted() {
         };
 
         for state in [CopyStarted, CopyFinished, DeleteStarted, DeleteFinished] {
-            events
-                .append(
-                    0,
-                    None,
-                    Some(&Event::new(&segment, state).encode().expect("valid")[..]),
-                    &[],
-                )
-                .expect("appended");
+            events.push(Event::new(&segment, state));
         }
     }
-
-    assert_eq!(
-        writer
-            .produce(METADATA_TOPIC, 0, events.finish().expect("a batch"), -1)
-            .error_code,
-        0
-    );
+    append_events(&tiered, &events);
 
     tiered.fill("t", "1:2");
     assert_eq!(tiered.offset(METADATA_TOPIC, EARLIEST), 0);
