@@ -243,7 +243,7 @@ fn a_lower_sweep_interval_brings_back_a_replacement_that_the_list_has_lost() {
 fn the_sweep_removes_a_deleted_duplicate_but_not_the_only_segment_of_some_records() {
     use SegmentState::{CopyFinished, CopyStarted};
 
-    let mut tiered = TieredCluster::start(1, &[ONE_PARTITION, "remote.log.sweep.interval.ms=200"]);
+    let mut tiered = TieredCluster::start(1, &[ONE_PARTITION]);
     tiered.fill("t", "1");
     let (_, deleted) = stored_and_deleted_segment(&tiered);
     let events = [CopyStarted, CopyFinished].map(|state| Event::new(&deleted, state));
@@ -257,6 +257,7 @@ fn the_sweep_removes_a_deleted_duplicate_but_not_the_only_segment_of_some_record
         std::fs::remove_file(object).expect("removed");
     }
 
+    tiered.configure(1, &["remote.log.sweep.interval.ms=200"]);
     tiered.start_node(1);
 
     // Three uploads, and the registration and the deletion of the duplicate.
