@@ -295,14 +295,18 @@ fn object(key: String, metadata: &Metadata) -> Object {
 }
 
 fn make_folder(folder: &Path) -> io::Result<()> {
-    let created = fs::create_dir(folder).inspect(|()| inherit_owner(folder));
-    created.or_else(|error| {
-        if error.kind() == io::ErrorKind::AlreadyExists {
-            Ok(())
-        } else {
-            Err(error)
-        }
-    })
+    if let Err(error) = fs::create_dir(folder)
+        && error.kind() != io::ErrorKind::AlreadyExists
+    {
+        return Err(error);
+    }
+
+    // A concurrent writer may have created the folder without having changed its owner yet. What
+    // is created in it meanwhile would stay root's.
+    if folder.is_dir() {
+        inherit_owner(folder);
+    }
+    Ok(())
 }
 
 /// Maps "not found" to `None`. A name that is too long cannot exist either.
@@ -328,5 +332,36 @@ fn convert_io_error(error: io::Error) -> Error {
             "{error}; let this user read and write the directory"
         )),
         _ => unavailable(format!("{error}; check the directory and its file system")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::{MetadataExt, chown};
+
+    use super::*;
+
+    #[test]
+    #[allow(clippy::print_stderr)]
+    fn root_gives_away_what_it_writes_below_a_concurrent_writers_new_folder() {
+        let dir = tempfile::tempdir().expect("a directory");
+        if chown(dir.path(), Some(54321), None).is_err() {
+            eprintln!("SKIPPED: only root can create files for another user");
+            return;
+        }
+
+        let root = Root(dir.path().to_owned());
+        root.create().expect("created");
+
+        // The other writer has not yet changed the owner.
+        fs::create_dir(dir.path().join("a")).expect("created");
+
+        let file = root.begin().expect("a temporary file");
+        root.finish(&file, "a/b/object", None).expect("written");
+
+        for name in ["a/b", "a/b/object"] {
+            let metadata = fs::metadata(dir.path().join(name)).expect("it exists");
+            assert_eq!(metadata.uid(), 54321, "{name}");
+        }
     }
 }
