@@ -512,6 +512,9 @@ impl ClassicGroup {
             return;
         }
 
+        // A session timeout that fired during the wait had no effect, and was not set again.
+        self.renew_session(new_id, context);
+
         match result {
             Err(error) => {
                 tracing::warn!(

@@ -176,6 +176,29 @@ fn new_member_id_is_reverted_if_the_write_fails() {
 }
 
 #[test]
+fn a_static_member_still_expires_after_a_commit_that_outlasted_its_session() {
+    let mut harness = Harness::new();
+    stable_static_group(&mut harness);
+    harness.leave(&[("", Some("i2"))]);
+    let first = harness.send_join(with_instance_id(harness.join_request(""), "i1"));
+    let first = harness.joined(first);
+    harness.sync_all(&[first]);
+
+    let request = with_instance_id(harness.join_request(""), "i1");
+    let session_timeout_ms = request.session_timeout_ms as u64;
+    harness.held = Some(Vec::new());
+    let waiter = harness.send_join(request);
+    harness.advance(session_timeout_ms + 1);
+    harness.release(Ok(()));
+    let member_id = harness.joined(waiter).member_id;
+    assert!(harness.group().has_member(&member_id));
+
+    harness.advance(session_timeout_ms + 1);
+
+    assert!(!harness.group().has_member(&member_id));
+}
+
+#[test]
 fn new_member_id_is_kept_once_a_rebalance_has_returned_it() {
     let mut harness = Harness::new();
     let ids = stable_static_group(&mut harness);
