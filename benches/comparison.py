@@ -32,7 +32,7 @@ TOOL_ROWS = {
     for tool in ("kafka-console-producer", "kafka-console-consumer")
 }
 BROKER_ROWS = {
-    "Three secured nodes under 30 applications, CPU µs per record": r"900 records/s: CPU µs per record \| (\S+) [^|]*\| (\S+) ",
+    "Three secured nodes at 150 records/s, CPU µs per record": r"150 records/s: CPU µs per record \| (\S+) [^|]*\| (\S+) ",
     "End-to-end latency while consumers replay old records, p99, ms": r"Four consumers replay old records \| (\S+) / \S+ \| (\S+) /",
 }
 
