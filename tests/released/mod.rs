@@ -18,6 +18,7 @@
 
 mod copy_files;
 mod release_14e39628;
+mod release_42313e92f;
 mod release_69f1d82b;
 mod release_c0067251;
 mod services;
