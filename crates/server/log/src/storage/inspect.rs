@@ -24,7 +24,9 @@ use ottla_wire::protocol::batch::{
 use super::errors::StorageError;
 use super::fs;
 use super::padding::may_be_padding;
-pub use super::producer_state::{SnapshotProblem, SnapshotProducer, snapshot_producers};
+pub use super::producer_state::{
+    SnapshotProblem, SnapshotProducer, snapshot_entries, snapshot_producers,
+};
 use super::scan::ReadWindow;
 pub use indexes::{
     AbortedTransaction, IndexEntry, IndexFile, OffsetIndexFile, OffsetPosition, TimeIndexFile,

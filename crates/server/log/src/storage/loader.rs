@@ -19,8 +19,6 @@
 //! takes only as long as reading the unsynced data.
 //!
 //! Differs: after a kill, Kafka rescans the last segment of every partition, even if it was synced.
-//! Kafka also restores only each producer's last batch, so retries of earlier batches fail. ottla
-//! restores all five.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -127,7 +125,6 @@ pub(super) fn load(options: &LogOptions, is_start_known: bool) -> Result<LoadedL
         listing_is_stale: false.into(),
         unsynced_snapshots: RefCell::default(),
         recovered: RefCell::default(),
-        recovered_producers: RefCell::default(),
     };
     loader.load(is_start_known)
 }
@@ -181,8 +178,6 @@ struct LogLoader<'a> {
     recovered: RefCell<BTreeMap<i64, bool>>,
     /// The end offset of the last segment whose `.log` file is missing or too short.
     lost_below: Cell<i64>,
-    /// The producer state after the last recovered segment.
-    recovered_producers: RefCell<Option<ProducerState>>,
 }
 
 impl LogLoader<'_> {
@@ -448,18 +443,8 @@ impl LogLoader<'_> {
         let start = earlier_start
             .filter(|_| producers.has_snapshot(first_base_offset(segments)))
             .unwrap_or(local_offsets.start);
-        rebuild_producer_state(
-            &mut producers,
-            segments,
-            start,
-            local_offsets.end,
-            self.now_ms,
-            is_clean,
-        )?;
+        rebuild_producer_state(&mut producers, segments, start, local_offsets.end, is_clean)?;
 
-        if let Some(recovered) = self.recovered_producers.take() {
-            producers.merge_cached_batches(recovered);
-        }
         producers
             .unsynced_snapshots
             .append(&mut self.unsynced_snapshots.borrow_mut());
@@ -962,7 +947,6 @@ impl LogLoader<'_> {
                 before,
                 self.options.log_start_offset,
                 segment.base_offset(),
-                self.now_ms,
                 false,
             )?;
 
@@ -994,7 +978,6 @@ impl LogLoader<'_> {
         self.unsynced_snapshots
             .borrow_mut()
             .append(&mut producers.unsynced_snapshots);
-        *self.recovered_producers.borrow_mut() = Some(producers);
         Ok(())
     }
 
@@ -1224,7 +1207,6 @@ pub(super) fn rebuild_producer_state(
     segments: &Segments,
     log_start_offset: i64,
     end_offset: i64,
-    now_ms: i64,
     from_clean_shutdown: bool,
 ) -> Result<(), StorageError> {
     // As in Kafka, snapshots are taken at the last two segments and at the end.
@@ -1243,7 +1225,7 @@ pub(super) fn rebuild_producer_state(
     }
 
     let was_empty = producers.is_empty() && producers.map_end_offset() >= end_offset;
-    producers.truncate_and_reload(log_start_offset, end_offset, now_ms)?;
+    producers.truncate_and_reload(log_start_offset, end_offset)?;
     if !was_empty {
         advance_producer_state(
             producers,

@@ -651,7 +651,7 @@ impl Log {
     }
 
     /// Copies the producer state from the log being replaced. Replay would miss producers whose
-    /// records were deleted, and a snapshot has only the last of each producer's five batches.
+    /// records were deleted.
     pub(super) fn copy_producer_state_from(&self, other: &Log) -> Result<(), StorageError> {
         let mut writer = self.writer();
         writer.producers.copy_state_from(&other.writer().producers);

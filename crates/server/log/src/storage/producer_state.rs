@@ -5,6 +5,9 @@
 //! A retry of one of these batches gets the offsets of the first attempt. A snapshot with offset N
 //! in its name contains the state before record N.
 //!
+//! Differs: the last five batches of two earlier leader epochs stay too. A producer that waits for
+//! a dead leader's responses goes on writing to the new one, and retries those batches much later.
+//!
 //! Invariant: an append is first checked and collected in a [`ProducerAppend`];
 //! [`ProducerState::update`] applies it after the write.
 //!
@@ -25,10 +28,12 @@ use super::fs;
 use super::log::ActiveProducer;
 use super::verification::Verifications;
 pub(super) use append::ProducerAppend;
-pub use snapshot::{SnapshotProblem, SnapshotProducer, snapshot_producers};
+pub use snapshot::{SnapshotProblem, SnapshotProducer, snapshot_entries, snapshot_producers};
 use snapshot::{parse_snapshot, snapshot_bytes};
 
-const NUM_BATCHES_TO_RETAIN: usize = 5;
+/// The most batches that an idempotent producer has in flight to one leader.
+const MAX_IN_FLIGHT_BATCHES: usize = 5;
+const MAX_RETAINED_BATCHES: usize = 3 * MAX_IN_FLIGHT_BATCHES;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct EndTxnMarker {
@@ -47,6 +52,7 @@ pub(super) struct ProducerBatch {
     pub(super) base_offset: i64,
     pub(super) last_offset: i64,
     pub(super) max_timestamp: i64,
+    pub(super) leader_epoch: i32,
     pub(super) is_transactional: bool,
     pub(super) kind: BatchKind,
 }
@@ -64,6 +70,19 @@ pub(super) struct BatchMetadata {
     pub(super) last_offset: i64,
     pub(super) offset_delta: i32,
     pub(super) timestamp: i64,
+    /// -1 if the batch comes from a snapshot.
+    pub(super) leader_epoch: i32,
+}
+
+/// An appended batch with the same producer epoch and sequence numbers as a new one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum SameSequence {
+    /// One of the producer's last five, so the protocol defines the new batch as its retry.
+    Recent(BatchMetadata),
+    /// One of those five that only a snapshot has kept, which Kafka would no longer know.
+    Restored(BatchMetadata),
+    /// An older one. Sequence numbers wrap and can be reused, so only the records can tell.
+    Older(BatchMetadata),
 }
 
 impl BatchMetadata {
@@ -89,6 +108,8 @@ pub(super) struct ProducerEntry {
     last_timestamp: i64,
     current_txn_first_offset: Option<i64>,
     batches: VecDeque<BatchMetadata>,
+    /// Whether the producer has appended since the last check for expired ones.
+    has_appended: bool,
 }
 
 impl ProducerEntry {
@@ -99,6 +120,7 @@ impl ProducerEntry {
             last_timestamp: -1,
             current_txn_first_offset: None,
             batches: VecDeque::new(),
+            has_appended: false,
         }
     }
 
@@ -118,7 +140,11 @@ impl ProducerEntry {
     }
 
     fn add_batch(&mut self, batch: BatchMetadata) {
-        if self.batches.len() == NUM_BATCHES_TO_RETAIN {
+        if let Some(index) = self.batches.len().checked_sub(MAX_IN_FLIGHT_BATCHES)
+            && self.batches[index].leader_epoch == batch.leader_epoch
+        {
+            self.batches.remove(index);
+        } else if self.batches.len() == MAX_RETAINED_BATCHES {
             self.batches.pop_front();
         }
         self.batches.push_back(batch);
@@ -132,6 +158,7 @@ impl ProducerEntry {
         self.coordinator_epoch = next.coordinator_epoch;
         self.current_txn_first_offset = next.current_txn_first_offset;
         self.last_timestamp = next.last_timestamp;
+        self.has_appended = true;
     }
 
     fn describe(&self, producer_id: i64) -> ActiveProducer {
@@ -285,19 +312,6 @@ impl ProducerState {
         Ok(Some(deleted))
     }
 
-    /// Adds the recent batches from `replayed`, since a snapshot has only each producer's last.
-    pub(super) fn merge_cached_batches(&mut self, mut replayed: ProducerState) {
-        for (id, entry) in &mut self.producers {
-            // Timestamps are not compared, because a snapshot may have that of a later marker.
-            if let Some(known) = replayed.producers.remove(id)
-                && known.producer_epoch == entry.producer_epoch
-                && known.last_data_offset() == entry.last_data_offset()
-            {
-                entry.batches = known.batches;
-            }
-        }
-    }
-
     /// Copies all producer state from `other`. Both logs must end at the same offset.
     pub(super) fn copy_state_from(&mut self, other: &ProducerState) {
         self.producers.clone_from(&other.producers);
@@ -340,17 +354,23 @@ impl ProducerState {
         self.last_snapshot_offset = self.latest_snapshot_offset().unwrap_or(log_start_offset);
     }
 
-    /// Finds a batch with the same epoch and sequence numbers among the producer's last five.
-    pub(super) fn find_duplicate(&self, batch: &ProducerBatch) -> Option<BatchMetadata> {
+    /// Finds the newest retained batch with the same epoch and sequence numbers.
+    pub(super) fn find_same_sequence(&self, batch: &ProducerBatch) -> Option<SameSequence> {
         let entry = self.producers.get(&batch.producer_id)?;
         if entry.producer_epoch != batch.producer_epoch {
             return None;
         }
-        let has_same_sequences = |known: &&BatchMetadata| {
+
+        let index = entry.batches.iter().rposition(|known| {
             known.first_sequence() == batch.base_sequence
                 && known.last_sequence == batch.last_sequence
-        };
-        entry.batches.iter().find(has_same_sequences).copied()
+        })?;
+        let known = entry.batches[index];
+        Some(match entry.batches.len() - index {
+            2..=MAX_IN_FLIGHT_BATCHES if known.leader_epoch < 0 => SameSequence::Restored(known),
+            ..=MAX_IN_FLIGHT_BATCHES => SameSequence::Recent(known),
+            _ => SameSequence::Older(known),
+        })
     }
 
     /// Returns whether the producer has an open transaction in this epoch. A transaction of an
@@ -431,10 +451,13 @@ impl ProducerState {
         self.expiration_ms = expiration_ms;
     }
 
+    /// Differs: Kafka goes by the timestamps of the records alone, also when it loads a snapshot. So
+    /// it can forget a producer of old records between a batch and its retry.
     pub(super) fn remove_expired(&mut self, now_ms: i64) {
         let expiration_ms = self.expiration_ms;
-        self.producers
-            .retain(|_, entry| !entry.is_expired(now_ms, expiration_ms));
+        self.producers.retain(|_, entry| {
+            std::mem::take(&mut entry.has_appended) || !entry.is_expired(now_ms, expiration_ms)
+        });
         self.verifications.remove_expired(now_ms, expiration_ms);
     }
 
@@ -474,7 +497,6 @@ impl ProducerState {
         &mut self,
         log_start_offset: i64,
         log_end_offset: i64,
-        now_ms: i64,
     ) -> Result<(), StorageError> {
         let outside: Vec<i64> = self
             .snapshots
@@ -498,12 +520,11 @@ impl ProducerState {
         while let Some(offset) = self.latest_snapshot_offset() {
             let path = self.snapshot_path(offset);
             let content = fs::empty_if_unreadable(|| fs::read(&path))?;
-            let Ok(mut producers) = parse_snapshot(&content) else {
+            let Ok(producers) = parse_snapshot(&content) else {
                 tracing::warn!(path = %path.display(), "removing a corrupt producer snapshot");
                 self.remove_snapshot(offset)?;
                 continue;
             };
-            producers.retain(|(_, entry)| !entry.is_expired(now_ms, self.expiration_ms));
             self.fill(offset, producers);
             return Ok(());
         }
@@ -525,7 +546,15 @@ impl ProducerState {
                     },
                 );
             }
-            self.producers.insert(producer_id, entry);
+
+            // A producer has an entry for each of its batches, oldest first.
+            let known = self.producers.entry(producer_id);
+            let known = known.or_insert_with(ProducerEntry::empty);
+            known.set_epoch(entry.producer_epoch);
+            let mut batches = std::mem::take(&mut known.batches);
+            batches.extend(entry.batches);
+            batches.drain(..batches.len().saturating_sub(MAX_RETAINED_BATCHES));
+            *known = ProducerEntry { batches, ..entry };
         }
         self.last_snapshot_offset = offset;
         self.map_end_offset = offset;

@@ -22,7 +22,7 @@ use ottla_cli::output::Format;
 use ottla_cli::session::Session;
 use ottla_cli::tool::{Parser, Tool};
 use ottla_log::storage::fs;
-use ottla_log::storage::inspect::{TxnIndexFile, snapshot_producers};
+use ottla_log::storage::inspect::{TxnIndexFile, snapshot_entries};
 use serde_json::{Value, json};
 
 use self::decoder::{DECODERS, Decoder};
@@ -310,7 +310,7 @@ impl Dump<'_> {
     }
 
     fn dump_producer_snapshot(&mut self) -> anyhow::Result<()> {
-        let producers = match snapshot_producers(&fs::read(self.path)?) {
+        let producers = match snapshot_entries(&fs::read(self.path)?) {
             Ok(producers) => producers,
             Err(problem) => {
                 self.is_bad = true;

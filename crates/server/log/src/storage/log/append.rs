@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 
-use ottla_wire::protocol::batch::BatchHeader;
+use ottla_wire::protocol::batch::{BatchHeader, BatchView};
 use ottla_wire::protocol::compression::Compression;
 
 use super::flush_settings::requires_syncs;
@@ -20,7 +20,7 @@ use crate::storage::errors::{AppendError, StorageError};
 use crate::storage::fs::sync_rule::block_for_sync;
 use crate::storage::inflate::BatchInspection;
 use crate::storage::producer_state::{
-    BatchKind, BatchMetadata, CompletedTxn, ProducerAppend, ProducerBatch,
+    BatchKind, BatchMetadata, CompletedTxn, ProducerAppend, ProducerBatch, SameSequence,
 };
 use crate::storage::segment::{
     RollParams, Segment, StampedBatch, end_txn_marker_of, producer_batch,
@@ -353,7 +353,7 @@ impl Log {
                 continue;
             };
             if origin == AppendOrigin::Client
-                && let Some(known) = writer.producers.find_duplicate(&producer_batch)
+                && let Some(known) = self.find_first_attempt(writer, batch, &producer_batch)
             {
                 return Ok(info.with_duplicate_metadata(known));
             }
@@ -387,6 +387,39 @@ impl Log {
             self.dir_health.has_space();
         }
         Ok(info)
+    }
+
+    /// Returns the appended batch of which a client's `batch` is a retry.
+    fn find_first_attempt(
+        &self,
+        writer: &WriterState,
+        batch: &StampedBatch<'_>,
+        producer_batch: &ProducerBatch,
+    ) -> Option<BatchMetadata> {
+        match writer.producers.find_same_sequence(producer_batch)? {
+            SameSequence::Recent(known) => Some(known),
+            // The timestamps may differ, because some clients take the time of each attempt.
+            SameSequence::Restored(known) => self
+                .read_uncompacted(known)
+                .is_none_or(|(_, payload)| payload == *batch.payload)
+                .then_some(known),
+            SameSequence::Older(known) => {
+                let (header, payload) = self.read_uncompacted(known)?;
+                let has_same_time = header.base_timestamp == batch.header.base_timestamp;
+                (has_same_time && payload == *batch.payload).then_some(known)
+            }
+        }
+    }
+
+    /// Returns the header and the records of a stored batch, unless they were changed or deleted.
+    fn read_uncompacted(&self, known: BatchMetadata) -> Option<(BatchHeader, Vec<u8>)> {
+        let bytes = self.read_verified(known.first_offset(), 1).ok()?;
+        let stored = BatchView::parse(&bytes).ok()?;
+        let header = *stored.header();
+        let is_unchanged = header.base_offset == known.first_offset()
+            && header.record_count > header.last_offset_delta
+            && header.delete_horizon_ms().is_none();
+        is_unchanged.then(|| (header, stored.payload().to_vec()))
     }
 
     /// Fails as a full disk does, unless the directory has room for an append of this size.

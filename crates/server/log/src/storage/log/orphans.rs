@@ -12,12 +12,6 @@ use crate::storage::errors::AppendError;
 pub const ORPHAN_MARKER_VERSION: i16 = i16::MAX;
 
 impl Log {
-    /// Returns the state of one producer.
-    #[doc(hidden)]
-    pub fn active_producer(&self, producer_id: i64) -> Option<ActiveProducer> {
-        self.writer().producers.active_producer(producer_id)
-    }
-
     /// Watches all open transactions. Returns those without an append since the previous call.
     #[doc(hidden)]
     pub fn watch_open_transactions(&self) -> Vec<ActiveProducer> {

@@ -201,7 +201,6 @@ impl Log {
             &segments,
             self.log_start_offset(),
             offset,
-            self.clock.now_ms(),
             false,
         )?;
 

@@ -80,6 +80,7 @@ impl ProducerAppend {
             last_offset: batch.last_offset,
             offset_delta: (batch.last_offset - batch.base_offset) as i32,
             timestamp: batch.max_timestamp,
+            leader_epoch: batch.leader_epoch,
         });
         self.updated.last_timestamp = batch.max_timestamp;
 

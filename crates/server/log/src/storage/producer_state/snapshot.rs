@@ -1,4 +1,8 @@
 //! The format of `.snapshot` files.
+//!
+//! Differs: Kafka writes one entry for each producer, with its last batch. It has at most one
+//! request of a connection in progress, but ottla appends up to five before it responds. So an
+//! entry for each earlier batch precedes that one. Kafka reads such a file, and keeps the last.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -11,22 +15,32 @@ const SNAPSHOT_HEADER_BYTES: usize = 10;
 const SNAPSHOT_ENTRY_BYTES: usize = 46;
 
 pub(super) fn snapshot_bytes(producers: &BTreeMap<i64, ProducerEntry>) -> Vec<u8> {
-    let mut bytes =
-        Vec::with_capacity(SNAPSHOT_HEADER_BYTES + producers.len() * SNAPSHOT_ENTRY_BYTES);
+    let counts = producers.values().map(|entry| entry.batches.len().max(1));
+    let count: usize = counts.sum();
+    let mut bytes = Vec::with_capacity(SNAPSHOT_HEADER_BYTES + count * SNAPSHOT_ENTRY_BYTES);
     bytes.extend_from_slice(&SNAPSHOT_VERSION.to_be_bytes());
     bytes.extend_from_slice(&[0; 4]);
-    bytes.extend_from_slice(&(producers.len() as i32).to_be_bytes());
+    bytes.extend_from_slice(&(count as i32).to_be_bytes());
 
     for (producer_id, entry) in producers {
-        let last = entry.batches.back();
-        bytes.extend_from_slice(&producer_id.to_be_bytes());
-        bytes.extend_from_slice(&entry.producer_epoch.to_be_bytes());
-        bytes.extend_from_slice(&entry.last_sequence().to_be_bytes());
-        bytes.extend_from_slice(&entry.last_data_offset().to_be_bytes());
-        bytes.extend_from_slice(&last.map_or(0, |batch| batch.offset_delta).to_be_bytes());
-        bytes.extend_from_slice(&entry.last_timestamp.to_be_bytes());
-        bytes.extend_from_slice(&entry.coordinator_epoch.to_be_bytes());
-        bytes.extend_from_slice(&entry.current_txn_first_offset.unwrap_or(-1).to_be_bytes());
+        let mut add = |batch: Option<&BatchMetadata>, timestamp: i64, txn_first_offset: i64| {
+            bytes.extend_from_slice(&producer_id.to_be_bytes());
+            bytes.extend_from_slice(&entry.producer_epoch.to_be_bytes());
+            bytes.extend_from_slice(&batch.map_or(-1, |batch| batch.last_sequence).to_be_bytes());
+            bytes.extend_from_slice(&batch.map_or(-1, |batch| batch.last_offset).to_be_bytes());
+            bytes.extend_from_slice(&batch.map_or(0, |batch| batch.offset_delta).to_be_bytes());
+            bytes.extend_from_slice(&timestamp.to_be_bytes());
+            bytes.extend_from_slice(&entry.coordinator_epoch.to_be_bytes());
+            bytes.extend_from_slice(&txn_first_offset.to_be_bytes());
+        };
+
+        // Kafka skips expired entries one by one, so none may outlast the producer's last.
+        let earlier_count = entry.batches.len().saturating_sub(1);
+        for batch in entry.batches.iter().take(earlier_count) {
+            add(Some(batch), batch.timestamp.min(entry.last_timestamp), -1);
+        }
+        let txn_first_offset = entry.current_txn_first_offset.unwrap_or(-1);
+        add(entry.batches.back(), entry.last_timestamp, txn_first_offset);
     }
 
     let crc = crc32c::crc32c(&bytes[CRC_FIELD.end..]);
@@ -102,6 +116,7 @@ pub(super) fn parse_snapshot(bytes: &[u8]) -> Result<Vec<(i64, ProducerEntry)>, 
                 last_offset,
                 offset_delta,
                 timestamp: last_timestamp,
+                leader_epoch: -1,
             });
         }
 
@@ -114,6 +129,7 @@ pub(super) fn parse_snapshot(bytes: &[u8]) -> Result<Vec<(i64, ProducerEntry)>, 
                 last_timestamp,
                 current_txn_first_offset,
                 batches,
+                has_appended: false,
             },
         ));
     }
@@ -137,6 +153,13 @@ pub struct SnapshotProducer {
 
 /// Returns the producers in the bytes of a snapshot.
 pub fn snapshot_producers(bytes: &[u8]) -> Result<Vec<SnapshotProducer>, SnapshotProblem> {
+    let entries = snapshot_entries(bytes)?;
+    let by_producer = entries.chunk_by(|entry, next| entry.producer_id == next.producer_id);
+    Ok(by_producer.filter_map(<[_]>::last).cloned().collect())
+}
+
+/// Like [`snapshot_producers`], with the entries of their earlier batches too.
+pub fn snapshot_entries(bytes: &[u8]) -> Result<Vec<SnapshotProducer>, SnapshotProblem> {
     let producers = parse_snapshot(bytes)?
         .into_iter()
         .map(|(producer_id, entry)| SnapshotProducer {

@@ -22,6 +22,7 @@ fn batch(epoch: i16, base_sequence: i32, base_offset: i64, count: i32) -> Produc
         base_offset,
         last_offset: base_offset + i64::from(count) - 1,
         max_timestamp: 5,
+        leader_epoch: 0,
         is_transactional: false,
         kind: BatchKind::Data,
     }
@@ -105,13 +106,13 @@ fn the_last_five_batches_are_known_duplicates() {
         )
         .expect("appended");
     }
-    assert_eq!(state.find_duplicate(&batch(0, 2, 99, 2)), None);
-    let known = state
-        .find_duplicate(&batch(0, 4, 99, 2))
-        .expect("still known");
+    assert_eq!(state.find_same_sequence(&batch(0, 2, 99, 2)), None);
+    let Some(SameSequence::Recent(known)) = state.find_same_sequence(&batch(0, 4, 99, 2)) else {
+        panic!("it is among the last five")
+    };
     assert_eq!((known.first_offset(), known.last_offset), (4, 5));
-    assert_eq!(state.find_duplicate(&batch(0, 4, 99, 3)), None);
-    assert_eq!(state.find_duplicate(&batch(1, 4, 99, 2)), None);
+    assert_eq!(state.find_same_sequence(&batch(0, 4, 99, 3)), None);
+    assert_eq!(state.find_same_sequence(&batch(1, 4, 99, 2)), None);
 }
 
 #[test]
@@ -119,7 +120,11 @@ fn a_duplicate_is_recognised_across_the_wrap() {
     let dir = tempfile::tempdir().expect("temporary directory");
     let mut state = state(dir.path());
     append(&mut state, batch(0, i32::MAX, 0, 4), AppendOrigin::Client).expect("appended");
-    assert!(state.find_duplicate(&batch(0, i32::MAX, 50, 4)).is_some());
+    assert!(
+        state
+            .find_same_sequence(&batch(0, i32::MAX, 50, 4))
+            .is_some()
+    );
 }
 
 #[test]
@@ -204,7 +209,7 @@ fn state_comes_back_from_the_newest_whole_snapshot() {
     let torn = before.take_snapshot(true).expect("written").expect("new");
     fs::write_synced(&torn, b"torn").expect("written");
     let mut after = state(dir.path());
-    after.truncate_and_reload(-1, 6, 5).expect("reloaded");
+    after.truncate_and_reload(-1, 6).expect("reloaded");
     assert_eq!(
         (
             after.map_end_offset(),
@@ -213,12 +218,34 @@ fn state_comes_back_from_the_newest_whole_snapshot() {
         (3, 2)
     );
     assert!(!fs::exists(&torn));
+}
 
-    let mut later = state(dir.path());
-    later
-        .truncate_and_reload(-1, 6, 5 + 1000)
-        .expect("reloaded");
-    assert!(later.is_empty());
+#[test]
+fn the_last_entry_of_a_producer_in_a_snapshot_is_the_one_that_kafka_writes() {
+    let dir = tempfile::tempdir().expect("temporary directory");
+    let mut state = state(dir.path());
+    for n in 0..7 {
+        let batch = ProducerBatch {
+            is_transactional: true,
+            max_timestamp: 100 - i64::from(n),
+            ..batch(0, n, i64::from(n), 1)
+        };
+        append(&mut state, batch, AppendOrigin::Client).expect("appended");
+    }
+
+    let bytes = snapshot_bytes(&state.producers);
+    let entries = snapshot_entries(&bytes).expect("valid");
+    let last = SnapshotProducer {
+        producer_id: 7,
+        producer_epoch: 0,
+        coordinator_epoch: -1,
+        current_txn_first_offset: Some(0),
+        last_timestamp: 94,
+        last_batch: Some((6, 6, 6, 0)),
+    };
+    assert_eq!((entries.len(), entries.last()), (5, Some(&last)));
+    assert!(entries.iter().all(|entry| entry.last_timestamp <= 94));
+    assert_eq!(snapshot_producers(&bytes), Ok(vec![last]));
 }
 
 #[test]

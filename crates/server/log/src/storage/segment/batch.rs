@@ -69,6 +69,7 @@ pub(in crate::storage) fn producer_batch(
         base_offset: header.base_offset,
         last_offset: header.last_offset(),
         max_timestamp: header.max_timestamp,
+        leader_epoch: header.partition_leader_epoch,
         is_transactional: header.is_transactional(),
         kind: if header.is_control() {
             BatchKind::Control(read_marker())

@@ -3,6 +3,7 @@
 mod files;
 mod golden;
 mod late_syncs;
+mod retries;
 mod transactions;
 
 use ottla_wire::common::clock::ManualClock;
