@@ -18,6 +18,9 @@ pub struct Broker {
     pub ready: String,
 }
 
+/// Turns off the sync with which the only in-sync replica acknowledges `acks=all`.
+pub const NO_SYNCS: &str = "log.flush.interval.messages=9223372036854775807";
+
 impl Broker {
     /// Starts a broker with a temporary directory of its own.
     pub fn start() -> Broker {
@@ -26,7 +29,7 @@ impl Broker {
 
     /// Starts a broker on a directory that outlives it.
     pub fn start_in(dir: &Path) -> Broker {
-        Broker::start_with(&["--data", &dir.display().to_string()])
+        Broker::start_with(&["--data", &dir.display().to_string(), "--override", NO_SYNCS])
     }
 
     /// Starts a broker on a free port, with these options.

@@ -16,7 +16,7 @@ use ottla_wire::protocol::messages::ApiVersionsRequest;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::broker::{Broker, command};
+use crate::broker::{Broker, NO_SYNCS, command};
 use crate::ports::free_address;
 use crate::programs::{ottla, tool};
 use crate::wait::wait_until_async;
@@ -88,7 +88,7 @@ impl Cluster {
                  listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller_port}\ncontroller.listener.names=CONTROLLER\n\
                  inter.broker.listener.name=PLAINTEXT\ndefault.replication.factor=3\nmin.insync.replicas=2\n\
                  offsets.topic.num.partitions=3\ntransaction.state.log.num.partitions=3\ngroup.initial.rebalance.delay.ms=0\n\
-                 broker.heartbeat.interval.ms=500\n",
+                 broker.heartbeat.interval.ms=500\n{NO_SYNCS}\n",
                 voters.join(","),
                 data.display(),
             );

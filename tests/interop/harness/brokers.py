@@ -65,10 +65,12 @@ class Broker:
 class Ottla(Broker):
     """Our broker, started at once on a new directory."""
 
+    # Groups begin at once, as on Apache's broker (tests/interop/kafka).
+    defaults: tuple[str, ...] = ("group.initial.rebalance.delay.ms=0",)
+
     def __init__(self, suite: Suite, name: str, *overrides: str, port: int | None = None) -> None:
         super().__init__(suite, suite.folder(name), port)
-        # Groups begin at once, as on Apache's broker (tests/interop/kafka).
-        self.overrides = ["group.initial.rebalance.delay.ms=0", *overrides]
+        self.overrides = [*self.defaults, *overrides]
         self.start()
 
     def start(self) -> None:

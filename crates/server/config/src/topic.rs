@@ -22,8 +22,8 @@ pub(crate) const TOPIC_CONFIGS: &[Setting] = table! {
     define("segment.jitter.ms", Long, "0").at_least(0).synonym("log.roll.jitter.ms"),
     /// The largest size of an index file.
     define("segment.index.bytes", Int, "10485760").at_least(4).synonym("log.index.size.max.bytes"),
-    /// The number of records after which the log is synced to disk. Replication protects data
-    /// better and faster.
+    /// The number of records after which the log is synced to disk. Unless this is set, only a sole
+    /// in-sync replica syncs, for `acks=all`.
     define("flush.messages", Long, "9223372036854775807").at_least(1).synonym("log.flush.interval.messages"),
     /// The time after which the log is synced to disk, in milliseconds. Replication protects data
     /// better and faster.

@@ -1,9 +1,8 @@
-//! Runs the fsyncs required by `flush.messages` and `flush.ms` on blocking threads.
+//! Runs the fsyncs that logs ask for on blocking threads; `log/storage/log/flush_settings.rs` says
+//! when they do.
 //!
 //! A partition has at most one fsync in flight, and all appends during it share the next one.
 //! Different partitions sync concurrently, so the file system can batch its journal commits.
-//!
-//! The produce response and the high watermark wait for a sync that `flush.messages` requires.
 //!
 //! Invariant: a partition that needs an fsync is never marked idle; see [`Partition::awaits_sync`].
 //! Invariant: a hung log directory does not delay fsyncs in other directories.
@@ -46,13 +45,12 @@ impl GroupCommit {
         }
     }
 
-    /// Enables group commit for the partition's log if its config requires fsyncs. Called whenever
+    /// Enables group commit for the partition's log if its config may require fsyncs. Called whenever
     /// the log or its config changes.
     pub(crate) fn serve(&self, partition: &Arc<Partition>) {
-        let (Some(runtime), Some(log)) = (
-            &self.runtime,
-            partition.log().ok().filter(|log| log.has_flush_settings()),
-        ) else {
+        let may_sync = |log: &Arc<Log>| log.has_flush_settings() || log.config().syncs_sole_replica;
+        let (Some(runtime), Some(log)) = (&self.runtime, partition.log().ok().filter(may_sync))
+        else {
             return;
         };
 
@@ -144,7 +142,7 @@ impl FlushTimer {
 }
 
 enum SyncJob {
-    /// An fsync required by `flush.messages`.
+    /// An fsync that the high watermark waits for.
     Sync(Arc<Partition>),
     /// A timed flush required by `flush.ms`.
     Flush(Arc<FlushTimer>),

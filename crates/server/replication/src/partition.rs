@@ -12,9 +12,10 @@
 //! Lock order: state, then follower progress or gaps, then log. Appends and fetches share the
 //! state's read lock, which pins the leader epoch. No request is sent while a lock is held.
 //!
-//! An `acks=all` write is acknowledged once it is below the high watermark, which does not imply an
-//! fsync. As with Kafka's defaults, a power failure on all in-sync replicas can lose records. With
-//! `flush.messages=1`, a replica counts a record only after its fsync.
+//! An `acks=all` write is acknowledged once it is below the high watermark. It is then on two
+//! machines, or synced on the only in-sync replica. As with Kafka's defaults, a power failure on
+//! all of several in-sync replicas can lose records. With `flush.messages=1`, a replica counts a
+//! record only after its fsync.
 
 mod following;
 mod isr;
@@ -567,7 +568,7 @@ impl Partition {
 
         let limit = self.max_decompressed_message_bytes();
         self.append(required_acks, i32::MAX, |log, leader_epoch| {
-            log.append_inspected(records, content, limit, leader_epoch, append)
+            log.append_inspected(records, content, limit, leader_epoch, append, required_acks == -1)
         })
     }
 
@@ -622,6 +623,7 @@ impl<L: ReplicaLog> State<L> {
     /// its partition epoch is unchanged.
     fn take_role(&mut self, host: &Host, is_new_registration: bool) -> Result<(), StorageError> {
         self.tier_status = self.next_tier_status(host);
+        self.note_isr(host);
 
         let registration = &self.registration;
         let is_leader = registration.leader == host.broker_id
@@ -666,6 +668,15 @@ impl<L: ReplicaLog> State<L> {
 
         self.advance_high_watermark(host);
         Ok(())
+    }
+
+    /// Tells the log whether a sync must take the place of replication.
+    fn note_isr(&self, host: &Host) {
+        let registration = &self.registration;
+        if let Some(log) = &self.log {
+            let is_leader = registration.leader == host.broker_id;
+            log.set_sole_replica(is_leader && registration.isr.len() == 1);
+        }
     }
 
     /// Advances the high watermark to the offset that the whole ISR has. Returns whether it moved.

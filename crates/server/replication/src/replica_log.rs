@@ -53,6 +53,8 @@ pub trait ReplicaLog {
     fn maybe_commit(&self, offset: i64) -> bool {
         self.maybe_increment_high_watermark(offset)
     }
+    #[doc(hidden)]
+    fn set_sole_replica(&self, _is_sole: bool) {}
     fn maybe_increment_log_start_offset(&self, offset: i64) -> Result<bool, StorageError>;
     /// Truncates the log, and quarantines the removed records if any were committed.
     fn truncate_to(&self, offset: i64) -> Result<bool, StorageError>;
@@ -202,6 +204,10 @@ impl ReplicaLog for Log {
 
     fn maybe_commit(&self, offset: i64) -> bool {
         self.maybe_commit(offset)
+    }
+
+    fn set_sole_replica(&self, is_sole: bool) {
+        self.set_sole_replica(is_sole)
     }
 
     fn maybe_increment_log_start_offset(&self, offset: i64) -> Result<bool, StorageError> {

@@ -32,9 +32,20 @@ impl BrokerConfig {
             return Arc::clone(&self.log_defaults);
         }
 
+        let sets_flush_messages = parsed.iter().any(|(name, _)| *name == "flush.messages");
+        let syncs_sole_replica = self.log_defaults.syncs_sole_replica && !sets_flush_messages;
+
         let mut values = self.topic_values.clone();
         values.extend(parsed);
-        Arc::new(from_values(&values))
+        Arc::new(from_values(&values, syncs_sole_replica))
+    }
+
+    /// Returns the config for a node whose data ends with it, and so needs no syncs for `acks=all`.
+    #[doc(hidden)]
+    pub fn ephemeral(mut self) -> BrokerConfig {
+        self.is_ephemeral = true;
+        Arc::make_mut(&mut self.log_defaults).syncs_sole_replica = false;
+        self
     }
 
     /// Returns a topic's tiering config. Adding it to [`LogConfig`] would break the public API.
@@ -70,7 +81,7 @@ impl BrokerConfig {
     }
 }
 
-pub(super) fn from_values(values: &ConfigValues) -> LogConfig {
+pub(super) fn from_values(values: &ConfigValues, syncs_sole_replica: bool) -> LogConfig {
     let value = |name| values.value(name);
     let int = |name| values.int(name);
     let long = |name| values.long(name);
@@ -87,6 +98,7 @@ pub(super) fn from_values(values: &ConfigValues) -> LogConfig {
         segment_index_bytes: int("segment.index.bytes"),
         flush_messages: long("flush.messages"),
         flush_ms: long("flush.ms"),
+        syncs_sole_replica,
         retention_bytes: long("retention.bytes"),
         retention_ms: long("retention.ms"),
         max_message_bytes: int("max.message.bytes"),
@@ -169,6 +181,36 @@ mod tests {
                 delete: false
             }
         );
+    }
+
+    #[test]
+    fn a_sole_replica_syncs_unless_flush_messages_is_set_or_the_node_is_ephemeral() {
+        const NEVER: &str = "9223372036854775807";
+        let node = |pairs| BrokerConfig::from_properties(&properties(pairs)).expect("valid");
+        let syncs = |node: &BrokerConfig, topic: &[(&str, &str)]| {
+            node.log_config(&properties(topic)).syncs_sole_replica
+        };
+
+        let usual = node(&[]);
+        assert!(syncs(&usual, &[]) && syncs(&usual, &[("flush.ms", "5")]));
+        assert!(!syncs(&usual, &[("flush.messages", NEVER)]));
+
+        let explicit = [("log.flush.interval.messages", NEVER)];
+        let ephemeral = node(&[]).ephemeral();
+        for config in [
+            usual.reparse(
+                properties(&explicit)
+                    .into_iter()
+                    .chain(usual.originals.clone())
+                    .collect(),
+            ),
+            ephemeral.reparse(ephemeral.originals.clone()),
+            Ok(node(&explicit)),
+            Ok(ephemeral),
+        ] {
+            let config = config.expect("valid");
+            assert!(!syncs(&config, &[]) && !syncs(&config, &[("retention.ms", "5")]));
+        }
     }
 
     #[test]

@@ -202,6 +202,7 @@ pub struct BrokerConfig {
     /// The default topic config values. The next field holds them as a log config.
     topic_values: ConfigValues,
     log_defaults: Arc<LogConfig>,
+    is_ephemeral: bool,
     warnings: Vec<String>,
     /// The initial authorizer, with no ACLs loaded.
     #[doc(hidden)]

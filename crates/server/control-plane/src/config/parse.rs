@@ -94,6 +94,9 @@ impl BrokerConfig {
 
         let mut config = BrokerConfig::from_values(originals, values, self.roles_are_given)?;
         config.cores = self.cores;
+        if self.is_ephemeral {
+            config = config.ephemeral();
+        }
 
         // An old dynamic protocol map must not weaken the security set in the properties.
         for listener in self.listener_names() {
@@ -229,6 +232,7 @@ impl BrokerConfig {
             cores: std::thread::available_parallelism().map_or(1, usize::from),
             topic_values: ConfigValues::new(),
             log_defaults: Arc::default(),
+            is_ephemeral: false,
             references: Properties::new(),
             originals,
             values,
@@ -240,7 +244,11 @@ impl BrokerConfig {
 
     fn with_topic_defaults(mut self) -> Result<BrokerConfig, ConfigError> {
         self.topic_values = config::topic().parse(&self.topic_defaults())?;
-        self.log_defaults = Arc::new(log_config::from_values(&self.topic_values));
+        let syncs_sole_replica = !self.originals.contains_key("log.flush.interval.messages");
+        self.log_defaults = Arc::new(log_config::from_values(
+            &self.topic_values,
+            syncs_sole_replica,
+        ));
         Ok(self)
     }
 }

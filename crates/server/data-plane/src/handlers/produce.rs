@@ -6,7 +6,8 @@
 //!   this is the only way to tell the client. With `acks=1` it answers after the leader's append.
 //!   With `acks=-1` it answers when the high watermark has passed the records, or with
 //!   REQUEST_TIMED_OUT after the request's timeout. Both also wait for a sync that `flush.messages`
-//!   asks for, and the connection appends its next produce requests meanwhile.
+//!   asks for, and `acks=-1` for that of the only in-sync replica. The connection appends its next
+//!   produce requests meanwhile.
 //! - From version 8 on, the response to a refused batch names the records at fault (KIP-467). From
 //!   version 10 on, a response with NOT_LEADER_OR_FOLLOWER names the leader (KIP-951).
 //! - From version 13 on, requests name topics by id; an unknown id is UNKNOWN_TOPIC_ID.

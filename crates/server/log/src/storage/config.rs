@@ -54,6 +54,9 @@ pub struct LogConfig {
     pub segment_index_bytes: i32,
     pub flush_messages: i64,
     pub flush_ms: i64,
+    /// Whether the only in-sync replica syncs a record with `acks=all` before it commits it. No
+    /// config has this name: it holds unless `flush.messages` is set or the node is ephemeral.
+    pub syncs_sole_replica: bool,
     /// Negative for no limit.
     pub retention_bytes: i64,
     /// Negative for no limit.
@@ -98,6 +101,7 @@ impl Default for LogConfig {
             segment_index_bytes: 10 * 1024 * 1024,
             flush_messages: i64::MAX,
             flush_ms: i64::MAX,
+            syncs_sole_replica: true,
             retention_bytes: -1,
             retention_ms: 7 * DAY_MS,
             max_message_bytes: 1024 * 1024 + 12,

@@ -340,7 +340,7 @@ impl Log {
             segments_with_aborts: Mutex::default(),
             cleaning: Cleaning::default(),
             loads: cold_reads::Loads::default(),
-            syncs: SyncTracker::new(&options.config, loaded.recovery_point),
+            syncs: SyncTracker::new(&options.config, loaded.recovery_point, log_end.offset),
             tier: tier::LazyTierState::from_markers(loaded.earlier_start, loaded.signs),
         };
 

@@ -6,6 +6,10 @@
 //! with zeroes. This nearly halves an append's CPU time on such file systems and costs little on
 //! others. 256 KiB chunks cost more than they save.
 //!
+//! An append into padding also leaves the file's size and blocks as they are. Its sync then writes
+//! one page and does not commit the file system's journal, which takes three round trips to the
+//! disk and waits for the writeback of other files.
+//!
 //! Invariant: the zeroes are removed when the segment is rolled, when the log is closed, and when
 //! the log is idle for a while. After a crash the next program that opens the log cuts them off.
 //! Apache Kafka does so too, since its own `preallocate` leaves more of them.
@@ -14,12 +18,16 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The padding alignment. It is small in tests, so that most of them exercise padding.
 pub(super) const ALIGNMENT_BYTES: u64 = if cfg!(test) { 512 } else { 64 << 10 };
-/// Shorter segments get no padding, because there may be thousands of them.
+/// Shorter segments get no padding, because there may be thousands of them, unless they are
+/// synced often.
 const MIN_SEGMENT_BYTES: u64 = if cfg!(test) {
     ALIGNMENT_BYTES
 } else {
     16 * ALIGNMENT_BYTES
 };
+
+/// The number of syncs after which a short segment is padded, until it is idle again.
+const FREQUENT_SYNCS: u64 = 32;
 
 static ZEROES: [u8; ALIGNMENT_BYTES as usize] = [0; ALIGNMENT_BYTES as usize];
 
@@ -29,19 +37,23 @@ pub(super) fn may_be_padding(end: u64, file_end: u64) -> bool {
     file_end.is_multiple_of(ALIGNMENT_BYTES) && file_end.saturating_sub(end) <= ALIGNMENT_BYTES
 }
 
-/// The padding after a segment's last batch. Only the holder of the log's writer lock changes it.
+/// The padding after a segment's last batch. Only the holder of the log's writer lock writes it.
 #[derive(Debug, Default)]
 pub(super) struct Padding {
     /// The end of the file if it has padding, otherwise 0.
     file_end: AtomicU64,
     /// The segment's size at the last idle check.
     size_seen: AtomicU64,
+    /// The number of syncs since the segment was last idle.
+    syncs: AtomicU64,
 }
 
 impl Padding {
     /// Returns the zeroes to write after records that fill `[start, end)` of the file.
     pub(super) fn zeroes_after(&self, start: u64, end: u64) -> &'static [u8] {
-        if start < MIN_SEGMENT_BYTES || end <= self.file_end.load(Ordering::Relaxed) {
+        let is_worthwhile =
+            start >= MIN_SEGMENT_BYTES || self.syncs.load(Ordering::Relaxed) >= FREQUENT_SYNCS;
+        if !is_worthwhile || end <= self.file_end.load(Ordering::Relaxed) {
             return &[];
         }
         &ZEROES[..(end.next_multiple_of(ALIGNMENT_BYTES) - end) as usize]
@@ -60,13 +72,21 @@ impl Padding {
         self.file_end.store(0, Ordering::Relaxed);
     }
 
+    pub(super) fn count_sync(&self) {
+        self.syncs.fetch_add(1, Ordering::Relaxed);
+    }
+
     pub(super) fn is_present(&self) -> bool {
         self.file_end.load(Ordering::Relaxed) > 0
     }
 
     /// Returns whether the segment's size has changed since the last call.
     pub(super) fn is_in_use(&self, size: u64) -> bool {
-        self.size_seen.swap(size, Ordering::Relaxed) != size
+        let is_in_use = self.size_seen.swap(size, Ordering::Relaxed) != size;
+        if !is_in_use {
+            self.syncs.store(0, Ordering::Relaxed);
+        }
+        is_in_use
     }
 }
 
@@ -124,6 +144,20 @@ mod tests {
         append_batches(&log, 10);
         assert!(file_sizes(&log)[0] > log.size_bytes());
         assert_eq!(count_records(&log), 110);
+    }
+
+    #[test]
+    fn a_short_segment_is_padded_while_it_is_synced_often() {
+        let padding = Padding::default();
+        assert!(padding.zeroes_after(10, 20).is_empty());
+        (0..FREQUENT_SYNCS).for_each(|_| padding.count_sync());
+        assert_eq!(
+            padding.zeroes_after(10, 20).len() as u64,
+            ALIGNMENT_BYTES - 20
+        );
+
+        assert!(padding.is_in_use(20) && !padding.is_in_use(20));
+        assert!(padding.zeroes_after(20, 30).is_empty());
     }
 
     #[test]

@@ -748,6 +748,7 @@ impl Segment {
 
         let file = self.file()?;
         self.writeback.continue_at(self.size_bytes());
+        self.padding.count_sync();
 
         let mut failed = self.failed_sync.lock();
         if failed.is_none() {

@@ -151,7 +151,10 @@ fn run(
         .secure
         .then(|| SecureSetup::node(&options, &mut file.properties))
         .transpose()?;
-    let config = parse_config(&file.properties)?;
+    let mut config = parse_config(&file.properties)?;
+    if options.ephemeral {
+        config = config.ephemeral();
+    }
     check_properties(&options, &file, &config)?;
 
     let brokers = (!config.roles_are_given()).then_some(1);
@@ -253,9 +256,7 @@ async fn serve(
     options: &Options,
     topics: &StartupTopics,
 ) -> anyhow::Result<()> {
-    let has_parent =
-        options.until_stdin_ends && std::env::var_os(service_states::READ_STDIN_ENV).is_some();
-    let mut stop = if has_parent {
+    let mut stop = if options.has_parent() {
         StopSignals::with_lines(handle_parent_line)
     } else {
         StopSignals::new(options.until_stdin_ends)

@@ -20,6 +20,8 @@ type Addresses = (String, BTreeMap<String, String>);
 /// A broker for a test: a cluster of one node on a free port of 127.0.0.1, with its data in a
 /// temporary directory. Dropping it stops the broker and removes that directory.
 ///
+/// It does not wait for the disk before it acknowledges a record.
+///
 /// The broker has its own runtime, so the test may use any runtime or none. Starting, restarting
 /// and dropping it block the calling thread.
 pub struct TemporaryBroker {
@@ -89,7 +91,8 @@ impl TemporaryBroker {
 
     fn launch(&mut self, topics: StartupTopics) -> io::Result<()> {
         let config = BrokerConfig::from_properties(&self.properties)
-            .map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
+            .map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?
+            .ephemeral();
 
         let (addresses_sender, addresses_receiver) = mpsc::channel();
         let (stop, stopped) = oneshot::channel();

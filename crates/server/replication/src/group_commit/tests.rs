@@ -3,8 +3,9 @@ use std::sync::mpsc;
 use std::task::{Context, Waker};
 
 use ottla_log::metadata::delta::MetadataDelta;
-use ottla_log::metadata::image::Provenance;
+use ottla_log::metadata::image::{PartitionRegistration, Provenance};
 use ottla_log::storage::config::LogConfig;
+use ottla_log::storage::inflate::BatchInspection;
 use ottla_log::storage::log::{AppendOrigin, FetchIsolation, LogOptions};
 use ottla_wire::common::clock::{ManualClock, SystemClock};
 use ottla_wire::common::topic_partition::TopicPartition;
@@ -211,6 +212,66 @@ fn neither_a_batch_nor_its_duplicate_is_acknowledged_before_the_sync() {
 }
 
 #[test]
+fn the_only_replica_syncs_for_acks_all_and_hides_the_record_until_then() {
+    let fixture = Fixture::new(LogConfig::default(), BROKER, &[BROKER]);
+    let append_with_acks_1 = |sequence| {
+        let append = AppendOrigin::Client.into();
+        let partition = &fixture.partition;
+        let appended =
+            partition.append_inspected(&batch(sequence), BatchInspection::Unknown, append, 1);
+        appended.expect("appended");
+    };
+
+    let held = fixture.hold_syncs();
+    append_with_acks_1(0);
+    assert!(!fixture.partition.awaits_sync());
+    assert_eq!(fixture.log.high_watermark(), 1);
+
+    fixture.append(1);
+    append_with_acks_1(2);
+    assert_eq!(fixture.acknowledged(1), Ok((true, false)));
+    assert_eq!(fixture.acknowledged(2), Ok((true, false)));
+    assert_eq!(fixture.log.high_watermark(), 1);
+
+    fixture.release(held);
+    assert_eq!(fixture.log.high_watermark(), 3);
+    assert_eq!(fixture.log.dir_health().flushes.read().count(), 1);
+
+    append_with_acks_1(3);
+    assert!(!fixture.partition.awaits_sync());
+    assert_eq!(fixture.log.high_watermark(), 4);
+}
+
+#[test]
+fn a_leader_syncs_only_once_it_is_alone_in_the_isr() {
+    let fixture = Fixture::new(LogConfig::default(), BROKER, &[BROKER, 2]);
+    let held = fixture.hold_syncs();
+    fixture.append(0);
+    assert!(!fixture.partition.awaits_sync());
+
+    let mut registration = PartitionRegistration::clone(&fixture.partition.registration());
+    registration.isr = vec![BROKER];
+    registration.partition_epoch += 1;
+    fixture.partition.update(&Arc::new(registration));
+    assert_eq!(fixture.acknowledged(0), Ok((true, false)));
+
+    fixture.release(held);
+    assert_eq!(fixture.acknowledged(0), Ok((true, true)));
+}
+
+#[test]
+fn the_only_replica_does_not_sync_if_its_config_says_so() {
+    let config = LogConfig {
+        syncs_sole_replica: false,
+        ..LogConfig::default()
+    };
+    let fixture = Fixture::new(config, BROKER, &[BROKER]);
+    fixture.append(0);
+    assert_eq!(fixture.acknowledged(0), Ok((true, true)));
+    assert_eq!(fixture.log.dir_health().flushes.read().count(), 0);
+}
+
+#[test]
 fn the_high_watermark_waits_for_the_leader_although_the_followers_have_the_records() {
     let fixture = Fixture::new(flush_every_record_config(), BROKER, &[BROKER, 2]);
     let fetch = |fetch_offset| {
@@ -297,21 +358,11 @@ fn a_follower_reports_an_offset_only_after_its_sync() {
 }
 
 #[test]
-fn a_topic_without_the_setting_waits_for_no_sync() {
-    let fixture = Fixture::new(LogConfig::default(), BROKER, &[BROKER]);
-    let _held = fixture.hold_syncs();
-    fixture.append(0);
-    assert_eq!(
-        (fixture.acknowledged(0), fixture.partition.awaits_sync()),
-        (Ok((true, true)), false)
-    );
-}
-
-#[test]
 fn flush_ms_needs_no_scheduler_and_delays_no_answer() {
     let fixture = Fixture::new(
         LogConfig {
             flush_ms: 1,
+            syncs_sole_replica: false,
             ..LogConfig::default()
         },
         BROKER,

@@ -133,6 +133,7 @@ impl<L: ReplicaLog> Partition<L> {
                 Err(_) => return true,
             }
 
+            state.note_isr(&self.host);
             state.advance_high_watermark(&self.host);
         }
 

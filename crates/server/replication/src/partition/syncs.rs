@@ -47,7 +47,7 @@ impl SyncState {
 }
 
 impl<L: ReplicaLog> Partition<L> {
-    /// Returns whether an fsync required by `flush.messages` may be outstanding.
+    /// Returns whether a due fsync may be outstanding.
     #[doc(hidden)]
     pub fn awaits_sync(&self) -> bool {
         self.sync_state.get() != IDLE

@@ -150,10 +150,12 @@ impl Log {
             None,
             leader_epoch,
             append.into(),
+            true,
         )
     }
 
     /// Like [`Log::append_as_leader`], for a client batch that was already inspected.
+    /// `is_awaited` is false if its producer does not wait for the high watermark.
     #[doc(hidden)]
     pub fn append_inspected(
         &self,
@@ -162,17 +164,13 @@ impl Log {
         max_decompressed_message_bytes: Option<NonZeroU32>,
         leader_epoch: i32,
         append: LeaderAppend,
+        is_awaited: bool,
     ) -> Result<AppendInfo, AppendError> {
-        let LeaderAppend {
-            origin,
-            transaction,
-        } = append;
-
         // Validation is the expensive step, so it runs before the writer lock is taken.
         let config = self.config();
         let validator = Validator {
             max_decompressed_message_bytes,
-            ..self.validator(&config, origin, leader_epoch, content)
+            ..self.validator(&config, append.origin, leader_epoch, content)
         };
         let mut validated = validator.validate(records)?;
 
@@ -187,8 +185,8 @@ impl Log {
             &mut writer,
             &config,
             &validated.batches,
-            origin,
-            transaction,
+            append,
+            is_awaited,
             validated.log_append_time_ms,
         )
     }
@@ -291,8 +289,8 @@ impl Log {
             &mut writer,
             &self.config(),
             &batches,
-            AppendOrigin::Replication,
-            AppendTransaction::default(),
+            AppendOrigin::Replication.into(),
+            true,
             -1,
         )
     }
@@ -305,10 +303,14 @@ impl Log {
         writer: &mut WriterState,
         config: &LogConfig,
         batches: &[StampedBatch<'_>],
-        origin: AppendOrigin,
-        transaction: AppendTransaction,
+        append: LeaderAppend,
+        is_awaited: bool,
         log_append_time_ms: i64,
     ) -> Result<AppendInfo, AppendError> {
+        let LeaderAppend {
+            origin,
+            transaction,
+        } = append;
         let size_bytes: usize = batches.iter().map(StampedBatch::size_bytes).sum();
         let (Some(first), Some(last)) = (batches.first(), batches.last()) else {
             return Ok(AppendInfo::default());
@@ -381,6 +383,9 @@ impl Log {
         }
 
         self.claim_disk_space(size_bytes as u64)?;
+        if is_awaited {
+            self.syncs.await_records_below(info.last_offset + 1);
+        }
         let written = self.write(writer, config, batches, &info, updates, &completed_txns);
         self.fail_dir_unless_full(written)?;
         if self.dir_health.space.is_left() {
@@ -510,7 +515,7 @@ impl Log {
         writer.producers.set_map_end_offset(next_offset);
         self.update_first_unstable(writer)?;
 
-        if requires_syncs(config) {
+        if requires_syncs(config) || self.syncs.replaces_replication() {
             self.apply_flush_settings(writer, config)?;
         }
         Ok(())

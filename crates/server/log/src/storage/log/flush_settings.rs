@@ -1,17 +1,22 @@
-//! Implements `flush.messages` and `flush.ms`. Sources: `UnifiedLog.append`,
-//! `LogManager.flushDirtyLogs`.
+//! Decides when a log syncs its records: for `flush.messages`, for `flush.ms`, and for `acks=all`
+//! on the only in-sync replica. Sources: `UnifiedLog.append`, `LogManager.flushDirtyLogs`.
 //!
-//! A sync is *due* while at least `flush.messages` records are unsynced. Without a [`Syncer`], the
+//! A sync is *due* while at least `flush.messages` records are unsynced, or while the only in-sync
+//! replica has an unsynced record that was written with `acks=all`. Without a [`Syncer`], the
 //! append syncs inline, as in Kafka. With a syncer, the sync runs in the background, so concurrent
 //! appends share one fsync (group commit).
 //!
-//! Invariant: while a sync is due, no record after the last sync is acknowledged or committed
+//! Invariant: while a sync is due, no record after the last sync is committed
+//! ([`Log::maybe_commit`]). With `acks=1`, only `flush.messages` delays a response
 //! ([`Log::settled_end_offset`]).
 //!
-//! Differs: a `flush.messages` sync skips the indexes and producer state, so it does not advance
-//! the recovery point. Recovery rebuilds both from the records.
+//! Differs: Kafka acknowledges `acks=all` from the page cache of a single machine.
+//!
+//! Differs: a due sync skips the indexes and producer state, so it does not advance the recovery
+//! point. Recovery rebuilds both from the records.
 
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::ops::Range;
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, MutexGuard};
 
 use ottla_wire::internal::sync::Mutex;
@@ -39,6 +44,12 @@ pub trait Syncer: Send + Sync {
 pub(super) struct SyncTracker {
     /// `flush.messages`, cached because every high watermark update reads it.
     flush_messages: AtomicI64,
+    /// [`LogConfig::syncs_sole_replica`], cached likewise.
+    syncs_sole_replica: AtomicBool,
+    is_sole_replica: AtomicBool,
+    /// The end of the last records whose producer has, or may have, asked for `acks=all`. Only the
+    /// leader that appended them knows that it has not.
+    awaited_end_offset: AtomicI64,
     state: Mutex<SyncState>,
 }
 
@@ -54,7 +65,7 @@ struct SyncState {
 }
 
 impl SyncTracker {
-    pub(super) fn new(config: &LogConfig, recovery_point: i64) -> SyncTracker {
+    pub(super) fn new(config: &LogConfig, recovery_point: i64, end_offset: i64) -> SyncTracker {
         let state = SyncState {
             syncer: None,
             truncations: 0,
@@ -63,8 +74,22 @@ impl SyncTracker {
         };
         SyncTracker {
             flush_messages: AtomicI64::new(config.flush_messages),
+            syncs_sole_replica: AtomicBool::new(config.syncs_sole_replica),
+            is_sole_replica: AtomicBool::new(false),
+            awaited_end_offset: AtomicI64::new(end_offset),
             state: Mutex::new(state),
         }
+    }
+
+    /// Call this before the log end moves, so that nothing commits the records without their sync.
+    pub(super) fn await_records_below(&self, end_offset: i64) {
+        self.awaited_end_offset.store(end_offset, Ordering::Release);
+    }
+
+    /// Returns whether `acks=all` needs a sync.
+    pub(super) fn replaces_replication(&self) -> bool {
+        self.is_sole_replica.load(Ordering::Acquire)
+            && self.syncs_sole_replica.load(Ordering::Acquire)
     }
 
     fn state(&self) -> MutexGuard<'_, SyncState> {
@@ -87,7 +112,20 @@ impl Log {
         requires_syncs(&self.config())
     }
 
-    /// Delegates the syncs required by `flush.messages` and `flush.ms` to `syncer`.
+    /// Sets whether this replica leads with no other in the ISR. Its earlier records then get a sync
+    /// too, because the replicas that have left may never be elected.
+    #[doc(hidden)]
+    pub fn set_sole_replica(&self, is_sole: bool) {
+        let was_sole = self.syncs.is_sole_replica.swap(is_sole, Ordering::AcqRel);
+        if is_sole
+            && !was_sole
+            && let Some(syncer) = self.syncs.syncer()
+        {
+            self.request_sync(&*syncer, &self.config());
+        }
+    }
+
+    /// Delegates the due syncs, and those of `flush.ms`, to `syncer`.
     #[doc(hidden)]
     pub fn set_syncer(&self, syncer: Arc<dyn Syncer>) {
         // The lock excludes appends that are syncing inline.
@@ -101,12 +139,15 @@ impl Log {
         self.syncs
             .flush_messages
             .store(config.flush_messages, Ordering::Release);
+        self.syncs
+            .syncs_sole_replica
+            .store(config.syncs_sole_replica, Ordering::Release);
         if let Some(syncer) = self.syncs.syncer() {
             self.request_sync(&*syncer, config);
         }
     }
 
-    /// Called at the end of an append to a log with flush settings.
+    /// Called at the end of an append that may make a sync due.
     pub(super) fn apply_flush_settings(
         &self,
         writer: &mut WriterState,
@@ -114,9 +155,7 @@ impl Log {
     ) -> Result<(), StorageError> {
         match self.syncs.syncer() {
             Some(syncer) => self.request_sync(&*syncer, config),
-            None if self.log_end_offset() - self.recovery_point() >= config.flush_messages => {
-                block_for_sync(|| self.flush_segments(writer))?
-            }
+            None if self.is_sync_due() => block_for_sync(|| self.flush_segments(writer))?,
             None => {}
         }
         Ok(())
@@ -136,35 +175,49 @@ impl Log {
         self.synced_end_if_due().is_some()
     }
 
-    /// Returns the end of the synced records, if `flush.messages` or more follow it.
-    fn synced_end_if_due(&self) -> Option<i64> {
+    /// Returns the end of the synced records, and the end of the log.
+    fn unsynced_offsets(&self) -> Range<i64> {
         let offsets = *self.offsets();
         let state = self.syncs.state();
         // A truncation invalidates the synced offset, because offsets are reused.
-        let end_offset = if state.truncations == offsets.truncations {
+        let synced_end = if state.truncations == offsets.truncations {
             state.end_offset
         } else {
             0
         };
+        synced_end.max(offsets.recovery_point)..offsets.log_end.offset
+    }
 
-        let unsynced_count = offsets.log_end.offset - end_offset;
-        let is_due = unsynced_count >= self.syncs.flush_messages.load(Ordering::Acquire);
-        is_due.then_some(end_offset)
+    fn reaches_flush_messages(&self, unsynced: &Range<i64>) -> bool {
+        unsynced.end - unsynced.start >= self.syncs.flush_messages.load(Ordering::Acquire)
+    }
+
+    /// Returns the end of the synced records, if a sync is due.
+    fn synced_end_if_due(&self) -> Option<i64> {
+        let unsynced = self.unsynced_offsets();
+        let awaited_end = self.syncs.awaited_end_offset.load(Ordering::Acquire);
+        let is_awaited =
+            self.syncs.replaces_replication() && unsynced.start < awaited_end.min(unsynced.end);
+        (is_awaited || self.reaches_flush_messages(&unsynced)).then_some(unsynced.start)
     }
 
     /// Returns the offset below which `flush.messages` lets the leader acknowledge records.
     #[doc(hidden)]
     pub fn settled_end_offset(&self) -> i64 {
-        // Read the end offset first, to exclude appends that race with the check below.
-        let log_end_offset = self.log_end_offset();
-        self.synced_end_if_due().unwrap_or(log_end_offset)
+        let unsynced = self.unsynced_offsets();
+        if self.reaches_flush_messages(&unsynced) {
+            unsynced.start
+        } else {
+            unsynced.end
+        }
     }
 
     /// Like [`Log::maybe_increment_high_watermark`], but stops at records that await a sync.
     #[doc(hidden)]
     #[inline]
     pub fn maybe_commit(&self, offset: i64) -> bool {
-        let waits_for_sync = self.syncs.flush_messages.load(Ordering::Acquire) != NEVER_FLUSH;
+        let waits_for_sync = self.syncs.flush_messages.load(Ordering::Acquire) != NEVER_FLUSH
+            || self.syncs.replaces_replication();
         let committable = if waits_for_sync {
             self.committable_offset(offset)
         } else {
@@ -174,17 +227,18 @@ impl Log {
     }
 
     fn committable_offset(&self, offset: i64) -> i64 {
-        match (self.synced_end_if_due(), self.syncs.syncer()) {
-            (Some(synced_end), Some(syncer)) if synced_end < offset => {
-                // An append has usually requested the sync already, except after a truncation.
-                syncer.sync_soon();
-                synced_end
-            }
-            _ => offset,
+        let Some(synced_end) = self.synced_end_if_due().filter(|end| *end < offset) else {
+            return offset;
+        };
+
+        // An append has usually requested the sync already, except after a truncation.
+        if let Some(syncer) = self.syncs.syncer() {
+            syncer.sync_soon();
         }
+        synced_end
     }
 
-    /// Syncs the records if `flush.messages` requires it. Appends continue meanwhile. After an
+    /// Syncs the records if that is due. Appends continue meanwhile. After an
     /// error the log is closed or its directory is offline.
     #[doc(hidden)]
     pub fn sync_if_due(&self) -> Result<(), StorageError> {
@@ -195,8 +249,19 @@ impl Log {
         }
     }
 
+    /// Records that a sync of the whole file system has covered the records of this idle log.
+    pub(in crate::storage) fn mark_records_synced(&self) {
+        let end_offset = self.log_end_offset();
+        self.syncs.state().end_offset = end_offset;
+    }
+
+    /// Returns whether the records up to the log end are known to be synced.
+    pub(in crate::storage) fn are_records_synced(&self) -> bool {
+        self.unsynced_offsets().is_empty()
+    }
+
     /// Syncs the records and everything that startup needs to find them.
-    pub(super) fn sync_records(&self) -> Result<(), StorageError> {
+    pub(in crate::storage) fn sync_records(&self) -> Result<(), StorageError> {
         // The writer lock excludes concurrent truncations and rolls.
         let writer = self.lock_writer_if_open()?;
         let offsets = *self.offsets();

@@ -15,7 +15,7 @@ use ottla_wire::internal::sync::Mutex;
 use super::{
     CLEANER_OFFSET_CHECKPOINT, CLUSTER_METADATA_DIR, DELETE_DIR_SUFFIX, Dir, FUTURE_DIR_SUFFIX,
     HIGH_WATERMARK_CHECKPOINT, HostedLog, LOG_START_OFFSET_CHECKPOINT, LogDirs,
-    RECOVERY_POINT_CHECKPOINT, REMOTE_LOG_INDEX_CACHE, STRAY_DIR_SUFFIX, checkpoint,
+    RECOVERY_POINT_CHECKPOINT, REMOTE_LOG_INDEX_CACHE, STRAY_DIR_SUFFIX, SYNCFS_FILE_THRESHOLD, checkpoint,
     clean_shutdown, moves,
 };
 use crate::storage::config::LogConfig;
@@ -130,6 +130,9 @@ impl LogDirs {
         }
 
         self.load_logs(index, &found, &checkpoints, config, began_ms)?;
+        if !dir.had_clean_shutdown {
+            self.sync_recovered_records(index)?;
+        }
 
         for (path, topic_partition) in futures {
             let options = LogOptions {
@@ -150,6 +153,21 @@ impl LogDirs {
         }
 
         Ok(checkpoints)
+    }
+
+    /// Syncs what a killed process has left in the page cache. A sole replica could otherwise not
+    /// serve those records, and its high watermark would have gone back.
+    fn sync_recovered_records(&self, index: usize) -> Result<(), StorageError> {
+        let mut logs = self.logs_in(index);
+        logs.retain(|(_, log)| log.config().syncs_sole_replica && !log.are_records_synced());
+
+        // A log's first sync covers four files.
+        if 4 * logs.len() <= SYNCFS_FILE_THRESHOLD {
+            return logs.iter().try_for_each(|(_, log)| log.sync_records());
+        }
+        fs::sync_file_system(&self.dirs[index].path)?;
+        logs.iter().for_each(|(_, log)| log.mark_records_synced());
+        Ok(())
     }
 
     /// Loads the `found` logs of a directory on its recovery threads, which all stop at an error.

@@ -302,9 +302,14 @@ impl Options {
         self.ephemeral || self.new_cluster
     }
 
-    /// Makes a temporary directory if `--ephemeral` is set.
+    /// Returns whether this is one of the nodes of `--nodes`.
+    pub(super) fn has_parent(&self) -> bool {
+        self.until_stdin_ends && std::env::var_os(crate::service_states::READ_STDIN_ENV).is_some()
+    }
+
+    /// Makes a temporary directory if `--ephemeral` is set, unless the parent has made it.
     pub(super) fn temporary_dir(&self) -> anyhow::Result<Option<tempfile::TempDir>> {
-        self.ephemeral
+        (self.ephemeral && !self.has_parent())
             .then(|| tempfile::Builder::new().prefix("ottla-").tempdir())
             .transpose()
             .context("cannot make a temporary directory")
@@ -352,6 +357,9 @@ impl Options {
                 value
             };
             words.extend(["--override".to_owned(), format!("{key}={value}")]);
+        }
+        if self.ephemeral {
+            words.push("--ephemeral".to_owned());
         }
         if self.json_log {
             words.extend(["--log-format", "json"].map(str::to_owned));

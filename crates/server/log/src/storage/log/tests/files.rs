@@ -126,6 +126,8 @@ fn a_stale_txn_index_list_does_not_reopen_transactions() {
     // The rounds remove the aborted record, and then its marker.
     for round in 0..3 {
         fixture.clock.advance(2 * DAY_MS);
+        // A producer stays for one check after its last append.
+        log.remove_expired_producers();
         log.remove_expired_producers();
         produce(
             &log,
