@@ -54,14 +54,30 @@ impl SyncedLogs {
         }
     }
 
-    /// Removes what was appended since. The broker must have been killed.
+    /// Removes what was appended since, as a power failure does. The broker must have been killed.
     pub fn lose_later_writes(&self) {
+        self.cut_unnoticed();
+        reboot(&self.log_dir);
+    }
+
+    /// Like [`SyncedLogs::lose_later_writes`], but the broker cannot tell that from a crash.
+    pub fn cut_unnoticed(&self) {
         for segment in segments(&self.log_dir, &self.topic) {
             let size = self.sizes.get(&segment).copied().unwrap_or(0);
             let file = std::fs::File::options().write(true).open(segment);
             file.and_then(|file| file.set_len(size)).expect("truncated");
         }
     }
+}
+
+/// Returns the file in which a broker notes the boot in which it uses a log directory.
+pub fn page_cache_file(log_dir: &Path) -> PathBuf {
+    log_dir.join(".ottla_page_cache")
+}
+
+/// Makes a killed broker believe that its machine has lost power.
+pub fn reboot(log_dir: &Path) {
+    std::fs::write(page_cache_file(log_dir), "an earlier boot").expect("written");
 }
 
 /// Returns the segments of all partitions of `topic` in a log directory.

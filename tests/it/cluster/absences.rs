@@ -36,11 +36,6 @@ fn log_dir(cluster: &Cluster, node: i32) -> PathBuf {
     cluster.dir.path().join(format!("data-{node}/t-0"))
 }
 
-/// Identifies the directory of node 3's log, which a new copy replaces.
-fn log_identity(cluster: &Cluster) -> u64 {
-    log_dir(cluster, 3).metadata().expect("a log").ino()
-}
-
 /// Overwrites a key until the leader's log has no record left at `offsets`.
 async fn compact_away(cluster: &Cluster, offsets: std::ops::Range<i64>) {
     let producer = connect(cluster, &[]).await;
@@ -151,14 +146,18 @@ async fn a_short_restart_keeps_the_log_even_if_its_records_look_old() {
     };
     let delivery = producer.send(old).await.expect("accepted");
     delivery.wait().await.expect("delivered");
-    let identity = log_identity(&cluster);
 
+    // A refill would delete the other name of this file.
+    let segment = log_dir(&cluster, 3).join("00000000000000000000.log");
+    let link = cluster.dir.path().join("link");
     assert_eq!(cluster.take(3).terminate(), Some(0));
+    std::fs::hard_link(&segment, &link).expect("linked");
     compact_away(&cluster, 1..2).await;
+    cluster.nodes[2].add_properties("log.cleaner.enable=false");
     cluster.start_nodes(&[3]);
 
     cluster.whole("t").await;
-    assert_eq!(log_identity(&cluster), identity);
+    assert_eq!(link.metadata().expect("a file").nlink(), 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -277,6 +277,55 @@ async fn a_leader_copies_its_lost_first_segment_from_a_follower() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
+async fn a_new_replica_waits_at_a_hole_until_the_complete_one_is_back_or_unregistered() {
+    for returns in [true, false] {
+        let mut cluster = start_with_hole_in_leader(2).await;
+        let plan = cluster.dir.path().join("plan.json");
+        let replicas =
+            r#"{"version":1,"partitions":[{"topic":"t","partition":0,"replicas":[2,3]}]}"#;
+        std::fs::write(&plan, replicas).expect("written");
+        // Node 1 is down.
+        let servers = format!("--bootstrap-server 127.0.0.1:{}", cluster.nodes[1].port);
+        let run = async |line: &str| {
+            let output = call(&format!("{line} {servers}")).output().await;
+            assert!(output.status.success(), "{line}: {output:?}");
+            String::from_utf8_lossy(&output.stdout).into_owned()
+        };
+        let execute = "kafka-reassign-partitions --execute --reassignment-json-file";
+        run(&format!("{execute} {}", plan.display())).await;
+
+        let health = format!("ottla health --bootstrap-server {}", cluster.bootstrap());
+        wait_until_async("health explains the wait", async || {
+            let report = run_tool_json(&health).await.1.to_string();
+            report.contains("ottla cluster unregister --id 1")
+        })
+        .await;
+        let copy = cluster.dir.path().join("data-3/t-0");
+        wait_until_async("the copy has begun", async || {
+            copy.exists() && !segment_paths(&copy).is_empty()
+        })
+        .await;
+
+        if returns {
+            cluster.start_nodes(&[1]);
+        } else {
+            run("ottla cluster unregister --id 1 --yes").await;
+        }
+        wait_until_async("the move is complete", async || {
+            let described = run("kafka-topics --describe --topic t").await;
+            described.contains("Replicas: 2,3\t")
+        })
+        .await;
+
+        if returns {
+            assert_eq!(cluster.take(2).terminate(), Some(0));
+            assert_eq!(consumed_bytes(&cluster).await, lines().len());
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_leader_and_a_follower_fill_each_others_holes() {
     let mut cluster = start_with_hole_in_leader(3).await;
     remove_segment(&cluster, 1, 1);

@@ -86,3 +86,85 @@ async fn transactions_work_again_although_the_coordinator_is_behind() {
     let (is_success, report, _) = run_tool(&cluster, "ottla health --wait");
     assert!(is_success, "{report}");
 }
+
+async fn open_transaction(cluster: &Cluster, topics: &[&str]) -> Producer {
+    let properties = [
+        ("transactional.id", "id"),
+        ("transaction.timeout.ms", "900000"),
+    ];
+    let config = cluster.config(ClientKind::Producer, &properties);
+    let producer = Producer::connect(&config).await.expect("connects");
+    producer.init_transactions().await.expect("initialized");
+    producer.begin_transaction().expect("begun");
+    for topic in topics {
+        send(&producer, topic, 0, "open").await;
+    }
+    producer
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_commit_survives_a_crash_of_all_nodes_but_not_the_loss_of_its_records() {
+    for loses_power in [false, true] {
+        let mut cluster = Cluster::start();
+        create(&cluster, "debits", "1:2:3");
+        create(&cluster, "credits", "2:3:1");
+        let unsynced = [1, 2, 3].map(|node| synced_logs(&cluster, node, "credits"));
+        let producer = open_transaction(&cluster, &["debits", "credits"]).await;
+
+        kill_all(&mut cluster);
+        if loses_power {
+            unsynced.iter().for_each(SyncedLogs::lose_later_writes);
+        }
+        cluster.start_nodes(&[1, 2, 3]);
+
+        // No broker that has seen the failure is left when the commit arrives.
+        for node in 1..=3_u16 {
+            cluster.whole("__transaction_state").await;
+            assert_eq!(cluster.take(node.into()).terminate(), Some(0));
+            cluster.start_nodes(&[node]);
+        }
+        let committed = producer.commit_transaction().await;
+        let is_crash_detected = cfg!(target_os = "linux");
+        assert_eq!(
+            committed.is_ok(),
+            !loses_power && is_crash_detected,
+            "{committed:?}"
+        );
+
+        let expected = if committed.is_ok() {
+            "open\nafter\n"
+        } else {
+            "after\n"
+        };
+        for topic in ["debits", "credits"] {
+            write_transaction(&cluster.bootstrap(), "id", topic, "after", Some(true)).await;
+            let consume = format!("ottla consume {topic} --isolation-level read_committed");
+            await_output(&cluster, &consume, |said| said == expected);
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_coordinator_that_kept_running_learns_of_a_loss_from_the_leader() {
+    let mut cluster = Cluster::start_with("transaction.state.log.min.isr=1");
+    create(&cluster, "__transaction_state", "1");
+    create(&cluster, "credits", "2");
+    let unsynced = synced_logs(&cluster, 2, "credits");
+    let producer = open_transaction(&cluster, &["credits"]).await;
+
+    cluster.take(2).kill();
+    unsynced.lose_later_writes();
+    cluster.start_nodes(&[2]);
+    await_output(
+        &cluster,
+        "kafka-topics --describe --topic credits",
+        |said| said.contains("Leader: 2"),
+    );
+    producer.commit_transaction().await.expect_err("fenced");
+
+    write_transaction(&cluster.bootstrap(), "id", "credits", "after", Some(true)).await;
+    let consume = "ottla consume credits --isolation-level read_committed";
+    await_output(&cluster, consume, |said| said == "after\n");
+}

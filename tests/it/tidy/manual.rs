@@ -209,7 +209,7 @@ fn the_listeners_for_docker_are_those_of_the_tested_compose_file() {
 fn only_the_changelog_names_earlier_releases() {
     let current = env!("CARGO_PKG_VERSION");
     let release = Regex::new(
-        r"(?:^|[^\w.-])(0\.\d\.0)(?:$|[^\w.]|\.(?:$|\s))|\b(3fbdede|b98e06e|a6ca858b|14e39628|c0067251|69f1d82b|42313e92f)",
+        r"(?:^|[^\w.-])(0\.\d\.0)(?:$|[^\w.]|\.(?:$|\s))|\b(3fbdede|b98e06e|a6ca858b|14e39628|c0067251|69f1d82b)",
     )
     .expect("valid");
 

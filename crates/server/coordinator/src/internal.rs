@@ -5,4 +5,4 @@ pub use crate::group::streams::describe::{describe_streams_group, update_topolog
 pub use crate::group::streams::settings::StreamsSettings;
 pub use crate::runtime::reads::View;
 pub use crate::transaction::confirmation::confirm_leadership_on_error;
-pub use crate::transaction::lost_state::{CheckedRequest, PartitionProducer};
+pub use crate::transaction::lost_state::{LossCheck, PartitionProducer};

@@ -28,6 +28,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use ottla_log::internal::Task;
 use ottla_wire::common::clock::Clock;
+use ottla_wire::internal::Backoff;
 use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::codec::EncodeError;
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -120,6 +121,11 @@ pub trait Shard: Send + 'static {
     type Record: Send;
     type AfterCommit: Send;
     type Parked: Send;
+
+    /// Whether brokers call this shard for many clients in one request. A delay would hold up all
+    /// of them, so a call fails at once while the partition is below its minimum ISR.
+    #[doc(hidden)]
+    const SERVES_BROKERS: bool = false;
 
     /// Returns a record's key and value for the log.
     fn encode(record: &Self::Record) -> Result<(Bytes, Option<Bytes>), EncodeError>;
@@ -248,6 +254,13 @@ pub trait PartitionWriter: Send + Sync + 'static {
         offset: i64,
     ) -> impl Future<Output = Result<(), ErrorCode>> + Send;
 
+    /// Returns whether too few replicas are in sync for a commit.
+    #[doc(hidden)]
+    fn is_below_min_isr(&self, partition: i32) -> bool {
+        let _ = partition;
+        false
+    }
+
     /// Returns whether another broker has taken over, even if the metadata does not show it yet.
     #[doc(hidden)]
     fn is_deposed(&self, partition: i32) -> bool {
@@ -298,18 +311,24 @@ pub fn operation_error(error: ErrorCode) -> ErrorCode {
     }
 }
 
-/// How long the response to a write waits if the partition has too few in-sync replicas.
+/// How long the response to a group's write waits if the partition has too few in-sync replicas.
 ///
 /// Differs: Kafka appends the records, and responds when their commit times out. Without any delay,
 /// each client would retry ten times a second.
 const REFUSAL_DELAY: Duration = Duration::from_secs(1);
 
 /// Returns [`operation_error`] for a failed write, after the delay that the failure calls for.
-async fn write_failed(error: ErrorCode) -> ErrorCode {
-    if error == ErrorCode::NotEnoughReplicas {
+async fn write_failed<S: Shard>(error: ErrorCode) -> ErrorCode {
+    if error == ErrorCode::NotEnoughReplicas && !S::SERVES_BROKERS {
         tokio::time::sleep(REFUSAL_DELAY).await;
     }
     operation_error(error)
+}
+
+/// Returns the pause before a shard repeats a write of its own, after this many earlier retries.
+pub(crate) fn retry_delay_ms(retries: u32) -> u64 {
+    const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
+    BACKOFF.exact(retries).as_millis() as u64
 }
 
 /// The maximum number of partitions loaded concurrently.
@@ -348,6 +367,8 @@ enum ShardJob<S: Shard> {
     },
     /// This broker remains the partition's leader in this new epoch.
     ContinueInEpoch(i32),
+    /// The partition has changed otherwise, as when a replica joins or leaves the ISR.
+    Changed,
     Unload,
 }
 
@@ -432,6 +453,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> Runtime<S, W> {
         if let Some(handle) = shards.get_mut(&partition)
             && handle.state.load(Ordering::Acquire) != FAILED
         {
+            let _ = handle.jobs.send(ShardJob::Changed);
             if handle.leader_epoch >= leader_epoch {
                 return;
             }
@@ -542,7 +564,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> Runtime<S, W> {
         let sent = self.send(partition, to_job(operation))?;
         match sent.response(receiver).await? {
             Ok(answer) => answer,
-            Err(error) => Err(write_failed(error).await),
+            Err(error) => Err(write_failed::<S>(error).await),
         }
     }
 
@@ -679,7 +701,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> Runtime<S, W> {
         };
         match self.send(partition, job)?.response(receiver).await? {
             Ok(response) => Ok(response),
-            Err(error) => Err(write_failed(error).await),
+            Err(error) => Err(write_failed::<S>(error).await),
         }
     }
 }

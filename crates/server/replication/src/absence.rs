@@ -4,39 +4,41 @@
 //! Compaction removes a tombstone or marker `delete.retention.ms` after the records that it ends.
 //! A follower that still has those records can have missed it only if both of these hold:
 //!
-//! - It has not fetched for that long.
+//! - It lags by that long, and its leader has not kept the tombstones for it. A leader does so
+//!   while the follower keeps fetching, but another leader knows nothing of it.
 //! - The leader has compacted offsets that the follower has yet to fetch.
 //!
-//! The follower then stops fetching, which keeps it out of the ISR, until `node/repairs/recopy.rs`
-//! has replaced its log.
+//! The follower then empties its log, and fetches it again like a new replica.
 //!
-//! Invariant: nothing that compaction has touched is appended to such a log. So it stays a
-//! consistent older state that can be elected, and a restart detects the absence again.
+//! Invariant: nothing that compaction has touched is appended to such a log, so a restart detects
+//! the absence again.
 
 use std::ops::Range;
 
 use ottla_log::storage::log::LastWrite;
 use ottla_wire::protocol::batch::Batches;
 
-/// The shortest pause that counts as an absence while an empty log is filled. Without it, a copy of
-/// a topic with a tiny `delete.retention.ms` could start over for ever.
-const MIN_FIRST_COPY_ABSENCE_MS: i64 = 30_000;
+/// Returns for how long after a follower's fetch the leader keeps tombstones for it. Without the
+/// minimum, a throttled copy of a topic with a tiny `delete.retention.ms` could start over for ever.
+pub(crate) fn hold_ms(delete_retention_ms: i64) -> i64 {
+    delete_retention_ms.max(30_000)
+}
 
 /// What a follower knows about the time since it last kept up with its leader. Times are by the
 /// wall clock, because they outlast the process.
 #[derive(Debug, Default)]
 pub(crate) struct Absence {
-    /// A time at which this replica could not have missed anything.
+    /// This replica has all that was committed at this time, or was empty then.
     present_ms: i64,
+    /// A high watermark that this replica has yet to reach, and a time at which it was valid.
+    target: Option<(i64, i64)>,
     /// The earliest time at which the pending fetch was sent. Its response proves nothing later,
     /// because the process may have been paused since.
     requested_ms: i64,
-    /// Whether the log was empty, and has not caught up yet.
-    is_first_copy: bool,
-    /// The leader's offsets that must replace the log.
-    pub(crate) awaited_copy: Option<Range<i64>>,
-    /// Why the last attempt to replace the log has failed.
-    pub(crate) failure: Option<String>,
+    /// The epoch of the leader that keeps tombstones for this replica, and the last fetch from it.
+    hold: Option<(i32, i64)>,
+    /// The leader's epoch and log start offset, if the log must be emptied.
+    pub(crate) refill: Option<(i32, i64)>,
 }
 
 impl Absence {
@@ -61,33 +63,43 @@ impl Absence {
         self.requested_ms = now_ms;
     }
 
-    /// Records a response that leaves the follower behind, and returns whether the follower has
-    /// been absent since it last caught up.
-    pub(crate) fn note_response(&mut self, now_ms: i64, delete_retention_ms: i64) -> bool {
-        let limit_ms = if self.is_first_copy {
-            delete_retention_ms.max(MIN_FIRST_COPY_ABSENCE_MS)
-        } else {
-            delete_retention_ms
-        };
+    /// Records a response while the follower lacks the committed offsets in `missing`. Returns
+    /// whether it has been absent since it last caught up.
+    pub(crate) fn note_response(
+        &mut self,
+        now_ms: i64,
+        leader_epoch: i32,
+        missing: Range<i64>,
+        delete_retention_ms: i64,
+    ) -> bool {
+        if let Some((_, at_ms)) = self.target.take_if(|(offset, _)| *offset <= missing.start) {
+            self.note_present(at_ms);
+        }
 
-        let is_absent = now_ms.saturating_sub(self.present_ms) >= limit_ms;
-        if !is_absent {
-            self.note_present(self.requested_ms);
+        let is_held = self.hold.is_some_and(|(epoch, fetched_ms)| {
+            epoch == leader_epoch && now_ms - fetched_ms < hold_ms(delete_retention_ms)
+        });
+        let is_absent = !is_held && now_ms.saturating_sub(self.present_ms) >= delete_retention_ms;
+        if is_absent {
+            self.hold = None;
+            self.target = None;
+        } else {
+            self.hold = Some((leader_epoch, self.requested_ms));
+            self.target.get_or_insert((missing.end, self.requested_ms));
         }
         is_absent
     }
 
-    /// Records that the log was empty when the pending fetch was sent, or is a new copy.
-    pub(crate) fn start_over(&mut self) {
+    /// Records that the log was empty when the pending fetch was sent.
+    pub(crate) fn start_over(&mut self, leader_epoch: i32) {
         self.note_caught_up();
-        self.is_first_copy = true;
+        self.hold = Some((leader_epoch, self.requested_ms));
     }
 
     pub(crate) fn note_caught_up(&mut self) {
         self.note_present(self.requested_ms);
-        self.is_first_copy = false;
-        self.awaited_copy = None;
-        self.failure = None;
+        self.target = None;
+        self.hold = None;
     }
 }
 
@@ -138,7 +150,25 @@ mod tests {
     /// Notes a request and its immediate response. Returns whether the follower was absent.
     fn fetch(absence: &mut Absence, now_ms: i64, delete_retention_ms: i64) -> bool {
         absence.note_request(now_ms);
-        absence.note_response(now_ms, delete_retention_ms)
+        absence.note_response(now_ms, 1, 0..100, delete_retention_ms)
+    }
+
+    #[test]
+    fn a_slow_follower_is_absent_for_a_new_leader_unless_it_lags_by_less_than_the_retention() {
+        const HOUR_MS: i64 = DAY_MS / 24;
+        for (lag_hours, is_absent) in [(2, false), (30, true)] {
+            let mut absence = Absence::new(last_write(NOW_MS, NOW_MS));
+            // The leader commits one offset an hour.
+            let mut fetch = |hour: i64, leader_epoch| {
+                let now_ms = NOW_MS + hour * HOUR_MS;
+                let missing = (hour - lag_hours).max(0)..hour + 1;
+                absence.note_request(now_ms);
+                absence.note_response(now_ms, leader_epoch, missing, DAY_MS)
+            };
+
+            assert!((0..100).all(|hour| !fetch(hour, 1)));
+            assert_eq!(fetch(100, 2), is_absent, "{lag_hours}");
+        }
     }
 
     #[test]
@@ -186,7 +216,7 @@ mod tests {
     fn a_first_copy_continues_without_any_retention_unless_it_is_interrupted() {
         let mut absence = Absence::new(None);
         absence.note_request(NOW_MS);
-        absence.start_over();
+        absence.start_over(1);
         for second in 1..100 {
             assert!(!fetch(&mut absence, NOW_MS + second * 1000, 0));
         }

@@ -29,11 +29,9 @@ pub struct Repairs {
     /// Whether a task takes `logs_with_gaps`, so that followers can wait for it.
     #[doc(hidden)]
     pub fills_holes: AtomicBool,
-    /// The followers that need a new copy of their log, until the node takes them.
+    /// Notified when a follower begins to fill an empty compacted log.
     #[doc(hidden)]
-    pub outdated_logs: Mutex<Vec<TopicPartition>>,
-    #[doc(hidden)]
-    pub outdated_log_found: Notify,
+    pub first_copy_began: Notify,
     pub repaired: AtomicU64,
     pub scrubbed_bytes: AtomicU64,
     /// The number of log scrubs requested so far.

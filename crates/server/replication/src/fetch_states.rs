@@ -15,7 +15,7 @@ use ottla_wire::protocol::messages::fetch_response::PartitionData;
 use ottla_wire::protocol::records::Records;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::task::{JoinSet, spawn_blocking};
-use tracing::{debug, warn};
+use tracing::{debug, info, warn};
 
 use super::follower::{EpochEnd, Position, backoff_ms};
 use super::host::Host;
@@ -56,6 +56,8 @@ enum DiskWork {
     Diverged(EpochEnd),
     /// Resets the log into the range of the leader's.
     Reset { start: i64, end: i64 },
+    /// Empties a compacted log that may have missed tombstones; see [`super::absence`].
+    Refill,
 }
 
 type DiskJob = Box<dyn FnOnce() -> Result<Position, PartitionAppendError> + Send>;
@@ -81,6 +83,7 @@ struct FollowedPartition {
     is_start_verified: bool,
     /// The failures since the last response that could be appended.
     failures: u32,
+    is_failure_logged: bool,
 }
 
 impl FollowedPartition {
@@ -106,7 +109,17 @@ impl FollowedPartition {
         let position = self
             .partition
             .append_as_follower(self.leader_epoch, &fetched)?;
+        if self.partition.awaits_refill() {
+            return Ok(position);
+        }
+
         self.failures = 0;
+        if std::mem::take(&mut self.is_failure_logged) {
+            info!(
+                "{}: copying from the leader again",
+                self.partition.topic_partition()
+            );
+        }
         self.partition.copy_state.copied(data.high_watermark);
 
         if !records.is_empty() {
@@ -221,6 +234,7 @@ impl FetchStates {
                 caught_up_ms: None,
                 is_start_verified: false,
                 failures: 0,
+                is_failure_logged: false,
             },
         );
         self.start_fetching(key);
@@ -341,7 +355,7 @@ impl FetchStates {
                 epoch: diverging.epoch,
                 end_offset: diverging.end_offset,
             };
-            return self.start_disk_work(key, DiskWork::Diverged(leader));
+            return self.start_disk_work(key, asked, DiskWork::Diverged(leader));
         }
 
         let partition = &followed.partition;
@@ -353,7 +367,7 @@ impl FetchStates {
                     epoch: asked.last_fetched_epoch,
                     end_offset: asked.fetch_offset,
                 };
-                return self.start_disk_work(key, DiskWork::Diverged(hole));
+                return self.start_disk_work(key, asked, DiskWork::Diverged(hole));
             }
             Err(error) => return self.handle_failure(key, error),
         }
@@ -384,7 +398,9 @@ impl FetchStates {
                     let append = followed.deferred_append(&self.host, asked, data, room);
                     return self.spawn_disk_work(key, DiskWork::NewSegment, needs_sync, append);
                 }
-                Err(_) if needs_sync => return self.start_disk_work(key, DiskWork::NewSegment),
+                Err(_) if needs_sync => {
+                    return self.start_disk_work(key, asked, DiskWork::NewSegment);
+                }
                 _ => {}
             }
         }
@@ -460,10 +476,8 @@ impl FetchStates {
 
     /// Stops fetching a partition while a blocking thread works on its log, so that the other
     /// partitions do not wait for the fsyncs. The partition checks the leader epoch on that thread.
-    fn start_disk_work(&mut self, key: PartitionKey, work: DiskWork) {
-        let (Some((partition, leader_epoch)), Some(asked)) =
-            (self.followed(key), self.session.position(key))
-        else {
+    fn start_disk_work(&mut self, key: PartitionKey, asked: Position, work: DiskWork) {
+        let Some((partition, leader_epoch)) = self.followed(key) else {
             return;
         };
 
@@ -486,6 +500,7 @@ impl FetchStates {
                 asked,
                 partition.restart_as_follower(leader_epoch, start, end),
             ),
+            DiskWork::Refill => partition.begin_refill(leader_epoch),
         };
 
         self.spawn_disk_work(key, work, true, Box::new(run));
@@ -515,7 +530,7 @@ impl FetchStates {
             let work = self.busy.remove(&key).flatten();
             if let (Some(work), Some(followed)) = (work, self.followed.get_mut(&key)) {
                 match work {
-                    DiskWork::NewSegment => {}
+                    DiskWork::NewSegment | DiskWork::Refill => {}
                     DiskWork::Diverged(_) => followed.is_start_verified = false,
                     DiskWork::Reset { .. } => followed.is_start_verified |= result.is_ok(),
                 }
@@ -534,11 +549,13 @@ impl FetchStates {
         start: Result<i64, ErrorCode>,
         end: Result<i64, ErrorCode>,
     ) {
-        if self.session.position(key).is_none() {
+        let Some(asked) = self.session.position(key) else {
             return;
-        }
+        };
         match (start, end) {
-            (Ok(start), Ok(end)) => self.start_disk_work(key, DiskWork::Reset { start, end }),
+            (Ok(start), Ok(end)) => {
+                self.start_disk_work(key, asked, DiskWork::Reset { start, end })
+            }
             (Err(error), _) | (_, Err(error)) => {
                 self.handle_failure(key, PartitionAppendError::Refused(error))
             }
@@ -558,6 +575,10 @@ impl FetchStates {
         let Some(followed) = self.followed.get_mut(&key) else {
             return;
         };
+
+        if followed.partition.awaits_refill() {
+            return self.start_disk_work(key, position, DiskWork::Refill);
+        }
 
         if !followed.is_start_verified && followed.partition.needs_leader_log_start() {
             let probe = Position {
@@ -611,10 +632,14 @@ impl FetchStates {
         match &error {
             // The directory logs once that it is full.
             PartitionAppendError::Log(AppendError::Storage(error)) if error.is_full() => {}
-            PartitionAppendError::Log(_) => warn!(
-                "{name}: could not copy from broker {}, trying again: {error}",
-                self.leader
-            ),
+            PartitionAppendError::Log(_) if followed.is_failure_logged => {}
+            PartitionAppendError::Log(_) => {
+                followed.is_failure_logged = true;
+                warn!(
+                    "{name}: could not copy from broker {}, trying again: {error}",
+                    self.leader
+                );
+            }
             PartitionAppendError::Refused(ErrorCode::TopicAuthorizationFailed)
                 if followed.failures == 1 =>
             {

@@ -22,6 +22,8 @@ pub(super) struct Gaps {
     caught_up_under: Option<Arc<LogConfig>>,
     /// Whether the node has finished or abandoned its attempt to fill the holes.
     pub(super) is_repair_over: bool,
+    /// The replicas that this one, as the leader, has yet to ask about its gaps. `None` means all.
+    pub(super) awaited_replicas: Option<Vec<i32>>,
 }
 
 impl Gaps {
@@ -41,6 +43,16 @@ impl Gaps {
 
     pub(super) fn first_gap_end(&self) -> Option<i64> {
         self.unconfirmed.front().map(|gap| gap.end)
+    }
+
+    /// Returns whether `offsets` overlap a gap that some replica may be able to fill.
+    pub(super) fn is_unverified(&self, offsets: Range<i64>) -> bool {
+        let overlaps = |gap: &Range<i64>| gap.start < offsets.end && offsets.start < gap.end;
+        self.unconfirmed.iter().any(overlaps)
+            && self
+                .awaited_replicas
+                .as_ref()
+                .is_none_or(|ids| !ids.is_empty())
     }
 
     /// Discards the gap that ends at offset `end`.

@@ -22,6 +22,7 @@ mod isr;
 mod last_copy;
 #[doc(hidden)]
 pub mod leader_wait;
+mod loss;
 mod outdated;
 mod reads;
 mod stalls;
@@ -55,6 +56,7 @@ use super::waiters::{Registration, Waiter, WaiterSet};
 pub use following::FetchedRecords;
 pub use isr::AcceptedIsr;
 use last_copy::LastCopyTracker;
+use loss::LossTracker;
 pub use reads::{FetchOutcome, FetchParams};
 use state_lock::StateLock;
 use syncs::SyncState;
@@ -144,6 +146,7 @@ struct State<L> {
     /// The other replicas of a partition that this broker leads. `None` if there are none.
     followers: Option<Mutex<Followers>>,
     tier_status: TierStatus,
+    losses: LossTracker,
 }
 
 impl<L: ReplicaLog> Partition<L> {
@@ -181,6 +184,7 @@ impl<L: ReplicaLog> Partition<L> {
             lost_leadership_ms: None,
             followers: None,
             tier_status: TierStatus::Unknown,
+            losses: LossTracker::default(),
         };
 
         let partition = Partition {
@@ -383,17 +387,48 @@ impl<L: ReplicaLog> Partition<L> {
 
     /// Waits until [`Partition::is_committed`] returns true, or returns its error.
     pub async fn committed(&self, offset: i64, since_epoch: i32) -> Result<(), ErrorCode> {
-        if self.is_committed(offset, since_epoch)? {
+        self.wait_until(|| self.is_committed(offset, since_epoch))
+            .await
+    }
+
+    /// Like [`Partition::committed`], but fails once too few replicas are in sync for a commit.
+    #[doc(hidden)]
+    pub async fn committed_unless_degraded(
+        &self,
+        offset: i64,
+        since_epoch: i32,
+    ) -> Result<(), ErrorCode> {
+        self.wait_until(|| match self.is_committed(offset, since_epoch)? {
+            false if self.is_below_min_isr() => Err(ErrorCode::NotEnoughReplicasAfterAppend),
+            is_committed => Ok(is_committed),
+        })
+        .await
+    }
+
+    async fn wait_until(
+        &self,
+        is_done: impl Fn() -> Result<bool, ErrorCode>,
+    ) -> Result<(), ErrorCode> {
+        if is_done()? {
             return Ok(());
         }
 
         // Check again after registering, so that a change in between is not missed.
         let waiter = Waiter::new();
         let _registration = self.register(&waiter);
-        while !self.is_committed(offset, since_epoch)? {
+        while !is_done()? {
             waiter.woken().await;
         }
         Ok(())
+    }
+
+    /// Returns whether this broker leads with too few replicas in sync for a commit.
+    #[doc(hidden)]
+    pub fn is_below_min_isr(&self) -> bool {
+        let state = self.state();
+        state.leader_log(self.host.broker_id).is_ok_and(|log| {
+            (state.registration.isr.len() as i64) < state.effective_min_insync_replicas(log)
+        })
     }
 
     /// Returns how many times this partition has woken its waiting requests.
@@ -446,7 +481,8 @@ impl<L: ReplicaLog> Partition<L> {
                 self.is_deposed.store(false, Ordering::Release);
             }
 
-            state.registration = Arc::clone(registration);
+            let before = std::mem::replace(&mut state.registration, Arc::clone(registration));
+            state.losses.note_change(&self.host, &before, registration);
             let is_new = known_epoch < registration.partition_epoch;
             state.take_role(&self.host, is_new)
         };
@@ -568,7 +604,14 @@ impl Partition {
 
         let limit = self.max_decompressed_message_bytes();
         self.append(required_acks, i32::MAX, |log, leader_epoch| {
-            log.append_inspected(records, content, limit, leader_epoch, append, required_acks == -1)
+            log.append_inspected(
+                records,
+                content,
+                limit,
+                leader_epoch,
+                append,
+                required_acks == -1,
+            )
         })
     }
 

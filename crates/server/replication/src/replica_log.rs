@@ -75,6 +75,12 @@ pub trait ReplicaLog {
         None
     }
     #[doc(hidden)]
+    fn clear_for_refill(&self, offset: i64) -> Result<bool, StorageError> {
+        self.truncate_fully_and_start_at(offset).map(|()| true)
+    }
+    #[doc(hidden)]
+    fn keep_deletions_for(&self, _follower: i32, _position: Option<(i64, u64)>) {}
+    #[doc(hidden)]
     fn has_lost_end(&self) -> bool {
         false
     }
@@ -119,6 +125,14 @@ impl ReplicaLog for Log {
 
     fn last_write(&self) -> Option<LastWrite> {
         self.last_write()
+    }
+
+    fn clear_for_refill(&self, offset: i64) -> Result<bool, StorageError> {
+        self.clear_for_refill(offset)
+    }
+
+    fn keep_deletions_for(&self, follower: i32, position: Option<(i64, u64)>) {
+        self.keep_deletions_for(follower, position)
     }
 
     fn is_tiered(&self) -> bool {

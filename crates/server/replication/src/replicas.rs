@@ -18,8 +18,8 @@ mod strays;
 mod switch_off;
 mod tiers;
 
-use std::collections::BTreeSet;
 use std::collections::hash_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU32;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
@@ -154,27 +154,35 @@ impl Replicas {
         }
     }
 
-    /// Lets the clean-shutdown files say until when the compacted replicas have kept up, so that a
-    /// short restart is not taken for an absence.
+    /// Stores until when each compacted replica has kept up, so that a restart is not taken for an
+    /// absence. Unless `is_final`, the times are rounded down, so that the file rarely changes.
     #[doc(hidden)]
-    pub fn save_replicated_time(&self) {
+    pub fn checkpoint_fetch_times(&self, is_final: bool) {
         let image = self.image();
-        let is_compacted = |topic: &str| (self.log_configs)(&image, topic).cleanup_policy.compact;
+        let mut times = BTreeMap::new();
+        for (name, topic) in self.topics.read().iter() {
+            let config = (self.log_configs)(&image, name);
+            if !config.cleanup_policy.compact {
+                continue;
+            }
 
-        let mut times = Vec::new();
-        for partition in self.partitions() {
-            let name = partition.topic_partition();
-            let registration = image.topics.partition(&name.topic, name.partition);
-            let is_replicated =
-                registration.is_some_and(|registration| registration.replicas.len() > 1);
-            if is_replicated && is_compacted(&name.topic) {
-                partition.note_if_in_sync(&image);
-                times.push(partition.present_ms());
+            let step_ms = if is_final {
+                1
+            } else {
+                (config.delete_retention_ms / 16).max(1)
+            };
+            for (&index, partition) in &topic.partitions {
+                let registration = image.topics.partition(name, index);
+                if registration.is_some_and(|registration| registration.replicas.len() > 1) {
+                    partition.note_if_in_sync(&image);
+                    let at_ms = partition.present_ms();
+                    times.insert(partition.topic_partition().clone(), at_ms - at_ms % step_ms);
+                }
             }
         }
 
-        if let Some(earliest_ms) = times.into_iter().min() {
-            self.log_dirs.set_replicated_ms(earliest_ms);
+        if !times.is_empty() {
+            self.log_dirs.checkpoint_fetch_times(&times);
         }
     }
 
@@ -574,7 +582,12 @@ impl Replicas {
             Arc::clone(registration),
             log,
         ));
-        partition.note_present(self.log_dirs.replicated_ms());
+        if !self.loaded.load(Ordering::SeqCst) {
+            partition.note_last_stop(self.log_dirs.last_stop());
+        }
+        if let Some(at_ms) = self.log_dirs.take_fetch_time(partition.topic_partition()) {
+            partition.note_present(at_ms);
+        }
         partition.set_max_decompressed_message_bytes((self.record_limits)(image, &topic.name));
         self.register_group_commit(&partition);
 

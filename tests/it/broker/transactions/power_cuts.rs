@@ -3,7 +3,8 @@
 use std::path::PathBuf;
 
 use tempfile::TempDir;
-use test_support::files::SyncedLogs;
+use test_support::broker::NO_SYNCS;
+use test_support::files::{SyncedLogs, page_cache_file, reboot};
 use test_support::wait::{eventually, wait_until};
 
 use super::*;
@@ -16,6 +17,8 @@ const NO_SWEEPS: &str = "transaction.abort.timed.out.transaction.cleanup.interva
 struct Machine {
     broker: Option<Broker>,
     dir: PathBuf,
+    /// Without syncs, which is not the default, any log can lose its tail.
+    syncs: bool,
     _keep: TempDir,
 }
 
@@ -30,10 +33,15 @@ struct Survivor {
 
 impl Machine {
     fn start() -> Machine {
+        Machine::start_with(false)
+    }
+
+    fn start_with(syncs: bool) -> Machine {
         let (keep, dir) = data_dir();
         let mut machine = Machine {
             broker: None,
             dir,
+            syncs,
             _keep: keep,
         };
 
@@ -41,12 +49,24 @@ impl Machine {
         connection.create_topic("t", 1);
         connection.create_topic("u", 1);
         connection.await_coordinator(0, "g");
+        wait_until("the boot is noted", || {
+            page_cache_file(&machine.dir).exists()
+        });
         machine
     }
 
     fn boot(&mut self, setting: &str) -> Connection {
         let dir = self.dir.display().to_string();
-        let broker = Broker::start_with(&["--data", &dir, "--override", setting]);
+        let mut options = vec!["--data", &dir, "--override", setting];
+        // The checkpoint would reveal a cut that is meant to go unnoticed.
+        options.extend([
+            "--override",
+            "replica.high.watermark.checkpoint.interval.ms=3600000",
+        ]);
+        if !self.syncs {
+            options.extend(["--override", NO_SYNCS]);
+        }
+        let broker = Broker::start_with(&options);
         self.broker.insert(broker).connect()
     }
 
@@ -65,6 +85,12 @@ impl Machine {
     fn cut_power(&mut self, synced: &SyncedLogs) {
         self.kill();
         synced.lose_later_writes();
+    }
+
+    #[cfg(target_os = "linux")]
+    fn cut_unnoticed(&mut self, synced: &SyncedLogs) {
+        self.kill();
+        synced.cut_unnoticed();
     }
 }
 
@@ -240,7 +266,58 @@ fn a_commit_fails_if_the_coordinator_has_forgotten_one_of_its_partitions() {
     }
 }
 
+/// Writes to `t` and `u` in a transaction, and returns its producer and the state of `u` before.
+fn open_transaction(machine: &Machine, bumps_epoch: bool) -> (Survivor, SyncedLogs) {
+    let mut connection = machine.connect();
+    let mut producer = Producer::new(&mut connection, "id", bumps_epoch);
+    producer.write("t", "debit");
+    let synced = SyncedLogs::of(&machine.dir, "u");
+    producer.sequence = 0;
+    producer.write("u", "credit");
+    (Survivor::of(&producer), synced)
+}
+
 #[test]
+fn a_commit_fails_if_a_partition_has_lost_its_records() {
+    // A synced transaction log is not suspect itself.
+    for (bumps_epoch, syncs_state) in [(false, false), (true, false), (true, true)] {
+        let mut machine = Machine::start_with(syncs_state);
+        if syncs_state {
+            let address = machine
+                .broker
+                .as_ref()
+                .expect("it runs")
+                .address
+                .to_string();
+            let config = "flush.messages=1000000";
+            let alter = ["--alter", "--topic", "u", "--add-config", config];
+            let arguments = [&["--bootstrap-server", &address][..], &alter].concat();
+            test_support::programs::tool("kafka-configs", &arguments);
+        }
+        let (survivor, synced) = open_transaction(&machine, bumps_epoch);
+
+        machine.cut_power(&synced);
+        let mut connection = machine.boot(NO_SWEEPS);
+        let ended = survivor.reconnect(&mut connection).end(true);
+        assert_eq!(ended.error_code, ErrorCode::ProducerFenced.code());
+        assert_works_again(&machine, bumps_epoch, &[]);
+    }
+}
+
+#[test]
+fn a_power_failure_of_a_node_with_default_settings_fences_nobody() {
+    let mut machine = Machine::start_with(true);
+    let (survivor, _) = open_transaction(&machine, true);
+
+    machine.kill();
+    reboot(&machine.dir);
+    let mut connection = machine.boot(NO_SWEEPS);
+    survivor.reconnect(&mut connection).commit();
+    assert_eq!(read(&mut connection, "u", READ_COMMITTED).0, ["credit"]);
+}
+
+#[test]
+#[cfg(target_os = "linux")]
 fn records_whose_abort_marker_is_lost_do_not_join_the_next_transaction() {
     let mut machine = Machine::start();
     let mut connection = machine.connect();
@@ -251,13 +328,14 @@ fn records_whose_abort_marker_is_lost_do_not_join_the_next_transaction() {
     producer.wait_for("CompleteAbort");
     let survivor = Survivor::of(&producer);
 
-    machine.cut_power(&synced);
+    machine.cut_unnoticed(&synced);
     let mut connection = machine.boot(NO_SWEEPS);
     let committed = survivor.reconnect(&mut connection).commit_each("next", 1);
     assert_eq!(read(&mut connection, "t", READ_COMMITTED).0, committed);
 }
 
 #[test]
+#[cfg(target_os = "linux")]
 fn a_crash_that_loses_nothing_disturbs_no_producer() {
     for bumps_epoch in [false, true] {
         let mut machine = Machine::start();
@@ -271,7 +349,7 @@ fn a_crash_that_loses_nothing_disturbs_no_producer() {
         let synced = SyncedLogs::of(&machine.dir, "u");
         other.commit();
 
-        machine.cut_power(&synced);
+        machine.cut_unnoticed(&synced);
         let mut connection = machine.boot(QUICK_SWEEPS);
         wait_until("the orphan is aborted", || {
             latest_offset(&mut connection, "u", READ_COMMITTED) == 2
@@ -292,16 +370,22 @@ fn a_crash_that_loses_nothing_disturbs_no_producer() {
 }
 
 #[test]
-fn a_clean_restart_keeps_the_producer_id() {
+fn a_clean_restart_keeps_a_running_producer_and_its_producer_id() {
     let mut machine = Machine::start();
     let mut connection = machine.connect();
     let mut producer = Producer::new(&mut connection, "id", true);
-    producer.commit_each("first", 2);
-    let before = Survivor::of(&producer);
+    producer.write("t", "open");
+    let survivor = Survivor::of(&producer);
 
     machine.stop();
+    reboot(&machine.dir);
     let mut connection = machine.boot(NO_SWEEPS);
+    let mut producer = survivor.reconnect(&mut connection);
+    producer.commit();
+    let before = Survivor::of(&producer);
+
     let after = Producer::new(&mut connection, "id", true);
     assert_eq!(after.producer_id, before.producer_id);
     assert_eq!(after.epoch, before.epoch + 1);
+    assert_works_again(&machine, true, &["open".to_owned()]);
 }

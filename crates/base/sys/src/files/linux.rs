@@ -43,6 +43,23 @@ pub fn read_cached(file: &File, buffer: &mut [u8], position: u64) -> Result<(), 
     }
 }
 
+/// Identifies the page cache of the file system that holds `path`: the boot and, where `/sys` shows
+/// it, the file system's instance. That changes when the disk is mounted anew, but is the same in
+/// every container and mount namespace.
+pub fn page_cache_id(path: &Path) -> Option<String> {
+    let boot_id = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
+    let device = std::fs::metadata(path).ok()?.dev();
+
+    let (major, minor) = (rustix::fs::major(device), rustix::fs::minor(device));
+    let device = std::fs::read_link(format!("/sys/dev/block/{major}:{minor}")).unwrap_or_default();
+    let instance = device.file_name().and_then(|name| {
+        let entry = |kind| std::fs::metadata(Path::new("/sys/fs").join(kind).join(name)).ok();
+        ["ext4", "xfs"].into_iter().find_map(entry)
+    });
+    let instance = instance.map_or(0, |entry| entry.ino());
+    Some(format!("{} {instance}", boot_id.trim()))
+}
+
 /// Opens a file for reads that bypass the page cache. They must be aligned to the disk's blocks.
 pub fn open_uncached(path: &Path) -> io::Result<File> {
     File::options()

@@ -27,6 +27,10 @@ impl OpenFileName {
     }
 }
 
+pub fn page_cache_id(_: &Path) -> Option<String> {
+    None
+}
+
 pub fn read_cached(_: &File, _: &mut [u8], _: u64) -> Result<(), CacheError> {
     Err(CacheError::Unsupported)
 }

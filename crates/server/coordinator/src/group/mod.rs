@@ -118,6 +118,12 @@ pub enum AfterCommit {
     ClassicMemberJoined(Box<ClassicMemberJoined>),
     /// Completes the downgrade of a consumer group to a classic group.
     ConvertedToClassic(Box<ConversionToClassic>),
+    /// Logs the removal of a member that has missed a deadline.
+    MemberFenced {
+        group_id: String,
+        member_id: String,
+        reason: &'static str,
+    },
 }
 
 /// The data for the response to a classic member that joined a consumer group.
@@ -443,38 +449,51 @@ impl GroupShard {
 
     /// Handles an expired timer of a consumer, share or streams group member.
     fn on_member_timer(&mut self, now: Now, key: TimerKey, action: TimerAction) -> Effects {
-        let effects = match &key {
+        let (group_id, member_id, reason) = match &key {
             TimerKey::Session {
                 group_id,
                 member_id,
-            } => self.fence_on_timeout(now, group_id, member_id, "the member session expired"),
+            } => (group_id, member_id, "the member session expired"),
             TimerKey::Rebalance {
                 group_id,
                 member_id,
-            } => match action {
-                TimerAction::FenceIfInEpoch { member_epoch } => {
-                    self.on_rebalance_timeout(now, group_id, member_id, member_epoch)
-                }
-                _ => Effects::default(),
-            },
+            } => {
+                let reason = "it did not revoke its assignment within the rebalance timeout";
+                (group_id, member_id, reason)
+            }
             TimerKey::ClassicJoin {
                 group_id,
                 member_id,
             } => {
                 let reason = "the classic member failed to join within the rebalance timeout";
-                self.fence_on_timeout(now, group_id, member_id, reason)
+                (group_id, member_id, reason)
             }
             TimerKey::ClassicSync {
                 group_id,
                 member_id,
-            } => {
-                let reason = "the member failed to sync within timeout";
-                self.fence_on_timeout(now, group_id, member_id, reason)
+            } => (
+                group_id,
+                member_id,
+                "the member failed to sync within timeout",
+            ),
+            _ => return Effects::default(),
+        };
+
+        let mut effects = match action {
+            TimerAction::FenceIfInEpoch { member_epoch } => {
+                self.on_rebalance_timeout(now, group_id, member_id, member_epoch)
             }
-            _ => Effects::default(),
+            _ => self.fence_on_timeout(now, group_id, member_id),
         };
 
         if !effects.records.is_empty() {
+            effects
+                .after_commit
+                .get_or_insert_with(|| AfterCommit::MemberFenced {
+                    group_id: group_id.clone(),
+                    member_id: member_id.clone(),
+                    reason,
+                });
             // Schedule a retry in case the write fails. It is a no-op once the member is removed.
             self.timers.schedule(now, key, FENCE_RETRY_MS, action);
         }
@@ -482,19 +501,11 @@ impl GroupShard {
         effects
     }
 
-    fn fence_on_timeout(
-        &mut self,
-        now: Now,
-        group_id: &str,
-        member_id: &str,
-        reason: &str,
-    ) -> Effects {
+    fn fence_on_timeout(&mut self, now: Now, group_id: &str, member_id: &str) -> Effects {
         match self.groups.get(group_id) {
-            Some(Group::Consumer(_)) => {
-                self.fence_consumer_member(now, group_id, member_id, reason)
-            }
-            Some(Group::Share(_)) => self.fence_share_member(group_id, member_id, reason),
-            Some(Group::Streams(_)) => self.fence_streams_member(now, group_id, member_id, reason),
+            Some(Group::Consumer(_)) => self.fence_consumer_member(now, group_id, member_id),
+            Some(Group::Share(_)) => self.fence_share_member(group_id, member_id),
+            Some(Group::Streams(_)) => self.fence_streams_member(now, group_id, member_id),
             Some(Group::Classic(_)) | None => Effects::default(),
         }
     }
@@ -663,6 +674,21 @@ impl Shard for GroupShard {
             }
             AfterCommit::ConvertedToClassic(conversion) => {
                 self.converted_to_classic(now, *conversion)
+            }
+            AfterCommit::MemberFenced {
+                group_id,
+                member_id,
+                reason,
+            } => {
+                if result.is_ok() {
+                    tracing::info!(
+                        group = group_id,
+                        member = member_id,
+                        reason,
+                        "member is fenced"
+                    );
+                }
+                Effects::default()
             }
         }
     }

@@ -186,13 +186,14 @@ impl<S: Shard> PendingReads<S> {
 
     /// Completes reads that are ready or timed out, and loads, refreshes or drops the committed
     /// copy. `since_ms` is the append time of the oldest uncommitted batch. Returns the next poll
-    /// time. All times are monotonic.
+    /// time. All times are monotonic. With `fails_at_once`, no read waits for a commit.
     pub(super) fn poll(
         &mut self,
         log: &Arc<impl PartitionLoader>,
         latest: &S,
         since_ms: Option<u64>,
         now_ms: u64,
+        fails_at_once: bool,
     ) -> Option<u64> {
         let overdue_ms = since_ms.map_or(u64::MAX, |since_ms| {
             since_ms.saturating_add(COMMIT_STALL_MS)
@@ -207,8 +208,11 @@ impl<S: Shard> PendingReads<S> {
         }
 
         self.serve_from_committed_copy(latest);
+        let has_failed = |waiting: &mut WaitingRead<S>| {
+            waiting.deadline_ms <= now_ms || (fails_at_once && waiting.min_offset.is_none())
+        };
         self.waiting
-            .extract_if(.., |waiting| waiting.deadline_ms <= now_ms)
+            .extract_if(.., has_failed)
             .for_each(|waiting| waiting.read.finish(Err(ErrorCode::RequestTimedOut)));
 
         // An existing copy catches up at once. A new one is loaded only when a commit has stalled.

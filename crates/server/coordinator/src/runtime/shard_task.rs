@@ -17,7 +17,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 use super::reads::PendingReads;
 use super::{
     ACTIVE, Completed, EffectsOf, FAILED, ParkingOperation, PartitionLoader, PartitionWriter,
-    Reply, Shard, ShardJob, TransactionMarker, TransactionalProducer, WaiterId,
+    Reply, Shard, ShardJob, TransactionMarker, TransactionalProducer, WaiterId, retry_delay_ms,
 };
 use crate::timers::Now;
 
@@ -95,6 +95,20 @@ pub(super) struct ShardTask<S: Shard, W> {
     uncommitted: VecDeque<UncommittedBatch<S>>,
     /// Why the last append has failed, if it has.
     append_error: Option<ErrorCode>,
+    /// Whether requests fail instead of waiting for a commit; see [`Shard::SERVES_BROKERS`].
+    fails_at_once: bool,
+    /// While the partition refuses appends, all timers share one backoff. These are the number of
+    /// its rounds so far, and the monotonic time of the next.
+    timer_retries: u32,
+    timers_resume_ms: u64,
+}
+
+/// Returns whether an append's error concerns all appends to the partition.
+fn is_outage(error: ErrorCode) -> bool {
+    matches!(
+        error,
+        ErrorCode::NotEnoughReplicas | ErrorCode::KafkaStorageError
+    )
 }
 
 type CommitWait = Pin<Box<dyn Future<Output = Result<(), ErrorCode>> + Send>>;
@@ -122,6 +136,9 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
             batches: VecDeque::new(),
             uncommitted: VecDeque::new(),
             append_error: None,
+            fails_at_once: false,
+            timer_retries: 0,
+            timers_resume_ms: 0,
         }
     }
 
@@ -135,14 +152,20 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
         jobs: mpsc::UnboundedReceiver<ShardJob<S>>,
     ) {
         let partition = self.partition;
+        let mut is_outdated = false;
         // The task moves to a blocking thread for the load, and comes back with the result.
         let loaded = loop {
             // Poll: no metadata signals that a log was repaired, or created after a full disk.
-            while self.log.lacks_log(partition) {
+            while is_outdated || self.log.lacks_log(partition) {
                 if jobs.is_closed() {
                     return;
                 }
                 tokio::time::sleep(LOG_POLL_INTERVAL).await;
+
+                // An empty shard depends on the partition's state, which may have changed.
+                self.shard = self.reads.new_shard();
+                self.shard.begin_epoch(self.since_epoch);
+                is_outdated = false;
             }
 
             // Loads stuck on a hung disk may hold all semaphore permits.
@@ -159,9 +182,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
                 // The log may be repaired, so start again with an empty shard.
                 Ok((task, Err(ErrorCode::KafkaStorageError))) if !jobs.is_closed() => {
                     self = task;
-                    self.shard = self.reads.new_shard();
-                    self.shard.begin_epoch(self.since_epoch);
-                    tokio::time::sleep(LOG_POLL_INTERVAL).await;
+                    is_outdated = true;
                 }
                 loaded => break loaded,
             }
@@ -178,6 +199,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
                 // The log's tail may be uncommitted, so hide it from clients until it commits.
                 task.add_uncommitted(end_offset, Vec::new());
                 task.reads.loaded_offset = end_offset;
+                task.check_isr();
                 let now = task.now();
                 let effects = task.shard.on_loaded(now);
                 task.queue_effects(effects, None);
@@ -222,11 +244,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
         let mut commit_wait: Option<CommitWait> = None;
         loop {
             // Poll timers on every iteration, so that a busy queue does not delay them.
-            while let Some(effects) = self.shard.poll(self.now()) {
-                self.queue_effects(effects, None);
-                // Flush first, because the next timer may depend on these records.
-                self.flush().await;
-            }
+            self.run_timers().await;
 
             self.expire_waits();
             self.flush().await;
@@ -235,7 +253,9 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
             }
 
             let deadlines = [
-                self.shard.next_deadline(),
+                self.shard
+                    .next_deadline()
+                    .map(|deadline_ms| deadline_ms.max(self.timers_resume_ms)),
                 self.next_expiry(),
                 self.poll_reads(),
             ];
@@ -271,6 +291,43 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
         }
     }
 
+    /// Runs the timers that are due, unless they are backing off.
+    async fn run_timers(&mut self) {
+        let mut now = self.now();
+        if now.monotonic_ms < self.timers_resume_ms {
+            return;
+        }
+
+        let mut is_refused = false;
+        while let Some(effects) = self.shard.poll(now) {
+            let writes = !effects.records.is_empty();
+            self.queue_effects(effects, None);
+            // Flush first, because the next timer may depend on these records.
+            self.flush().await;
+
+            // The time stands still after a refusal, or slow retries could fall due for ever.
+            is_refused |= writes && self.append_error.is_some_and(is_outage);
+            if !is_refused {
+                now = self.now();
+            }
+        }
+
+        if is_refused {
+            self.timers_resume_ms = self.clock.monotonic_ms() + retry_delay_ms(self.timer_retries);
+            self.timer_retries = self.timer_retries.saturating_add(1);
+        }
+    }
+
+    /// Ends the timers' backoff, because the partition may take appends again.
+    fn resume_timers(&mut self) {
+        self.timer_retries = 0;
+        self.timers_resume_ms = 0;
+    }
+
+    fn check_isr(&mut self) {
+        self.fails_at_once = S::SERVES_BROKERS && self.log.is_below_min_isr(self.partition);
+    }
+
     fn add_uncommitted(&mut self, end_offset: i64, pending: Vec<CommitWaiter<S>>) {
         let since_ms = self.clock.monotonic_ms();
         self.uncommitted.push_back(UncommittedBatch {
@@ -290,6 +347,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
             &self.shard,
             self.uncommitted.front().map(|batch| batch.since_ms),
             self.clock.monotonic_ms(),
+            self.fails_at_once,
         )
     }
 
@@ -328,9 +386,14 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
     /// Fails the waiters whose batches were not committed in time. The batches stay tracked.
     fn expire_waits(&mut self) {
         let now_ms = self.clock.monotonic_ms();
+        if self.fails_at_once {
+            // No event announces a lower `min.insync.replicas`.
+            self.check_isr();
+        }
+
         let has_waiters = |batch: &&mut UncommittedBatch<S>| !batch.pending.is_empty();
         while let Some(oldest) = self.uncommitted.iter_mut().find(has_waiters)
-            && oldest.deadline_ms <= now_ms
+            && (oldest.deadline_ms <= now_ms || self.fails_at_once)
         {
             let pending = std::mem::take(&mut oldest.pending);
             self.complete_waiters(pending, Err(ErrorCode::RequestTimedOut));
@@ -350,6 +413,10 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
                 None | Some(ShardJob::Unload) => return false,
                 Some(ShardJob::ContinueInEpoch(leader_epoch)) => {
                     self.shard.continue_in_epoch(leader_epoch)
+                }
+                Some(ShardJob::Changed) => {
+                    self.resume_timers();
+                    self.check_isr();
                 }
                 Some(ShardJob::Run {
                     operation,
@@ -548,6 +615,14 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
             let earlier_error = std::mem::replace(&mut self.append_error, appended.err());
             match appended {
                 Ok(base_offset) => {
+                    if earlier_error.is_some_and(is_outage) {
+                        self.resume_timers();
+                        tracing::info!(
+                            shard = std::any::type_name::<S>().rsplit("::").next(),
+                            partition = self.partition,
+                            "the coordinator's partition takes appends again"
+                        );
+                    }
                     self.replay_batch(base_offset, batch.producer, batch.replay);
                     self.add_uncommitted(base_offset + count, batch.pending);
                 }
@@ -561,6 +636,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
                             "could not append to the coordinator's partition"
                         );
                     }
+                    self.check_isr();
                     self.complete_waiters(batch.pending, Err(error));
                 }
             }

@@ -576,6 +576,8 @@ impl Shard for ShareShard {
     type AfterCommit = ();
     type Parked = ();
 
+    const SERVES_BROKERS: bool = true;
+
     fn encode(record: &ShareRecord) -> Result<(Bytes, Option<Bytes>), EncodeError> {
         record.encode()
     }

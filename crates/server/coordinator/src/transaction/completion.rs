@@ -7,15 +7,15 @@
 //! Differs: Kafka leaves a transaction prepared for ever if a partition has a later epoch, which
 //! happens when the coordinator's log has lost its tail.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::metadata::{ProducerIdAndEpoch, TransactionMetadata};
 use super::records::TransactionRecord;
-use super::{AfterCommit, Effects, RESUME_BACKOFF_MS, TimerKey, TransactionShard};
-use crate::runtime::TransactionMarker;
+use super::{AfterCommit, Effects, TimerKey, TransactionShard};
+use crate::runtime::{TransactionMarker, retry_delay_ms};
 use crate::timers::Now;
 
 /// A transaction marker and the partitions to write it to.
@@ -32,6 +32,40 @@ pub struct MarkersWritten {
     pub transactional_id: String,
     pub marker: TransactionMarker,
     pub results: Vec<(TopicPartition, ErrorCode)>,
+}
+
+/// The failures after which markers count as blocked. A change of leader causes a few.
+const FAILURES_TO_REPORT: u32 = 3;
+
+/// The prepared transactions whose completion has failed.
+#[derive(Debug, Default)]
+pub(super) struct Retries {
+    /// How often each has failed since the last change of the partitions.
+    failures: BTreeMap<String, u32>,
+    /// Whether the log says that markers are blocked.
+    is_reported: bool,
+}
+
+impl Retries {
+    pub(super) fn end(&mut self, transactional_id: &str) {
+        self.failures.remove(transactional_id);
+        if self.failures.is_empty() && std::mem::take(&mut self.is_reported) {
+            tracing::info!("transaction markers are written again");
+        }
+    }
+
+    /// Logs the first lasting failure of the shard's markers.
+    fn report(&mut self, transactional_id: &str, partition: &TopicPartition, error: ErrorCode) {
+        let is_lasting = self.failures.get(transactional_id) >= Some(&FAILURES_TO_REPORT);
+        if is_lasting && !std::mem::replace(&mut self.is_reported, true) {
+            tracing::warn!(
+                transactional_id,
+                %partition,
+                %error,
+                "a transaction marker cannot be written, so the transaction waits; others may too"
+            );
+        }
+    }
 }
 
 /// What to do after a partition has responded to a marker write.
@@ -171,14 +205,7 @@ impl TransactionShard {
                     waiting.remove(partition);
                     diverged_partition = Some(partition);
                 }
-                MarkerOutcome::Retry => {
-                    tracing::debug!(
-                        transactional_id = id,
-                        %partition,
-                        %error,
-                        "a marker could not be written, will retry"
-                    )
-                }
+                MarkerOutcome::Retry => self.retries.report(id, partition, *error),
                 MarkerOutcome::Abandon => {
                     tracing::warn!(
                         transactional_id = id,
@@ -194,7 +221,7 @@ impl TransactionShard {
 
         let is_complete = waiting.is_empty();
         if let Some(partition) = diverged_partition {
-            self.fence_diverged(id, partition);
+            self.fence_after_loss(now, id, partition);
         }
 
         if is_complete {
@@ -216,13 +243,31 @@ impl TransactionShard {
         }
     }
 
+    /// Schedules the next attempt to complete a transaction, unless it was never prepared.
     pub(super) fn resume_later(&mut self, now: Now, transactional_id: String) {
-        self.timers.schedule(
-            now,
-            TimerKey::Resume(transactional_id),
-            RESUME_BACKOFF_MS,
-            (),
-        );
+        let metadata = self.transactions.get(&transactional_id);
+        if !metadata.is_some_and(|metadata| metadata.state.is_prepared()) {
+            return;
+        }
+
+        let failures = self.retries.failures.entry(transactional_id.clone());
+        let failures = failures.or_default();
+        let delay_ms = retry_delay_ms(*failures).cast_signed();
+        *failures = failures.saturating_add(1);
+        self.timers
+            .schedule(now, TimerKey::Resume(transactional_id), delay_ms, ());
+    }
+
+    /// Retries soon, because the leader or the ISR of a partition may have changed.
+    #[doc(hidden)]
+    pub fn end_backoffs(&mut self, now: Now) {
+        for (id, failures) in &mut self.retries.failures {
+            let key = TimerKey::Resume(id.clone());
+            if std::mem::take(failures) > 1 && self.timers.is_set(&key) {
+                let delay_ms = retry_delay_ms(0).cast_signed();
+                self.timers.schedule(now, key, delay_ms, ());
+            }
+        }
     }
 
     /// Retries the completion of a prepared transaction.

@@ -203,11 +203,6 @@ impl TransactionShard {
         for (id, metadata) in timed_out.take(IDS_PER_SWEEP) {
             match self.fenced(metadata, now) {
                 Ok(next) => {
-                    tracing::info!(
-                        transactional_id = id,
-                        timeout_ms = metadata.timeout_ms,
-                        "a transaction timed out and is aborted"
-                    );
                     effects.records.push(self.record(id, Some(next)));
                     aborted.push(id.clone());
                 }
@@ -224,7 +219,7 @@ impl TransactionShard {
         let interval_ms = self.config.abort_timed_out_interval_ms;
         self.timers
             .schedule(now, TimerKey::AbortTimedOut, interval_ms, ());
-        effects.after_commit = (!aborted.is_empty()).then_some(AfterCommit::SendMarkers(aborted));
+        effects.after_commit = (!aborted.is_empty()).then_some(AfterCommit::AbortTimedOut(aborted));
         effects
     }
 }

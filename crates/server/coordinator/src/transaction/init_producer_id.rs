@@ -90,7 +90,20 @@ impl TransactionShard {
         }
 
         let expected_epoch = request.expected.map(|expected| expected.producer_epoch);
-        let next = if metadata.is_epoch_exhausted() {
+        let next = self.next_producer(id, metadata, timeout_ms, expected_epoch, now.wall_ms)?;
+        Ok((Ok(next.producer()), self.write_transition(id, next)))
+    }
+
+    /// Returns the state of an id without a transaction after a new producer has taken it over.
+    pub(super) fn next_producer(
+        &self,
+        transactional_id: &str,
+        metadata: &TransactionMetadata,
+        timeout_ms: i32,
+        expected_epoch: Option<i16>,
+        now_ms: i64,
+    ) -> Result<TransactionMetadata, ErrorCode> {
+        if metadata.is_epoch_exhausted() {
             // As in Kafka, fail if the producer's epoch is not the latest.
             if expected_epoch.is_some_and(|epoch| epoch != metadata.producer_epoch) {
                 return Err(ErrorCode::UnknownServerError);
@@ -98,19 +111,22 @@ impl TransactionShard {
 
             let producer_id = self.environment.next_producer_id()?;
             let keep_last_epoch = expected_epoch.is_some();
-            metadata.with_new_producer_id(producer_id, timeout_ms, keep_last_epoch, now.wall_ms)
-        } else {
-            let mut next = metadata
-                .with_next_epoch(timeout_ms, expected_epoch, now.wall_ms)
-                .ok_or(ErrorCode::ProducerFenced)?;
-            // The epoch continues, because Flink takes epoch 0 for an id that was never used.
-            if self.needs_new_producer_id(id) {
-                next.producer_id = self.environment.next_producer_id()?;
-            }
-            next
-        };
+            return Ok(metadata.with_new_producer_id(
+                producer_id,
+                timeout_ms,
+                keep_last_epoch,
+                now_ms,
+            ));
+        }
 
-        Ok((Ok(next.producer()), self.write_transition(id, next)))
+        let mut next = metadata
+            .with_next_epoch(timeout_ms, expected_epoch, now_ms)
+            .ok_or(ErrorCode::ProducerFenced)?;
+        // The epoch continues, because Flink takes epoch 0 for an id that was never used.
+        if self.needs_new_producer_id(transactional_id) {
+            next.producer_id = self.environment.next_producer_id()?;
+        }
+        Ok(next)
     }
 }
 

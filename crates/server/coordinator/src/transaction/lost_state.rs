@@ -1,132 +1,182 @@
-//! Protects transactional ids from a coordinator log that has lost its tail. Kafka has no
-//! equivalent.
+//! Protects transactions from logs that have lost committed records, as after a power failure of
+//! all replicas. Kafka has no equivalent.
 //!
-//! Neither this log nor the partitions are synced, so after a power cut a partition can be ahead of
-//! the coordinator. The coordinator would then issue an epoch again. The partition would fence the
-//! new producer, or take its batches for duplicates. The coordinator could also confirm a commit
-//! without writing the marker to a partition that it has forgotten.
-//!
-//! So the ids that a shard has loaded are treated as follows:
-//!
-//! | Request | After a clean election | After one that may have lost records |
+//! | May be lost | Risk | Defence |
 //! |---|---|---|
-//! | The first InitProducerId | Keeps the producer id only if no partition is ahead | Gets a new producer id |
-//! | The first EndTxn | Needs no check | Is fenced if a partition is ahead |
+//! | The end of this log | A commit forgets a partition, or an old epoch is valid again | Every id from before the loss is fenced |
+//! | The end of a partition | A commit lacks records | A transaction that was open during an election asks its partitions' leaders before it commits |
+//! | Either, unnoticed in a crash | An epoch is issued twice, and new batches pass for retries | A loaded id gets a new producer id when its producer restarts |
 //!
-//! Clean elections need the check because this state is kept only in memory: the loss may have
-//! happened under an earlier coordinator. A crash that has lost nothing fences no producer.
+//! A fenced id loses its open transaction and gets a new producer id in the log, so that later
+//! coordinators reject its producer too.
+
+use std::collections::BTreeSet;
 
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;
 
-use super::TransactionShard;
 use super::metadata::{ProducerIdAndEpoch, TransactionMetadata, TransactionState};
+use super::{
+    AfterCommit, Effects, EndTransaction, IDS_PER_SWEEP, SWEEP_BACKOFF_MS, TimerKey,
+    TransactionShard,
+};
+use crate::timers::Now;
 
 /// What is known about the producer id that a transactional id had when it was loaded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum LoadedProducer {
-    Unchecked,
     /// The producer may continue, but the next one gets a new producer id.
     Retiring,
-    /// A partition is ahead of the coordinator, so the producer is fenced.
-    Diverged,
+    /// The producer may have lost records, and its id is about to be replaced.
+    Fenced,
     /// This producer id was replaced.
     Retired(i64),
 }
 
-/// The request that waits for a comparison with the partitions.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CheckedRequest {
-    InitProducerId,
-    EndTxn,
+/// A transaction that may commit only if none of its partitions has lost records since it began.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LossCheck {
+    pub partitions: BTreeSet<TopicPartition>,
+    pub age_ms: i64,
 }
 
-/// A producer's state in one partition, according to its leader or its coordinator.
+/// A partition of a producer's transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionProducer {
     pub partition: TopicPartition,
     pub producer: ProducerIdAndEpoch,
-    pub is_in_transaction: bool,
 }
 
 impl TransactionShard {
-    /// Declares that the election of this coordinator may have lost records. Call before loading.
+    /// Declares that the log may have lost records that followed those below `offset`. Call before
+    /// loading.
     #[doc(hidden)]
-    pub fn suspect_loss(&mut self) {
-        self.may_have_lost_records = true;
+    pub fn suspect_loss(&mut self, offset: i64) {
+        self.loss_offset = offset;
     }
 
-    /// Returns the producer id whose partitions must be compared before this request is handled.
+    /// Declares that this broker did not stop cleanly. Call before loading.
     #[doc(hidden)]
-    pub fn producer_to_check(
-        &self,
-        transactional_id: &str,
-        request: CheckedRequest,
-    ) -> Option<i64> {
-        let is_unchecked = self.loaded.get(transactional_id) == Some(&LoadedProducer::Unchecked);
-        let needs_check = match request {
-            CheckedRequest::InitProducerId => !self.may_have_lost_records,
-            CheckedRequest::EndTxn => self.may_have_lost_records,
-        };
-        if !is_unchecked || !needs_check {
+    pub fn note_crash(&mut self) {
+        self.has_crashed = true;
+    }
+
+    /// Notes an id whose last record so far was loaded from `offset`.
+    pub(super) fn note_loaded(&mut self, transactional_id: String, offset: i64) {
+        if offset < self.loss_offset {
+            self.loaded.insert(transactional_id, LoadedProducer::Fenced);
+        } else if self.has_crashed {
+            self.loaded
+                .insert(transactional_id, LoadedProducer::Retiring);
+        } else {
+            self.loaded.remove(&transactional_id);
+        }
+    }
+
+    /// Makes open transactions ask their partitions' leaders before they commit, if one of those
+    /// partitions `is_suspect`.
+    #[doc(hidden)]
+    pub fn suspect_partitions(&mut self, is_suspect: impl Fn(&TopicPartition) -> bool) {
+        for (id, metadata) in &self.transactions {
+            if metadata.state == TransactionState::Ongoing
+                && metadata.partitions.iter().any(&is_suspect)
+            {
+                self.unchecked.insert(id.clone());
+            }
+        }
+    }
+
+    /// Returns what must be asked of the partitions' leaders before `request` is handled.
+    #[doc(hidden)]
+    pub fn loss_check(&self, now: Now, request: &EndTransaction) -> Option<LossCheck> {
+        let id = &request.transactional_id;
+        if !request.commit || !self.unchecked.contains(id) {
             return None;
         }
 
-        // The partitions of a prepared transaction are changing, and the request fails anyway.
-        let metadata = self.transactions.get(transactional_id)?;
-        (!metadata.state.is_prepared()).then_some(metadata.producer_id)
+        let metadata = self.find(id, request.producer).ok()?;
+        (metadata.producer() == request.producer).then(|| LossCheck {
+            partitions: metadata.partitions.clone(),
+            age_ms: now.wall_ms.saturating_sub(metadata.start_timestamp_ms),
+        })
     }
 
-    /// Compares an id's state with what the partitions' leaders know of its producer.
-    /// `is_complete` is false if some partitions could not be asked.
+    /// Fences the producer of an id, because `partition` may lack its records or is ahead of it.
     #[doc(hidden)]
-    pub fn compare_with_partitions(
+    pub fn fence_after_loss(
         &mut self,
+        now: Now,
         transactional_id: &str,
-        found: &[PartitionProducer],
-        is_complete: bool,
+        partition: &TopicPartition,
     ) {
-        let Some(metadata) = self.transactions.get(transactional_id) else {
-            return;
-        };
-        if self.loaded.get(transactional_id) != Some(&LoadedProducer::Unchecked) {
-            return;
-        }
-
-        let is_ahead = |known: &&PartitionProducer| {
-            known.producer.producer_epoch > metadata.producer_epoch
-                || (known.is_in_transaction && !metadata.partitions.contains(&known.partition))
-        };
-        if let Some(ahead) = found.iter().find(is_ahead) {
-            self.fence_diverged(transactional_id, &ahead.partition);
-        } else if is_complete && !self.may_have_lost_records {
-            self.loaded.remove(transactional_id);
-        } else {
-            self.loaded
-                .insert(transactional_id.to_owned(), LoadedProducer::Retiring);
-        }
-    }
-
-    /// Fences the producer of an id, because `partition` knows more of it than the coordinator.
-    pub(super) fn fence_diverged(&mut self, transactional_id: &str, partition: &TopicPartition) {
         tracing::warn!(
             transactional_id,
             %partition,
-            "the partition and the transaction log disagree, as after a power failure; the \
-             producer is fenced, and gets a new producer id when it restarts"
+            "records of the transaction may be lost, as after a power failure; its producer is \
+             fenced, and must be restarted"
         );
         self.loaded
-            .insert(transactional_id.to_owned(), LoadedProducer::Diverged);
+            .insert(transactional_id.to_owned(), LoadedProducer::Fenced);
+        self.timers.schedule(now, TimerKey::RetireFenced, 0, ());
     }
 
-    /// Rejects a producer whose id has diverged or was replaced.
+    /// Returns the fenced ids that still have their producer id.
+    #[doc(hidden)]
+    pub fn fenced_ids(&self) -> impl Iterator<Item = &String> {
+        let loaded = self.loaded.iter();
+        loaded.filter_map(|(id, state)| (*state == LoadedProducer::Fenced).then_some(id))
+    }
+
+    /// Takes the next step for each fenced id: aborts its transaction, or replaces its producer id.
+    pub(super) fn retire_fenced(&mut self, now: Now) -> Effects {
+        if self.fenced_ids().next().is_none() {
+            return Effects::default();
+        }
+
+        let mut records = Vec::new();
+        let mut aborted = Vec::new();
+        let states = self
+            .fenced_ids()
+            .filter_map(|id| self.transactions.get_key_value(id))
+            .filter(|(_, metadata)| !metadata.state.is_prepared());
+        for (id, metadata) in states.take(IDS_PER_SWEEP) {
+            let is_open = metadata.state == TransactionState::Ongoing;
+            let next = if is_open {
+                self.fenced(metadata, now)
+            } else {
+                // The old timestamp lets an unused id expire when it would have.
+                let updated_ms = metadata.last_update_timestamp_ms;
+                self.next_producer(id, metadata, metadata.timeout_ms, None, updated_ms)
+            };
+
+            // The broker has no producer id left, and is fetching more.
+            let Ok(next) = next else { break };
+            records.push(self.record(id, Some(next)));
+            aborted.extend(is_open.then(|| id.clone()));
+        }
+
+        let delay_ms = if records.is_empty() {
+            SWEEP_BACKOFF_MS
+        } else {
+            SWEEP_BACKOFF_MS / 10
+        };
+        self.timers
+            .schedule(now, TimerKey::RetireFenced, delay_ms, ());
+        Effects {
+            divisible: true,
+            after_commit: (!aborted.is_empty()).then_some(AfterCommit::SendMarkers(aborted)),
+            ..Effects::replaying(records)
+        }
+    }
+
+    /// Rejects a producer whose id is fenced or was replaced.
     pub(super) fn check_not_retired(
         &self,
         transactional_id: &str,
         producer: ProducerIdAndEpoch,
     ) -> Result<(), ErrorCode> {
         match self.loaded.get(transactional_id) {
-            Some(LoadedProducer::Diverged) => Err(ErrorCode::ProducerFenced),
+            Some(LoadedProducer::Fenced) => Err(ErrorCode::ProducerFenced),
             Some(&LoadedProducer::Retired(id)) if id == producer.producer_id => {
                 Err(ErrorCode::ProducerFenced)
             }
@@ -134,13 +184,12 @@ impl TransactionShard {
         }
     }
 
-    /// Returns whether InitProducerId must replace this id's producer id.
+    /// Returns whether this id's next producer must get a new producer id.
     pub(super) fn needs_new_producer_id(&self, transactional_id: &str) -> bool {
-        match self.loaded.get(transactional_id) {
-            Some(LoadedProducer::Retiring | LoadedProducer::Diverged) => true,
-            Some(LoadedProducer::Unchecked) => self.may_have_lost_records,
-            Some(LoadedProducer::Retired(_)) | None => false,
-        }
+        matches!(
+            self.loaded.get(transactional_id),
+            Some(LoadedProducer::Retiring | LoadedProducer::Fenced)
+        )
     }
 
     /// Returns whether `expected` repeats the InitProducerId that has replaced its producer id.
@@ -194,7 +243,6 @@ impl TransactionShard {
                 tracked.push(PartitionProducer {
                     partition: partition.clone(),
                     producer: metadata.producer(),
-                    is_in_transaction: true,
                 });
             }
         }

@@ -42,6 +42,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use completion::Retries;
 pub use completion::{MarkersWritten, TransactionMarkers};
 use config::TransactionCoordinatorConfig;
 pub use describe::TransactionFilter;
@@ -79,6 +80,8 @@ pub type Effects = runtime::Effects<TransactionRecord, AfterCommit, Infallible>;
 pub enum AfterCommit {
     /// The transactions' Prepare records are committed, so their markers can be sent.
     SendMarkers(Vec<String>),
+    /// The same, for transactions that have timed out.
+    AbortTimedOut(Vec<String>),
     /// The transaction is complete.
     Complete(String),
 }
@@ -91,10 +94,10 @@ enum TimerKey {
     RemoveExpired,
     /// The next attempt to complete a prepared transaction.
     Resume(String),
+    /// The next step for the ids that a loss of records has fenced.
+    RetireFenced,
 }
 
-/// The backoff before retrying a prepared transaction's failed marker or record write.
-const RESUME_BACKOFF_MS: i64 = 100;
 /// The maximum number of transactional ids changed per sweep. Reaching it triggers another sweep.
 const IDS_PER_SWEEP: usize = 1000;
 /// The pause after a full sweep of expired ids. If its append has failed, the next one finds the
@@ -117,14 +120,18 @@ pub struct TransactionShard {
     transactions: BTreeMap<String, TransactionMetadata>,
     /// For each prepared transaction, the partitions that have not acknowledged their marker.
     awaiting_markers: BTreeMap<String, BTreeSet<TopicPartition>>,
+    retries: Retries,
     /// When each open transaction began.
     start_times: BTreeMap<String, StartTime>,
     /// When open transactions were last checked, in monotonic milliseconds.
     last_check_ms: Option<i64>,
-    /// Whether the election of this coordinator may have lost records.
-    may_have_lost_records: bool,
+    /// The log may have lost records that followed those below this offset.
+    loss_offset: i64,
+    has_crashed: bool,
     /// The ids whose loaded state is not known to be complete; see `lost_state`.
     loaded: BTreeMap<String, LoadedProducer>,
+    /// The open transactions whose partitions may have lost records.
+    unchecked: BTreeSet<String>,
     timers: Timers<TimerKey, ()>,
 }
 
@@ -140,10 +147,13 @@ impl TransactionShard {
             leader_epoch: -1,
             transactions: BTreeMap::new(),
             awaiting_markers: BTreeMap::new(),
+            retries: Retries::default(),
             start_times: BTreeMap::new(),
             last_check_ms: None,
-            may_have_lost_records: false,
+            loss_offset: 0,
+            has_crashed: false,
             loaded: BTreeMap::new(),
+            unchecked: BTreeSet::new(),
             timers: Timers::default(),
         }
     }
@@ -206,6 +216,8 @@ impl Shard for TransactionShard {
     type AfterCommit = AfterCommit;
     type Parked = Infallible;
 
+    const SERVES_BROKERS: bool = true;
+
     fn encode(record: &TransactionRecord) -> Result<(Bytes, Option<Bytes>), EncodeError> {
         record.encode()
     }
@@ -224,6 +236,10 @@ impl Shard for TransactionShard {
         self.track_producer_id(&record.transactional_id, next);
         if !next.is_some_and(|next| next.state.is_prepared()) {
             self.awaiting_markers.remove(&record.transactional_id);
+            self.retries.end(&record.transactional_id);
+        }
+        if !next.is_some_and(|next| next.state == TransactionState::Ongoing) {
+            self.unchecked.remove(&record.transactional_id);
         }
 
         match record.metadata {
@@ -240,7 +256,16 @@ impl Shard for TransactionShard {
             return;
         };
         match TransactionRecord::decode(key, value) {
-            Ok(Some(record)) => self.replay(offset, record),
+            Ok(Some(record)) => {
+                let loaded = record
+                    .metadata
+                    .as_ref()
+                    .map(|_| record.transactional_id.clone());
+                self.replay(offset, record);
+                if let Some(transactional_id) = loaded {
+                    self.note_loaded(transactional_id, offset);
+                }
+            }
             Ok(None) => tracing::warn!(
                 offset,
                 "skipping a transaction log record of an unknown type or version"
@@ -257,8 +282,14 @@ impl Shard for TransactionShard {
 
     /// Resumes the completion of prepared transactions.
     fn on_loaded(&mut self, now: Now) -> Effects {
-        for id in self.transactions.keys() {
-            self.loaded.insert(id.clone(), LoadedProducer::Unchecked);
+        self.suspect_partitions(|_| true);
+        let fenced_count = self.fenced_ids().count();
+        if fenced_count > 0 {
+            tracing::warn!(
+                "the transaction log may have lost records, as after a power failure; the \
+                 producers of {fenced_count} transactional ids are fenced, and must be restarted"
+            );
+            self.timers.schedule(now, TimerKey::RetireFenced, 0, ());
         }
 
         self.track_open_transactions(now);
@@ -301,6 +332,7 @@ impl Shard for TransactionShard {
         Some(match key {
             TimerKey::AbortTimedOut => self.abort_timed_out(now),
             TimerKey::RemoveExpired => self.remove_expired(now),
+            TimerKey::RetireFenced => self.retire_fenced(now),
             TimerKey::Resume(transactional_id) => self.resume(now, &transactional_id),
         })
     }
@@ -312,31 +344,25 @@ impl Shard for TransactionShard {
         now: Now,
     ) -> Effects {
         match (after, result) {
-            (AfterCommit::SendMarkers(ids), Ok(())) => {
+            (AfterCommit::SendMarkers(ids), Ok(())) => self.on_prepare_committed(now, &ids),
+            (AfterCommit::AbortTimedOut(ids), Ok(())) => {
+                for transactional_id in &ids {
+                    tracing::info!(transactional_id, "a transaction timed out and is aborted");
+                }
                 // A full sweep may have left some. Only its success triggers the next one early.
                 if ids.len() == IDS_PER_SWEEP {
                     self.timers.schedule(now, TimerKey::AbortTimedOut, 0, ());
                 }
                 self.on_prepare_committed(now, &ids)
             }
-            (AfterCommit::SendMarkers(ids), Err(error)) => {
-                tracing::warn!(
-                    %error,
-                    "failed to confirm that the outcome of {} transactions was persisted",
-                    ids.len()
-                );
-                for id in ids {
-                    self.resume_later(now, id);
-                }
+            (AfterCommit::Complete(_), Ok(())) => Effects::default(),
+
+            // The runtime logs the failure, once for the whole shard.
+            (AfterCommit::SendMarkers(ids) | AfterCommit::AbortTimedOut(ids), Err(_)) => {
+                ids.into_iter().for_each(|id| self.resume_later(now, id));
                 Effects::default()
             }
-            (AfterCommit::Complete(_), Ok(())) => Effects::default(),
-            (AfterCommit::Complete(id), Err(error)) => {
-                tracing::warn!(
-                    transactional_id = id,
-                    %error,
-                    "failed to write the transaction's completion record"
-                );
+            (AfterCommit::Complete(id), Err(_)) => {
                 self.resume_later(now, id);
                 Effects::default()
             }

@@ -4,10 +4,9 @@ use std::sync::atomic::{AtomicBool, AtomicI16, AtomicI64, Ordering};
 
 use ottla_wire::internal::sync::Mutex;
 
-use super::lost_state::{CheckedRequest, PartitionProducer};
 use super::metadata::{NO_PRODUCER_EPOCH, NO_PRODUCER_ID};
 use super::*;
-use crate::runtime::TransactionMarker;
+use crate::runtime::{TransactionMarker, retry_delay_ms};
 
 /// A fake broker that records the shard's calls.
 pub(super) struct TestEnvironment {
@@ -55,6 +54,9 @@ pub(super) struct Harness {
     /// The steps that wait for a commit, while commits are held back.
     pub(super) held: Option<Vec<AfterCommit>>,
     pub(super) refuse: Option<ErrorCode>,
+    /// The log may have lost records that followed those below this offset.
+    loss_offset: i64,
+    has_crashed: bool,
 }
 
 impl Harness {
@@ -83,6 +85,8 @@ impl Harness {
             committed: 0,
             held: None,
             refuse: None,
+            loss_offset: 0,
+            has_crashed: false,
         };
         harness.restart();
         harness
@@ -109,6 +113,10 @@ impl Harness {
         let mut shard =
             TransactionShard::new(self.config.clone(), Arc::clone(&self.environment) as _);
         shard.begin_epoch(self.leader_epoch);
+        shard.suspect_loss(self.loss_offset);
+        if self.has_crashed {
+            shard.note_crash();
+        }
         for (offset, (key, value)) in self.log.iter().cloned().enumerate() {
             shard.load(LogEntry::Record {
                 offset: offset as i64,
@@ -805,7 +813,7 @@ fn markers_wait_for_the_decision_to_be_committed() {
     harness.release(Err(ErrorCode::RequestTimedOut));
     assert_eq!(harness.take_markers(), []);
     let records = harness.log.len();
-    harness.advance(RESUME_BACKOFF_MS as u64);
+    harness.advance(retry_delay_ms(0));
     assert_eq!(harness.log.len(), records + 1);
     assert_eq!(harness.take_markers().len(), 1);
 }
@@ -846,7 +854,7 @@ fn markers_are_retried_only_for_failed_partitions() {
         ["b", "c"]
     );
 
-    harness.advance(RESUME_BACKOFF_MS as u64);
+    harness.advance(retry_delay_ms(0));
     let again = harness.take_markers().remove(0);
     assert_eq!(again.partitions, partitions(&["b", "c"]));
     harness.refuse = Some(ErrorCode::NotEnoughReplicas);
@@ -858,7 +866,7 @@ fn markers_are_retried_only_for_failed_partitions() {
     );
 
     harness.refuse = None;
-    harness.advance(RESUME_BACKOFF_MS as u64);
+    harness.advance(retry_delay_ms(1));
     assert_eq!(harness.state(), TransactionState::CompleteAbort);
 }
 
@@ -999,12 +1007,12 @@ fn a_marker_that_a_later_epoch_has_fenced_completes_the_transaction() {
 }
 
 #[test]
-fn after_a_possible_loss_the_producer_id_is_replaced_once_and_the_request_can_be_retried() {
+fn after_a_crash_the_producer_id_is_replaced_once_and_the_request_can_be_retried() {
     for version in [1, 2] {
         let mut harness = Harness::new(version);
         let old = harness.init(None).expect("an identity");
+        harness.has_crashed = true;
         harness.restart();
-        harness.shard.suspect_loss();
 
         let new = harness.init(Some(old)).expect("an identity");
         assert_ne!(new.producer_id, old.producer_id);
@@ -1039,33 +1047,102 @@ fn after_a_possible_loss_the_producer_id_is_replaced_once_and_the_request_can_be
 }
 
 #[test]
-fn after_a_clean_election_the_producer_id_stays_only_if_all_partitions_agree() {
-    for (epochs_ahead, is_complete, stays) in [(0, true, true), (1, true, false), (0, false, false)]
-    {
-        let mut harness = Harness::new(2);
+fn a_possible_loss_fences_every_producer_also_for_later_coordinators() {
+    for (version, is_open) in [(1, false), (1, true), (2, false), (2, true)] {
+        let mut harness = Harness::new(version);
         let old = harness.init(None).expect("an identity");
-        harness.restart();
-        let to_check = |harness: &Harness, request| harness.shard.producer_to_check("id", request);
-        assert_eq!(to_check(&harness, CheckedRequest::EndTxn), None);
-        assert_eq!(
-            to_check(&harness, CheckedRequest::InitProducerId),
-            Some(old.producer_id)
-        );
-
-        let found = PartitionProducer {
-            partition: TopicPartition::new("a", 0),
-            producer: ProducerIdAndEpoch {
-                producer_epoch: old.producer_epoch + epochs_ahead,
-                ..old
-            },
-            is_in_transaction: false,
+        if is_open {
+            harness.add(old, &["a"], version).expect("added");
+        }
+        let assert_is_fenced = |harness: &mut Harness| {
+            // The producer may be in an epoch that the log has lost.
+            for producer_epoch in old.producer_epoch..old.producer_epoch + 4 {
+                let survivor = ProducerIdAndEpoch {
+                    producer_epoch,
+                    ..old
+                };
+                assert!(harness.add(survivor, &["b"], version).is_err());
+                assert!(harness.end(survivor, true, version).is_err());
+            }
         };
-        harness
-            .shard
-            .compare_with_partitions("id", &[found], is_complete);
 
-        assert_eq!(to_check(&harness, CheckedRequest::InitProducerId), None);
+        harness.loss_offset = harness.log.len() as i64;
+        harness
+            .environment
+            .is_out_of_ids
+            .store(true, Ordering::Relaxed);
+        harness.restart();
+        assert_is_fenced(&mut harness);
+
+        harness.advance(1);
+        if is_open {
+            harness.finish_markers();
+            assert_eq!(harness.state(), TransactionState::CompleteAbort);
+        }
+        harness
+            .environment
+            .is_out_of_ids
+            .store(false, Ordering::Relaxed);
+        harness.advance(2 * SWEEP_BACKOFF_MS as u64);
+        assert_eq!(harness.shard.fenced_ids().count(), 0);
+        assert_is_fenced(&mut harness);
+
+        // A replica that has seen the loss fences nobody who came after it.
         let new = harness.init(None).expect("an identity");
-        assert_eq!(new.producer_id == old.producer_id, stays);
+        harness.restart();
+        assert_is_fenced(&mut harness);
+        harness.add(new, &["a"], version).expect("added");
+        harness.end(new, true, version).expect("decided");
     }
+}
+
+#[test]
+fn only_the_commit_of_a_transaction_that_was_open_during_an_election_is_checked() {
+    let mut harness = Harness::new(1);
+    let producer = harness.init(None).expect("an identity");
+    let is_checked = |harness: &Harness, commit| {
+        let request = EndTransaction {
+            transactional_id: "id".to_owned(),
+            producer,
+            commit,
+            client_version: 0,
+        };
+        harness.shard.loss_check(harness.now, &request).is_some()
+    };
+
+    harness.add(producer, &["a"], 0).expect("added");
+    harness.shard.suspect_partitions(|name| name.topic == "b");
+    assert!(!is_checked(&harness, true));
+    harness.shard.suspect_partitions(|name| name.topic == "a");
+    assert!(is_checked(&harness, true) && !is_checked(&harness, false));
+    harness.restart();
+    assert!(is_checked(&harness, true));
+
+    harness.end(producer, true, 0).expect("decided");
+    harness.finish_markers();
+    harness.add(producer, &["a"], 0).expect("added");
+    assert!(!is_checked(&harness, true));
+}
+
+#[test]
+fn refused_markers_back_off_until_the_partitions_change() {
+    let mut harness = Harness::new(2);
+    let producer = harness.init(None).expect("an identity");
+    harness.add(producer, &["a"], 2).expect("added");
+    harness.end(producer, true, 2).expect("decided");
+
+    let mut attempts = 0;
+    for _ in 0..600 {
+        for markers in harness.take_markers() {
+            harness.report(&markers, ErrorCode::NotEnoughReplicas);
+            attempts += 1;
+        }
+        harness.advance(100);
+    }
+    assert_eq!(attempts, 17, "in a minute");
+
+    harness.shard.end_backoffs(harness.now);
+    harness.advance(100);
+    harness.finish_markers();
+    assert_eq!(harness.state(), TransactionState::CompleteCommit);
 }

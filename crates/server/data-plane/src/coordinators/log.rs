@@ -164,6 +164,11 @@ impl PartitionWriter for CoordinatorLog {
             .await
     }
 
+    fn is_below_min_isr(&self, partition: i32) -> bool {
+        self.partition(partition)
+            .is_ok_and(|partition| !partition.is_stalled() && partition.is_below_min_isr())
+    }
+
     fn is_deposed(&self, partition: i32) -> bool {
         self.partition(partition)
             .is_ok_and(|partition| partition.check_not_deposed().is_err())

@@ -142,7 +142,8 @@ impl MarkerWriter {
 
         let deadline = tokio::time::Instant::now() + self.timeout;
         for (marker_index, topic_partition, partition, info) in appended {
-            let committed = partition.committed(info.last_offset + 1, info.last_leader_epoch);
+            let committed =
+                partition.committed_unless_degraded(info.last_offset + 1, info.last_leader_epoch);
             let outcome = tokio::time::timeout_at(deadline, committed)
                 .await
                 .unwrap_or(Err(ErrorCode::RequestTimedOut));
@@ -176,7 +177,8 @@ impl MarkerWriter {
         let appended = partition
             .append_as_leader(&batch, append, -1)
             .map_err(|error| {
-                tracing::info!(
+                // The coordinator retries, and logs a failure that lasts.
+                tracing::debug!(
                     partition = %topic_partition,
                     %error,
                     "a transaction marker was refused"

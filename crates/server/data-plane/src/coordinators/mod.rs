@@ -9,6 +9,7 @@ pub mod auto_topic_creation;
 pub mod end_offsets;
 pub mod group;
 pub(crate) mod log;
+pub mod loss_check;
 pub(crate) mod markers;
 pub mod orphaned_transactions;
 pub mod producer_ids;

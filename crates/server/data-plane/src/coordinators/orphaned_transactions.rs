@@ -6,8 +6,7 @@
 //! committed, so a transaction that stays open across a complete lookup without being listed will
 //! never get its marker.
 //!
-//! The marker has the next epoch. A producer that still runs cannot continue the transaction, and
-//! its coordinator can see that the partition is ahead.
+//! The marker has the next epoch. A producer that still runs cannot continue the transaction.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,7 +21,6 @@ use ottla_server_common::tasks::spawn_blocking;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;
 
-use super::producer_lookup::LookupSource;
 use crate::context::Broker;
 
 struct OpenTransaction {
@@ -54,16 +52,12 @@ async fn abort_idle_orphans(broker: &Broker) {
     let mut producer_ids: Vec<i64> = idle.iter().map(|open| open.producer.producer_id).collect();
     producer_ids.sort_unstable();
     producer_ids.dedup();
-    let lookup = broker
-        .transactions
-        .look_up(LookupSource::Coordinators, &producer_ids)
-        .await;
-    if !lookup.is_complete() {
+    let Some(found) = broker.transactions.look_up(&producer_ids).await else {
         return;
-    }
+    };
 
     let mut tracked = BTreeSet::new();
-    for known in &lookup.found {
+    for known in &found {
         tracked.insert((known.producer.producer_id, &known.partition));
     }
     idle.retain(|open| !tracked.contains(&(open.producer.producer_id, &open.partition)));

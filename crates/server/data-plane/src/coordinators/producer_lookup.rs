@@ -1,5 +1,5 @@
-//! Asks all brokers what their coordinators or their partitions know about some producer ids. Kafka
-//! has no equivalent.
+//! Asks all brokers which partitions their coordinators list for some producer ids. Kafka has no
+//! equivalent.
 //!
 //! The question is a tagged field of ListTransactions, and the producer ids are that request's
 //! filter. Apache Kafka and earlier releases ignore the field, and so send no answer.
@@ -14,7 +14,6 @@ use bytes::Bytes;
 use ottla_coordinator::internal::PartitionProducer;
 use ottla_coordinator::transaction::ProducerIdAndEpoch;
 use ottla_log::metadata::image::MetadataImage;
-use ottla_replication::replicas::Replicas;
 use ottla_server_common::concurrent::run_concurrently;
 use ottla_wire::common::topic_name::TRANSACTION_STATE;
 use ottla_wire::common::topic_partition::TopicPartition;
@@ -28,31 +27,39 @@ const LOOKUP_TAG: u32 = 10_080;
 /// Short, because a producer's request may be waiting.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Whose state a lookup returns.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LookupSource {
-    /// The open and prepared transactions of the coordinators.
-    Coordinators,
-    /// The producer state of the partitions' leaders.
-    Partitions,
+/// The content of the question.
+const QUESTION: &[u8] = &[0];
+
+/// Returns whether another broker sends `request` for a lookup.
+pub fn is_question(request: &ListTransactionsRequest) -> bool {
+    field_of(&request.unknown_tagged_fields, LOOKUP_TAG).is_some_and(|data| data == QUESTION)
 }
 
-impl LookupSource {
-    /// Returns the lookup that a ListTransactions request asks for, if any.
-    pub fn of(request: &ListTransactionsRequest) -> Option<LookupSource> {
-        let code = *lookup_field(&request.unknown_tagged_fields)?.first()?;
-        [LookupSource::Coordinators, LookupSource::Partitions]
-            .into_iter()
-            .find(|source| *source as u8 == code)
-    }
-}
-
-fn lookup_field(fields: &TaggedFields) -> Option<&Bytes> {
-    let field = fields
-        .as_slice()
-        .iter()
-        .find(|field| field.tag == LOOKUP_TAG);
+pub(super) fn field_of(fields: &TaggedFields, tag: u32) -> Option<&Bytes> {
+    let field = fields.as_slice().iter().find(|field| field.tag == tag);
     field.map(|field| &field.data)
+}
+
+/// Sends ListTransactions with a `question`, and returns the response's field with the same tag.
+/// Fails with UNSUPPORTED_VERSION if the broker does not know it.
+pub(super) async fn call_with_field(
+    brokers: &InterBrokerClient,
+    broker: i32,
+    producer_id_filters: Vec<i64>,
+    question: TaggedField,
+) -> Result<Bytes, ErrorCode> {
+    let tag = question.tag;
+    let mut request = ListTransactionsRequest {
+        producer_id_filters,
+        ..Default::default()
+    };
+    request.unknown_tagged_fields.push(question);
+
+    let response = tokio::time::timeout(LOOKUP_TIMEOUT, brokers.call(broker, &request)).await;
+    let response = response.map_err(|_| ErrorCode::RequestTimedOut)??;
+    ErrorCode::from_code(response.error_code).into_result()?;
+    let answer = field_of(&response.unknown_tagged_fields, tag);
+    answer.cloned().ok_or(ErrorCode::UnsupportedVersion)
 }
 
 /// A checksum of a set of partitions with their leader epochs. A list could be thousands long.
@@ -77,39 +84,6 @@ pub struct LookupAnswer {
 }
 
 impl LookupAnswer {
-    /// Reads the producers' state in the partitions that this broker leads. Blocks.
-    pub(super) fn from_partitions(replicas: &Replicas, producer_ids: &[i64]) -> LookupAnswer {
-        let mut answer = LookupAnswer::default();
-        for partition in replicas.partitions() {
-            if partition.is_stalled() {
-                continue;
-            }
-            let leader_epoch = partition.leader_epoch();
-            let Ok(log) = partition.leader_log(leader_epoch) else {
-                continue;
-            };
-
-            let name = partition.topic_partition();
-            answer
-                .coverage
-                .add(&name.topic, name.partition, leader_epoch);
-            for known in producer_ids
-                .iter()
-                .filter_map(|&id| log.active_producer(id))
-            {
-                answer.found.push(PartitionProducer {
-                    partition: name.clone(),
-                    producer: ProducerIdAndEpoch {
-                        producer_id: known.producer_id,
-                        producer_epoch: known.producer_epoch,
-                    },
-                    is_in_transaction: known.current_txn_start_offset >= 0,
-                });
-            }
-        }
-        answer
-    }
-
     /// Encodes the answer as a tagged field of an otherwise empty response.
     pub fn into_response(self) -> ListTransactionsResponse {
         let mut writer = Writer::new();
@@ -119,7 +93,8 @@ impl LookupAnswer {
             writer.i32(known.partition.partition);
             writer.i64(known.producer.producer_id);
             writer.i16(known.producer.producer_epoch);
-            writer.bool(known.is_in_transaction);
+            // Whether the transaction is open, which a coordinator's always is.
+            writer.bool(true);
             Ok(())
         });
 
@@ -139,95 +114,56 @@ impl LookupAnswer {
         let mut reader = Reader::new(data);
         let coverage = Coverage(reader.i64()?);
         let found = reader.array(true, "found", |reader| {
-            Ok(PartitionProducer {
+            let known = PartitionProducer {
                 partition: TopicPartition::new(reader.string(true, "topic")?, reader.i32()?),
                 producer: ProducerIdAndEpoch {
                     producer_id: reader.i64()?,
                     producer_epoch: reader.i16()?,
                 },
-                is_in_transaction: reader.bool()?,
-            })
+            };
+            reader.bool()?;
+            Ok(known)
         })?;
         Ok(LookupAnswer { coverage, found })
     }
 }
 
-/// The combined answers of all brokers.
-#[derive(Debug, Default)]
-pub(super) struct Lookup {
-    pub(super) found: Vec<PartitionProducer>,
-    /// Whether a partition had no leader that answered for it. That may change soon.
-    pub(super) has_unavailable: bool,
-    /// Whether some leader does not support lookups.
-    pub(super) has_unsupported: bool,
-}
-
-impl Lookup {
-    pub(super) fn is_complete(&self) -> bool {
-        !self.has_unavailable && !self.has_unsupported
-    }
-}
-
-/// Asks the leaders in `image`. `answer_locally` answers for this broker.
-pub(super) async fn ask_leaders<F: Future<Output = LookupAnswer>>(
+/// Returns the partitions that the coordinators in `image` list for these producers, or `None` if
+/// not all of them have answered. `answer_locally` answers for this broker.
+pub(super) async fn ask_coordinators<F: Future<Output = LookupAnswer>>(
     brokers: &InterBrokerClient,
     image: &MetadataImage,
-    source: LookupSource,
     producer_ids: &[i64],
     answer_locally: impl Fn() -> F,
-) -> Lookup {
-    let mut request = ListTransactionsRequest {
-        producer_id_filters: producer_ids.to_vec(),
-        ..Default::default()
-    };
-    request.unknown_tagged_fields.push(TaggedField {
-        tag: LOOKUP_TAG,
-        data: vec![source as u8].into(),
-    });
-
-    let ask = async |leader: i32| {
-        if leader == brokers.broker_id() {
-            return Ok(answer_locally().await);
-        }
-        let response = brokers.call(leader, &request).await?;
-        ErrorCode::from_code(response.error_code).into_result()?;
-        // A broker that does not know the lookup responds without the field.
-        let data = lookup_field(&response.unknown_tagged_fields);
-        data.and_then(|data| LookupAnswer::decode(data.clone()).ok())
-            .ok_or(ErrorCode::UnsupportedVersion)
-    };
-    let expected = coverage_by_leader(image, source);
-    let answers = run_concurrently(expected.keys().copied().collect(), |leader| {
-        tokio::time::timeout(LOOKUP_TIMEOUT, ask(leader))
-    });
-
-    let mut lookup = Lookup::default();
-    for (answer, coverage) in answers.await.into_iter().zip(expected.values()) {
-        match answer {
-            Ok(Ok(answer)) => {
-                // A different checksum means that the broker inspected other partitions or epochs.
-                lookup.has_unavailable |= answer.coverage != *coverage;
-                lookup.found.extend(answer.found);
-            }
-            Ok(Err(ErrorCode::UnsupportedVersion)) => lookup.has_unsupported = true,
-            Ok(Err(_)) | Err(_) => lookup.has_unavailable = true,
-        }
-    }
-    lookup
-}
-
-/// Returns the partitions that each broker must inspect. Those without a leader are under -1, which
-/// cannot be called.
-fn coverage_by_leader(image: &MetadataImage, source: LookupSource) -> BTreeMap<i32, Coverage> {
-    let mut by_leader: BTreeMap<i32, Coverage> = BTreeMap::new();
-    for topic in image.topics.iter() {
-        if source == LookupSource::Coordinators && topic.name != TRANSACTION_STATE {
-            continue;
-        }
+) -> Option<Vec<PartitionProducer>> {
+    // The partitions without a leader are under -1, which cannot be called.
+    let mut expected: BTreeMap<i32, Coverage> = BTreeMap::new();
+    if let Some(topic) = image.topics.topic(TRANSACTION_STATE) {
         for (&index, partition) in &topic.partitions {
-            let coverage = by_leader.entry(partition.leader).or_default();
+            let coverage = expected.entry(partition.leader).or_default();
             coverage.add(&topic.name, index, partition.leader_epoch);
         }
     }
-    by_leader
+
+    let ask = async |leader: i32| {
+        if leader == brokers.broker_id() {
+            return tokio::time::timeout(LOOKUP_TIMEOUT, answer_locally())
+                .await
+                .ok();
+        }
+        let question = TaggedField {
+            tag: LOOKUP_TAG,
+            data: Bytes::from_static(QUESTION),
+        };
+        let data = call_with_field(brokers, leader, producer_ids.to_vec(), question).await;
+        LookupAnswer::decode(data.ok()?).ok()
+    };
+    let answers = run_concurrently(expected.keys().copied().collect(), |leader| ask(leader)).await;
+
+    let mut found = Vec::new();
+    for (answer, coverage) in answers.into_iter().zip(expected.values()) {
+        // A different checksum means that the broker inspected other partitions or epochs.
+        found.extend(answer.filter(|answer| answer.coverage == *coverage)?.found);
+    }
+    Some(found)
 }

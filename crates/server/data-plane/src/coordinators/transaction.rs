@@ -7,15 +7,13 @@
 //! Invariant: every marker's result is reported to the requesting shard, unless it was unloaded.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use ottla_control_plane::config::BrokerConfig;
-use ottla_coordinator::internal::{CheckedRequest, confirm_leadership_on_error};
+use ottla_coordinator::internal::{PartitionProducer, confirm_leadership_on_error};
 use ottla_coordinator::java_hash;
 use ottla_coordinator::runtime::Runtime;
-use ottla_coordinator::timers::Now;
 use ottla_coordinator::transaction::config::TransactionCoordinatorConfig;
 use ottla_coordinator::transaction::{
     Effects, EndTransaction, Environment, InitProducerId, MarkersWritten, ProducerIdAndEpoch,
@@ -23,11 +21,12 @@ use ottla_coordinator::transaction::{
 };
 use ottla_log::metadata::delta::MetadataDelta;
 use ottla_log::metadata::features::TRANSACTION_VERSION;
-use ottla_log::metadata::image::{LeaderRecoveryState, MetadataImage};
+use ottla_log::metadata::image::MetadataImage;
 use ottla_log::metadata::publisher::Publisher;
+use ottla_log::storage::log_dirs::LastStop;
 use ottla_replication::replicas::Replicas;
 use ottla_server_common::concurrent::run_concurrently;
-use ottla_server_common::tasks::{boxed, spawn_blocking};
+use ottla_server_common::tasks::boxed;
 use ottla_wire::common::clock::Clock;
 use ottla_wire::common::topic_name;
 use ottla_wire::common::topic_partition::TopicPartition;
@@ -39,18 +38,14 @@ use tokio::sync::{Notify, mpsc};
 
 use super::group::GroupCoordinator;
 use super::log::CoordinatorLog;
+use super::loss_check;
 use super::markers::MarkerWriter;
 use super::producer_ids::ProducerIds;
-use super::producer_lookup::{self, Lookup, LookupAnswer, LookupSource};
+use super::producer_lookup::{self, LookupAnswer};
 use crate::inter_broker::InterBrokerClient;
 
 /// The backoff before marker results are reported again to a shard that is still loading.
 const LOADING_BACKOFF: Duration = Duration::from_millis(20);
-
-/// After an election that may have lost records, how long EndTxn waits for the other partitions to
-/// get leaders, so that they can be compared with the coordinator's state.
-const PARTITION_WAIT_MS: u64 = 10_000;
-const LOOKUP_BACKOFF: Duration = Duration::from_millis(100);
 
 type TransactionRuntime = Runtime<TransactionShard, CoordinatorLog>;
 
@@ -62,14 +57,6 @@ pub struct TransactionCoordinator {
     /// Notified when a transaction is complete.
     completed: Arc<Notify>,
     brokers: Arc<InterBrokerClient>,
-    /// The end of [`PARTITION_WAIT_MS`] after the last such election, in monotonic milliseconds.
-    partition_wait_end_ms: Arc<AtomicU64>,
-}
-
-/// The result of a request that may have to wait for a comparison with the partitions.
-enum Attempt<T> {
-    Done(T),
-    NeedsCheck { producer_id: i64 },
 }
 
 impl TransactionCoordinator {
@@ -110,18 +97,17 @@ impl TransactionCoordinator {
             replicas: Arc::clone(&replicas),
             markers: outbox,
         });
-        let partition_wait_end_ms = Arc::new(AtomicU64::new(0));
 
         let new_shard = {
             let config = transaction_config.clone();
             let replicas = Arc::clone(&replicas);
-            let wait_end_ms = Arc::clone(&partition_wait_end_ms);
             move |partition| {
                 let mut shard = TransactionShard::new(config.clone(), Arc::clone(&environment));
-                if may_have_lost_records(&replicas, partition) {
-                    shard.suspect_loss();
-                    let now_ms = replicas.host().clock.monotonic_ms();
-                    wait_end_ms.store(now_ms + PARTITION_WAIT_MS, Ordering::Relaxed);
+                if let Some(offset) = loss_offset(&replicas, partition) {
+                    shard.suspect_loss(offset);
+                }
+                if replicas.log_dirs().last_stop() != LastStop::Clean {
+                    shard.note_crash();
                 }
                 shard
             }
@@ -159,7 +145,6 @@ impl TransactionCoordinator {
             markers,
             completed,
             brokers,
-            partition_wait_end_ms,
         }
     }
 
@@ -184,88 +169,38 @@ impl TransactionCoordinator {
         request: InitProducerId,
     ) -> Result<ProducerIdAndEpoch, ErrorCode> {
         validate_init_producer_id(&self.config, &request)?;
-        let id = request.transactional_id.clone();
+        let partition = self.partition_for(&request.transactional_id);
         let init = move |shard: &mut TransactionShard, now| shard.init_producer_id(now, &request);
-        self.write_after_check(&id, CheckedRequest::InitProducerId, init)
-            .await?
+        self.runtime.write(partition, init).await?
     }
 
-    /// Runs an operation. If the id's loaded state may be incomplete, it is first compared with the
-    /// partitions.
-    async fn write_after_check<T: Send + 'static>(
-        &self,
-        transactional_id: &str,
-        request: CheckedRequest,
-        operation: impl Fn(&mut TransactionShard, Now) -> Result<(T, Effects), ErrorCode>
-        + Send
-        + Sync
-        + 'static,
-    ) -> Result<T, ErrorCode> {
-        let partition = self.partition_for(transactional_id);
-        let id = transactional_id.to_owned();
-        let attempt = Arc::new(move |shard: &mut TransactionShard, now| {
-            if let Some(producer_id) = shard.producer_to_check(&id, request) {
-                return Ok((Attempt::NeedsCheck { producer_id }, Effects::default()));
-            }
-            let (answer, effects) = operation(shard, now)?;
-            Ok((Attempt::Done(answer), effects))
-        });
-
-        loop {
-            let attempt = Arc::clone(&attempt);
-            let result = self
-                .runtime
-                .write(partition, move |shard, now| attempt(shard, now));
-            let producer_id = match result.await? {
-                Attempt::Done(answer) => return Ok(answer),
-                Attempt::NeedsCheck { producer_id } => producer_id,
-            };
-
-            let lookup = Box::pin(self.look_up_partitions(producer_id, request)).await;
-            let id = transactional_id.to_owned();
-            let compare = move |shard: &mut TransactionShard, _| {
-                shard.compare_with_partitions(&id, &lookup.found, lookup.is_complete());
-            };
-            self.runtime.run_now(partition, compare).await?;
+    /// Returns whether nothing is left to do about the records that this broker may have lost: its
+    /// replicas are in sync, and the log has the fencing of their producers. Blocks.
+    pub fn has_recovered(&self) -> bool {
+        let partitions = self.replicas.partitions();
+        if partitions
+            .iter()
+            .any(|it| it.is_stalled() || it.may_lack_records())
+        {
+            return false;
         }
+
+        let is_done = |shard: &TransactionShard| shard.fenced_ids().next().is_none();
+        self.runtime.partitions().into_iter().all(|partition| {
+            let read = self.runtime.read(partition, is_done);
+            tokio::runtime::Handle::current().block_on(read) == Ok(true)
+        })
     }
 
-    /// Returns what the partitions know of a producer. InitProducerId need not wait for offline
-    /// ones, because it can take a new producer id instead.
-    async fn look_up_partitions(&self, producer_id: i64, request: CheckedRequest) -> Lookup {
-        loop {
-            let lookup = self.look_up(LookupSource::Partitions, &[producer_id]).await;
-            let now_ms = self.replicas.host().clock.monotonic_ms();
-            let may_wait = request == CheckedRequest::EndTxn
-                && now_ms < self.partition_wait_end_ms.load(Ordering::Relaxed);
-            if !lookup.has_unavailable || !may_wait {
-                return lookup;
-            }
-            tokio::time::sleep(LOOKUP_BACKOFF).await;
-        }
-    }
-
-    /// Asks all brokers what they know of these producers.
-    pub(super) async fn look_up(&self, source: LookupSource, producer_ids: &[i64]) -> Lookup {
+    /// Returns the partitions that all coordinators list for these producers, if all have answered.
+    pub(super) async fn look_up(&self, producer_ids: &[i64]) -> Option<Vec<PartitionProducer>> {
         let image = self.replicas.image();
-        let answer_locally = || self.answer_lookup(source, producer_ids.to_vec());
-        producer_lookup::ask_leaders(&self.brokers, &image, source, producer_ids, answer_locally)
-            .await
+        let answer_locally = || self.answer_lookup(producer_ids.to_vec());
+        producer_lookup::ask_coordinators(&self.brokers, &image, producer_ids, answer_locally).await
     }
 
-    /// Returns what this broker's coordinator or partitions know of these producers.
-    pub async fn answer_lookup(
-        &self,
-        source: LookupSource,
-        producer_ids: Vec<i64>,
-    ) -> LookupAnswer {
-        if source == LookupSource::Partitions {
-            let replicas = Arc::clone(&self.replicas);
-            return spawn_blocking(move || LookupAnswer::from_partitions(&replicas, &producer_ids))
-                .await
-                .unwrap_or_default();
-        }
-
+    /// Returns the partitions that this coordinator lists for these producers.
+    pub async fn answer_lookup(&self, producer_ids: Vec<i64>) -> LookupAnswer {
         let producer_ids = Arc::new(BTreeSet::from_iter(producer_ids));
         let mut answer = LookupAnswer::default();
         for partition in self.runtime.partitions() {
@@ -339,13 +274,38 @@ impl TransactionCoordinator {
         if request.transactional_id.is_empty() {
             return Err(ErrorCode::InvalidRequest);
         }
-        let id = request.transactional_id.clone();
-        let end = move |shard: &mut TransactionShard, now| {
-            let outcome = shard.end_transaction(now, &request);
+        let partition = self.partition_for(&request.transactional_id);
+        let request = Arc::new(request);
+        let end = |shard: &mut TransactionShard, now, request: &EndTransaction| {
+            let outcome = shard.end_transaction(now, request);
             confirm_leadership_on_error(shard, &request.transactional_id, request.producer, outcome)
         };
-        self.write_after_check(&id, CheckedRequest::EndTxn, end)
-            .await?
+
+        let unchecked = Arc::clone(&request);
+        let end_unless_suspect = move |shard: &mut TransactionShard, now| {
+            Ok(match shard.loss_check(now, &unchecked) {
+                Some(check) => (Err(check), Effects::default()),
+                None => {
+                    end(shard, now, &unchecked).map(|(answer, effects)| (Ok(answer), effects))?
+                }
+            })
+        };
+        let check = match self.runtime.write(partition, end_unless_suspect).await? {
+            Ok(answer) => return answer,
+            Err(check) => check,
+        };
+
+        let lost = Box::pin(loss_check::find_loss(&self.brokers, &self.replicas, check)).await?;
+        let end_checked = move |shard: &mut TransactionShard, now| {
+            // The transaction may have ended meanwhile.
+            if let Some(partition) = lost
+                && shard.loss_check(now, &request).is_some()
+            {
+                shard.fence_after_loss(now, &request.transactional_id, &partition);
+            }
+            end(shard, now, &request)
+        };
+        self.runtime.write(partition, end_checked).await?
     }
 
     pub async fn list_transactions(
@@ -407,7 +367,7 @@ impl Publisher for TransactionCoordinator {
         "TransactionCoordinator"
     }
 
-    fn publish(&self, delta: &MetadataDelta, _image: &Arc<MetadataImage>) {
+    fn publish(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>) {
         for topic in delta
             .deleted_topics()
             .filter(|topic| topic.name == topic_name::TRANSACTION_STATE)
@@ -431,6 +391,19 @@ impl Publisher for TransactionCoordinator {
                 }
             }
         }
+
+        if delta.changed_topics().next().is_some() {
+            let image = Arc::clone(image);
+            self.runtime.tell_all(move |shard, now| {
+                // Every election that can lose records leaves its winner alone in the ISR.
+                shard.suspect_partitions(|name| {
+                    let registration = image.topics.partition(&name.topic, name.partition);
+                    registration.is_some_and(|registration| registration.isr.len() <= 1)
+                });
+                shard.end_backoffs(now);
+                Effects::default()
+            });
+        }
     }
 }
 
@@ -449,20 +422,20 @@ fn partition_for(
     java_hash::partition_for(transactional_id, count)
 }
 
-/// Returns whether this broker's election for a partition of the topic may have lost records.
-fn may_have_lost_records(replicas: &Replicas, partition: i32) -> bool {
-    let image = replicas.image();
-    let Some(registration) = image
-        .topics
+/// Returns where a partition of the topic continued after an election that may have lost records.
+fn loss_offset(replicas: &Replicas, partition: i32) -> Option<i64> {
+    let partition = replicas
         .partition(topic_name::TRANSACTION_STATE, partition)
-    else {
-        return false;
-    };
+        .ok()?;
+    // A shard waits for a stalled disk, and is then created again.
+    partition.check_disk().ok()?;
 
-    // Without eligible leader replicas, the last member of the ISR is elected even after a crash.
-    let has_crashed = replicas.log_dirs().previous_broker_epoch() < 0;
-    registration.leader_recovery_state == LeaderRecoveryState::Recovering
-        || (has_crashed && registration.isr.len() == 1)
+    let loss = partition.last_loss()?;
+    let earlier_end = partition
+        .log()
+        .ok()?
+        .end_offset_for_epoch(loss.leader_epoch - 1);
+    Some(earlier_end.map_or(i64::MAX, |(_, offset)| offset))
 }
 
 fn transaction_config(config: &BrokerConfig) -> TransactionCoordinatorConfig {

@@ -18,6 +18,8 @@ pub const RECOVERY_POINT_CHECKPOINT: &str = "recovery-point-offset-checkpoint";
 pub const LOG_START_OFFSET_CHECKPOINT: &str = "log-start-offset-checkpoint";
 pub const HIGH_WATERMARK_CHECKPOINT: &str = "replication-offset-checkpoint";
 pub const CLEANER_OFFSET_CHECKPOINT: &str = "cleaner-offset-checkpoint";
+/// Has a time for each compacted replica, until which it has kept up. Kafka ignores this file.
+pub(super) const FETCH_TIME_CHECKPOINT: &str = "fetch-time-checkpoint";
 /// The name of the leader epoch checkpoint in each partition's directory.
 pub const LEADER_EPOCH_CHECKPOINT: &str = "leader-epoch-checkpoint";
 

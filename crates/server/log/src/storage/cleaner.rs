@@ -193,6 +193,9 @@ impl Cleaner<'_> {
             last_records: Default::default(),
             now_ms: self.clock.now_ms(),
             delete_retention_ms: config.delete_retention_ms,
+            first_offset_to_replicate: log
+                .cleaning()
+                .first_offset_to_replicate(self.clock.monotonic_ms()),
             round_end_offset: cleanable.end_offset,
             counts: Counts::default(),
         };

@@ -572,6 +572,13 @@ impl Log {
         &self.cleaning
     }
 
+    /// Keeps the tombstones and markers from an offset on until a monotonic time, for a follower
+    /// that has yet to copy them. `None` ends that.
+    #[doc(hidden)]
+    pub fn keep_deletions_for(&self, follower: i32, position: Option<(i64, u64)>) {
+        self.cleaning.set_lagging_follower(follower, position);
+    }
+
     /// Returns the number of tail truncations so far.
     pub(super) fn truncations(&self) -> u64 {
         self.offsets().truncations

@@ -41,6 +41,7 @@ use super::meta_properties::MetaProperties;
 mod by_partition;
 mod clean_shutdown;
 mod cleaning;
+mod last_stop;
 mod loading;
 mod moves;
 mod partitions;
@@ -57,6 +58,8 @@ use clean_shutdown::LastShutdown;
 pub(super) use clean_shutdown::remove as remove_clean_shutdown;
 pub use cleaning::CleanerMetrics;
 use cleaning::SharedCleanerState;
+#[doc(hidden)]
+pub use last_stop::LastStop;
 pub use moves::{FutureReplica, MoveError};
 
 /// The directory of the metadata log, which is not managed here.
@@ -231,7 +234,10 @@ pub struct LogDirs {
     options: LogDirsOptions,
     cluster_id: String,
     previous_broker_epoch: AtomicI64,
-    replicated_ms: AtomicI64,
+    last_stop: Mutex<LastStop>,
+    has_recorded_page_cache: AtomicBool,
+    /// The entries of the fetch time checkpoints, as they were at the start.
+    fetch_times: Mutex<BTreeMap<TopicPartition, i64>>,
     /// A separate `metadata.log.dir`, which is locked and monitored but has no partitions.
     metadata_only_dir: Option<Dir>,
     dirs: Vec<Dir>,
@@ -284,13 +290,11 @@ impl LogDirs {
         let mut dirs = Vec::new();
         let mut clusters = BTreeSet::new();
         let mut broker_epochs = BTreeSet::new();
-        let mut replicated_times = Vec::new();
         for path in &options.dirs {
             match open_dir(path, &options) {
                 Ok((dir, cluster_id, last_shutdown)) => {
                     clusters.insert(cluster_id);
                     broker_epochs.insert(last_shutdown.broker_epoch);
-                    replicated_times.push(last_shutdown.replicated_ms);
                     dirs.push(dir);
                 }
                 Err(OpenError::Storage(error)) if options.dirs.len() > 1 => {
@@ -328,7 +332,9 @@ impl LogDirs {
             options,
             cluster_id,
             previous_broker_epoch: AtomicI64::new(previous_broker_epoch),
-            replicated_ms: AtomicI64::new(replicated_times.into_iter().min().unwrap_or(0)),
+            last_stop: Mutex::default(),
+            has_recorded_page_cache: AtomicBool::new(false),
+            fetch_times: Mutex::default(),
             metadata_only_dir,
             dirs,
             creating: Mutex::default(),
@@ -589,10 +595,10 @@ impl LogDirs {
     }
 
     /// Writes `replication-offset-checkpoint` (`replica.high.watermark.checkpoint.interval.ms`, 5
-    /// s).
-    pub fn checkpoint_high_watermarks(&self) {
+    /// s). Returns false if no high watermark has moved.
+    pub fn checkpoint_high_watermarks(&self) -> bool {
         if !self.chores.take_high_watermark_flag() {
-            return;
+            return false;
         }
         for index in 0..self.dirs.len() {
             if self.checkpoint_dir_high_watermarks(index).is_err() {
@@ -600,6 +606,25 @@ impl LogDirs {
                 self.chores.note_high_watermark();
             }
         }
+        true
+    }
+
+    /// Stores for each of these replicas a time until which it has kept up with its leader.
+    #[doc(hidden)]
+    pub fn checkpoint_fetch_times(&self, times: &BTreeMap<TopicPartition, i64>) {
+        for index in 0..self.dirs.len() {
+            // Ignore the error, because an earlier time is true too.
+            let _ = self.write_checkpoint(index, checkpoint::FETCH_TIME_CHECKPOINT, |log| {
+                times.get(log.topic_partition()).copied()
+            });
+        }
+    }
+
+    /// Returns a replica's stored fetch time, once. It is void if the log may have lost records.
+    #[doc(hidden)]
+    pub fn take_fetch_time(&self, topic_partition: &TopicPartition) -> Option<i64> {
+        let stored_ms = self.fetch_times.lock().remove(topic_partition);
+        stored_ms.filter(|_| self.last_stop() <= LastStop::Crash)
     }
 
     /// Returns the partitions whose log start was advanced by retention since the last call.
@@ -720,7 +745,7 @@ impl LogDirs {
                     .all(|duplicate| duplicate.dir != index);
 
             if closed.is_ok() && was_loaded && self.checkpoint_dir(index).is_ok() {
-                let written = clean_shutdown::write(&dir.path, broker_epoch, self.replicated_ms());
+                let written = clean_shutdown::write(&dir.path, broker_epoch);
                 let _ = dir.health.note(written);
             }
         }

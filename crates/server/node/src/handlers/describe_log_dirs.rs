@@ -140,7 +140,7 @@ fn health_notices(broker: &Arc<Broker>) -> Vec<notices::Notice> {
     found.extend(can_stop::notice(broker.node_id()));
     let elections = &broker.metrics.elections;
     found.extend(elections.unclean_notice(broker.clock.now_ms()));
-    found.extend(failed_copy_notice(broker));
+    found.extend(blocked_copy_notice(broker));
 
     let notice = |kind: &str, message: String| [kind.to_owned(), message, String::new()];
     if let Some((listener, problem)) = broker.authentication.expired_certificate() {
@@ -255,23 +255,27 @@ fn volume_capacity(path: &Path) -> Option<(i64, i64)> {
     Some((signed(total), signed(usable)))
 }
 
-/// Tells `ottla health` why a follower cannot rejoin, if there is such a follower.
-fn failed_copy_notice(broker: &Broker) -> Option<notices::Notice> {
+/// Tells `ottla health` why a partition cannot be copied, if there is such a partition.
+fn blocked_copy_notice(broker: &Broker) -> Option<notices::Notice> {
     let image = broker.image();
+    let is_down = |id: &i32| image.cluster.broker(*id).is_some_and(|peer| peer.fenced);
     broker.replicas.partitions().iter().find_map(|partition| {
-        let reason = partition.failed_copy()?;
         let name = partition.topic_partition();
+        let awaited = partition.awaited_replicas().into_iter().find(is_down)?;
         let registration = image.topics.partition(&name.topic, name.partition)?;
-        if registration.isr.contains(&broker.node_id()) {
+        if registration.leader != broker.node_id() || !partition.may_have_hole_in(0..i64::MAX) {
             return None;
         }
 
         let message = format!(
-            "broker {} must copy {name} again after a long absence, but cannot: {reason}",
+            "broker {} lacks some offsets of {name}, so copies of it wait for broker {awaited}, \
+             which may have them",
             broker.node_id()
         );
-        let advice = "it keeps trying. If space is short and the leader is healthy, stop the \
-                      broker, delete that partition's directory, and start it";
-        Some([notices::COPY_FAILED.to_owned(), message, advice.to_owned()])
+        let advice = format!(
+            "start broker {awaited}. If it is gone for good, accept the loss with: ottla cluster \
+             unregister --id {awaited}"
+        );
+        Some([notices::COPY_FAILED.to_owned(), message, advice])
     })
 }

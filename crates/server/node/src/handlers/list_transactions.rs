@@ -4,7 +4,7 @@
 //! - Since version 1, clients can filter by minimum transaction duration (KIP-994).
 //! - Since version 2, clients can filter by a regex for the whole transactional id (KIP-1152).
 //!
-//! With a tagged field, another broker looks up producers; see `producer_lookup`.
+//! With a tagged field, another broker asks a question; see `producer_lookup` and `loss_check`.
 //!
 //! Differs: the regular expressions do not support look-around and back references.
 
@@ -13,7 +13,7 @@ use std::sync::Arc;
 use ottla_coordinator::transaction::{TransactionFilter, TransactionState};
 use ottla_data_plane::access::Resource;
 use ottla_data_plane::context::Broker;
-use ottla_data_plane::coordinators::producer_lookup::LookupSource;
+use ottla_data_plane::coordinators::{loss_check, producer_lookup};
 use ottla_server_common::request_context::RequestContext;
 use ottla_wire::protocol::acls::AclOperation::ClusterAction;
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -31,14 +31,18 @@ pub(crate) async fn handle(
         error_code: error.code(),
         ..Default::default()
     };
-    // Another broker asks about producer ids, through a tagged field.
-    if let Some(source) = LookupSource::of(&request) {
+    let is_lookup = producer_lookup::is_question(&request);
+    if is_lookup || loss_check::is_question(&request) {
         if let Err(error) = broker.access(ctx).check(ClusterAction, Resource::CLUSTER) {
             return failed(error);
         }
         ctx.exempt_from_quotas();
-        let producer_ids = request.producer_id_filters;
-        let answer = broker.transactions.answer_lookup(source, producer_ids);
+        if !is_lookup {
+            return loss_check::answer(&broker.replicas, &request);
+        }
+        let answer = broker
+            .transactions
+            .answer_lookup(request.producer_id_filters);
         return answer.await.into_response();
     }
 

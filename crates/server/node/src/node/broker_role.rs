@@ -32,7 +32,7 @@ use ottla_log::raft::log::RaftLogError;
 use ottla_log::storage::log_dirs::LogDirs;
 use ottla_replication::append_queue::AppendQueue;
 use ottla_replication::replicas::Replicas;
-use ottla_server_common::tasks::boxed;
+use ottla_server_common::tasks::{boxed, spawn_blocking};
 use ottla_tiering::{Tier, Tiering, TieringParts};
 use ottla_wire::common::clock::Clock;
 use ottla_wire::common::random::Random;
@@ -336,7 +336,9 @@ impl BrokerRole {
         disks
             .await_unless_hung(None, self.broker.replicas.stop_fetching())
             .await;
-        self.broker.replicas.save_replicated_time();
+        let replicas = Arc::clone(&self.broker.replicas);
+        let checkpoint = spawn_blocking(move || replicas.checkpoint_fetch_times(true));
+        disks.await_unless_hung(None, checkpoint).await;
 
         if let Some(last_backup) = last_backup {
             disks

@@ -118,8 +118,11 @@ impl Scheduler<'_> {
         self.spawn_until_shutdown(balancing::reporter::run(broker()));
         self.spawn(replica_moves::run(broker()));
         self.spawn(repairs::run(broker()));
-        self.spawn(repairs::recopy::run(broker()));
         self.spawn_until_shutdown(repairs::holes::run(broker()));
+        self.spawn(checkpoint_first_copies(
+            broker(),
+            self.disk_abandoned.clone(),
+        ));
 
         self.spawn_until_shutdown(dead_letters::writer::run(broker()));
         self.spawn_until_shutdown(orphaned_transactions::run(broker()));
@@ -158,6 +161,11 @@ impl Scheduler<'_> {
             broker.replicas.wake_after_retention();
         });
 
+        self.every(0, SWEEP_INTERVAL_MS, |broker| {
+            let is_recovered = || broker.transactions.has_recovered();
+            broker.replicas.log_dirs().record_page_cache(is_recovered);
+        });
+
         if self.config.is_remote_storage_enabled() {
             self.every(SWEEP_INTERVAL_MS, SWEEP_INTERVAL_MS, |broker| {
                 broker.replicas.roll_for_uploads()
@@ -192,7 +200,9 @@ impl Scheduler<'_> {
 
         let high_watermark_ms = config.replica_high_watermark_checkpoint_interval_ms;
         self.every(high_watermark_ms, high_watermark_ms, |broker| {
-            broker.replicas.log_dirs().checkpoint_high_watermarks()
+            if broker.replicas.log_dirs().checkpoint_high_watermarks() {
+                broker.replicas.checkpoint_fetch_times(false);
+            }
         });
         self.every(high_watermark_ms, high_watermark_ms, |broker| {
             broker.replicas.log_dirs().remove_idle_padding()
@@ -285,6 +295,23 @@ async fn flush_rolled_segments(broker: Arc<Broker>, mut disk_abandoned: DiskAban
         let what = "syncing rolled segments";
         // Start again if a disk was abandoned, because the segments on the others are still due.
         while !run_blocking(&mut disk_abandoned, what, flush.clone()).await {}
+    }
+}
+
+/// Stores the fetch times as soon as a compacted log begins to be copied. Its records may be old,
+/// so a crash before the next checkpoint would look like an absence.
+async fn checkpoint_first_copies(broker: Arc<Broker>, mut disk_abandoned: DiskAbandoned) {
+    let mut shutdown = broker.shutdown_signal();
+    loop {
+        tokio::select! {
+            biased;
+            _ = shutdown.wait_for(is_stopping) => return,
+            () = broker.replicas.host().repairs.first_copy_began.notified() => {}
+        }
+
+        let replicas = Arc::clone(&broker.replicas);
+        let checkpoint = move || replicas.checkpoint_fetch_times(false);
+        run_blocking(&mut disk_abandoned, "storing fetch times", checkpoint).await;
     }
 }
 

@@ -6,7 +6,6 @@
 pub(super) mod backfill;
 pub(super) mod holes;
 mod peer;
-pub(super) mod recopy;
 mod remote_source;
 
 use std::collections::BTreeSet;

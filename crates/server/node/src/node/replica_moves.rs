@@ -96,6 +96,14 @@ fn quarantine_abandoned(broker: &Broker) {
 /// the delay before the next step, mainly from `replica.alter.log.dirs.io.max.bytes.per.second`.
 async fn copy_next_chunk(broker: &Arc<Broker>, future: &FutureReplica) -> Result<Duration, String> {
     let topic_partition = &future.topic_partition;
+    let partition = broker
+        .replicas
+        .partition(&topic_partition.topic, topic_partition.partition);
+    let to_copy = future.log.log_end_offset()..i64::MAX;
+    if partition.is_ok_and(|partition| partition.may_have_hole_in(to_copy)) {
+        return Ok(IDLE_PAUSE);
+    }
+
     let bytes_per_second = copy_rate_limit(broker);
     let step_bytes = usize::try_from(bytes_per_second)
         .unwrap_or(STEP_BYTES)

@@ -321,7 +321,11 @@ async fn serve(
     }
 
     let is_admin_password_changed = server.outdated_logins.iter().any(|user| user == ADMIN);
-    print_ready_line(&server, &config, has_parent && is_admin_password_changed);
+    print_ready_line(
+        &server,
+        &config,
+        options.has_parent() && is_admin_password_changed,
+    );
     if let Some(secured) = secured {
         secured.print_how_to_connect(server.address(), is_admin_password_changed);
     }

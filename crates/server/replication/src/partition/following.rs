@@ -4,6 +4,7 @@
 //! Invariant: a fetcher modifies the log only while this broker is a follower in the fetcher's
 //! leader epoch. The epoch cannot change during the modification.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -40,7 +41,7 @@ impl<L: ReplicaLog> Partition<L> {
 
     /// Returns the fetch position: the first unverified offset gap, or else the log end offset.
     pub fn position(&self, leader_epoch: i32) -> Result<Position, PartitionAppendError> {
-        self.prepare_fetch()?;
+        self.prepare_fetch();
         self.follow(leader_epoch, |_| Ok(()))
     }
 
@@ -59,7 +60,7 @@ impl<L: ReplicaLog> Partition<L> {
             }
 
             self.last_copy.note_agreement(leader_epoch);
-            if self.detect_outdated(log, fetched) {
+            if self.detect_outdated(log, leader_epoch, fetched) {
                 return Ok(());
             }
 
@@ -86,7 +87,7 @@ impl<L: ReplicaLog> Partition<L> {
             self.waiters.wake_all();
         }
 
-        self.prepare_fetch()?;
+        self.prepare_fetch();
         position
     }
 
@@ -165,6 +166,25 @@ impl<L: ReplicaLog> Partition<L> {
     #[doc(hidden)]
     pub fn end_hole_repair(&self) {
         self.gaps().is_repair_over = true;
+    }
+
+    /// Returns the replicas that have yet to say whether they have the offsets that are missing from
+    /// this leader's log.
+    #[doc(hidden)]
+    pub fn awaited_replicas(&self) -> Vec<i32> {
+        self.gaps().awaited_replicas.clone().unwrap_or_default()
+    }
+
+    #[doc(hidden)]
+    pub fn set_awaited_replicas(&self, replicas: Vec<i32>) {
+        self.gaps().awaited_replicas = Some(replicas);
+    }
+
+    /// Returns whether a copy of the log must wait at `offsets`, because they are missing here and
+    /// another replica may have them. In the copy, nothing would show that they are lost.
+    #[doc(hidden)]
+    pub fn may_have_hole_in(&self, offsets: Range<i64>) -> bool {
+        self.host.repairs.fills_holes.load(Ordering::Relaxed) && self.gaps().is_unverified(offsets)
     }
 
     /// Records that a repair has filled the gap before offset `end`.

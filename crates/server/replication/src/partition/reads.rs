@@ -9,6 +9,7 @@ use ottla_log::storage::log::{FetchIsolation, Log, ReadInfo};
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::Partition;
+use super::outdated::hold_deletions;
 use super::tiering::TierStatus;
 use crate::leader::{FollowerFetch, Moment, Reader};
 use crate::replica_log::ReplicaLog;
@@ -222,6 +223,13 @@ impl<L: ReplicaLog> Partition<L> {
 
         let outcome = self.read(&log, params, L::read)?;
         if let FetchOutcome::Data(info) = &outcome
+            && params.fetch_offset < info.log_end_offset
+            && self.may_have_hole_in(params.fetch_offset..params.fetch_offset + 1)
+        {
+            return Err(ErrorCode::KafkaStorageError);
+        }
+
+        if let FetchOutcome::Data(info) = &outcome
             && is_new
         {
             self.note_fetch(params, follower, info.log_end_offset)?;
@@ -277,6 +285,9 @@ impl<L: ReplicaLog> Partition<L> {
                 && followers.is_stuck(follower.replica_id, params.fetch_offset);
 
             let progressed = followers.note_fetch(follower, params.fetch_offset, &at_read)?;
+            if !moment.registration.isr.contains(&follower.replica_id) {
+                hold_deletions(&**log, follower.replica_id, params.fetch_offset, &moment);
+            }
             let wants_isr_change = followers.maybe_expand(follower.replica_id, &at_read);
 
             let high_watermark = if progressed.end {

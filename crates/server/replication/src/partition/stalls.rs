@@ -168,6 +168,7 @@ impl<L: ReplicaLog> Partition<L> {
             let gone = published.is_none();
             let registration = published.unwrap_or_else(unassigned_registration);
             let offline = State {
+                losses: Default::default(),
                 log: None,
                 registration,
                 gone,

@@ -336,7 +336,7 @@ fn the_high_watermark_waits_for_the_other_replicas() {
     assert_eq!(fixture.append().expect("appended"), 0);
     let partition = fixture.replicas.partition("t", 0).expect("the partition");
     assert_eq!(partition.is_replicated(0, 3), Ok(false));
-    // The other replica leaves the ISR, so this broker's records count as replicated.
+    // The other replica leaves the ISR, so this broker's records count once they are synced.
     fixture.publish(&[PartitionChangeRecord {
         partition_id: 0,
         topic_id: TOPIC,
@@ -344,6 +344,8 @@ fn the_high_watermark_waits_for_the_other_replicas() {
         ..Default::default()
     }
     .into()]);
+    assert_eq!(partition.is_replicated(0, 3), Ok(false));
+    partition.sync();
     assert_eq!(partition.is_replicated(0, 3), Ok(true));
     assert_eq!(
         partition.is_replicated(0, 2),

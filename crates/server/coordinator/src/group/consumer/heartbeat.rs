@@ -609,19 +609,7 @@ impl GroupShard {
         now: Now,
         group_id: &str,
         member_id: &str,
-        reason: &str,
     ) -> Effects {
-        if self
-            .consumer_group(group_id)
-            .is_ok_and(|group| group.member(member_id).is_some())
-        {
-            tracing::info!(
-                group = group_id,
-                member = member_id,
-                reason,
-                "member is fenced"
-            );
-        }
         self.fence_consumer_members(now, group_id, &[member_id.to_owned()])
             .unwrap_or_default()
     }
@@ -636,12 +624,9 @@ impl GroupShard {
     ) -> Effects {
         let group = self.consumer_group(group_id).ok();
         match group.and_then(|group| group.member(member_id)) {
-            Some(member) if member.member_epoch == member_epoch => self.fence_consumer_member(
-                now,
-                group_id,
-                member_id,
-                "it did not revoke its partitions within the rebalance timeout",
-            ),
+            Some(member) if member.member_epoch == member_epoch => {
+                self.fence_consumer_member(now, group_id, member_id)
+            }
             _ => Effects::default(),
         }
     }

@@ -373,18 +373,11 @@ impl GroupShard {
         &mut self,
         group_id: &str,
         member_id: &str,
-        reason: &str,
     ) -> Effects {
         if self
             .share_group(group_id)
             .is_ok_and(|group| group.member(member_id).is_some())
         {
-            tracing::info!(
-                group = group_id,
-                member = member_id,
-                reason,
-                "member is fenced"
-            );
             return self.remove_share_member(group_id, member_id);
         }
         Effects::default()

@@ -727,18 +727,8 @@ impl GroupShard {
         now: Now,
         group_id: &str,
         member_id: &str,
-        reason: &str,
     ) -> Effects {
-        let records = self.remove_streams_member(now, group_id, member_id);
-        if !records.is_empty() {
-            tracing::info!(
-                group = group_id,
-                member = member_id,
-                reason,
-                "streams group member is fenced"
-            );
-        }
-        Effects::replaying(records)
+        Effects::replaying(self.remove_streams_member(now, group_id, member_id))
     }
 
     /// Handles a rebalance timeout: fences the member if it is still at `member_epoch`.
@@ -755,12 +745,9 @@ impl GroupShard {
             .and_then(|group| group.members().get(member_id))
             .map(|member| member.member_epoch);
         match epoch {
-            Some(epoch) if epoch == member_epoch => self.fence_streams_member(
-                now,
-                group_id,
-                member_id,
-                "it did not revoke its tasks within the rebalance timeout",
-            ),
+            Some(epoch) if epoch == member_epoch => {
+                self.fence_streams_member(now, group_id, member_id)
+            }
             _ => Effects::default(),
         }
     }

@@ -11,6 +11,7 @@
 //! Invariant: at most one thread cleans a log, and none while it is paused.
 //! Invariant: truncation lowers `cleaned_to` to at most the new log end.
 
+use std::collections::BTreeMap;
 use std::sync::{Condvar, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -25,6 +26,8 @@ struct CleaningState {
     cleaned_to: Option<i64>,
     uncleanable: bool,
     space_wait: Option<SpaceWait>,
+    /// The position of each follower that is catching up, and until when it counts (monotonic, ms).
+    lagging_followers: BTreeMap<i32, (i64, u64)>,
 }
 
 /// When to retry a round that had no space: at this free space, or else at this monotonic time.
@@ -153,6 +156,22 @@ impl Cleaning {
 
     pub(in crate::storage) fn set_space_wait(&self, wait: Option<SpaceWait>) {
         self.state().space_wait = wait;
+    }
+
+    pub(in crate::storage) fn set_lagging_follower(&self, id: i32, position: Option<(i64, u64)>) {
+        let followers = &mut self.state().lagging_followers;
+        match position {
+            Some(position) => followers.insert(id, position),
+            None => followers.remove(&id),
+        };
+    }
+
+    /// Returns the offset from which followers still need the tombstones and markers.
+    pub(in crate::storage) fn first_offset_to_replicate(&self, now_ms: u64) -> i64 {
+        let followers = &mut self.state().lagging_followers;
+        followers.retain(|_, (_, until_ms)| now_ms <= *until_ms);
+        let offsets = followers.values().map(|(offset, _)| *offset);
+        offsets.min().unwrap_or(i64::MAX)
     }
 
     pub(in crate::storage) fn is_uncleanable(&self) -> bool {

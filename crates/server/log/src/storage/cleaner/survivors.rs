@@ -10,6 +10,8 @@
 //! even if it becomes empty. So does the last batch of the round. No other empty batch stays.
 //! Invariant: tombstones, and markers of transactions without remaining data, get a delete horizon
 //! the first time they are seen, and stay until then.
+//!
+//! Differs: they also stay for a follower that is catching up, which may have what they delete.
 
 use std::collections::BTreeMap;
 
@@ -46,6 +48,8 @@ pub(super) struct CompactionFilter<'a> {
     pub(super) last_records: BTreeMap<i64, LastProducerRecord>,
     pub(super) now_ms: i64,
     pub(super) delete_retention_ms: i64,
+    /// No tombstone or marker from this offset on expires.
+    pub(super) first_offset_to_replicate: i64,
     /// The first uncleanable offset. The batch just before it stays even if it becomes empty, so
     /// that a consumer's position can reach this offset.
     pub(super) round_end_offset: i64,
@@ -126,7 +130,7 @@ impl CompactionFilter<'_> {
         let header = batch.header();
         match header.delete_horizon_ms() {
             _ if header.record_count == 0 => self.keep_header_if_needed(header, out),
-            Some(horizon) if is_discardable && horizon <= self.now_ms => {
+            Some(_) if is_discardable && self.has_expired(header) => {
                 self.keep_header_if_needed(header, out)
             }
             None if is_discardable => {
@@ -136,6 +140,13 @@ impl CompactionFilter<'_> {
             _ => self.retain_whole_batch(batch, out),
         }
         Ok(())
+    }
+
+    /// Returns whether the batch's tombstones, or its marker, may go.
+    fn has_expired(&self, header: &BatchHeader) -> bool {
+        let horizon_ms = header.delete_horizon_ms();
+        horizon_ms.is_some_and(|horizon_ms| horizon_ms <= self.now_ms)
+            && header.last_offset() < self.first_offset_to_replicate
     }
 
     fn retain_whole_batch(&mut self, batch: &BatchView<'_>, out: &mut Vec<u8>) {
@@ -163,14 +174,14 @@ impl CompactionFilter<'_> {
     }
 
     fn select_retained(&mut self, batch: &BatchView<'_>) -> Result<RetainedRecords, BatchError> {
-        let horizon = batch.header().delete_horizon_ms();
+        let has_expired = self.has_expired(batch.header());
         let mut retained = RetainedRecords {
             kept: Vec::new(),
             kept_count: 0,
             has_tombstones: false,
         };
         batch.visit_records::<BatchError>(DecompressionLimits::default(), |record| {
-            let kept = self.should_retain_record(&record, horizon);
+            let kept = self.should_retain_record(&record, has_expired);
             retained.kept.push(kept);
             if kept {
                 retained.kept_count += 1;
@@ -181,11 +192,7 @@ impl CompactionFilter<'_> {
         Ok(retained)
     }
 
-    fn should_retain_record(
-        &mut self,
-        record: &RecordRef<'_>,
-        delete_horizon_ms: Option<i64>,
-    ) -> bool {
+    fn should_retain_record(&mut self, record: &RecordRef<'_>, has_expired: bool) -> bool {
         if record.offset > self.map.latest_offset() {
             return true;
         }
@@ -199,8 +206,7 @@ impl CompactionFilter<'_> {
             .map
             .get(key)
             .is_none_or(|latest| record.offset >= latest);
-        let is_expired_tombstone = record.value.is_none()
-            && delete_horizon_ms.is_some_and(|horizon| horizon <= self.now_ms);
+        let is_expired_tombstone = record.value.is_none() && has_expired;
         is_latest && !is_expired_tombstone
     }
 

@@ -126,6 +126,12 @@ impl Log {
         self.chores.schedule_file_deletion(due_ms);
     }
 
+    pub(super) fn end_delete_delay(&self) {
+        for deleted in &mut self.writer().deleted {
+            deleted.due_ms = 0;
+        }
+    }
+
     /// Unlinks deleted files whose `file.delete.delay.ms` has passed, unless they are still read.
     pub fn remove_deleted_files(&self) -> Result<(), StorageError> {
         let now_ms = self.clock.monotonic_ms();

@@ -4,8 +4,6 @@
 //! since the stored broker epoch, so its replicas are electable (KIP-966). Loading may repair files
 //! and invalidates (1), whereas only using the logs invalidates (2). The file is therefore renamed
 //! during loading, and a startup that never joins the cluster leaves it unchanged.
-//!
-//! Differs: the file may have the field `replicatedMs`, which Kafka ignores.
 
 use std::path::Path;
 use std::sync::atomic::Ordering;
@@ -24,8 +22,6 @@ pub(super) struct LastShutdown {
     pub(super) is_clean: bool,
     /// -1 if unknown.
     pub(super) broker_epoch: i64,
-    /// See [`LogDirs::replicated_ms`].
-    pub(super) replicated_ms: i64,
 }
 
 pub(super) fn read(dir: &Path) -> Result<LastShutdown, StorageError> {
@@ -42,16 +38,11 @@ pub(super) fn read(dir: &Path) -> Result<LastShutdown, StorageError> {
     Ok(LastShutdown {
         is_clean,
         broker_epoch: field("brokerEpoch").unwrap_or(-1),
-        replicated_ms: field("replicatedMs").unwrap_or(0),
     })
 }
 
-pub(super) fn write(dir: &Path, broker_epoch: i64, replicated_ms: i64) -> Result<(), StorageError> {
-    let mut json = serde_json::json!({"version": 0, "brokerEpoch": broker_epoch});
-    if replicated_ms > 0 {
-        json["replicatedMs"] = replicated_ms.into();
-    }
-    let content = json.to_string();
+pub(super) fn write(dir: &Path, broker_epoch: i64) -> Result<(), StorageError> {
+    let content = serde_json::json!({"version": 0, "brokerEpoch": broker_epoch}).to_string();
     fs::write_atomically(&dir.join(CLEAN_SHUTDOWN_FILE), content.as_bytes())
 }
 
@@ -78,19 +69,6 @@ pub(super) fn begin_loading(dir: &Dir) -> Result<(), StorageError> {
 }
 
 impl LogDirs {
-    /// Returns a time until which all compacted replicas had kept up with their leaders before the
-    /// last clean shutdown, or 0.
-    #[doc(hidden)]
-    pub fn replicated_ms(&self) -> i64 {
-        self.replicated_ms.load(Ordering::Acquire)
-    }
-
-    /// Sets the time for the next clean shutdown.
-    #[doc(hidden)]
-    pub fn set_replicated_ms(&self, at_ms: i64) {
-        self.replicated_ms.store(at_ms, Ordering::Release);
-    }
-
     /// Restores the clean-shutdown files, unless loading made repairs that may be unsynced.
     pub(super) fn end_loading(&self) {
         if self.options.progress.now().segments_recovered > 0 {

@@ -14,9 +14,9 @@ use ottla_wire::internal::sync::Mutex;
 
 use super::{
     CLEANER_OFFSET_CHECKPOINT, CLUSTER_METADATA_DIR, DELETE_DIR_SUFFIX, Dir, FUTURE_DIR_SUFFIX,
-    HIGH_WATERMARK_CHECKPOINT, HostedLog, LOG_START_OFFSET_CHECKPOINT, LogDirs,
-    RECOVERY_POINT_CHECKPOINT, REMOTE_LOG_INDEX_CACHE, STRAY_DIR_SUFFIX, SYNCFS_FILE_THRESHOLD, checkpoint,
-    clean_shutdown, moves,
+    HIGH_WATERMARK_CHECKPOINT, HostedLog, LOG_START_OFFSET_CHECKPOINT, LastStop, LogDirs,
+    RECOVERY_POINT_CHECKPOINT, REMOTE_LOG_INDEX_CACHE, STRAY_DIR_SUFFIX, SYNCFS_FILE_THRESHOLD,
+    checkpoint, clean_shutdown, moves,
 };
 use crate::storage::config::LogConfig;
 use crate::storage::errors::StorageError;
@@ -34,6 +34,7 @@ struct Checkpoints {
     log_start_offsets: BTreeMap<TopicPartition, i64>,
     high_watermarks: BTreeMap<TopicPartition, i64>,
     cleaned_to: BTreeMap<TopicPartition, i64>,
+    fetch_times: BTreeMap<TopicPartition, i64>,
 }
 
 impl Checkpoints {
@@ -44,6 +45,7 @@ impl Checkpoints {
             log_start_offsets: read(LOG_START_OFFSET_CHECKPOINT)?,
             high_watermarks: read(HIGH_WATERMARK_CHECKPOINT)?,
             cleaned_to: read(CLEANER_OFFSET_CHECKPOINT)?,
+            fetch_times: read(checkpoint::FETCH_TIME_CHECKPOINT)?,
         })
     }
 }
@@ -64,10 +66,10 @@ impl LogDirs {
     /// once the replica assignments are known.
     #[doc(hidden)]
     pub fn load_before_metadata(&self, config: TopicConfigLookup<'_>) {
-        let recovery_points = Mutex::new(Vec::new());
+        let all_checkpoints = Mutex::new(Vec::new());
         std::thread::scope(|scope| {
             for index in 0..self.dirs.len() {
-                let recovery_points = &recovery_points;
+                let all_checkpoints = &all_checkpoints;
                 scope.spawn(move || {
                     let dir = &self.dirs[index];
                     // A full disk is fatal here too, because a partly loaded directory must not be
@@ -76,15 +78,22 @@ impl LogDirs {
                         && let Ok(checkpoints) = dir.health.note(self.load_dir(index, config))
                     {
                         dir.loaded.store(true, Ordering::Release);
-                        recovery_points.lock().push(checkpoints.recovery_points);
+                        all_checkpoints.lock().push((dir, checkpoints));
                     }
                 });
             }
         });
 
         self.end_loading();
-        for (topic_partition, offset) in recovery_points.into_inner().into_iter().flatten() {
-            self.check_recovery_point(&topic_partition, offset);
+        let all_checkpoints = all_checkpoints.into_inner();
+        for (_, checkpoints) in &all_checkpoints {
+            for (topic_partition, offset) in &checkpoints.recovery_points {
+                self.check_recovery_point(topic_partition, *offset);
+            }
+        }
+        for (dir, checkpoints) in all_checkpoints {
+            self.note_last_stop(self.last_stop_of(dir, &checkpoints));
+            self.fetch_times.lock().extend(checkpoints.fetch_times);
         }
 
         let loaded = self.options.progress.now();
@@ -94,6 +103,29 @@ impl LogDirs {
                 loaded.bytes_recovered,
                 loaded.segments_recovered
             );
+        }
+    }
+
+    /// Returns how the last run has ended, judging by one loaded directory.
+    fn last_stop_of(&self, dir: &Dir, checkpoints: &Checkpoints) -> LastStop {
+        if self.previous_broker_epoch() >= 0 {
+            return LastStop::Clean;
+        }
+
+        // After a power failure, a high watermark can be beyond the synced records.
+        let last_stop = dir.unclean_stop();
+        let certain_offsets = match last_stop {
+            LastStop::Crash => &checkpoints.high_watermarks,
+            _ => &checkpoints.recovery_points,
+        };
+        let is_short = |(name, offset): (&TopicPartition, &i64)| {
+            self.log(name)
+                .is_some_and(|log| log.log_end_offset() < *offset)
+        };
+        if certain_offsets.iter().any(is_short) {
+            LastStop::Unknown
+        } else {
+            last_stop
         }
     }
 

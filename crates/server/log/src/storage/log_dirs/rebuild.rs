@@ -1,11 +1,10 @@
-//! Rebuilds a log that is corrupt and cannot be repaired in place, or that is outdated. Like a
-//! directory move, the old log stays in use until the new copy has caught up.
+//! Rebuilds a log that is corrupt and cannot be repaired in place. Like a directory move, the old
+//! log stays in use until the new copy has caught up.
 //!
 //! | The log | The copy gets |
 //! |---|---|
 //! | was never compacted | the log's own sound batches, and the damaged offsets from any other replica, without a gap |
 //! | is compacted | everything before the active segment from one in-sync replica |
-//! | has missed what the leader's compaction removed | everything from the leader |
 //!
 //! Replicas compact independently, so mixing two could keep a value without its tombstone, or an
 //! aborted record without its marker. The rebuild therefore switches to local batches early only if
@@ -19,7 +18,7 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
-use ottla_wire::protocol::batch::{BatchHeader, Batches};
+use ottla_wire::protocol::batch::BatchHeader;
 
 use super::{DELETE_DIR_SUFFIX, FUTURE_DIR_SUFFIX, HostedLog, LogDirs, unique_dir_name};
 use crate::storage::damage::{self, TaintedState};
@@ -45,8 +44,6 @@ pub struct LogRebuild<'a> {
     truncations: u64,
     /// The offset range to backfill before the start of the local log.
     backfill: Option<Range<i64>>,
-    /// The offsets to copy from the leader, if none of the local batches is kept.
-    recopy: Option<Range<i64>>,
     /// For a compacted or backfilled log, the offset at which copying switches to local batches.
     local_from: Cell<Option<i64>>,
     /// Allows a compacted log to fall back to local batches if its source is corrupt.
@@ -105,21 +102,6 @@ impl LogDirs {
         Ok(rebuild)
     }
 
-    /// Begins replacing `log` with the leader's records, from `offsets.start` until at least
-    /// `offsets.end`. The leader is the only one of `sources`.
-    #[doc(hidden)]
-    pub fn begin_recopy<'a>(
-        &'a self,
-        log: &Arc<Log>,
-        sources: &'a [&'a dyn Source],
-        offsets: Range<i64>,
-    ) -> Result<LogRebuild<'a>, RepairError> {
-        let start = offsets.start.max(log.log_start_offset());
-        let mut rebuild = self.open_copy(log, sources, start)?;
-        rebuild.recopy = Some(start..offsets.end.max(log.log_end_offset()));
-        Ok(rebuild)
-    }
-
     /// Creates an empty log that starts at `start`, on the disk of `log`.
     fn open_copy<'a>(
         &'a self,
@@ -174,7 +156,6 @@ impl LogDirs {
             truncations,
             local_from: Cell::new(None),
             backfill: None,
-            recopy: None,
             mixes: false,
         })
     }
@@ -202,10 +183,6 @@ impl LogDirs {
 impl LogRebuild<'_> {
     /// Copies the next batches. Returns false if there were none.
     pub fn step(&self) -> Result<bool, RepairError> {
-        if let Some(offsets) = &self.recopy {
-            return self.copy_from_leader(offsets.end);
-        }
-
         let current = &self.current.log;
         let copy = &self.copy.log;
         if let Some(backfill) = &self.backfill {
@@ -250,33 +227,6 @@ impl LogRebuild<'_> {
             };
         }
         self.copy_local_batches(offset)
-    }
-
-    /// Appends the leader's next batches. Returns false once the copy has reached `end`.
-    fn copy_from_leader(&self, end: i64) -> Result<bool, RepairError> {
-        let copy = &self.copy.log;
-        let offset = copy.log_end_offset();
-        if offset >= end {
-            return Ok(false);
-        }
-        let Some(leader) = self.sources.first() else {
-            return Err(missing_offset_error(offset));
-        };
-
-        let batches = leader
-            .read(offset)
-            .map_err(|refusal| RepairError::NoSource(format!("{leader} {refusal}")))?;
-        // One at a time, because the offsets of a compacted log may not fit into one segment.
-        for batch in Batches::new(&batches).map_while(Result::ok) {
-            copy.append_as_follower(batch.bytes())
-                .map_err(repair_error)?;
-        }
-        copy.write_back(i64::MAX)?;
-
-        if copy.log_end_offset() <= offset {
-            return Err(missing_offset_error(offset));
-        }
-        Ok(true)
     }
 
     /// Switches to copying the log's own batches. Returns false if corruption is still ahead.
@@ -407,7 +357,7 @@ impl LogRebuild<'_> {
         self.flush()?;
         let _paused = current.cleaning().abort_and_pause();
         let damage = current.damage();
-        let is_repair = (self.backfill.is_none() && self.recopy.is_none()) || !damage.is_empty();
+        let is_repair = self.backfill.is_none() || !damage.is_empty();
         let quarantine_dir = is_repair
             .then(|| damage::create_quarantine_dir(&current.dir(), topic_partition))
             .transpose()?;
@@ -452,13 +402,12 @@ impl LogRebuild<'_> {
         let is_tainted = damage
             .iter()
             .any(|damage| damage.taints != TaintedState::Nothing);
-        let knows_producers = self.recopy.is_none() && !is_tainted;
         let installed = dirs.promote_copy(
             topic_partition,
             &self.copy,
             self.new_log_start_offset(),
             current,
-            knows_producers.then_some(current),
+            (!is_tainted).then_some(current),
             make_room,
         );
         if let Err(error) = &installed
@@ -480,16 +429,13 @@ impl LogRebuild<'_> {
             .dirs
             .log(current.topic_partition())
             .is_some_and(|log| Arc::ptr_eq(&log, current) && !log.is_frozen());
-        let is_complete = match self.recopy {
-            Some(_) => self.copy.log.log_end_offset() >= current.log_end_offset(),
-            None => self.copy.log.log_end_offset() == current.log_end_offset(),
-        };
+        let is_complete = self.copy.log.log_end_offset() == current.log_end_offset();
         is_current && is_complete && current.truncations() == self.truncations
     }
 
     fn new_log_start_offset(&self) -> i64 {
         let current = &self.current.log;
-        match self.backfill.as_ref().or(self.recopy.as_ref()) {
+        match &self.backfill {
             // A tiered log's start offset may have advanced into the backfilled range.
             Some(copied) if current.is_tiered() => copied.start.max(current.log_start_offset()),
             Some(copied) => copied.start,
@@ -500,7 +446,7 @@ impl LogRebuild<'_> {
     /// Restarts the compaction and any move of the new `log`, as far as its records have changed.
     fn update_cleaning_and_move(&self, log: &Log) {
         // The batches of another replica may be less compacted than the local ones were.
-        if self.local_from.get().is_some() || self.recopy.is_some() {
+        if self.local_from.get().is_some() {
             let cleaned_to = self.current.log.cleaning().cleaned_to();
             log.cleaning()
                 .set_cleaned_to(cleaned_to.filter(|_| !log.config().cleanup_policy.compact));

@@ -23,6 +23,8 @@ struct GapCheck {
     name: TopicPartition,
     /// The replicas that the log has been compared with.
     compared: Vec<i32>,
+    /// The replicas that have answered without the missing records. They may get them later.
+    lacking: Vec<i32>,
     failures: u32,
     not_before: Instant,
 }
@@ -34,6 +36,7 @@ pub(in crate::node) async fn run(broker: Arc<Broker>) {
         checks.extend(new.into_iter().map(|name| GapCheck {
             name,
             compared: Vec::new(),
+            lacking: Vec::new(),
             failures: 0,
             not_before: Instant::now(),
         }));
@@ -140,8 +143,19 @@ impl GapCheck {
             // Ask a source again later, because the repair may be abandoned.
             if self.compare(&log, peer) && !has_holes(&log) {
                 self.compared.push(peer.id);
+            } else if peer.has_read() && !has_holes(&log) && !self.lacking.contains(&peer.id) {
+                self.lacking.push(peer.id);
             }
         }
+
+        let image = broker.image();
+        let is_awaited = |id: &i32| {
+            image.cluster.broker(*id).is_some()
+                && !self.compared.contains(id)
+                && !self.lacking.contains(id)
+        };
+        let ids = peers.iter().map(|peer| peer.id);
+        partition.set_awaited_replicas(ids.filter(is_awaited).collect());
 
         if peers.is_empty() {
             partition.end_hole_repair();

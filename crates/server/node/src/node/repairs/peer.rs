@@ -62,6 +62,11 @@ impl<'a> Peer<'a> {
         self.last_answer.get().is_some()
     }
 
+    /// Returns whether the last response had all that the peer has at the requested offset.
+    pub(super) fn has_read(&self) -> bool {
+        self.last_answer.get() == Some(ErrorCode::None) || self.is_out_of_range()
+    }
+
     pub(super) fn is_out_of_range(&self) -> bool {
         self.last_answer.get() == Some(ErrorCode::OffsetOutOfRange)
     }

@@ -344,6 +344,35 @@ fn tombstones_are_removed_after_delete_retention() {
 }
 
 #[test]
+fn a_tombstone_stays_while_a_follower_that_lacks_it_keeps_fetching() {
+    // The follower catches up, or else stops fetching.
+    for catches_up in [true, false] {
+        let fixture = compacted(400);
+        let log = fixture.open();
+        append_keyed(&log, 0, &[("gone", Some("value")), ("kept", Some("value"))]);
+        append_keyed(&log, 2, &[("gone", None)]);
+        let mut next = 3;
+        let mut has_tombstone_after_a_day = || {
+            fixture.clock.advance(DAY_MS);
+            log.roll().expect("rolled");
+            append_keyed(&log, next, &[("other", Some("value"))]);
+            next += 1;
+            clean(&log, &fixture.clock);
+            last_values(contents(&log)).contains_key("gone")
+        };
+
+        log.keep_deletions_for(2, Some((2, 3 * DAY_MS as u64 + 1)));
+        assert!((0..2).all(|_| has_tombstone_after_a_day()));
+        if catches_up {
+            log.keep_deletions_for(2, None);
+        } else {
+            assert!(has_tombstone_after_a_day());
+        }
+        assert!(!has_tombstone_after_a_day());
+    }
+}
+
+#[test]
 fn a_delete_horizon_leaves_the_timestamps_as_they_are() {
     for compression in Compression::ALL {
         let fixture = compacted(4000);
