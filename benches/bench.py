@@ -6,6 +6,10 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../
 import harness as interop
 
 TICKS = os.sysconf("SC_CLK_TCK")
+# Apache Kafka's single node does not sync, so ottla's must not either. `sole-replica` measures the syncs.
+NEVER_FLUSH = 2**63 - 1
+NO_SYNCS = f"log.flush.interval.messages={NEVER_FLUSH}"
+interop.Ottla.defaults += (NO_SYNCS,)
 
 
 def cpu_seconds(pid):

@@ -1,11 +1,11 @@
-"""The cluster of disk-latency, in which each node has a disk of its own."""
+"""The cluster of disk-latency and sole-replica, in which each node has a disk of its own."""
 
 import contextlib
 import json
 import os
 from pathlib import Path
 
-import bench  # noqa: F401 (This puts the harness on the path.)
+import bench  # This puts the harness on the path.
 import harness
 from three_nodes import NODES, Cluster
 
@@ -15,9 +15,13 @@ Figures = dict[str, float]
 
 
 class Brokers(Cluster):
-    """One node for each disk, which holds its logs and its metadata."""
+    """One node for each disk, which holds its logs and its metadata.
 
-    def __init__(self, suite: harness.Suite, kind: str, disks: list[Path]) -> None:
+    `flush_messages` is log.flush.interval.messages, which None leaves unset.
+    """
+
+    def __init__(self, suite: harness.Suite, kind: str, disks: list[Path], flush_messages: int | None = bench.NEVER_FLUSH) -> None:
+        self.flush_messages = flush_messages
         self.disks = dict(zip(NODES, disks))
         self.metrics_ports: dict[int, int] = {node: harness.free_port() for node in self.disks}
         super().__init__(suite, kind, tuple(self.disks))
@@ -33,6 +37,7 @@ class Brokers(Cluster):
             "log.retention.check.interval.ms": 1000,
             "log.cleaner.backoff.ms": 1000,
             "auto.leader.rebalance.enable": "false",
+            **({"log.flush.interval.messages": self.flush_messages} if self.flush_messages else {}),
             **({"metrics.listener": f"127.0.0.1:{self.metrics_ports[node]}"} if self.kind == "ottla" else {}),
         }
         path = super().write_properties(node)
