@@ -1,11 +1,48 @@
 //! Removes offsets that have exceeded their retention, and groups that are left without members and
 //! offsets. Source: `cleanupGroupMetadata`, `cleanupExpiredOffsets`,
 //! `ClassicGroup.offsetExpirationCondition`; KIP-211.
+//!
+//! Differs: Kafka expires an offset after a week even if its topic still has the unread records.
+
+use std::fmt;
+use std::sync::Arc;
+
+use ottla_log::metadata::image::MetadataImage;
+use ottla_log::storage::config::LogConfig;
 
 use super::offsets::OffsetAndMetadata;
 use super::records::{group_tombstones, offset_commit_tombstone};
 use super::{ClassicGroup, ClassicGroupState, Effects, GroupShard, TimerAction, TimerKey};
 use crate::timers::Now;
+
+/// The longest time for which a topic's retention keeps an offset.
+const MAX_TOPIC_RETENTION_MS: i64 = 365 * 24 * 3_600_000;
+
+type LogConfigs = dyn Fn(&MetadataImage, &str) -> Arc<LogConfig> + Send + Sync;
+
+/// Keeps offsets for as long as their topics keep records. Holds the look-up of a topic's config.
+#[derive(Clone)]
+pub struct TopicRetention(pub Arc<LogConfigs>);
+
+impl fmt::Debug for TopicRetention {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("TopicRetention")
+    }
+}
+
+impl TopicRetention {
+    pub fn apply_to(&self, shard: &mut GroupShard) {
+        shard.topic_retention = Some(self.clone());
+    }
+
+    fn retention_ms(&self, image: &MetadataImage, topic: &str) -> i64 {
+        let config = self.0(image, topic);
+        match config.retention_ms {
+            ms @ 0..MAX_TOPIC_RETENTION_MS if config.cleanup_policy.delete => ms,
+            _ => MAX_TOPIC_RETENTION_MS,
+        }
+    }
+}
 
 impl GroupShard {
     pub(super) fn schedule_expiration(&mut self, now: Now) {
@@ -34,12 +71,14 @@ impl GroupShard {
 
             let mut all_expired = !self.offsets.has_pending(group_id);
             for (topic, partition, offset) in self.offsets.of_group(group_id) {
-                let expired = group.is_offset_expired(
-                    topic,
-                    offset,
-                    now.wall_ms,
-                    self.config.offsets_retention_ms,
-                );
+                let is_older_than = |retention_ms| {
+                    group.is_offset_expired(topic, offset, now.wall_ms, retention_ms)
+                };
+                let expired = is_older_than(self.config.offsets_retention_ms)
+                    && self.topic_retention.as_ref().is_none_or(|topics| {
+                        is_older_than(topics.retention_ms(self.topics.image(), topic))
+                    });
+
                 if expired && !self.offsets.is_pending(group_id, topic, partition) {
                     effects
                         .records

@@ -28,7 +28,7 @@ pub(crate) mod committed;
 pub mod config;
 pub mod consumer;
 mod empty_since;
-mod expiry;
+pub(crate) mod expiry;
 mod group_type;
 mod join;
 mod leave;
@@ -226,6 +226,8 @@ struct OpContext<'a> {
 pub struct GroupShard {
     config: GroupCoordinatorConfig,
     streams_settings: StreamsSettings,
+    /// Absent if `offsets.retention.minutes` is set.
+    topic_retention: Option<expiry::TopicRetention>,
     groups: BTreeMap<String, Group>,
     /// The empty group that the last new classic group has replaced, in case its append fails.
     replaced_group: Option<Group>,
@@ -251,6 +253,7 @@ impl GroupShard {
         GroupShard {
             config,
             streams_settings: StreamsSettings::default(),
+            topic_retention: None,
             groups: BTreeMap::new(),
             replaced_group: None,
             offsets: Offsets::default(),

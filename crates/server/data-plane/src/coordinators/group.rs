@@ -22,7 +22,7 @@ use ottla_coordinator::group::{
     validate_join_group,
 };
 use ottla_coordinator::internal::{
-    StreamsSettings, describe_group, describe_streams_group, list_groups,
+    StreamsSettings, TopicRetention, describe_group, describe_streams_group, list_groups,
     update_topology_description,
 };
 use ottla_coordinator::java_hash;
@@ -132,6 +132,14 @@ impl GroupCoordinator {
         let streams = streams_settings(config);
         let keeps_topology_descriptions = streams.keeps_descriptions;
 
+        let configs = Arc::clone(&dynamic_config);
+        let topic_retention =
+            (!config.originals().contains_key("offsets.retention.minutes")).then(|| {
+                TopicRetention(Arc::new(move |image, topic| {
+                    configs.log_config(image, topic)
+                }))
+            });
+
         let new_shard = move |_| {
             let newest = of_new_shards.lock();
             let mut shard = GroupShard::new(
@@ -140,6 +148,9 @@ impl GroupCoordinator {
                 Random::from_entropy(),
             );
             streams.apply_to(&mut shard);
+            if let Some(retention) = &topic_retention {
+                retention.apply_to(&mut shard);
+            }
             shard
         };
 

@@ -1,6 +1,9 @@
 //! Tests of commits, fetches, deletions and expiry of offsets.
 
+use ottla_log::storage::config::LogConfig;
+
 use super::*;
+use crate::group::expiry::TopicRetention;
 
 #[test]
 fn members_commit_and_fetch() {
@@ -269,6 +272,38 @@ fn offsets_of_a_simple_group_expire_a_week_after_their_commit() {
         "a group without offsets or members goes"
     );
     assert!(harness.restarted().shard.group("g").is_none());
+}
+
+#[test]
+fn offsets_stay_for_their_topics_retention_between_a_week_and_a_year() {
+    const DAY_MS: i64 = 86_400_000;
+
+    for (retention_ms, deletes, days) in [
+        (1, true, 7),
+        (30 * DAY_MS, true, 30),
+        (1000 * DAY_MS, true, 365),
+        (-1, true, 365),
+        (1, false, 365),
+    ] {
+        let mut config = LogConfig {
+            retention_ms,
+            ..LogConfig::default()
+        };
+        config.cleanup_policy.delete = deletes;
+        let config = Arc::new(config);
+
+        let mut harness = Harness::new();
+        TopicRetention(Arc::new(move |_, _| Arc::clone(&config))).apply_to(&mut harness.shard);
+        let request = harness.commit_request("", -1, "t", 0, 5);
+        harness.commit(&request).expect("accepted");
+
+        for (elapsed_ms, expires) in [(days * DAY_MS - 1, false), (days * DAY_MS, true)] {
+            let mut now = harness.now;
+            now.wall_ms += elapsed_ms;
+            let tombstones = harness.shard.expire_offsets(now).records;
+            assert_eq!(!tombstones.is_empty(), expires, "{retention_ms} {deletes}");
+        }
+    }
 }
 
 #[test]
