@@ -78,7 +78,7 @@ async fn entries_expire_with_their_topic_and_the_others_are_purged_on_request() 
 
     let kept = [
         "compacted damaged: compacted topic",
-        "deleted damaged: deleted or unknown topic",
+        "deleted damaged: ",
         "endless damaged: unlimited retention",
         "t stray: unknown age",
         "u truncated: may be the last copy",

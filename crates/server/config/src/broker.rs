@@ -359,7 +359,7 @@ pub(crate) static BROKER_SETTINGS: &[Setting] = table! {
     define("log.remote.upload.interval.ms", Long, "-1").at_least(-1).cluster_wide().not_in_kafka(),
     /// How long an expired segment stays in the bucket.
     define("remote.log.delete.delay.ms", Long, "300000").at_least(0).cluster_wide().not_in_kafka(),
-    /// How long a deleted topic stays in the bucket, and can be restored.
+    /// How long a deleted topic stays in the bucket and the quarantine.
     define("remote.log.deleted.topic.retention.ms", Long, "86400000").at_least(0).cluster_wide().not_in_kafka(),
     /// The minimum interval between scans for a partition's orphaned objects.
     define("remote.log.sweep.interval.ms", Long, "21600000").at_least(1).low().cluster_wide().not_in_kafka(),

@@ -143,6 +143,15 @@ pub fn loaded_snapshot(delta: &MetadataDelta) -> Option<&MetadataImage> {
     delta.snapshot.as_deref()
 }
 
+/// Returns the topics whose deletion record is in the delta. A topic that a snapshot merely lacks
+/// may have been lost with the quorum.
+pub fn replayed_deletions(delta: &MetadataDelta) -> impl Iterator<Item = Uuid> {
+    let has = |image: &MetadataImage, id: Uuid| image.topics.topic_by_id(id).is_some();
+    delta.deleted_topics.iter().copied().filter(move |&id| {
+        !has(delta.image(), id) || loaded_snapshot(delta).is_none_or(|snapshot| has(snapshot, id))
+    })
+}
+
 /// Returns the leader epoch of the last possibly unclean election, by topic id and partition.
 /// Elections that a snapshot skips count as possibly unclean.
 pub fn maybe_unclean_elections(delta: &MetadataDelta) -> &BTreeMap<(Uuid, i32), i32> {

@@ -33,7 +33,7 @@ use self::changes::{Backlog, PartitionAction};
 pub use self::switch_off::Drain;
 #[doc(hidden)]
 pub use self::tiers::TierConfigs;
-use ottla_log::internal::maybe_unclean_elections;
+use ottla_log::internal::{maybe_unclean_elections, replayed_deletions};
 use ottla_log::metadata::delta::MetadataDelta;
 use ottla_log::metadata::image::{
     ConfigResource, MetadataImage, PartitionRegistration, TopicImage, directory,
@@ -88,6 +88,8 @@ pub struct Replicas {
     backlog: Mutex<Backlog>,
     tiers: Tiers,
     unclean_elections: Mutex<strays::UncleanElections>,
+    /// The deleted topics whose entries in the quarantine are not marked yet.
+    deleted_topics: Mutex<BTreeSet<Uuid>>,
     /// A weak self-reference for helper threads, set by [`Replicas::shared`].
     this: Weak<Replicas>,
 }
@@ -125,6 +127,7 @@ impl Replicas {
             backlog: Mutex::default(),
             tiers: Tiers::default(),
             unclean_elections: Mutex::default(),
+            deleted_topics: Mutex::default(),
             this: Weak::new(),
         }
     }
@@ -788,6 +791,7 @@ impl Publisher for Replicas {
             .lock()
             .update(delta, self.host.broker_id);
         let registration_changed = self.host.set_image(image);
+        self.deleted_topics.lock().extend(replayed_deletions(delta));
 
         if self.loaded.load(Ordering::SeqCst) {
             if self.host.is_registered() {

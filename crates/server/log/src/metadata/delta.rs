@@ -28,7 +28,7 @@ pub struct MetadataDelta {
     pub(super) next: MetadataImage,
     pub(super) topics: BTreeMap<Uuid, TopicChanges>,
     /// Removed topics, including those that were also created within the delta.
-    pub(super) deleted_topics: BTreeSet<Uuid>,
+    pub(crate) deleted_topics: BTreeSet<Uuid>,
     pub(super) brokers: BTreeSet<i32>,
     pub(super) controllers: BTreeSet<i32>,
     pub(super) configs: BTreeSet<ConfigResource>,

@@ -29,8 +29,10 @@ pub(super) const DAMAGED_DIR: &str = "damaged";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Marker {
     pub topic_id: Uuid,
-    /// When data was last added to the entry.
+    /// When data was last added to the entry, or when its topic was deleted.
     pub since_ms: i64,
+    /// Whether the broker has replayed the deletion of the topic.
+    pub is_topic_deleted: bool,
     /// Set if `balancer.delete.strays` applies to the entry.
     pub replaced: Option<ReplacedReplica>,
 }
@@ -56,6 +58,7 @@ impl Marker {
         Marker {
             topic_id,
             since_ms: modified.fold(SystemClock::new().now_ms(), i64::max),
+            is_topic_deleted: false,
             replaced: None,
         }
     }
@@ -75,6 +78,7 @@ impl Marker {
         let marker = Marker {
             topic_id: json["topicId"].as_str()?.parse().ok()?,
             since_ms: json["sinceMs"].as_i64()?,
+            is_topic_deleted: json["topicDeleted"] == true,
             replaced: replaced(),
         };
 
@@ -88,6 +92,7 @@ impl Marker {
             "name": entry.file_name().unwrap_or_default().to_string_lossy(),
             "topicId": self.topic_id.to_string(),
             "sinceMs": self.since_ms,
+            "topicDeleted": self.is_topic_deleted,
             "verifiedEpoch": self.replaced.map(|replica| replica.verified_epoch),
             "committedEpoch": self.replaced.map(|replica| replica.committed_epoch),
             "highWatermark": self.replaced.map(|replica| replica.high_watermark),

@@ -162,11 +162,14 @@ fn health_notices(broker: &Arc<Broker>) -> Vec<notices::Notice> {
 
 async fn list_quarantine(broker: &Broker) -> Value {
     let replicas = Arc::clone(&broker.replicas);
+    let grace_ms = broker
+        .config()
+        .long("remote.log.deleted.topic.retention.ms");
     let list = move || {
         let entries = replicas.log_dirs().quarantine_entries();
         entries
             .iter()
-            .map(|entry| replicas.describe_quarantined(entry).to_json())
+            .map(|entry| replicas.describe_quarantined(entry, grace_ms).to_json())
             .collect()
     };
     tokio::task::spawn_blocking(list).await.unwrap_or_default()

@@ -185,7 +185,10 @@ impl Scheduler<'_> {
             broker.replicas.log_dirs().delete_old_segments();
         });
         self.every(delay_ms, config.log_retention_check_interval_ms, |broker| {
-            broker.replicas.expire_quarantine()
+            let grace_ms = broker
+                .config()
+                .long("remote.log.deleted.topic.retention.ms");
+            broker.replicas.expire_quarantine(grace_ms)
         });
         self.every(delay_ms, config.log_flush_scheduler_interval_ms, |broker| {
             broker.replicas.log_dirs().flush_dirty_logs()

@@ -1,13 +1,14 @@
 //! Quarantines stray logs, and decides when the entries of the quarantine are deleted.
 //!
 //! Invariants:
-//! - Nothing is deleted automatically unless the metadata has the entry's topic id and partition.
-//!   A broker cannot tell a deleted topic from wrong or outdated metadata.
+//! - Nothing is deleted automatically unless the metadata has the entry's topic id and partition,
+//!   or the broker has replayed the topic's deletion. A topic that is merely absent may be missing
+//!   from wrong or outdated metadata.
 //! - `balancer.delete.strays` deletes a stray only if this broker has replayed every election since
 //!   the replica was in sync or last written, and all were clean. The leader's epochs cannot show
 //!   that, because retention and compaction erase them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -185,13 +186,20 @@ impl Replicas {
     }
 
     /// Returns the time until an entry expires, or why it does not expire.
-    fn remaining_ms(&self, entry: &QuarantineEntry) -> Result<i64, &'static str> {
+    fn remaining_ms(&self, entry: &QuarantineEntry, grace_ms: i64) -> Result<i64, &'static str> {
+        let image = self.host.image();
+        let age_ms = self.log_dirs.quarantine_age_ms(entry);
+        if entry.marker.is_some_and(|marker| {
+            marker.is_topic_deleted && image.topics.topic_by_id(marker.topic_id).is_none()
+        }) {
+            return Ok(grace_ms.saturating_sub(age_ms));
+        }
+
         if entry.kind == QuarantineEntry::TRUNCATED {
             return Err(LAST_COPY_NOTE);
         }
 
         let marker = entry.marker.ok_or("unknown age")?;
-        let image = self.host.image();
         let topic = image
             .topics
             .topic_by_id(marker.topic_id)
@@ -209,15 +217,13 @@ impl Replicas {
             });
         }
 
-        Ok(config
-            .retention_ms
-            .saturating_sub(self.log_dirs.quarantine_age_ms(entry)))
+        Ok(config.retention_ms.saturating_sub(age_ms))
     }
 
-    /// Describes an entry of the quarantine for tools.
+    /// Describes an entry of the quarantine for tools. A deleted topic's stays for `grace_ms`.
     #[doc(hidden)]
-    pub fn describe_quarantined(&self, entry: &QuarantineEntry) -> ReportedEntry {
-        let remaining_ms = self.remaining_ms(entry);
+    pub fn describe_quarantined(&self, entry: &QuarantineEntry, grace_ms: i64) -> ReportedEntry {
+        let remaining_ms = self.remaining_ms(entry, grace_ms);
         let known = entry
             .marker
             .and_then(|marker| self.find_partition(&marker, entry.name.partition));
@@ -259,17 +265,37 @@ impl Replicas {
             .collect()
     }
 
-    /// Deletes the entries that have been in the quarantine for their topic's `retention.ms`.
+    /// Deletes the entries that have been in the quarantine for their topic's `retention.ms`, or
+    /// whose topic has been deleted for `grace_ms`.
     #[doc(hidden)]
-    pub fn expire_quarantine(&self) {
+    pub fn expire_quarantine(&self, grace_ms: i64) {
+        // The metadata may be outdated until it has this process's registration.
+        if !self.is_loaded_and_registered() {
+            return;
+        }
+
+        let deleted = std::mem::take(&mut *self.deleted_topics.lock());
         for entry in self.log_dirs.quarantine_entries() {
-            // The metadata may be outdated until it has this process's registration.
-            let has_expired =
-                self.is_loaded_and_registered() && self.remaining_ms(&entry).is_ok_and(|ms| ms < 0);
-            if has_expired {
-                self.delete_quarantined(&entry, "its topic's retention.ms has passed");
+            if let Some(marker) = self.changed_marker(&entry, &deleted) {
+                write_marker(&marker, &entry.path);
+            } else if self.remaining_ms(&entry, grace_ms).is_ok_and(|ms| ms < 0) {
+                self.delete_quarantined(&entry, "its topic's retention has passed");
             }
         }
+    }
+
+    /// Returns an entry's new marker if its topic was deleted or restored since the last check.
+    fn changed_marker(&self, entry: &QuarantineEntry, deleted: &BTreeSet<Uuid>) -> Option<Marker> {
+        let old = entry.marker?;
+        let is_absent = self.host.image().topics.topic_by_id(old.topic_id).is_none();
+        let is_topic_deleted =
+            is_absent && (old.is_topic_deleted || deleted.contains(&old.topic_id));
+
+        (is_topic_deleted != old.is_topic_deleted).then(|| Marker {
+            is_topic_deleted,
+            since_ms: old.since_ms.max(self.host.clock.now_ms()),
+            ..old
+        })
     }
 
     fn is_loaded_and_registered(&self) -> bool {

@@ -1,5 +1,7 @@
 //! Tests of what happens to a log when its replica is reassigned.
 
+use ottla_wire::protocol::messages::RemoveTopicRecord;
+
 use super::*;
 
 fn change(leader: i32, isr: &[i32]) -> PartitionChangeRecord {
@@ -231,8 +233,57 @@ fn an_entry_expires_neither_by_a_clock_jump_nor_with_another_topic_of_its_name()
         ] {
             clock.jump(jump_ms);
             clock.advance(elapsed_ms);
-            fixture.replicas.expire_quarantine();
+            fixture.replicas.expire_quarantine(0);
             assert_eq!(fixture.replicas.retained_quarantine(false).len(), expected);
         }
+    }
+}
+
+#[test]
+fn an_entry_expires_after_its_topics_deletion_but_not_if_the_topic_is_only_absent() {
+    const GRACE_MS: i64 = 1000;
+    let deletion = || {
+        MetadataRecord::from(RemoveTopicRecord {
+            topic_id: TOPIC,
+            ..Default::default()
+        })
+    };
+    let moved = PartitionChangeRecord {
+        replicas: Some(vec![2]),
+        ..change(2, &[2])
+    };
+    let elsewhere = [topic(TOPIC), partition(TOPIC, 2, &[2]), moved.into()];
+
+    for case in ["deleted", "lost", "restored", "restored and lost"] {
+        let ((dir, _), clock) = (stopped_broker(), Arc::new(ManualClock::new(0)));
+        let mut fixture = open_with_clock(&[dir.path()], clock.clone());
+        fixture.publish(&elsewhere);
+        let remains_after = |fixture: &Fixture, elapsed_ms: i64| {
+            fixture.replicas.retained_quarantine(false);
+            clock.advance(elapsed_ms);
+            fixture.replicas.expire_quarantine(GRACE_MS);
+            fixture.replicas.retained_quarantine(false).len() == 1
+        };
+
+        if case != "lost" {
+            fixture.publish(&[deletion()]);
+            assert!(remains_after(&fixture, 0) && remains_after(&fixture, GRACE_MS));
+        }
+        if case.starts_with("restored") {
+            fixture.publish(&elsewhere);
+            assert!(remains_after(&fixture, 1));
+        }
+        if case.ends_with("lost") {
+            let empty = MetadataImage::default();
+            let delta = MetadataDelta::between(Arc::clone(&fixture.image), empty.clone());
+            fixture.replicas.publish(&delta, &Arc::new(empty));
+            assert!(remains_after(&fixture, 0));
+        }
+
+        assert_eq!(
+            remains_after(&fixture, GRACE_MS + 1),
+            case != "deleted",
+            "{case}"
+        );
     }
 }
