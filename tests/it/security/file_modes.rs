@@ -1,4 +1,4 @@
-//! Tests that other users of a machine cannot read the files of a secured node.
+//! Tests that other users of a machine cannot read the files of a node.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
@@ -92,17 +92,17 @@ fn a_secured_node_and_its_services_create_no_file_for_others() {
 }
 
 #[test]
-fn a_secured_local_cluster_creates_no_file_for_others() {
+fn a_local_cluster_creates_no_file_for_others() {
     let dir = tempfile::tempdir().expect("a directory");
 
-    let cluster = serve(dir.path(), "022", "--secure --nodes 2");
+    let cluster = serve(dir.path(), "022", "--nodes 2");
     assert_eq!(cluster.terminate(), Some(0));
 
     assert_eq!(readable_by_others(dir.path()), [] as [PathBuf; 0]);
 }
 
 #[test]
-fn the_records_of_an_open_node_become_private_when_its_properties_secure_it() {
+fn existing_records_become_private_at_the_start() {
     let temporary = tempfile::tempdir().expect("a directory");
     let dir = temporary.path();
     let data = dir.join("data");
@@ -112,9 +112,14 @@ fn the_records_of_an_open_node_become_private_when_its_properties_secure_it() {
     }
     assert_eq!(node.terminate(), Some(0));
 
-    // An open node leaves the modes to the umask, as Kafka does.
-    let segment = data.join("payroll-0/00000000000000000000.log");
-    assert!(readable_by_others(dir).contains(&segment));
+    assert_eq!(readable_by_others(dir), [] as [PathBuf; 0]);
+
+    // Apache Kafka and earlier releases leave the modes to the umask.
+    create_dir(&data, 0o755);
+    create_dir(&data.join("payroll-0"), 0o755);
+    create_dir(&data.join("__cluster_metadata-0"), 0o755);
+    let readable = Permissions::from_mode(0o644);
+    fs::set_permissions(data.join("bootstrap.checkpoint"), readable).expect("set");
 
     let stray = "old-0.7b005adecc05943e5dfb1339e25933ed-stray";
     create_dir(&data.join(stray), 0o755);
@@ -122,9 +127,7 @@ fn the_records_of_an_open_node_become_private_when_its_properties_secure_it() {
     create_dir(&data.join("of-all-0"), 0o777);
     create_dir(&data.join("lost+found"), 0o755);
 
-    let acls = "--override authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer \
-                --override super.users=User:ANONYMOUS";
-    let node = serve(dir, "022", acls);
+    let node = serve(dir, "022", "");
     for (name, expected) in [
         ("payroll-0", 0o750),
         ("__cluster_metadata-0", 0o750),
@@ -143,11 +146,11 @@ fn the_records_of_an_open_node_become_private_when_its_properties_secure_it() {
 }
 
 #[test]
-fn a_secured_node_keeps_what_its_umask_grants_or_denies_on_purpose() {
+fn a_node_keeps_what_its_umask_grants_or_denies_on_purpose() {
     for (umask, expected) in [("077", 0o700), ("002", 0o770), ("000", 0o777)] {
         let dir = tempfile::tempdir().expect("a directory");
 
-        let _node = serve(dir.path(), umask, "--secure");
+        let _node = serve(dir.path(), umask, "");
 
         let metadata = dir.path().join("data/__cluster_metadata-0");
         assert_eq!(mode(&metadata), expected, "umask {umask}");

@@ -1,5 +1,5 @@
-//! Keeps the files of a secured node from the other users of its machine, who could otherwise read
-//! records and credentials without a login.
+//! Keeps the files of a node from the other users of its machine, who could otherwise read records
+//! and credentials without a login.
 //!
 //! Invariant: the permissions of the owner and of the group never change, and neither does the mode
 //! of a log directory itself, which its operator may have chosen.

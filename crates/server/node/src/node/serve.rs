@@ -124,10 +124,7 @@ fn run(
     open_validator: ValidatorFactory,
     read_topics: ReadTopics,
 ) -> anyhow::Result<()> {
-    // The node's config decides this too late for the files of `--nodes` and `--ephemeral`.
-    if options.secure {
-        privacy::protect_new_files();
-    }
+    privacy::protect_new_files();
 
     let temporary = options.temporary_dir()?;
     if let Some(count) = options.nodes {

@@ -175,7 +175,6 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
         });
     }
 
-    // The backup may be that of a secured cluster, even if the restore has no properties.
     ottla_log::internal::privacy::protect_new_files();
 
     let target = nodes::Target::read(&options, properties)?;

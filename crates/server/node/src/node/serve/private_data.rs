@@ -1,4 +1,4 @@
-//! Decides whether a node keeps its files from the other users of its machine.
+//! Keeps the files that a node already has from the other users of its machine.
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -11,15 +11,7 @@ use tracing::warn;
 
 use super::stays_secure::directories;
 
-/// Protects the files of a node that has TLS, logins or ACLs. Any other node gives its records to
-/// every client, and its files have the same modes as Kafka's.
 pub(super) fn protect(config: &BrokerConfig) {
-    if !config.has_secured_listener() && config.authorizer.is_none() {
-        return;
-    }
-
-    privacy::protect_new_files();
-
     // The metadata directory is often a log directory too.
     for dir in BTreeSet::from_iter(directories(config)) {
         // Startup formats a missing directory, and reports a failed one.
