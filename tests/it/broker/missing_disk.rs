@@ -253,3 +253,38 @@ fn a_local_cluster_is_not_bootstrapped_while_its_disk_is_missing() {
     fs::remove_dir_all(machine.path("disk/data")).expect("removed");
     assert!(machine.try_start(&options).0);
 }
+
+#[cfg(unix)]
+#[test]
+fn the_node_of_a_package_formats_only_once() {
+    let machine = Machine::new();
+    let permit = machine.path("disk/data/.may-format");
+    std::os::unix::fs::symlink(&permit, machine.path(".may-format")).expect("linked");
+    let allow_formatting = || {
+        fs::create_dir_all(machine.path("disk/data")).expect("created");
+        fs::write(&permit, "").expect("written");
+    };
+
+    allow_formatting();
+    let broker = machine.start(CONFIG_FILE_ARGS);
+    broker.connect().create_topic("t", 1);
+    broker.kill();
+
+    // The location notes were on the missing disk too.
+    machine.rename("disk", "unmounted");
+    fs::remove_dir_all(machine.path("home")).expect("removed");
+    machine.refuses(CONFIG_FILE_ARGS, &format!("'touch {}'", permit.display()));
+
+    machine.rename("unmounted", "disk");
+    let broker = machine.start(CONFIG_FILE_ARGS);
+    assert_eq!(broker.connect().everything("t"), []);
+    broker.kill();
+
+    // A deliberate wipe looks the same, and needs the permit again.
+    fs::remove_dir_all(machine.path("disk")).expect("removed");
+    machine.refuses(CONFIG_FILE_ARGS, "formats only once");
+    allow_formatting();
+    let broker = machine.start(CONFIG_FILE_ARGS);
+    broker.connect().create_topic("t", 1);
+    assert!(!permit.exists());
+}

@@ -59,6 +59,10 @@ pub enum FormatError {
     Unwritable { what: &'static str, reason: String },
 }
 
+/// The file with which a package allows its node to format once. It is not data.
+#[doc(hidden)]
+pub const FORMAT_PERMIT: &str = ".may-format";
+
 /// Returns whether all directories are unformatted and safe to format. Changes nothing.
 pub(crate) fn needs_formatting(options: &FormatOptions) -> Result<bool, FormatError> {
     let is_formatted = |dir: &PathBuf| fs::exists(&dir.join(META_PROPERTIES));

@@ -162,7 +162,7 @@ fn run(
         brokers,
     )?;
     if !options.expects_no_data() {
-        missing_disk::check_node(&config)?;
+        missing_disk::check_node(&config, options.format_permit().as_ref())?;
     }
 
     private_data::protect(&config);
@@ -266,6 +266,9 @@ async fn serve(
     let before_ports = |config: &BrokerConfig, image: &MetadataImage| {
         if !options.ephemeral {
             missing_disk::record_locations(config);
+        }
+        if let Some(permit) = options.format_permit() {
+            permit.consume();
         }
         remote_start(options, config)
             .update_marker()

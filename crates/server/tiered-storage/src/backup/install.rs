@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use futures_util::FutureExt;
-use ottla_log::metadata::format::{Formatting, NewDirectory, bootstrap_records};
+use ottla_log::metadata::format::{FORMAT_PERMIT, Formatting, NewDirectory, bootstrap_records};
 use ottla_log::metadata::record::VersionedRecord;
 use ottla_log::raft::snapshot::Snapshot;
 use ottla_log::raft::voters::VoterSet;
@@ -241,7 +241,8 @@ fn list_data_entries(dir: &Path) -> Result<Vec<PathBuf>> {
     } else {
         Vec::new()
     };
-    entries.retain(|entry| !entry.ends_with("lost+found") && !entry.ends_with(IN_PROGRESS_MARKER));
+    let ignored = ["lost+found", IN_PROGRESS_MARKER, FORMAT_PERMIT];
+    entries.retain(|entry| !ignored.iter().any(|name| entry.ends_with(name)));
     Ok(entries)
 }
 

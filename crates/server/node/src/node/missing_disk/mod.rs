@@ -2,12 +2,14 @@
 //!
 //! Kafka never formats a directory itself, so it cannot start without its disk. A single ottla node
 //! formats empty directories, which could also be unmounted disks. These are detected from
-//! `/etc/fstab` ([`mounts`]) or from the location recorded by an earlier startup ([`notes`]).
+//! `/etc/fstab` ([`mounts`]) or from the location recorded by an earlier startup ([`notes`]). The
+//! deb's node needs no such evidence, because it formats only once ([`permit`]).
 //!
 //! Invariant: only positive evidence of a missing disk prevents startup, never an I/O error here.
 
 mod mounts;
 mod notes;
+mod permit;
 
 use std::path::{Path, PathBuf};
 
@@ -19,6 +21,7 @@ use tracing::{info, warn};
 
 use self::mounts::Mounts;
 use self::notes::LocationNotes;
+pub(super) use self::permit::FormatPermit;
 use super::{bootstrap_check, self_format};
 
 /// The hint that tells the user how to start with an empty directory on purpose.
@@ -26,25 +29,40 @@ pub(super) const NEW_CLUSTER_HINT: &str =
     "run 'ottla serve' once with --new-cluster to create a new, empty cluster";
 
 /// Fails if the directories are unformatted and a disk appears to be missing. Changes no files.
-pub(super) fn check_node(config: &BrokerConfig) -> anyhow::Result<()> {
-    let advice = if self_format::cluster_id(config).is_some() {
-        "delete ottla/disks in XDG_STATE_HOME (/var/lib/ottla-state under systemd) if the disk is \
-         new"
+pub(super) fn check_node(
+    config: &BrokerConfig,
+    permit: Option<&FormatPermit>,
+) -> anyhow::Result<()> {
+    let (advice, permit) = if self_format::cluster_id(config).is_some() {
+        let advice = "delete ottla/disks in XDG_STATE_HOME (/var/lib/ottla-state under systemd) if \
+                      the disk is new";
+        (advice, None)
     } else if bootstrap_check::find_multi_node_setting(config).is_some() {
-        "format it with kafka-storage if it is meant to be empty"
+        (
+            "format it with kafka-storage if it is meant to be empty",
+            None,
+        )
     } else {
-        NEW_CLUSTER_HINT
+        (NEW_CLUSTER_HINT, permit)
     };
-    check(&directories(config), advice)
+
+    let dirs = directories(config);
+    check(&dirs, advice)?;
+    match permit {
+        Some(permit) if is_unformatted(&dirs) => permit.check(&config.metadata_log_dir),
+        _ => Ok(()),
+    }
+}
+
+/// Normal startup already fails if only some are formatted, or one is unreadable.
+fn is_unformatted(dirs: &[PathBuf]) -> bool {
+    dirs.iter()
+        .all(|dir| !dir.join(META_PROPERTIES).try_exists().unwrap_or(true))
 }
 
 /// Fails if `dirs` appear to be on a missing disk. `advice` explains how to start empty anyway.
 pub(super) fn check(dirs: &[PathBuf], advice: &str) -> anyhow::Result<()> {
-    // Normal startup already fails if only some are formatted, or one is unreadable.
-    if dirs
-        .iter()
-        .any(|dir| dir.join(META_PROPERTIES).try_exists().unwrap_or(true))
-    {
+    if !is_unformatted(dirs) {
         return Ok(());
     }
 

@@ -298,7 +298,7 @@ fn check_tiered_topics(config: &BrokerConfig, image: &MetadataImage) -> anyhow::
 fn check_directories(config: &BrokerConfig, clock: &Arc<dyn Clock>) -> anyhow::Result<()> {
     let format = format_options(config, clock);
     if needs_formatting(&format).map_err(|error| advice::with_advice(error.into()))? {
-        missing_disk::check_node(config)?;
+        missing_disk::check_node(config, None)?;
         // Startup would succeed, but would create a new, empty node instead of using the existing
         // data.
         bail!(

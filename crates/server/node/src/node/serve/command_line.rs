@@ -19,6 +19,7 @@ use ottla_wire::internal::address::{BracketMode, split_host_port};
 
 use super::services::{self, ChosenService};
 use super::{listener_names, remote};
+use crate::node::missing_disk::FormatPermit;
 
 const DEFAULT_LISTEN: &str = "localhost:9092";
 
@@ -305,6 +306,12 @@ impl Options {
     /// Returns whether this is one of the nodes of `--nodes`.
     pub(super) fn has_parent(&self) -> bool {
         self.until_stdin_ends && std::env::var_os(crate::service_states::READ_STDIN_ENV).is_some()
+    }
+
+    /// Returns what the node needs to format the directories that its properties file names.
+    pub(super) fn format_permit(&self) -> Option<FormatPermit> {
+        let uses_file = self.data.is_none() && !self.ephemeral;
+        FormatPermit::beside(self.config.as_deref().filter(|_| uses_file)?)
     }
 
     /// Makes a temporary directory if `--ephemeral` is set, unless the parent has made it.
