@@ -298,3 +298,33 @@ fn a_restore_does_not_advise_to_open_a_secured_cluster() {
             .ends_with("ottla serve --data new --remote store --secure")
     );
 }
+
+#[test]
+fn adding_a_store_backs_up_the_existing_topics() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = start(dir.path(), "--data data");
+    for (topic, config) in [
+        ("old", ("retention.ms", "-1")),
+        ("off", ("remote.storage.enable", "false")),
+        ("table", ("cleanup.policy", "compact")),
+    ] {
+        node.connect().create_topic_with(topic, 1, &[config]);
+    }
+    node.connect().produce("old", 0, batch(&["kept"]), -1);
+    assert_eq!(node.terminate(), Some(0));
+
+    let options = format!("--data data --remote store {SHORT_INTERVALS}");
+    let node = start(dir.path(), &options);
+    await_dry_run(dir.path(), "old 0 0 1 0 tiered");
+    assert_eq!(node.connect().everything("old"), [(0, "kept".to_owned())]);
+
+    for (topic, is_tiered) in [("old", true), ("off", false), ("table", false)] {
+        let line = format!(
+            "configs --describe --all --topic {topic} -b {}",
+            node.address
+        );
+        let described = tool_output(dir.path(), &line);
+        let expected = format!(" remote.storage.enable={is_tiered} ");
+        assert!(described.contains(&expected), "{described}");
+    }
+}

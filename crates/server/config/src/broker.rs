@@ -354,7 +354,7 @@ pub(crate) static BROKER_SETTINGS: &[Setting] = table! {
     define("remote.fetch.max.wait.ms", Int, "500").at_least(1).cluster_wide(),
     /// The timeout of an offset lookup in remote storage.
     define("remote.list.offsets.request.timeout.ms", Long, "30000").at_least(1).cluster_wide(),
-    /// Whether new topics are tiered by default, except compacted ones.
+    /// Whether new topics are tiered unless compacted. With backups, existing ones too.
     define("log.remote.storage.enable", Boolean, "false").cluster_wide().not_in_kafka(),
     define("log.remote.upload.interval.ms", Long, "-1").at_least(-1).cluster_wide().not_in_kafka(),
     /// How long an expired segment stays in the bucket.

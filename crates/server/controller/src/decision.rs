@@ -95,6 +95,17 @@ impl Decision {
             .map(|decision| Decision { cause, ..decision })
     }
 
+    /// Describes the configs that [tier existing topics](Controller::tier_existing_topics).
+    #[doc(hidden)]
+    pub fn from_tiered_topics(
+        controller: &Controller,
+        records: &[VersionedRecord],
+    ) -> Option<Decision> {
+        let cause = "log.remote.storage.enable=true, and their brokers have the bucket".to_owned();
+        Decision::from_activation(controller, records)
+            .map(|decision| Decision { cause, ..decision })
+    }
+
     /// Names the client in the cause, unless the request is one of the nodes' routine ones.
     #[doc(hidden)]
     pub fn set_requester(&mut self, requester: &str) {

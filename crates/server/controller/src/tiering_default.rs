@@ -34,6 +34,9 @@ type Configs = BTreeMap<String, String>;
 /// finalized, and only shows in the broker's registration.
 pub const DOWNLOAD_FEATURE: &str = "ottla.tiering.download";
 
+/// The feature of a broker that backs up to a bucket, and so can serve tiered topics.
+pub const BACKUP_FEATURE: &str = "ottla.backup";
+
 /// Kafka requires this config to disable tiering.
 const DELETE_ON_DISABLE: &str = "remote.log.delete.on.disable";
 /// The names of each total retention and of its local part.
@@ -128,6 +131,33 @@ impl Controller {
             self.cap_local_retention(&mut overrides);
         }
         overrides
+    }
+
+    /// Returns the records that apply the default to topics from before it, so that the backup
+    /// covers them. A topic waits until all its replicas have the bucket, or they would go offline.
+    #[doc(hidden)]
+    pub fn tier_existing_topics(&self) -> Vec<VersionedRecord> {
+        let mut records = Vec::new();
+        for topic in self.image.topics.iter() {
+            let resource = ConfigResource::topic(&topic.name);
+            let stored = self.configs_of(&resource);
+            if !self.has_tiering_default(&resource)
+                || stored.contains_key(REMOTE_STORAGE_ENABLE)
+                || self.is_compacted(stored)
+                || self.broker_without(BACKUP_FEATURE, topic).is_some()
+            {
+                continue;
+            }
+
+            let declared = self.declared_configs(&resource).into_owned();
+            let overrides = self.overrides_of_new_topic(&topic.name, declared);
+            let automatic = overrides.automatic.iter();
+            records.extend(
+                automatic.map(|(name, value)| config_record(&resource, name, Some(value.clone()))),
+            );
+            records.extend(self.list_record(&topic.name, topic.id, &overrides));
+        }
+        records
     }
 
     /// Turns `changes` of the declared configs into the records that change the stored ones.
@@ -241,7 +271,9 @@ impl Controller {
             }
         }
 
-        if must_keep_records && let Some(broker) = self.broker_without_download(topic) {
+        // An Apache Kafka leader deletes the remote segments at once. Followers count too, because
+        // they keep only their local segments and can be elected.
+        if must_keep_records && let Some(broker) = self.broker_without(DOWNLOAD_FEATURE, topic) {
             let text = format!(
                 "A compacted topic cannot be tiered, and broker {broker} runs Apache Kafka or an \
                  older ottla, so it may drop the records that are only in remote storage. To keep \
@@ -254,16 +286,14 @@ impl Controller {
         Ok(())
     }
 
-    /// Returns a broker that has a replica of `topic` and lacks [`DOWNLOAD_FEATURE`]. An Apache
-    /// Kafka leader deletes the remote segments at once. Followers count too, because they keep
-    /// only their local segments and can be elected.
-    fn broker_without_download(&self, topic: &TopicImage) -> Option<i32> {
+    /// Returns a broker that has a replica of `topic` and lacks `feature`.
+    fn broker_without(&self, feature: &str, topic: &TopicImage) -> Option<i32> {
         topic
             .partitions
             .values()
             .flat_map(|partition| &partition.replicas)
             .filter_map(|&id| self.image.cluster.broker(id))
-            .find(|broker| !broker.supported_features.contains_key(DOWNLOAD_FEATURE))
+            .find(|broker| !broker.supported_features.contains_key(feature))
             .map(|broker| broker.id)
     }
 

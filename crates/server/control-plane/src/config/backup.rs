@@ -22,6 +22,13 @@ pub struct BackupConfig {
     has_default_topics: bool,
 }
 
+impl BrokerConfig {
+    #[doc(hidden)]
+    pub fn is_backup_enabled(&self) -> bool {
+        self.values.boolean(ENABLE)
+    }
+}
+
 impl BackupConfig {
     /// Returns `None` if backups are disabled.
     pub(crate) fn of(config: &BrokerConfig) -> Result<Option<BackupConfig>, ConfigError> {
@@ -41,7 +48,7 @@ impl BackupConfig {
             ));
         }
 
-        if !config.values.boolean(ENABLE) {
+        if !config.is_backup_enabled() {
             return Ok(None);
         }
         if !config.is_remote_storage_enabled() {

@@ -419,6 +419,7 @@ fn lifecycle_options() -> LifecycleOptions {
             directories: vec![Uuid::from_u128(1 << 100)],
             previous_broker_epoch: -1,
             incarnation_id: Uuid::from_u128(1 << 101),
+            has_backups: false,
         },
         // Only state changes trigger a heartbeat in these tests.
         heartbeat_interval: Duration::from_secs(3600),

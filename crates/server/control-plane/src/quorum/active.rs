@@ -320,7 +320,22 @@ impl ActiveController {
         };
         self.append_in_batches(records, max_batch_records, max_batch_bytes, log)?;
         self.decisions.extend(decision);
+
+        // A node gets its bucket at a restart, after which it registers.
+        if let Operation::BrokerRegistration(_) | Operation::ControllerRegistration(_) = operation {
+            ignore_disk_full(self.tier_existing_topics(log))?;
+        }
         Ok(response)
+    }
+
+    fn tier_existing_topics(&mut self, log: &mut MetadataLog) -> Result<(), QuorumError> {
+        let records = self.controller.tier_existing_topics();
+        let decision = Decision::from_tiered_topics(&self.controller, &records)
+            .map(|decision| (log.end_offset(), decision));
+
+        self.append_in_batches(records, MAX_CONFIGS_PER_SPLIT_BATCH, usize::MAX, log)?;
+        self.decisions.extend(decision);
+        Ok(())
     }
 
     /// Appends records in batches of at most `max_batch_records` records each.

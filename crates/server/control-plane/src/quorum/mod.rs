@@ -79,7 +79,7 @@ use self::stored_state::StoredQuorum;
 use self::thread::{OpenedQuorum, QuorumThread};
 use crate::controller_link::link::ControllerLink;
 use crate::schema_validation::registry;
-use ottla_controller::tiering_default::DOWNLOAD_FEATURE;
+use ottla_controller::tiering_default::{BACKUP_FEATURE, DOWNLOAD_FEATURE};
 pub use ottla_log::metadata::cache::MetadataCache;
 use ottla_log::metadata::features;
 use ottla_log::metadata::image::{Endpoint, MetadataImage, ScramImage};
@@ -180,6 +180,8 @@ pub struct BrokerOptions {
     pub previous_broker_epoch: i64,
     /// A unique id for each run of the broker process.
     pub incarnation_id: Uuid,
+    /// Whether the broker has a bucket, and backs up to it.
+    pub has_backups: bool,
 }
 
 impl BrokerOptions {
@@ -196,8 +198,11 @@ impl BrokerOptions {
                     ..Default::default()
                 });
 
-        let download = (DOWNLOAD_FEATURE, VersionRange::new(0, 1));
-        let features = supported_features().chain([download]).map(|(name, range)| {
+        let own = [DOWNLOAD_FEATURE]
+            .into_iter()
+            .chain(self.has_backups.then_some(BACKUP_FEATURE))
+            .map(|name| (name, VersionRange::new(0, 1)));
+        let features = supported_features().chain(own).map(|(name, range)| {
             broker_registration_request::Feature {
                 name: name.to_owned(),
                 min_supported_version: range.min,

@@ -104,6 +104,7 @@ impl Node {
             directories: vec![quorum.directory_id()],
             previous_broker_epoch,
             incarnation_id: Uuid::random(&mut random),
+            has_backups: false,
         };
 
         let cache = Arc::new(MetadataCache::new());

@@ -3,7 +3,7 @@
 use super::*;
 use crate::config_names::{CLEANUP_POLICY, LOG_REMOTE_STORAGE_ENABLE, REMOTE_STORAGE_ENABLE};
 use crate::configs::config_record;
-use crate::tiering_default::DOWNLOAD_FEATURE;
+use crate::tiering_default::{BACKUP_FEATURE, DOWNLOAD_FEATURE};
 
 const TOPIC_RESOURCE: i8 = 2;
 const SET: i8 = 0;
@@ -27,10 +27,12 @@ fn mixed_cluster(replicas: &[i32]) -> Cluster {
 
 fn register_as_ottla(cluster: &mut Cluster, id: i32) {
     let mut request = registration(id, 1, -1);
-    request.features.push(broker_registration_request::Feature {
-        name: DOWNLOAD_FEATURE.to_owned(),
-        ..Default::default()
-    });
+    for name in [DOWNLOAD_FEATURE, BACKUP_FEATURE] {
+        request.features.push(broker_registration_request::Feature {
+            name: name.to_owned(),
+            ..Default::default()
+        });
+    }
     let response = cluster.run(|controller| controller.register_broker(&request));
     assert_eq!(response.error_code, 0);
 }
@@ -90,4 +92,26 @@ fn apache_kafka_prevents_neither_other_changes_nor_an_accepted_loss() {
         assert_eq!(alter(&mut cluster, changes), Ok(()));
         assert!(!is_tiered(&cluster));
     }
+}
+
+#[test]
+fn an_existing_topic_is_tiered_once_all_its_replicas_have_the_bucket() {
+    let mut cluster = Cluster::new(&[1, 2]);
+    cluster.create_one(topic_with_assignment("t", &[(0, &[1, 2])]));
+    let defaults = ConfigResource::broker_default();
+    let enabled = Some("true".to_owned());
+    cluster.apply(&[config_record(&defaults, LOG_REMOTE_STORAGE_ENABLE, enabled)]);
+
+    register_as_ottla(&mut cluster, 1);
+    assert!(cluster.controller.tier_existing_topics().is_empty());
+
+    register_as_ottla(&mut cluster, 2);
+    let records = cluster.controller.tier_existing_topics();
+    cluster.apply(&records);
+    assert!(is_tiered(&cluster));
+    assert!(cluster.controller.tier_existing_topics().is_empty());
+
+    // The topic follows the default as a new one does.
+    assert_eq!(alter(&mut cluster, &[COMPACT]), Ok(()));
+    assert!(!is_tiered(&cluster));
 }

@@ -189,6 +189,7 @@ impl Acceptors {
             directories: registered.directories.clone(),
             previous_broker_epoch: registered.epoch,
             incarnation_id: registered.incarnation_id,
+            has_backups: broker.backups.is_some(),
         };
 
         let request = registration.registration_request(registered.id);

@@ -443,6 +443,7 @@ mod tests {
             directories: vec![Uuid::from_u128(directory << 100)],
             previous_broker_epoch: -1,
             incarnation_id: Uuid::from_u128(incarnation << 100),
+            has_backups: false,
         };
 
         let response: BrokerRegistrationResponse =

@@ -177,6 +177,7 @@ impl Server {
             directories: online_directory_ids(&log_dirs),
             previous_broker_epoch: previous_epoch,
             incarnation_id,
+            has_backups: config.is_backup_enabled(),
         });
         let broker = registration.clone().map(|registration| {
             let config = Arc::clone(&config);

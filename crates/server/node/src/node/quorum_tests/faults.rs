@@ -91,6 +91,7 @@ fn registration(node: &Node, id: i32, port: Option<u16>) -> BrokerRegistrationRe
         directories: vec![Uuid::from_u128((id as u128) << 100)],
         previous_broker_epoch: -1,
         incarnation_id: Uuid::from_u128((id as u128) << 101),
+        has_backups: false,
     };
     options.registration_request(id)
 }
