@@ -454,6 +454,7 @@ def all_disks_are_lost(day: Day) -> None:
     (end,) = {it["endOffset"] for it in stated if (it["topic"], it["partition"]) == place}
     assert end > uploaded, f"the restore ends at {end}, but {uploaded} was uploaded"
     cluster.start()
+    day.abort_last_commit()
     day.forget_from(end)
     day.check_records()
     assert cluster.tool("consumer-groups", f"{group} --to-current --dry-run").split()[-1] == "50"

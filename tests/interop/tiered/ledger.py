@@ -59,6 +59,7 @@ class Ledger(Partition):
         #: The test has allowed the cluster to delete the records below this offset, and no others.
         self.start = 0
         self.last_offset = -1
+        self.last_commit: list[Record] = []
         ids = ":".join(str(node.id) for node in replicas)
         line = f"--create --if-not-exists --topic {self.topic} --replica-assignment {ids},{ids}"
         for config in (f"internal.segment.bytes={SEGMENT_BYTES}", *configs.split(",")):
@@ -98,7 +99,10 @@ class Ledger(Partition):
 
     def end(self, transaction: str, commits: bool) -> None:
         self.ask("end", transaction, commits)
-        (self.committed if commits else self.aborted).extend(self.open.pop(transaction))
+        records = self.open.pop(transaction)
+        (self.committed if commits else self.aborted).extend(records)
+        if commits:
+            self.last_commit = records
 
     def write(self) -> None:
         """Writes a committed and an aborted transaction, which both span three segments."""
@@ -125,6 +129,11 @@ class Ledger(Partition):
         self.start = offset
         said = self.cluster.tool("delete-records", f"--offset-json-file {file}")
         assert f"low_watermark: {offset}" in said, said
+
+    def abort_last_commit(self) -> None:
+        """Accepts that a restore aborts the transaction in which the bucket ends."""
+        self.committed = [record for record in self.committed if record not in self.last_commit]
+        self.aborted.extend(self.last_commit)
 
     def forget_from(self, offset: int) -> None:
         """Accepts the loss that an unclean election or a restore brings."""

@@ -1,6 +1,6 @@
 //! Tests of restoring a cluster that has lost its disks.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
@@ -79,9 +79,9 @@ fn three_brokers_under_transactional_load_lose_all_disks_and_come_back_twice() {
             Arc::clone(&committed),
         ))
     };
-    let writers = [0, 1].map(start);
     clients.commit("behind", "orders", 20);
     clients.commit("ahead", "orders", 1_000_000);
+    let writers = [0, 1].map(start);
     await_backup(&tiered, "", |report| {
         LOAD_TOPICS
             .iter()
@@ -107,13 +107,24 @@ fn three_brokers_under_transactional_load_lose_all_disks_and_come_back_twice() {
         report["groups"],
         json!([{"group": "ahead", "moved": ["orders-0"]}, {"group": "behind", "moved": []}])
     );
+
+    // Each writer's transactions are whole up to the last one of which any record is visible.
+    let found = LOAD_TOPICS.map(|topic| clients.read(topic, None));
+    let transaction = |number: i64| (number / 100_000, number % 100_000 / 8);
+    let visible = BTreeSet::from_iter(found.iter().flatten().map(|(_, it)| transaction(*it)));
+    let last_rounds = BTreeMap::from_iter(visible);
     let mut expected = LOAD_TOPICS.map(|topic| {
-        records_in_range(
-            &committed.lock().expect("a lock")[topic],
-            reported_range(&report, topic),
-        )
+        let start = reported_range(&report, topic).start;
+        let mut records =
+            records_in_range(&committed.lock().expect("a lock")[topic], start..i64::MAX);
+        records.retain(|_, number| {
+            let (writer, round) = transaction(*number);
+            Some(&round) <= last_rounds.get(&writer)
+        });
+        records
     });
-    assert_eq!(LOAD_TOPICS.map(|topic| clients.read(topic, None)), expected);
+    assert_eq!(found, expected);
+    assert!(!last_rounds.is_empty());
     assert!(tiered.partition("orders").expect("restored").leader_epoch > 1_000_000);
 
     // A producer from before the restore is fenced, but a new one can reuse its transactional id.
@@ -137,10 +148,14 @@ fn three_brokers_under_transactional_load_lose_all_disks_and_come_back_twice() {
     );
 
     // Destroy the restored cluster too, and restore it as a single node.
+    tiered.alter_brokers("log.remote.upload.interval.ms=1000");
     await_backup(&tiered, "", |latest| {
-        ["orders", "state"]
-            .iter()
-            .all(|topic| reported_range(latest, topic).end > reported_range(&report, topic).end + 3)
+        latest["tornTransactions"] == json!([])
+            && LOAD_TOPICS.iter().zip(&expected).all(|(topic, records)| {
+                records
+                    .keys()
+                    .all(|offset| offset + 1 < reported_range(latest, topic).end)
+            })
     });
     lose_disks(&mut tiered, &all);
     let data = tiered.dir.path().join("single").display().to_string();
@@ -162,7 +177,7 @@ fn three_brokers_under_transactional_load_lose_all_disks_and_come_back_twice() {
 
 #[test]
 #[ignore = "slow"]
-fn a_transaction_whose_marker_is_lost_ends_as_it_did_in_a_new_quorum_of_three() {
+fn a_transaction_whose_marker_is_lost_is_aborted_in_a_new_quorum_of_three() {
     let mut tiered = TieredCluster::start(1, &BACKUP);
     let clients = Clients::new(tiered.bootstrap());
     for (topic, commits) in [("aborted", false), ("committed", true)] {
@@ -217,10 +232,7 @@ fn a_transaction_whose_marker_is_lost_ends_as_it_did_in_a_new_quorum_of_three() 
     let nodes = starting.map(|node| node.join().expect("started"));
     let clients = Clients::new(nodes[0].address.to_string());
     assert_eq!(clients.read("aborted", None), BTreeMap::new());
-    assert_eq!(
-        clients.read("committed", None),
-        (0..10).map(|number| (number, number)).collect()
-    );
+    assert_eq!(clients.read("committed", None), BTreeMap::new());
 }
 
 #[test]

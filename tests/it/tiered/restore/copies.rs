@@ -5,6 +5,7 @@ use std::fs::File;
 use std::time::{Duration, SystemTime};
 
 use ottla::common::random::Random;
+use serde_json::json;
 use test_support::files::copy_dir;
 
 use super::fixture::{
@@ -143,8 +144,27 @@ fn a_copy_with_shuffled_times_and_missing_objects_restores_what_its_dry_run_stat
             );
             shortened[at] |= range.end < ends[at];
             let mut expected = clients.write(topic, 9000..9001, true);
-            expected.extend(written[at].range(range));
-            assert_eq!(clients.read(topic, None), expected, "seed {seed}: {report}");
+            let found = clients.read(topic, None);
+
+            // Each round is a transaction. Only the last ones may be aborted, and only with notice.
+            let is_aborted = report["tornTransactions"][0]["aborted"]
+                .as_array()
+                .is_some_and(|names| names.contains(&json!(format!("{topic}-0"))));
+            let last_round = found
+                .values()
+                .map(|number| number / 100)
+                .rfind(|&round| round < 90);
+            expected.extend(
+                written[at]
+                    .iter()
+                    .filter(|(offset, number)| match is_aborted {
+                        true => Some(*number / 100) <= last_round,
+                        false => range.contains(offset),
+                    }),
+            );
+
+            assert!(seed > 0 || !is_aborted, "{report}");
+            assert_eq!(found, expected, "seed {seed}: {report}");
         }
         node.kill();
     }

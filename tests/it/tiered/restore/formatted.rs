@@ -24,7 +24,7 @@ fn lost_cluster(tiered: &mut TieredCluster) -> (Uuid, BTreeMap<i64, i64>) {
 
     let clients = Clients::new(tiered.bootstrap());
     let state = clients.write("state", 0..70, true);
-    clients.commit("readers", "state", 60);
+    clients.commit("readers", "t", 10);
     await_backup(tiered, "", |report| {
         reported_range(report, "t").end == 20
             && reported_range(report, "state").end == 71
@@ -76,7 +76,7 @@ fn a_formatted_broker_waits_until_it_can_follow() {
     let clients = Clients::new(tiered.bootstrap());
     assert_eq!(
         (
-            clients.read("state", Some("readers")).len(),
+            clients.read("t", Some("readers")).len(),
             clients.read("state", None)
         ),
         (10, state)
@@ -112,7 +112,7 @@ fn a_formatted_broker_that_would_lead_is_refused_until_it_is_restored() {
     let clients = Clients::new(tiered.bootstrap());
     assert_eq!(
         (
-            clients.read("state", Some("readers")).len(),
+            clients.read("t", Some("readers")).len(),
             clients.read("state", None)
         ),
         (10, state)

@@ -3,6 +3,7 @@
 mod backups;
 mod checkpoints;
 mod cluster;
+mod consistency;
 mod copies;
 mod deleted_topics;
 pub(super) mod fixture;

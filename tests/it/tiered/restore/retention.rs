@@ -4,14 +4,16 @@
 use std::path::Path;
 use std::process::Output;
 
+use ottla::client::ProducerRecord;
+use ottla::common::clock::{Clock, SystemClock};
 use serde_json::{Value, json};
 use test_support::broker::{Broker, command};
 use test_support::files::copy_dir;
 use test_support::wait::wait_until;
 
 use super::fixture::{
-    BACKUP, Clients, assert_refused, await_backup, content, expect_success, lose_disks, new_id,
-    ottla, reported_range, restore_and_start, try_restore,
+    BACKUP, Clients, assert_refused, await_backup, content, end, expect_success, lose_disks,
+    new_id, ottla, reported_range, restore, restore_and_start, try_restore,
 };
 use crate::tiered::fixture::TieredCluster;
 
@@ -238,4 +240,59 @@ fn a_cluster_with_the_default_retention_gets_no_config_and_no_warning() {
         "configs --alter --topic t --delete-config retention.ms",
     );
     await_expiry(&node, "t");
+}
+
+#[test]
+fn a_backup_that_is_old_for_a_topic_suspends_its_retention_until_the_printed_command() {
+    let mut tiered = TieredCluster::start(1, &BACKUP);
+    let clients = Clients::new(tiered.bootstrap());
+    let producer = clients.producer("writer");
+
+    // Any backup is old for this retention, and the timestamp keeps the record until then.
+    let short = ["retention.ms=1", "remote.upload.interval.ms=1000"];
+    let in_half_an_hour = SystemClock::new().now_ms() + 1_800_000;
+    producer.begin_transaction().expect("begun");
+    for topic in ["t", "deleted"] {
+        tiered.create(topic, "1", &short);
+        let record = ProducerRecord {
+            topic,
+            value: Some(b"7"),
+            timestamp: Some(in_half_an_hour),
+            ..Default::default()
+        };
+        clients
+            .runtime
+            .block_on(producer.send(record))
+            .expect("sent");
+    }
+    clients
+        .runtime
+        .block_on(end(&producer, true))
+        .expect("committed");
+    await_backup(&tiered, "", |report| {
+        ["t", "deleted"].map(|topic| reported_range(report, topic)) == [0..2, 0..2]
+    });
+
+    let undo = |tiered: &TieredCluster, topic: &str, report: &Value| {
+        let describe = format!("kafka-configs --describe --topic {topic}");
+        assert!(tiered.tool(&describe).contains(" retention.ms=-1 "));
+        assert_eq!(clients.read(topic, None), [(0, 7)].into());
+
+        let warning = report["warnings"][0].as_str().expect("a warning");
+        let (_, advice) = warning.split_once("run: ottla ").expect("a command");
+        expect_success(ottla(&advice.replace("HOST:PORT", &tiered.bootstrap())));
+        wait_until("the old retention is back", || {
+            let configs = tiered.tool(&describe);
+            configs.contains(" retention.ms=1 ") && !configs.contains(" local.retention.ms")
+        });
+    };
+
+    tiered.tool("kafka-topics --delete --topic deleted");
+    let of_topic = format!("--topic deleted --bootstrap-server {}", tiered.bootstrap());
+    await_backup(&tiered, &of_topic, |_| true);
+    lose_disks(&mut tiered, &[1]);
+
+    let report = restore_and_start(&mut tiered, &[1]);
+    undo(&tiered, "t", &report);
+    undo(&tiered, "deleted", &restore(&tiered, &of_topic));
 }

@@ -31,7 +31,7 @@ fn a_clean_shutdown_makes_a_last_backup_and_counts_the_records_not_uploaded() {
         tiered.produce(topic, 0..15);
         tiered.await_offset(topic, LATEST_TIERED, 9);
     }
-    clients.commit("readers", "prompt", 12);
+    clients.commit("readers", "slow", 7);
     tiered.tool("kafka-configs --alter --client app --add-config producer_byte_rate=12345");
     // Wait for the commit marker, which is written after the commit response.
     tiered.await_offset("state", -1, 6);
@@ -68,7 +68,7 @@ fn a_clean_shutdown_makes_a_last_backup_and_counts_the_records_not_uploaded() {
     let clients = Clients::new(tiered.bootstrap());
     assert_eq!(
         (
-            clients.read("prompt", Some("readers")).len(),
+            clients.read("slow", Some("readers")).len(),
             clients.read("state", None)
         ),
         (3, state)

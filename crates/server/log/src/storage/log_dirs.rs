@@ -259,6 +259,8 @@ pub struct LogDirs {
     chores: Arc<Chores>,
     /// The current `producer.id.expiration.ms`; `options` has the value at the start.
     producer_id_expiration_ms: AtomicI64,
+    /// See [`LogDirs::hold_history`].
+    history_ms: AtomicI64,
 }
 
 impl LogDirs {
@@ -329,6 +331,7 @@ impl LogDirs {
 
         Ok(LogDirs {
             producer_id_expiration_ms: AtomicI64::new(options.producer_id_expiration_ms),
+            history_ms: AtomicI64::new(0),
             options,
             cluster_id,
             previous_broker_epoch: AtomicI64::new(previous_broker_epoch),

@@ -19,7 +19,7 @@ pub(crate) fn start_log_rebuild(
 ) -> PrepareLogsResponse {
     let refusal = |reason: &str| PrepareLogsResponse {
         failure: Some(reason.to_owned()),
-        ready_in_epoch: None,
+        ..PrepareLogsResponse::default()
     };
     let Some(backups) = broker.backups.clone() else {
         return refusal("it lacks remote.backup.enable=true");
@@ -61,12 +61,13 @@ pub(crate) fn start_log_rebuild(
             Ok(()) => PrepareLogsResponse {
                 ready_in_epoch: Some(broker.controller.broker_epoch()),
                 failure: None,
+                has_aborted: true,
             },
             Err(error) => {
                 let _ = spawn_blocking(move || discard_logs(&broker, topic_id)).await;
                 PrepareLogsResponse {
-                    ready_in_epoch: None,
                     failure: Some(format!("{error:#}")),
+                    ..PrepareLogsResponse::default()
                 }
             }
         };
@@ -135,6 +136,10 @@ async fn build_logs(broker: &Broker, request: &PrepareLogsRequest) -> anyhow::Re
 
     let dirs = Arc::clone(broker.replicas.log_dirs());
     let mut partitions = topic::plan_deleted_partitions(&store, &backup, topic, &indexes).await?;
+    for (partition, cutoffs) in partitions.iter_mut().zip(&request.cutoffs) {
+        partition.cutoffs.clone_from(cutoffs);
+    }
+
     for (partition, (_, end_offset)) in partitions.iter_mut().zip(&request.partitions) {
         let is_expected =
             partition.end_offset == *end_offset && partition.leader_epoch <= request.leader_epoch;

@@ -17,7 +17,7 @@ use ottla_replication::partition::Partition;
 use ottla_replication::tier::is_tiered;
 use ottla_server_common::tasks::{boxed, spawn_blocking};
 use ottla_tiered_storage::backup::cluster::{
-    Checkpoint, MetadataBackup, ReplicaOffsets, is_tiering_metadata_topic,
+    Checkpoint, MetadataBackup, ReplicaOffsets, WITHHELD_RECORDS, is_tiering_metadata_topic,
 };
 use ottla_tiered_storage::backup::logs::LogTail;
 use ottla_tiered_storage::backup::tails::Key;
@@ -274,7 +274,7 @@ impl BackupLoop {
             .filter(|topic| self.is_withheld(&topic.name) && is_compacted(&topic.name));
         metadata
             .withheld
-            .extend(withheld.map(|topic| format!("the records of {}", topic.name)));
+            .extend(withheld.map(|topic| format!("{WITHHELD_RECORDS}{}", topic.name)));
         Ok(metadata)
     }
 

@@ -39,6 +39,7 @@ use ottla_security::internal::{INITIAL_USERS_FILE, UserStore};
 use ottla_server_common::request_context::ListenerKind;
 use ottla_server_common::runtimes::{ClusterRuntime, Runtimes, within};
 use ottla_server_common::tasks::{boxed, spawn_blocking, spawn_on};
+use ottla_tiered_storage::backup::completeness::HISTORY_MS;
 use ottla_tiering::incarnation_at;
 use ottla_wire::common::clock::Clock;
 use ottla_wire::common::random::Random;
@@ -512,6 +513,9 @@ fn load_logs(
     dynamic_config.update(image);
     let current = dynamic_config.current();
     log_dirs.set_producer_id_expiration_ms(i64::from(current.producer_id_expiration_ms));
+    if current.is_backup_enabled() {
+        log_dirs.hold_history(HISTORY_MS);
+    }
     log_dirs.load_before_metadata(&|topic| dynamic_config.log_config(image, topic));
 
     let config = dynamic_config.static_config();

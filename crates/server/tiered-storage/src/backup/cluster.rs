@@ -25,6 +25,8 @@ use crate::records::{METADATA_TOPIC, OWNER_TOPIC};
 /// Broker config (name, value) pairs. An absent config has an unknown value.
 pub type Configs = Vec<(String, String)>;
 
+/// Precedes the name of a secret topic in [`MetadataBackup::withheld`].
+pub const WITHHELD_RECORDS: &str = "the records of ";
 /// The placeholder broker id for the replica offsets that a restore writes.
 pub(super) const NO_BROKER: i32 = -1;
 /// How many earlier checkpoints are searched for tails, in case the bucket lacks the newest
@@ -59,11 +61,23 @@ pub struct DeletedTopic {
     pub replication_factor: i16,
     /// The highest leader epoch among the topic's partitions.
     pub leader_epoch: i32,
+    /// When a restore of the cluster began the grace period again, or 0.
+    pub(super) restored_ms: i64,
 }
 stored!(
     DeletedTopic: name, id, deleted_ms, kept_until_ms, configs, partitions, replication_factor,
-    leader_epoch
+    leader_epoch; 0 => restored_ms
 );
+
+impl DeletedTopic {
+    pub(super) fn grace_start_ms(&self) -> i64 {
+        self.deleted_ms.max(self.restored_ms)
+    }
+
+    pub(super) fn grace_ms(&self) -> i64 {
+        self.kept_until_ms.saturating_sub(self.grace_start_ms())
+    }
+}
 
 /// Returns whether a credential is a generated password that nobody has changed.
 fn is_imported(image: &MetadataImage, mechanism: i8, salt: &[u8]) -> bool {
@@ -156,7 +170,7 @@ impl MetadataBackup {
 
     /// Returns the topics that are in this backup but not in `image`. Fails if `image` comes from
     /// an empty cluster with the same id, which would make every topic look deleted.
-    fn find_deleted_topics(
+    pub(super) fn find_deleted_topics(
         &self,
         image: &MetadataImage,
         now_ms: i64,
@@ -194,12 +208,13 @@ impl MetadataBackup {
                         .map(|partition| partition.leader_epoch)
                         .max()
                         .unwrap_or(0),
+                    restored_ms: 0,
                 }),
         );
 
-        deleted
-            .iter_mut()
-            .for_each(|topic| topic.kept_until_ms = topic.deleted_ms.saturating_add(grace_ms));
+        deleted.iter_mut().for_each(|topic| {
+            topic.kept_until_ms = topic.grace_start_ms().saturating_add(grace_ms)
+        });
         Ok(deleted)
     }
 

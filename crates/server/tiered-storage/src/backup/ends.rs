@@ -5,14 +5,40 @@ use std::collections::BTreeMap;
 
 use ottla_wire::common::uuid::Uuid;
 
+use super::format::stored;
 use crate::SegmentMetadata;
+
+/// The point from which a restore aborts a producer's transactions: it aborts those whose markers
+/// have at least this producer epoch and a later timestamp, and one that is still open.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TxnCutoff {
+    pub(super) producer_id: i64,
+    pub(super) epoch: i16,
+    pub(super) after_ms: i64,
+}
+stored!(TxnCutoff: producer_id, epoch, after_ms);
+
+impl TxnCutoff {
+    pub(super) fn of_all_epochs(producer_id: i64, after_ms: i64) -> TxnCutoff {
+        TxnCutoff {
+            producer_id,
+            epoch: 0,
+            after_ms,
+        }
+    }
+
+    /// Returns whether a marker with these fields is aborted.
+    pub(super) fn precedes(self, producer_id: i64, epoch: i16, timestamp: i64) -> bool {
+        producer_id == self.producer_id && epoch >= self.epoch && timestamp > self.after_ms
+    }
+}
 
 /// The leader epoch and offset with which a restored partition continued. The default is for a
 /// partition that was never restored, and leaves nothing out.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RestoredEnd {
-    leader_epoch: i32,
-    end_offset: i64,
+    pub(super) leader_epoch: i32,
+    pub(super) end_offset: i64,
 }
 
 impl RestoredEnd {
@@ -39,19 +65,20 @@ impl RestoredEnd {
 
 /// The ends in a cluster's restore plan, by topic id and partition.
 #[derive(Debug, Default)]
-pub struct RestoredEnds(BTreeMap<(Uuid, i32), RestoredEnd>);
+pub struct RestoredEnds(pub(super) BTreeMap<(Uuid, i32), (RestoredEnd, Vec<TxnCutoff>)>);
 
 impl RestoredEnds {
-    pub(super) fn insert(&mut self, key: (Uuid, i32), leader_epoch: i32, end_offset: i64) {
-        let end = RestoredEnd {
-            leader_epoch,
-            end_offset,
-        };
-        self.0.insert(key, end);
+    pub fn of(&self, key: (Uuid, i32)) -> RestoredEnd {
+        self.0.get(&key).map(|(end, _)| *end).unwrap_or_default()
     }
 
-    pub fn of(&self, key: (Uuid, i32)) -> RestoredEnd {
-        self.0.get(&key).copied().unwrap_or_default()
+    /// Returns the restore's cutoffs if the bucket still ends where it did then. The bucket may
+    /// still have the commit markers that the restore has replaced.
+    pub(super) fn cutoffs(&self, key: (Uuid, i32), end_offset: i64) -> Vec<TxnCutoff> {
+        match self.0.get(&key) {
+            Some((end, cutoffs)) if end.end_offset == end_offset => cutoffs.clone(),
+            _ => Vec::new(),
+        }
     }
 }
 

@@ -1,5 +1,10 @@
 //! Adjusts group state to the restored partitions. Members are dropped, because they must rejoin
 //! anyway, and offsets are clamped to the partition's end.
+//!
+//! Offsets are backed up more often than records, so they are also rewound. A commit in a
+//! transaction is aborted with its output. For any other commit the output is unknown, so it
+//! counts only if all other topics are complete up to its time. A group without such a commit
+//! starts at the beginning.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,8 +20,10 @@ use ottla_wire::protocol::messages::{
     ShareGroupStatePartitionMetadataValue, ShareSnapshotKey, ShareSnapshotValue, ShareUpdateValue,
 };
 
+use super::completeness::Completeness;
+use super::format::stored;
 use super::logs::BackupIndex;
-use super::partition::RestoredPartition;
+use super::partition::{RestoredPartition, TxnOutcome};
 use super::store::{Result, Store, backup_error, run_concurrently};
 
 // The types of records in `__consumer_offsets`.
@@ -29,6 +36,44 @@ const SHARE_SNAPSHOT: i16 = 0;
 const SHARE_UPDATE: i16 = 1;
 
 const RECORDS_PER_BATCH: usize = 100;
+
+/// A group's offset that was ahead of what the group may have written.
+#[derive(Clone, Debug, PartialEq)]
+pub struct RewoundOffset {
+    pub group: String,
+    pub partition: String,
+    pub last: i64,
+    pub restored: i64,
+}
+stored!(RewoundOffset: group, partition, last, restored);
+
+/// Each group, with the partitions whose offsets move to the end.
+pub(super) type RestoredGroups = Vec<(String, Vec<String>)>;
+
+/// Decides which coordinator records count.
+pub(super) struct ReadLimits<'a> {
+    /// Later records are ignored.
+    pub(super) until_ms: i64,
+    pub(super) tombstones_until_ms: i64,
+    /// The groups' possible outputs with the times until which they are complete, earliest first.
+    pub(super) outputs: Vec<(i64, &'a RestoredPartition)>,
+}
+
+impl ReadLimits<'_> {
+    /// Returns whether records may be lost that a group wrote before it committed `entry`.
+    fn is_ahead(&self, entry: &CoordinatorEntry, time_ms: i64) -> Result<bool> {
+        for (_, output) in self.outputs.iter().take_while(|(ms, _)| *ms < time_ms) {
+            let is_input = match entry.offset_commit()? {
+                Some((key, _)) => key.topic == output.topic,
+                None => entry.share_key()?.topic_id == output.topic_id,
+            };
+            if !is_input {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}
 
 /// Splits a key into its type and the rest, or a value into its version and the rest.
 pub(super) fn split_i16_prefix(bytes: Bytes) -> Result<(i16, Bytes)> {
@@ -53,9 +98,13 @@ fn with_i16_prefix(number: i16, rest: &[u8]) -> Bytes {
 /// A live coordinator record, which no later record has superseded.
 pub(super) struct CoordinatorEntry {
     kind: i16,
+    /// Whether this is an offset commit. A share update has the same `kind` in its topic.
+    is_commit: bool,
     key: Bytes,
     version: i16,
     value: Bytes,
+    /// The offset in the last record that was left out because it was ahead.
+    rewound_from: Option<i64>,
 }
 
 impl CoordinatorEntry {
@@ -66,9 +115,23 @@ impl CoordinatorEntry {
         Ok(())
     }
 
-    /// Decodes a `__consumer_offsets` entry if it is an offset commit.
+    fn share_key(&self) -> Result<ShareSnapshotKey> {
+        decode_message(0, self.key.clone())
+    }
+
+    /// Returns a commit's offset, or the start offset of share state.
+    fn offset(&self) -> Result<i64> {
+        let (version, value) = (self.version, self.value.clone());
+        Ok(match self.kind {
+            _ if self.is_commit => decode_message::<OffsetCommitValue>(version, value)?.offset,
+            SHARE_SNAPSHOT => decode_message::<ShareSnapshotValue>(version, value)?.start_offset,
+            _ => decode_message::<ShareUpdateValue>(version, value)?.start_offset,
+        })
+    }
+
+    /// Decodes the entry if it is an offset commit.
     pub(super) fn offset_commit(&self) -> Result<Option<(OffsetCommitKey, OffsetCommitValue)>> {
-        (self.kind == OFFSET_COMMIT)
+        self.is_commit
             .then(|| {
                 Ok((
                     decode_message(0, self.key.clone())?,
@@ -79,75 +142,114 @@ impl CoordinatorEntry {
     }
 }
 
-/// Reads each partition of `__consumer_offsets` and `__share_group_state`. Ignores records after
-/// `until_ms` and tombstones after `tombstones_until_ms`.
+/// Reads each partition of `__consumer_offsets` and `__share_group_state`.
 pub(super) async fn read_entries(
     store: &Store,
     logs: &[RestoredPartition],
-    until_ms: i64,
-    tombstones_until_ms: i64,
+    limits: &ReadLimits<'_>,
 ) -> Result<Vec<Vec<CoordinatorEntry>>> {
     let parts = logs
         .iter()
-        .map(|log| read_partition_entries(store, log, until_ms, tombstones_until_ms).boxed())
+        .map(|log| read_partition_entries(store, log, limits).boxed())
         .collect();
     run_concurrently(16, parts).await
 }
 
-/// Returns the current offset commits and share group records of one partition, as of the given
-/// times.
+/// Notes a record that is ahead of its group's output, in place of applying it to `entries`.
+fn rewind(entries: &mut Vec<CoordinatorEntry>, mut ahead: CoordinatorEntry) -> Result<()> {
+    let offset = ahead.offset()?;
+    let is_initialized = match entries.last() {
+        Some(last) => last.is_commit || last.offset()? >= 0,
+        None => false,
+    };
+
+    // Share state is not kept for long, so its oldest record may not be the group's first. That
+    // record is the best one available.
+    if !is_initialized {
+        if ahead.is_commit {
+            ahead.change(|commit: &mut OffsetCommitValue| commit.offset = 0)?;
+        }
+        entries.push(ahead);
+    }
+
+    let last = entries.last_mut().expect("there is an entry");
+    last.rewound_from = Some(offset);
+
+    // The group may have been reset to an earlier offset.
+    if last.is_commit && offset < last.offset()? {
+        last.change(|commit: &mut OffsetCommitValue| commit.offset = offset)?;
+    }
+    Ok(())
+}
+
+/// Returns the offset commits and share group records of one partition that count.
 async fn read_partition_entries(
     store: &Store,
     log: &RestoredPartition,
-    until_ms: i64,
-    tombstones_until_ms: i64,
+    limits: &ReadLimits<'_>,
 ) -> Result<Vec<CoordinatorEntry>> {
-    let Some(index) = &log.index else {
-        return Ok(Vec::new());
-    };
-
     let mut by_key: BTreeMap<(i16, Bytes), Vec<CoordinatorEntry>> = BTreeMap::new();
-    index
-        .for_each_record(store, &mut |record| {
-            let limit_ms = if record.value.is_some() {
-                until_ms
-            } else {
-                tombstones_until_ms
-            };
-            let Some(key) = record.key.filter(|_| record.timestamp <= limit_ms) else {
-                return Ok(());
-            };
+    // After an aborted commit, another member's later one would skip its input.
+    let mut aborted_keys = BTreeSet::new();
 
-            let (kind, key) = split_i16_prefix(key)?;
+    log.for_each_record(store, &mut |record, outcome| {
+        let limit_ms = if record.value.is_some() {
+            limits.until_ms
+        } else {
+            limits.tombstones_until_ms
+        };
+        let Some(key) = record.key.filter(|_| record.timestamp <= limit_ms) else {
+            return Ok(());
+        };
 
-            // A share update is a delta on the previous snapshot. Other records overwrite their
-            // key.
-            let (kind, family) = match (log.topic.as_str(), kind) {
-                (CONSUMER_OFFSETS, LEGACY_OFFSET_COMMIT | OFFSET_COMMIT) => {
-                    (OFFSET_COMMIT, OFFSET_COMMIT)
-                }
-                (CONSUMER_OFFSETS, SHARE_GROUP | SHARE_GROUP_PARTITIONS) => (kind, kind),
-                (SHARE_GROUP_STATE, SHARE_SNAPSHOT | SHARE_UPDATE) => (kind, SHARE_SNAPSHOT),
-                _ => return Ok(()),
-            };
+        let (kind, key) = split_i16_prefix(key)?;
 
-            let entries = by_key.entry((family, key.clone())).or_default();
-            if kind == family {
-                entries.clear();
+        // A share update is a delta on the previous snapshot. Other records overwrite their
+        // key.
+        let (kind, family) = match (log.topic.as_str(), kind) {
+            (CONSUMER_OFFSETS, LEGACY_OFFSET_COMMIT | OFFSET_COMMIT) => {
+                (OFFSET_COMMIT, OFFSET_COMMIT)
             }
+            (CONSUMER_OFFSETS, SHARE_GROUP | SHARE_GROUP_PARTITIONS) => (kind, kind),
+            (SHARE_GROUP_STATE, SHARE_SNAPSHOT | SHARE_UPDATE) => (kind, SHARE_SNAPSHOT),
+            _ => return Ok(()),
+        };
 
-            entries.extend(record.value.map(split_i16_prefix).transpose()?.map(
-                |(version, value)| CoordinatorEntry {
-                    kind,
-                    key,
-                    version,
-                    value,
-                },
-            ));
+        let entries = by_key.entry((family, key.clone())).or_default();
+        let Some((version, value)) = record.value.map(split_i16_prefix).transpose()? else {
+            aborted_keys.remove(&key);
+            entries.clear();
+            return Ok(());
+        };
 
-            Ok(())
-        })
-        .await?;
+        if outcome == TxnOutcome::Aborted {
+            aborted_keys.insert(key.clone());
+        }
+        let entry = CoordinatorEntry {
+            kind,
+            is_commit: family == OFFSET_COMMIT,
+            key,
+            version,
+            value,
+            rewound_from: None,
+        };
+
+        let has_offset = [OFFSET_COMMIT, SHARE_SNAPSHOT].contains(&family);
+        let is_ahead = aborted_keys.contains(&entry.key)
+            || (has_offset
+                && outcome == TxnOutcome::NotTransactional
+                && limits.is_ahead(&entry, record.timestamp)?);
+        if is_ahead {
+            return rewind(entries, entry);
+        }
+
+        if kind == family {
+            entries.clear();
+        }
+        entries.push(entry);
+        Ok(())
+    })
+    .await?;
 
     Ok(by_key.into_values().flatten().collect())
 }
@@ -186,14 +288,36 @@ struct GroupAdjuster<'a> {
     share_states: BTreeSet<(String, Uuid, i32)>,
     /// For each group, the partitions whose offsets were adjusted.
     groups: BTreeMap<String, BTreeSet<String>>,
+    rewound: Vec<RewoundOffset>,
     now_ms: i64,
 }
 
 impl GroupAdjuster<'_> {
+    /// Records an adjusted entry that is now before the group's last offset.
+    fn note_rewind(
+        &mut self,
+        group: &str,
+        partition: &RestoredPartition,
+        entry: &CoordinatorEntry,
+    ) -> Result<()> {
+        if let Some(last) = entry.rewound_from
+            && let restored = entry.offset()?
+            && restored < partition.translate_offset(last)
+        {
+            self.rewound.push(RewoundOffset {
+                group: group.to_owned(),
+                partition: partition.name().to_string(),
+                last,
+                restored,
+            });
+        }
+        Ok(())
+    }
+
     /// Adjusts a share state entry to the restored log. Returns false to drop it.
     fn adjust_share_state(&mut self, entry: &mut CoordinatorEntry) -> Result<bool> {
-        let key: ShareSnapshotKey = decode_message(0, entry.key.clone())?;
-        let Some(partition) = self.by_id.get(&(key.topic_id, key.partition)) else {
+        let key = entry.share_key()?;
+        let Some(&partition) = self.by_id.get(&(key.topic_id, key.partition)) else {
             return Ok(false);
         };
         let mut is_cut = false;
@@ -203,6 +327,8 @@ impl GroupAdjuster<'_> {
             _ => entry
                 .change(|state: &mut ShareUpdateValue| is_cut = cut_state!(state, partition))?,
         }
+        self.note_rewind(&key.group_id, partition, entry)?;
+
         // Record the group, and also the partition if its offsets were adjusted.
         self.groups
             .entry(key.group_id.clone())
@@ -244,32 +370,49 @@ impl GroupAdjuster<'_> {
             return Ok(false);
         };
 
-        let offset = partition.translate_offset(old.offset);
+        let wanted = match entry.rewound_from {
+            Some(last) => old.offset.max(partition.log_start_offset.min(last)),
+            None => old.offset,
+        };
+        let offset = partition.translate_offset(wanted);
+
+        // Reset the epoch, which the log may lack, and the times that drive expiry.
+        entry.change(|new: &mut OffsetCommitValue| {
+            (new.offset, new.leader_epoch) = (offset, -1);
+            (new.commit_timestamp, new.expire_timestamp) = (self.now_ms, -1);
+        })?;
+        self.note_rewind(&key.group, partition, entry)?;
+
         // Record the group, and also the partition if its offsets were adjusted.
         self.groups
             .entry(key.group)
             .or_default()
-            .extend((offset != old.offset).then(|| partition.name().to_string()));
-
-        // Reset the epoch, which the log may lack, and the commit time, which drives expiry.
-        entry.change(|new: &mut OffsetCommitValue| {
-            (new.offset, new.leader_epoch, new.commit_timestamp) = (offset, -1, self.now_ms)
-        })?;
+            .extend((offset != wanted).then(|| partition.name().to_string()));
         Ok(true)
     }
 }
 
-/// Rewrites the `__consumer_offsets` and `__share_group_state` partitions in `logs`. Returns each
-/// group with the partitions whose offsets were adjusted.
+/// Rewrites the `__consumer_offsets` and `__share_group_state` partitions in `logs`.
 pub(super) async fn adjust_group_state(
     store: &Store,
     logs: &mut [RestoredPartition],
     partitions: &[RestoredPartition],
+    completeness: &Completeness,
     now_ms: i64,
-) -> Result<Vec<(String, Vec<String>)>> {
+) -> Result<(RestoredGroups, Vec<RewoundOffset>)> {
+    let mut limits = ReadLimits {
+        until_ms: i64::MAX,
+        tombstones_until_ms: i64::MAX,
+        outputs: partitions
+            .iter()
+            .map(|output| (completeness.of(output).max(completeness.floor_ms), output))
+            .collect(),
+    };
+    limits.outputs.sort_by_key(|(until_ms, _)| *until_ms);
+
     // Adjust `__share_group_state` first, because the group entries are checked against it.
     logs.sort_by_key(|log| log.topic != SHARE_GROUP_STATE);
-    let entries = read_entries(store, logs, i64::MAX, i64::MAX).await?;
+    let entries = read_entries(store, logs, &limits).await?;
 
     let mut adjuster = GroupAdjuster {
         by_name: partitions
@@ -282,6 +425,7 @@ pub(super) async fn adjust_group_state(
             .collect(),
         share_states: BTreeSet::new(),
         groups: BTreeMap::new(),
+        rewound: Vec::new(),
         now_ms,
     };
 
@@ -307,8 +451,9 @@ pub(super) async fn adjust_group_state(
             for entry in entries {
                 let key = with_i16_prefix(entry.kind, &entry.key);
                 let value = with_i16_prefix(entry.version, &entry.value);
+                // With a current timestamp, a second restore could take the record to be ahead.
                 batch
-                    .append(now_ms, Some(&key), Some(&value), &[])
+                    .append(0, Some(&key), Some(&value), &[])
                     .map_err(backup_error)?;
             }
             batches.push(batch.finish().map_err(backup_error)?);
@@ -317,14 +462,15 @@ pub(super) async fn adjust_group_state(
         log.log_start_offset = 0;
         log.end_offset = kept.len() as i64;
         log.producers = Vec::new();
+        log.cutoffs = Vec::new();
         log.index = (!kept.is_empty())
             .then(|| BackupIndex::from_inline_batches(&batches))
             .transpose()?;
     }
 
-    Ok(adjuster
+    let groups = adjuster
         .groups
         .into_iter()
-        .map(|(group, moved)| (group, moved.into_iter().collect()))
-        .collect())
+        .map(|(group, moved)| (group, moved.into_iter().collect()));
+    Ok((groups.collect(), adjuster.rewound))
 }

@@ -338,24 +338,29 @@ impl BackupIndex {
         Ok(None)
     }
 
+    pub(super) async fn for_each_batch(
+        &self,
+        store: &Store,
+        visit: &mut (dyn FnMut(BatchView<'_>) -> Result<()> + Send),
+    ) -> Result<()> {
+        for number in 0..self.part_count() {
+            let part = self.part(store, number).await?;
+            Batches::new(&part).try_for_each(|batch| visit(batch.map_err(backup_error)?))?;
+        }
+        Ok(())
+    }
+
     /// Visits the records of all batches except control batches, including aborted records.
     pub(super) async fn for_each_record(
         &self,
         store: &Store,
         visit: &mut (dyn FnMut(Record) -> Result<()> + Send),
     ) -> Result<()> {
-        for number in 0..self.part_count() {
-            let part = self.part(store, number).await?;
-            for batch in Batches::new(&part) {
-                let batch = batch.map_err(backup_error)?;
-                if !batch.header().is_control() {
-                    batch
-                        .records()
-                        .try_for_each(|record| visit(record.map_err(backup_error)?))?;
-                }
-            }
-        }
-        Ok(())
+        self.for_each_batch(store, &mut |batch| {
+            let mut records = batch.records().filter(|_| !batch.header().is_control());
+            records.try_for_each(|record| visit(record.map_err(backup_error)?))
+        })
+        .await
     }
 
     /// Returns whether the log restarted without these records, e.g. after losing its disk.

@@ -14,9 +14,10 @@
 //! a new id, so it never writes below the id of the old one.
 
 pub mod cluster;
+pub mod completeness;
 pub mod ends;
 mod format;
-mod groups;
+pub mod groups;
 pub mod install;
 pub mod logs;
 pub mod partial_txns;

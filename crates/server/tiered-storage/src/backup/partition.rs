@@ -3,6 +3,7 @@
 //! Invariant: the result depends only on which objects exist and on what they contain. A copy of a
 //! bucket keeps neither their modification times nor the order in which they appeared.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
@@ -11,9 +12,10 @@ use ottla_log::storage::inspect::snapshot_producers;
 use ottla_wire::common::topic_name;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::batch::{BatchHeader, Record};
 
 use super::cluster::{Backup, ReplicaOffsets};
-use super::ends::{RestoredEnd, RestoredEnds};
+use super::ends::{RestoredEnd, RestoredEnds, TxnCutoff};
 use super::format::stored;
 use super::logs::{BackupIndex, TailsByIndex, TxnProducerState};
 use super::schemas;
@@ -59,12 +61,23 @@ pub struct RestoredPartition {
     /// Whether objects are missing or damaged. The first warning then says which.
     pub has_missing_objects: bool,
     pub warnings: Vec<String>,
+    /// The producers whose last transactions the restore aborts here.
+    pub cutoffs: Vec<TxnCutoff>,
 }
 stored!(
     RestoredPartition: topic, topic_id, partition, leader_epoch, log_start_offset, end_offset,
     lost_offsets, complete_until_ms, producers, tiered, index, is_only_local, warnings;
-    0 => is_loss_exact, 1 => has_source_offsets, 2 => corrections, 3 => has_missing_objects
+    0 => is_loss_exact, 1 => has_source_offsets, 2 => corrections, 3 => has_missing_objects,
+    4 => cutoffs
 );
+
+/// What a restore does with the transaction of a record.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum TxnOutcome {
+    NotTransactional,
+    Committed,
+    Aborted,
+}
 
 /// A partition to restore, as described by the metadata.
 pub(super) struct PartitionSpec {
@@ -98,7 +111,12 @@ pub(super) async fn plan_partitions(
             retry_if_replaced(move || plan_partition(store, backup, batches, wanted, end)).boxed(),
         );
     }
-    run_concurrently(32, parts).await
+
+    let mut partitions = run_concurrently(32, parts).await?;
+    for partition in &mut partitions {
+        partition.cutoffs = ends.cutoffs(partition.key(), partition.end_offset);
+    }
+    Ok(partitions)
 }
 
 /// Reads everything that a restore of these partitions would download.
@@ -227,6 +245,125 @@ async fn plan_partition(
 impl RestoredPartition {
     pub fn name(&self) -> TopicPartition {
         TopicPartition::new(self.topic.clone(), self.partition)
+    }
+
+    pub(super) fn key(&self) -> (Uuid, i32) {
+        (self.topic_id, self.partition)
+    }
+
+    pub(super) fn has_records(&self) -> bool {
+        self.log_start_offset < self.end_offset
+    }
+
+    /// Returns the offset after the last record in the bucket. An empty log starts after the lost
+    /// records instead.
+    pub(super) fn first_lost_offset(&self) -> i64 {
+        match self.has_records() {
+            true => self.end_offset,
+            false => self.end_offset.saturating_sub(self.lost_offsets),
+        }
+    }
+
+    pub(super) fn has_cutoff(&self, producer_id: i64) -> bool {
+        let mut cutoffs = self.cutoffs.iter();
+        cutoffs.any(|cutoff| cutoff.producer_id == producer_id)
+    }
+
+    /// Returns whether a batch is the marker of a transaction that the restore aborts.
+    pub(super) fn aborts(&self, batch: &BatchHeader) -> bool {
+        batch.is_control()
+            && self.cutoffs.iter().any(|cutoff| {
+                cutoff.precedes(batch.producer_id, batch.producer_epoch, batch.max_timestamp)
+            })
+    }
+
+    /// Visits the records of a compacted partition. Those of a producer with a cutoff are visited
+    /// at their marker.
+    pub(super) async fn for_each_record(
+        &self,
+        store: &Store,
+        visit: &mut (dyn FnMut(Record, TxnOutcome) -> Result<()> + Send),
+    ) -> Result<()> {
+        let Some(index) = &self.index else {
+            return Ok(());
+        };
+
+        let mut open: BTreeMap<i64, Vec<Record>> = BTreeMap::new();
+        index
+            .for_each_batch(store, &mut |batch| {
+                let header = batch.header();
+                let outcome = match (header.is_transactional(), self.aborts(header)) {
+                    (false, _) => TxnOutcome::NotTransactional,
+                    (true, false) => TxnOutcome::Committed,
+                    (true, true) => TxnOutcome::Aborted,
+                };
+
+                let records = match header.is_control() {
+                    true => open.remove(&header.producer_id).unwrap_or_default(),
+                    false => Result::from_iter(batch.records().map(|it| it.map_err(backup_error)))?,
+                };
+                if !header.is_control() && self.has_cutoff(header.producer_id) {
+                    open.entry(header.producer_id).or_default().extend(records);
+                    return Ok(());
+                }
+                records
+                    .into_iter()
+                    .try_for_each(|record| visit(record, outcome))
+            })
+            .await?;
+
+        let mut unfinished = open.into_values().flatten();
+        unfinished.try_for_each(|record| visit(record, TxnOutcome::Aborted))
+    }
+
+    /// Ends a tiered partition before the first segment that may have a marker to replace. Returns
+    /// the segments from there on with their offsets, which the log then gets from a download.
+    pub(super) async fn split_off_aborted_segments(
+        &mut self,
+        store: &Store,
+    ) -> Result<Vec<(SegmentMetadata, Range<i64>)>> {
+        let after_ms = self.cutoffs.iter().map(|cutoff| cutoff.after_ms).min();
+        let Some(after_ms) = after_ms.filter(|_| self.tiered.is_some()) else {
+            return Ok(Vec::new());
+        };
+
+        let storage = &store.storage;
+        let end = RestoredEnd {
+            leader_epoch: self.leader_epoch,
+            end_offset: self.end_offset,
+        };
+        let mut segments = self.complete_segments(store).await?;
+        end.trim(&mut segments);
+        let history = storage.history(segments).await?;
+        let history =
+            history.ok_or_else(|| backup_error("the bucket no longer has its segments"))?;
+
+        let mut kept = Vec::new();
+        for segment in &history.segments {
+            let offsets = history.offsets_of(segment);
+            let offsets =
+                offsets.start.max(self.log_start_offset)..offsets.end.min(self.end_offset);
+            kept.extend((!offsets.is_empty()).then(|| (segment.clone(), offsets)));
+        }
+
+        let Some(first) = kept.iter().position(|(segment, _)| {
+            segment.max_timestamp_ms.min(segment.event_timestamp_ms) > after_ms
+        }) else {
+            return Ok(Vec::new());
+        };
+
+        // Only a segment that is valid to its end has the producer snapshot to continue from.
+        let last_whole = kept[..first]
+            .iter()
+            .rposition(|(segment, offsets)| offsets.end > segment.end_offset);
+        let downloaded = kept.split_off(last_whole.map_or(0, |at| at + 1));
+
+        self.tiered = None;
+        if let Some((last, offsets)) = kept.last() {
+            self.end_offset = offsets.end;
+            self.tiered = Some(end_state(store, last).await?);
+        }
+        Ok(downloaded)
     }
 
     /// Returns `tiered`, `backup` or `none`.
@@ -494,8 +631,7 @@ impl RestoredPartition {
         );
 
         let last = history.segments.last().expect("a history has segments");
-        let epochs = storage.index(last, IndexType::LeaderEpoch).await?;
-        let snapshot = storage.index(last, IndexType::ProducerSnapshot).await?;
+        let (epochs, snapshot) = end_state(store, last).await?;
         let open = storage.open_txns(&history).await?;
         let producers = snapshot_producers(&snapshot).map_err(|_| {
             backup_error(format!(
@@ -525,6 +661,15 @@ impl RestoredPartition {
         self.tiered = Some((epochs, snapshot));
         Ok(())
     }
+}
+
+/// Returns the leader epochs and the producer snapshot at a segment's end.
+async fn end_state(store: &Store, segment: &SegmentMetadata) -> Result<(Bytes, Bytes)> {
+    let index = |index| store.storage.index(segment, index);
+    Ok((
+        index(IndexType::LeaderEpoch).await?,
+        index(IndexType::ProducerSnapshot).await?,
+    ))
 }
 
 fn last_epoch(history: &History) -> i32 {

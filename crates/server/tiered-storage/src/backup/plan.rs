@@ -26,9 +26,10 @@ use super::cluster::{
     self, Backup, Checkpoint, Configs, MetadataBackup, NO_BROKER, ReplicaOffsets, brokers_of,
     config_record, is_tiering_metadata_topic, target_replicas, topic_configs,
 };
-use super::ends::RestoredEnds;
+use super::completeness::Completeness;
+use super::ends::{RestoredEnd, RestoredEnds};
 use super::format::stored;
-use super::groups;
+use super::groups::{self, RewoundOffset};
 use super::logs::{BackupIndex, TailsByIndex};
 use super::partial_txns::{self, PartialTxn};
 use super::partition::{self, PartitionSpec, RestoredPartition};
@@ -79,11 +80,13 @@ pub struct RestorePlan {
     pub connectors: Vec<AffectedConnector>,
     /// The retention that the new brokers need. `None` in plans from earlier releases.
     pub retention: Option<RequiredRetention>,
+    pub rewound: Vec<RewoundOffset>,
 }
 stored!(
     RestorePlan: cluster_id, old_cluster_id, old_owner, brokers, keeps_expired, metadata,
     partitions, groups, torn, warnings, positions;
-    0 => has_stopped, 1 => unknown_topics, 2 => added_topics, 3 => connectors, 4 => retention
+    0 => has_stopped, 1 => unknown_topics, 2 => added_topics, 3 => connectors, 4 => retention,
+    5 => rewound
 );
 
 /// The user's options for a restore.
@@ -160,10 +163,7 @@ pub(super) async fn plan_partitions(
     backup: &Backup,
     wanted: Vec<PartitionSpec>,
 ) -> Result<Vec<RestoredPartition>> {
-    let ends = match wanted.iter().any(|partition| partition.is_tiered) {
-        true => RestorePlan::load_ends(store, &backup.cluster_id).await?,
-        false => RestoredEnds::default(),
-    };
+    let ends = RestorePlan::load_ends(store, &backup.cluster_id).await?;
     partition::plan_partitions(store, backup, wanted, &ends).await
 }
 
@@ -179,11 +179,11 @@ impl RestorePlan {
 
         let mut ends = RestoredEnds::default();
         for partition in plan.partitions {
-            ends.insert(
-                (partition.topic_id, partition.partition),
-                partition.leader_epoch,
-                partition.end_offset,
-            );
+            let end = RestoredEnd {
+                leader_epoch: partition.leader_epoch,
+                end_offset: partition.end_offset,
+            };
+            ends.0.insert(partition.key(), (end, partition.cutoffs));
         }
         Ok(ends)
     }
@@ -235,8 +235,6 @@ impl RestorePlan {
             !is_tiering_metadata_topic(topic) && !topic_name::is_internal(topic)
         });
         let mut partitions = plan_partitions(store, &backup, of_users).await?;
-        let connectors =
-            sources::rewind_source_offsets(store, &mut partitions, &unknown_topics).await?;
         let of_coordinators = partitions_in(&image, backup.is_final, |topic| {
             !is_tiering_metadata_topic(topic) && topic_name::is_internal(topic)
         });
@@ -244,10 +242,34 @@ impl RestorePlan {
         let states: Vec<_> = internal
             .extract_if(.., |partition| partition.topic == TRANSACTION_STATE)
             .collect();
-        let torn = partial_txns::find_partial_txns(store, &partitions, &states).await?;
 
-        let groups =
-            groups::adjust_group_state(store, &mut internal, &partitions, request.now_ms).await?;
+        let all = partitions.iter().chain(&internal).chain(&states).collect();
+        let completeness =
+            Completeness::read(store, &backup, &image, all, backup.time_ms()).await?;
+        let torn = partial_txns::abort_partial_txns(
+            store,
+            partitions.iter_mut().chain(&mut internal).collect(),
+            &states,
+            &completeness,
+        )
+        .await?;
+
+        let (groups, rewound) = groups::adjust_group_state(
+            store,
+            &mut internal,
+            &partitions,
+            &completeness,
+            request.now_ms,
+        )
+        .await?;
+        let connectors =
+            sources::rewind_source_offsets(store, &mut partitions, &unknown_topics).await?;
+
+        // The warning is about transactions and groups, so it needs one of them.
+        let is_affected = !states.is_empty() || !groups.is_empty();
+        backup
+            .warnings
+            .extend(completeness.warning.filter(|_| is_affected));
 
         // Restore `__transaction_state` empty, so old producers are rejected and transactional ids
         // get new producer ids. If the topic were missing, old producers would hang.
@@ -265,6 +287,7 @@ impl RestorePlan {
                 topic_id,
                 partition,
                 leader_epoch,
+                complete_until_ms: i64::MAX,
                 ..RestoredPartition::default()
             }
         }));
@@ -293,6 +316,7 @@ impl RestorePlan {
             request.has_properties,
         );
         backup.warnings.extend(kept.warnings);
+        let retention_records = keep_old_records(&mut backup, &image, &partitions, request);
 
         let mut plan = RestorePlan {
             cluster_id: request.cluster_id.clone(),
@@ -314,10 +338,12 @@ impl RestorePlan {
             partitions,
             groups,
             torn,
+            rewound,
         };
 
         let mut records = plan.records(image, &mut random)?;
         records.extend(kept.records);
+        records.extend(retention_records);
         plan.metadata.records = cluster::encode_records(&records)?;
         Ok(plan)
     }
@@ -394,19 +420,6 @@ impl RestorePlan {
         let mut has_fewer_replicas = false;
 
         for partitions in self.partitions.chunk_by(|a, b| a.topic_id == b.topic_id) {
-            let with_records = partitions.iter().find(|partition| {
-                partition.end_offset > partition.log_start_offset
-                    && !topic_name::is_internal(&partition.topic)
-            });
-            let unlimited = with_records.filter(|_| self.keeps_expired);
-            records.extend(unlimited.map(|partition| {
-                config_record(
-                    &ConfigResource::topic(&partition.topic),
-                    "retention.ms",
-                    "-1",
-                )
-            }));
-
             let known = partitions.iter().filter_map(|partition| {
                 image
                     .topics
@@ -633,6 +646,44 @@ impl RestorePlan {
         self.back_up(store, 0).await?;
         Ok(marker::transfer_ownership(&store.storage, id).await?)
     }
+}
+
+/// Keeps the time since the backup from deleting restored records: begins the grace period of
+/// deleted topics again, and returns the configs that suspend the retention of other topics.
+pub(super) fn keep_old_records(
+    backup: &mut Backup,
+    image: &MetadataImage,
+    partitions: &[RestoredPartition],
+    request: &RestoreRequest,
+) -> Vec<VersionedRecord> {
+    for topic in &mut backup.metadata.deleted {
+        let grace_ms = topic.grace_ms();
+        topic.restored_ms = request.now_ms;
+        topic.kept_until_ms = topic.grace_start_ms().saturating_add(grace_ms);
+    }
+
+    let age_ms = request.now_ms.saturating_sub(backup.time_ms());
+    let topics: BTreeSet<&str> = partitions
+        .iter()
+        .filter(|partition| partition.has_records() && !topic_name::is_internal(&partition.topic))
+        .map(|partition| partition.topic.as_str())
+        .collect();
+
+    let mut records = Vec::new();
+    for topic in topics {
+        let resource = ConfigResource::topic(topic);
+        let configs = topic_configs(image, topic);
+        if request.keeps_expired {
+            records.push(config_record(&resource, "retention.ms", "-1"));
+        } else if let Some((changes, warning)) =
+            retention::suspend_retention(backup, image, topic, &configs, age_ms)
+        {
+            let changes = changes.iter();
+            records.extend(changes.map(|(name, value)| config_record(&resource, name, value)));
+            backup.warnings.push(warning);
+        }
+    }
+    records
 }
 
 /// Returns the id of the cluster to restore: the requested one, or else the bucket's `owner`. Fails

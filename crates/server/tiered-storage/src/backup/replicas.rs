@@ -1,19 +1,24 @@
 //! Builds the logs of a restored partition. All replicas get the same bytes.
 
+use std::ops::Range;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use ottla_log::internal::tier::RemoteEndState;
 use ottla_log::storage::config::LogConfig;
 use ottla_log::storage::log::Log;
 use ottla_log::storage::log_dirs::LogDirs;
-use ottla_wire::protocol::batch::{BatchBuilder, Batches};
+use ottla_wire::protocol::batch::{
+    BatchBuilder, BatchError, BatchView, BatchViewMut, Batches, ControlRecord, ControlRecordType,
+};
 use ottla_wire::protocol::compression::Compression;
 
 use super::partition::RestoredPartition;
 use super::store::{MAX_READ_RETRIES, Result, Store, backup_error, run_blocking};
-use crate::OpenTxn;
+use crate::{OpenTxn, SegmentMetadata};
 
 const OFFSET_FIXES_PER_BATCH: usize = 100;
+const SEGMENT_READ_BYTES: usize = 1 << 20;
 
 /// The running cluster that may replace backups while a restore reads them.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -47,13 +52,16 @@ async fn fill_logs(
     time_ms: i64,
     running: Option<LiveCluster>,
 ) -> Result<Vec<Arc<Log>>> {
-    let planned = partition.clone();
+    let mut planned = partition.clone();
+    let segments = planned.split_off_aborted_segments(store).await?;
     let logs: Vec<Arc<Log>> = run_blocking(move || {
         dirs.iter()
             .map(|dirs| create_empty_log(dirs, &planned))
             .collect()
     })
     .await?;
+    download_segments(store, &logs, partition, segments).await?;
+
     let mut restored = partition.clone();
     let mut replacements = 0;
 
@@ -101,11 +109,48 @@ async fn download(store: &Store, logs: &[Arc<Log>], partition: &RestoredPartitio
     let Some(index) = &partition.index else {
         return Ok(());
     };
+
+    let partition = Arc::new(partition.clone());
     for number in 0..index.part_count() {
-        let part = index.part(store, number).await?;
-        for_each_log(logs, move |log| append(log, &part)).await?;
+        append_to_all(logs, &partition, index.part(store, number).await?).await?;
     }
     Ok(())
+}
+
+/// Appends these offsets of remote segments, which the new cluster later uploads again.
+async fn download_segments(
+    store: &Store,
+    logs: &[Arc<Log>],
+    partition: &RestoredPartition,
+    segments: Vec<(SegmentMetadata, Range<i64>)>,
+) -> Result<()> {
+    let partition = Arc::new(partition.clone());
+    for (segment, offsets) in segments {
+        // Segments may overlap.
+        let mut offset = logs
+            .iter()
+            .map(|log| log.log_end_offset())
+            .fold(offsets.start, i64::max);
+        while let Some(read) = store
+            .storage
+            .read(&segment, offset, offsets.end, SEGMENT_READ_BYTES, true)
+            .await?
+            .filter(|read| !read.records.is_empty())
+        {
+            offset = read.next_offset;
+            append_to_all(logs, &partition, read.records).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn append_to_all(
+    logs: &[Arc<Log>],
+    partition: &Arc<RestoredPartition>,
+    batches: Bytes,
+) -> Result<()> {
+    let partition = Arc::clone(partition);
+    for_each_log(logs, move |log| append(log, &partition, &batches)).await
 }
 
 /// Creates a log without local records. A tiered one continues after its remote segments, and any
@@ -138,16 +183,47 @@ fn create_empty_log(dirs: &LogDirs, partition: &RestoredPartition) -> Result<Arc
 }
 
 /// Appends one batch at a time, because compacted offsets may span more than one segment allows.
-fn append(log: &Log, batches: &[u8]) -> Result<()> {
+fn append(log: &Log, partition: &RestoredPartition, batches: &[u8]) -> Result<()> {
     for batch in Batches::new(batches) {
         let batch = batch.map_err(backup_error)?;
         if batch.header().last_offset() >= log.log_start_offset() {
-            log.append_as_follower(batch.bytes())
-                .map_err(backup_error)?;
+            let batch = restored_batch(log, partition, &batch).map_err(backup_error)?;
+            log.append_as_follower(&batch).map_err(backup_error)?;
         }
     }
     log.update_high_watermark(log.log_end_offset());
     Ok(())
+}
+
+/// Returns a batch as the restored log needs it.
+pub(super) fn restored_batch(
+    log: &Log,
+    partition: &RestoredPartition,
+    batch: &BatchView<'_>,
+) -> std::result::Result<Vec<u8>, BatchError> {
+    let header = batch.header();
+    let mut bytes = batch.bytes().to_vec();
+    let mut has_diverged = log.latest_epoch() >= Some(partition.leader_epoch);
+
+    if partition.aborts(header)
+        && let Some(record) = batch.records().next().transpose()?
+    {
+        let abort = ControlRecord::new(ControlRecordType::Abort, record.value.unwrap_or_default());
+        let mut marker = BatchBuilder::like(header, Compression::None);
+        marker.append_control(record.timestamp, &abort)?;
+        bytes = marker.finish_vec()?;
+        has_diverged = true;
+    }
+
+    // The new epoch tells brokers that the bucket's objects no longer match the log from here on.
+    let mut restored = BatchViewMut::parse(&mut bytes)?;
+    if has_diverged && header.partition_leader_epoch < partition.leader_epoch {
+        restored.set_partition_leader_epoch(partition.leader_epoch);
+    }
+
+    // Consumers could not read while the cluster was down, so tombstones get their full time again.
+    restored.clear_delete_horizon();
+    Ok(bytes)
 }
 
 /// Sets the restored log's high watermark and log start offset.
@@ -181,7 +257,9 @@ fn finalize_log(log: &Log, partition: &RestoredPartition, time_ms: i64) -> Resul
             .map_or(0, |state| state.coordinator_epoch.max(0));
         let producer_id = producer.id;
         let producer_epoch = producer.epoch;
-        let is_aborted = producer.is_aborted;
+        let is_aborted = producer
+            .is_aborted
+            .filter(|_| !partition.has_cutoff(producer_id));
         let open = OpenTxn {
             producer_id,
             producer_epoch,

@@ -14,16 +14,19 @@ use ottla_wire::common::uuid::Uuid;
 
 use super::cluster::{Backup, Configs, NO_BROKER, brokers_of, config_record, topic_configs};
 use super::format::stored;
-use super::partition::RestoredPartition;
+use super::partition::{RestoredPartition, is_tiered};
 
 type Properties = BTreeMap<String, String>;
 
 const RETENTION_MS: &str = "log.retention.ms";
+const LOCAL_RETENTION_MS: &str = "log.local.retention.ms";
 const RETENTION_BYTES: &str = "log.retention.bytes";
 const CLEANUP_POLICY: &str = "log.cleanup.policy";
 const COMPACTION_LAG: &str = "log.cleaner.min.compaction.lag.ms";
 const DELETED_TOPIC_RETENTION: &str = "remote.log.deleted.topic.retention.ms";
 const YEAR_MS: &str = "31536000000";
+/// A backup is fresh for a topic until its age is the topic's retention divided by this.
+const FRESH_BACKUP_DIVISOR: i64 = 10;
 
 #[derive(Clone, Copy, PartialEq)]
 enum SettingKind {
@@ -57,7 +60,7 @@ const SETTINGS: [RetentionSetting; 11] = [
         safest: "-1",
     },
     RetentionSetting {
-        name: "log.local.retention.ms",
+        name: LOCAL_RETENTION_MS,
         kind: SettingKind::LocalLimit,
         safest: "-2",
     },
@@ -337,6 +340,62 @@ pub(super) fn restore_configs(
     }
 }
 
+/// Returns the topic configs that keep retention from deleting the records of a backup that is no
+/// longer fresh, and a warning that says how to undo them.
+pub(super) fn suspend_retention(
+    backup: &Backup,
+    image: &MetadataImage,
+    topic: &str,
+    configs: &Configs,
+    age_ms: i64,
+) -> Option<(Configs, String)> {
+    let effective = |name: &str, default: &str| {
+        let setting = SETTINGS.into_iter().find(|known| known.name == default)?;
+        let defaults = brokers_of(image)
+            .into_iter()
+            .filter_map(|id| old_value(setting, backup, image, id));
+        match find_value(configs, name) {
+            Some(own) => Some(own.trim().to_owned()),
+            None => defaults.reduce(|first, second| setting.merge(&first, &second)),
+        }
+    };
+
+    let retention = effective("retention.ms", RETENTION_MS)?;
+    let deletes = effective("cleanup.policy", CLEANUP_POLICY)?.contains("delete");
+    let retention_ms: i64 = retention.parse().ok()?;
+    if !deletes || retention_ms < 0 || age_ms <= retention_ms / FRESH_BACKUP_DIVISOR {
+        return None;
+    }
+
+    // Only the bucket may grow, and not the disks.
+    let mut changes = vec![("retention.ms".to_owned(), "-1".to_owned())];
+    let local = effective("local.retention.ms", LOCAL_RETENTION_MS);
+    if is_tiered(topic, configs) && local.is_none_or(|local| local == "-2") {
+        changes.push(("local.retention.ms".to_owned(), retention.clone()));
+    }
+
+    let mut added = Vec::new();
+    let mut deleted = Vec::new();
+    for (name, _) in &changes {
+        match find_value(configs, name) {
+            Some(value) => added.push(format!("{name}={}", value.trim())),
+            None => deleted.push(name.clone()),
+        }
+    }
+
+    let mut warning = format!(
+        "{topic} gets retention.ms=-1, because its retention of {retention} ms would delete \
+         restored records. When they may expire, run: ottla configs --bootstrap-server HOST:PORT \
+         --alter --topic {topic}"
+    );
+    for (flag, list) in [("--add-config", added), ("--delete-config", deleted)] {
+        if !list.is_empty() {
+            warning += &format!(" {flag} {}", list.join(","));
+        }
+    }
+    Some((changes, warning))
+}
+
 /// Returns the value that was in effect on an old broker, if the backup has it.
 fn old_value(
     setting: RetentionSetting,
@@ -362,7 +421,7 @@ fn old_value(
             .metadata
             .deleted
             .iter()
-            .map(|topic| topic.kept_until_ms.saturating_sub(topic.deleted_ms).max(0));
+            .map(|topic| topic.grace_ms().max(0));
         periods
             .max()
             .filter(|_| setting.name == DELETED_TOPIC_RETENTION)
@@ -383,10 +442,9 @@ fn protective_configs(
     image: &MetadataImage,
     partitions: &[RestoredPartition],
 ) -> BTreeMap<&'static str, Option<&'static str>> {
-    let with_records = partitions.iter().filter(|partition| {
-        partition.end_offset > partition.log_start_offset
-            && !topic_name::is_internal(&partition.topic)
-    });
+    let with_records = partitions
+        .iter()
+        .filter(|partition| partition.has_records() && !topic_name::is_internal(&partition.topic));
     let with_records: BTreeSet<(&str, bool)> = with_records
         .map(|partition| (partition.topic.as_str(), partition.index.is_some()))
         .collect();

@@ -12,13 +12,12 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use serde_json::Value;
 
+use super::completeness::MAX_CLOCK_SKEW_MS;
 use super::format::stored;
-use super::partition::RestoredPartition;
+use super::partition::{RestoredPartition, TxnOutcome};
 use super::store::{Result, Store, run_concurrently};
 use super::unknown::UnknownTopic;
 
-/// How far the clocks of workers and brokers may differ.
-const MAX_CLOCK_SKEW_MS: i64 = 5000;
 /// The prefix of the placeholder that replaces an unsafe source offset.
 const PLACEHOLDER_PREFIX: &str =
     "ottla restore has held this offset back, because records from before it may be lost: ";
@@ -187,11 +186,12 @@ async fn read_offsets(
     let mut keys = VersionsByKey::new();
     let mut has_other_keys = false;
     for (at, restored) in topic.iter().enumerate() {
-        let Some(index) = &restored.index else {
-            continue;
-        };
-        index
-            .for_each_record(store, &mut |record| {
+        restored
+            .for_each_record(store, &mut |record, outcome| {
+                if outcome == TxnOutcome::Aborted {
+                    return Ok(());
+                }
+
                 let key = record.key.unwrap_or_default();
                 let is_first_in_partition = keys
                     .get(&key)

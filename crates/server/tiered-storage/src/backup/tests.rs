@@ -9,15 +9,16 @@ use ottla_object_storage::{ErrorKind, Fault, Memory, Operation};
 use ottla_wire::common::clock::SystemClock;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::protocol::batch::{BatchBuilder, ControlRecord};
+use ottla_wire::protocol::batch::{BatchBuilder, BatchView, ControlRecord};
 use ottla_wire::protocol::compression::Compression;
 use proptest::prelude::{any, proptest};
 
-use super::cluster::{Backup, Checkpoint, MetadataBackup};
+use super::cluster::{Backup, Checkpoint, DeletedTopic, MetadataBackup};
 use super::format::{self, FrameError};
 use super::logs::BackupIndex;
 use super::partition::RestoredPartition;
-use super::plan::RestorePlan;
+use super::plan::{RestorePlan, RestoreRequest, keep_old_records};
+use super::replicas::restored_batch;
 use super::tails::LogTails;
 use super::{Store, parse_all};
 use crate::{Layout, RemoteStorage};
@@ -431,4 +432,50 @@ async fn superseded_pieces_are_bounded_and_gone_after_a_day() {
     assert!(leader.back_up_at(0, 40 * 3_600_000).await);
     assert_eq!((count("-index-"), count("-piece-")), (2, 2));
     assert_eq!(leader.stored().await, [990, 991]);
+}
+
+#[test]
+fn a_restore_begins_the_grace_period_of_a_deleted_topic_again() {
+    let mut backup = Backup::default();
+    backup.metadata.deleted.push(DeletedTopic {
+        deleted_ms: 100,
+        kept_until_ms: 150,
+        ..DeletedTopic::default()
+    });
+    let request = RestoreRequest {
+        cluster_id: String::new(),
+        of_cluster: None,
+        brokers: None,
+        keeps_expired: false,
+        has_properties: false,
+        added_topics: Vec::new(),
+        now_ms: 1000,
+    };
+    let image = MetadataImage::default();
+
+    keep_old_records(&mut backup, &image, &[], &request);
+
+    let stored = format::encode(&backup.metadata).expect("encoded");
+    let restored: MetadataBackup = format::decode(stored).expect("decoded");
+    let of_brokers = restored.find_deleted_topics(&image, 1001, 50);
+    for topic in [&restored.deleted[0], &of_brokers.expect("found")[0]] {
+        assert_eq!((topic.deleted_ms, topic.kept_until_ms), (100, 1050));
+    }
+}
+
+#[test]
+fn a_restored_tombstone_keeps_its_timestamp_and_loses_its_delete_horizon() {
+    let mut batch = batch_at(0, 0).delete_horizon_ms(500);
+    batch.append(7, Some(b"key"), None, &[]).expect("a record");
+    let bytes = batch.finish().expect("a batch");
+    let log = Leader::with_store(&Memory::new()).log;
+
+    let old = BatchView::parse(&bytes).expect("a batch");
+    let bytes = restored_batch(&log, &RestoredPartition::default(), &old).expect("restored");
+
+    let new = BatchView::parse(&bytes).expect("a batch");
+    new.verify_crc().expect("intact");
+    assert_eq!(new.header().delete_horizon_ms(), None);
+    let record = new.records().next().expect("a record").expect("valid");
+    assert_eq!((record.timestamp, record.value), (7, None));
 }

@@ -11,12 +11,14 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::codec::{TaggedField, TaggedFields};
 
-use super::cluster::{Backup, DeletedTopic, metadata_folder};
+use super::cluster::{Backup, Configs, DeletedTopic, metadata_folder};
+use super::completeness::Completeness;
+use super::ends::TxnCutoff;
 use super::format::{self, BackupCodec, stored};
 use super::partial_txns::{self, PartialTxn};
 use super::partition::{self, PartitionSpec, RestoredPartition};
 use super::store::{Result, Store, backup_error, retry_if_replaced};
-use super::{groups, plan, unknown};
+use super::{groups, plan, retention, unknown};
 use crate::marker;
 
 /// The tagged field of AlterReplicaLogDirs that carries [`PrepareLogsRequest`] and
@@ -32,6 +34,7 @@ pub struct TopicPlan {
     pub torn: Vec<PartialTxn>,
     /// The committed offsets, by group and partition.
     pub offsets: BTreeMap<String, BTreeMap<TopicPartition, GroupOffset>>,
+    pub warnings: Vec<String>,
 }
 
 pub struct GroupOffset {
@@ -112,6 +115,19 @@ pub async fn find_compacted(
     Ok(found)
 }
 
+/// Returns the configs that keep retention from deleting a restored topic's records, if it was
+/// deleted long enough ago, and a warning about them.
+pub fn suspend_retention(
+    backup: &Backup,
+    topic: &DeletedTopic,
+    now_ms: i64,
+) -> Result<Option<(Configs, String)>> {
+    let image = backup.metadata.image()?;
+    let age_ms = now_ms.saturating_sub(topic.deleted_ms);
+    let changes = retention::suspend_retention(backup, &image, &topic.name, &topic.configs, age_ms);
+    Ok(changes)
+}
+
 impl TopicPlan {
     pub async fn build(store: &Store, backup: &Backup, topic: &DeletedTopic) -> Result<TopicPlan> {
         retry_if_replaced(|| TopicPlan::read(store, backup, topic)).await
@@ -122,7 +138,8 @@ impl TopicPlan {
     async fn read(store: &Store, backup: &Backup, topic: &DeletedTopic) -> Result<TopicPlan> {
         let indexes = Vec::from_iter(0..partition_count(store, backup, topic).await?);
         let partitions = plan_deleted_partitions(store, backup, topic, &indexes).await?;
-        let internal = plan::partitions_in(&backup.metadata.image()?, false, |name| {
+        let image = backup.metadata.image()?;
+        let internal = plan::partitions_in(&image, false, |name| {
             [CONSUMER_OFFSETS, topic_name::TRANSACTION_STATE].contains(&name)
         });
         let mut states = plan::plan_partitions(store, backup, internal).await?;
@@ -130,21 +147,38 @@ impl TopicPlan {
             .extract_if(.., |partition| partition.topic == CONSUMER_OFFSETS)
             .collect();
         let mut plan = TopicPlan {
-            torn: partial_txns::find_partial_txns(store, &partitions, &states).await?,
             partitions,
+            torn: Vec::new(),
             offsets: BTreeMap::new(),
+            warnings: Vec::new(),
         };
 
-        for entry in groups::read_entries(
-            store,
-            &of_groups,
-            topic.deleted_ms,
-            topic.deleted_ms.saturating_sub(OFFSET_DELETION_WINDOW_MS),
-        )
-        .await?
-        .iter()
-        .flatten()
-        {
+        // The transactions stay committed in all other topics, so abort none without need.
+        if plan.partitions.iter().any(|partition| {
+            let mut producers = partition.producers.iter();
+            partition.lost_offsets > 0 || producers.any(|producer| producer.open_since.is_some())
+        }) {
+            let all = plan.partitions.iter().chain(&states).collect();
+            let completeness =
+                Completeness::read(store, backup, &image, all, topic.deleted_ms).await?;
+            plan.torn = partial_txns::abort_partial_txns(
+                store,
+                plan.partitions.iter_mut().collect(),
+                &states,
+                &completeness,
+            )
+            .await?;
+            plan.warnings
+                .extend(completeness.warning.filter(|_| !states.is_empty()));
+        }
+
+        let limits = groups::ReadLimits {
+            until_ms: topic.deleted_ms,
+            tombstones_until_ms: topic.deleted_ms.saturating_sub(OFFSET_DELETION_WINDOW_MS),
+            outputs: Vec::new(),
+        };
+        let entries = groups::read_entries(store, &of_groups, &limits).await?;
+        for entry in entries.iter().flatten() {
             if let Some((key, value)) = entry.offset_commit()?
                 && key.topic == topic.name
                 && (value.topic_id.is_zero() || value.topic_id == topic.id)
@@ -176,8 +210,10 @@ pub struct PrepareLogsRequest {
     pub leader_epoch: i32,
     /// The partitions, each with the end offset that was shown to the user.
     pub partitions: Vec<(i32, i64)>,
+    /// The transactions to abort, in the order of `partitions`.
+    pub cutoffs: Vec<Vec<TxnCutoff>>,
 }
-stored!(PrepareLogsRequest: topic_id, leader_epoch, partitions);
+stored!(PrepareLogsRequest: topic_id, leader_epoch, partitions; 0 => cutoffs);
 
 /// The response to [`PrepareLogsRequest`]. It is empty while the logs are being built.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -185,8 +221,10 @@ pub struct PrepareLogsResponse {
     /// The broker's epoch, once its logs are ready.
     pub ready_in_epoch: Option<i64>,
     pub failure: Option<String>,
+    /// Whether the finished logs have the requested aborts, which earlier releases ignore.
+    pub has_aborted: bool,
 }
-stored!(PrepareLogsResponse: ready_in_epoch, failure);
+stored!(PrepareLogsResponse: ready_in_epoch, failure; 0 => has_aborted);
 
 fn to_fields(value: &impl BackupCodec) -> TaggedFields {
     let mut fields = TaggedFields::default();

@@ -23,7 +23,6 @@ use ottla_wire::common::uuid::Uuid;
 use super::nodes::Target;
 use super::report::Report;
 
-const STALE_BACKUP_AGE_MS: i64 = 24 * 3_600_000;
 const OLD_RELEASE_NOTICE: &str = "this restore was started by an older release, which did not save \
                                   the retention settings; start the brokers with the original \
                                   settings, or with log.retention.ms=-1";
@@ -90,16 +89,6 @@ pub(super) async fn run(
 
     if plan.retention.is_none() {
         session.warn(OLD_RELEASE_NOTICE);
-    }
-
-    if is_new_plan
-        && !request.keeps_expired
-        && request.now_ms.saturating_sub(plan.metadata.time_ms) > STALE_BACKUP_AGE_MS
-    {
-        session.warn(
-            "the backup is more than a day old, and the cluster will delete what has expired \
-             since; --keep-expired prevents that",
-        );
     }
 
     if is_dry {

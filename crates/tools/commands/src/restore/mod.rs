@@ -50,8 +50,7 @@ pub(super) fn command() -> Command {
         ),
         flag(
             "keep-expired",
-            "Keep records that are past their retention. Sets retention.ms=-1 on the restored \
-             topics",
+            "Set retention.ms=-1 on all restored topics, even if the backup is fresh",
         ),
         flag("dry-run", "Show what would be restored and what is missing"),
     ])

@@ -9,6 +9,7 @@ use ottla_cli::output::{Format, Table, TableCell, number, print_json, printable,
 use ottla_cli::session::Session;
 use ottla_cli::time::utc_text;
 use ottla_tiered_storage::backup::cluster::Backup;
+use ottla_tiered_storage::backup::groups::RewoundOffset;
 use ottla_tiered_storage::backup::partial_txns::PartialTxn;
 use ottla_tiered_storage::backup::partition::RestoredPartition;
 use ottla_tiered_storage::backup::plan::RestorePlan;
@@ -33,6 +34,7 @@ pub(super) struct Report<'a> {
     /// The restored partitions, excluding the coordinators' internal topics.
     partitions: Vec<&'a RestoredPartition>,
     groups: Vec<(String, Vec<String>)>,
+    rewound: &'a [RewoundOffset],
     torn: &'a [PartialTxn],
     secrets: &'a [String],
     unknown_topics: &'a [UnknownTopic],
@@ -74,6 +76,7 @@ impl<'a> Report<'a> {
             time_ms: plan.metadata.time_ms,
             partitions,
             groups: plan.groups.clone(),
+            rewound: &plan.rewound,
             torn: &plan.torn,
             secrets: &plan.metadata.withheld,
             warnings,
@@ -103,12 +106,16 @@ impl<'a> Report<'a> {
             time_ms: backup.time_ms(),
             partitions: plan.partitions.iter().collect(),
             groups: groups.collect(),
+            rewound: &[],
             torn: &plan.torn,
             secrets: &[],
             has_stopped: false,
             unknown_topics: &[],
             connectors: &[],
-            warnings: warnings(&backup.warnings, &plan.partitions),
+            warnings: warnings(
+                &[&backup.warnings[..], &plan.warnings].concat(),
+                &plan.partitions,
+            ),
         }
     }
 
@@ -165,9 +172,21 @@ impl<'a> Report<'a> {
             "Groups whose offsets move to the end",
             moved.collect(),
         )?;
+
+        let rewound = self.rewound.iter().map(|offset| {
+            format!(
+                "{} {}: {} goes back to {}",
+                offset.group, offset.partition, offset.last, offset.restored
+            )
+        });
         section(
             session,
-            "Transactions that may be torn",
+            "Groups that read again, because their output may be lost",
+            rewound.collect(),
+        )?;
+        section(
+            session,
+            "Torn transactions",
             self.torn.iter().map(format_partial_txn).collect(),
         )?;
 
@@ -249,6 +268,16 @@ impl<'a> Report<'a> {
                 "cut": open(&transaction.cut),
                 "undecided": open(&transaction.undecided),
                 "behind": transaction.behind,
+                "aborted": transaction.aborted,
+            })
+        });
+
+        let rewound = self.rewound.iter().map(|offset| {
+            json!({
+                "group": offset.group,
+                "partition": offset.partition,
+                "lastOffset": offset.last,
+                "restoredOffset": offset.restored,
             })
         });
 
@@ -272,6 +301,7 @@ impl<'a> Report<'a> {
                 .iter()
                 .map(|(group, moved)| json!({"group": group, "moved": moved}))
                 .collect::<Value>(),
+            "rewoundOffsets": rewound.collect::<Value>(),
             "tornTransactions": torn.collect::<Value>(),
             "notInBucket": {"topics": self.local_topics(), "secrets": self.secrets},
             "unknownTopics": self.unknown_topics.iter().map(unknown).collect::<Value>(),
@@ -388,6 +418,8 @@ fn format_partial_txn(torn: &PartialTxn) -> String {
     });
     let behind = (!torn.behind.is_empty())
         .then(|| format!("{} may lack parts of its last ones", torn.behind.join(", ")));
+    let aborted = (!torn.aborted.is_empty())
+        .then(|| format!("its last ones are aborted in {}", torn.aborted.join(", ")));
     let name = torn
         .transactional_id
         .clone()
@@ -396,6 +428,7 @@ fn format_partial_txn(torn: &PartialTxn) -> String {
         "{name}: {}",
         cut.chain(undecided)
             .chain(behind)
+            .chain(aborted)
             .collect::<Vec<_>>()
             .join("; ")
     )

@@ -14,7 +14,7 @@ use ottla_tiered_storage::backup::Store;
 use ottla_tiered_storage::backup::cluster::{Backup, DeletedTopic};
 use ottla_tiered_storage::backup::partition::check_backups;
 use ottla_tiered_storage::backup::topic::{
-    CommitRestoreRequest, PrepareLogsRequest, PrepareLogsResponse, TopicPlan,
+    CommitRestoreRequest, PrepareLogsRequest, PrepareLogsResponse, TopicPlan, suspend_retention,
 };
 use ottla_wire::common::clock::SystemClock;
 use ottla_wire::common::placement::{UsableBroker, place};
@@ -112,13 +112,16 @@ pub(super) async fn run(
         configs: topic.configs.iter().cloned().collect(),
     };
 
-    new.configs.extend(
-        options
-            .has("keep-expired")
-            .then(|| ("retention.ms".to_owned(), "-1".to_owned())),
-    );
-
     let mut report = Report::from_topic_plan(&backup, &plan, options.has("dry-run"));
+    let now_ms = SystemClock::shared().now_ms();
+    if options.has("keep-expired") {
+        new.configs
+            .insert("retention.ms".to_owned(), "-1".to_owned());
+    } else if let Some((changes, warning)) = suspend_retention(&backup, topic, now_ms)? {
+        new.configs.extend(changes);
+        report.warnings.push(warning);
+    }
+
     if factor < topic.replication_factor {
         report.warnings.push(format!(
             "the replication factor is lowered to {factor}, the number of running brokers"
@@ -248,8 +251,9 @@ async fn build_leader_logs(
         let request = waiting.entry(replicas[0]).or_insert(PrepareLogsRequest {
             topic_id,
             leader_epoch,
-            partitions: Vec::new(),
+            ..PrepareLogsRequest::default()
         });
+        request.cutoffs.push(partition.cutoffs.clone());
         request
             .partitions
             .push((partition.partition, partition.end_offset));
@@ -258,6 +262,7 @@ async fn build_leader_logs(
     let mut broker_epochs = BTreeMap::new();
     loop {
         for (&id, request) in &waiting {
+            let needs_aborts = request.cutoffs.iter().any(|cutoffs| !cutoffs.is_empty());
             let request = AlterReplicaLogDirsRequest {
                 unknown_tagged_fields: request.to_fields(),
                 ..Default::default()
@@ -284,6 +289,11 @@ async fn build_leader_logs(
                     topic.name
                 ))
                 .into());
+            }
+
+            if progress.ready_in_epoch.is_some() && needs_aborts && !progress.has_aborted {
+                let cause = format!("broker {id} is too old to abort the torn transactions");
+                return Err(Failure::new(cause).advise("upgrade it first").into());
             }
             broker_epochs.extend(progress.ready_in_epoch.map(|epoch| (id, epoch)));
         }

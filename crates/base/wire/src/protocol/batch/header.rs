@@ -391,6 +391,18 @@ impl<'a> BatchViewMut<'a> {
         self.update_crc();
     }
 
+    /// Removes the delete horizon, so that the cleaner sets a new one. Record timestamps stay
+    /// relative to the old value.
+    #[doc(hidden)]
+    pub fn clear_delete_horizon(&mut self) {
+        let attributes = i16_at(self.batch, ATTRIBUTES_POS);
+        if attributes & DELETE_HORIZON_MASK != 0 {
+            let attributes = attributes & !DELETE_HORIZON_MASK;
+            self.batch[ATTRIBUTES_POS..][..2].copy_from_slice(&attributes.to_be_bytes());
+            self.update_crc();
+        }
+    }
+
     fn update_crc(&mut self) {
         let crc = compute_crc(self.batch);
         self.batch[CRC_POS..][..4].copy_from_slice(&crc.to_be_bytes());

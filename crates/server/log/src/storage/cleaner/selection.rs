@@ -32,9 +32,18 @@ impl Cleanable {
     }
 }
 
-/// Returns the part of `log` that a round beginning at `now_ms` could compact.
-pub(in crate::storage) fn cleanable(log: &Log, now_ms: i64) -> Result<Cleanable, StorageError> {
+/// Returns the part of `log` that a round beginning at `now_ms` could compact. Records stay for at
+/// least `held_ms`, unless `max.compaction.lag.ms` is lower.
+pub(in crate::storage) fn cleanable(
+    log: &Log,
+    now_ms: i64,
+    held_ms: i64,
+) -> Result<Cleanable, StorageError> {
     let config = log.config();
+    let min_lag_ms = held_ms
+        .min(config.max_compaction_lag_ms)
+        .max(config.min_compaction_lag_ms);
+
     let segments = log.all_segments();
     let log_start_offset = log.log_start_offset();
     let (active_base_offset, inactive) = match segments.split_last() {
@@ -65,9 +74,7 @@ pub(in crate::storage) fn cleanable(log: &Log, now_ms: i64) -> Result<Cleanable,
             oldest_dirty_ms = oldest_dirty_ms.min(timestamp);
         }
 
-        if config.min_compaction_lag_ms > 0
-            && segment.largest_timestamp()? > now_ms.saturating_sub(config.min_compaction_lag_ms)
-        {
+        if min_lag_ms > 0 && segment.largest_timestamp()? > now_ms.saturating_sub(min_lag_ms) {
             uncleanable_from = uncleanable_from.min(segment.base_offset());
             break;
         }

@@ -10,6 +10,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use ottla_wire::common::topic_name;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::sync::{Mutex, RwLock};
 
@@ -157,6 +158,24 @@ impl LogDirs {
             .collect()
     }
 
+    /// Delays the compaction of the coordinators' logs and of those with transactions. A restore
+    /// aborts transactions and rewinds offsets, and then needs the values that they replaced.
+    #[doc(hidden)]
+    pub fn hold_history(&self, held_ms: i64) {
+        self.history_ms.store(held_ms, Ordering::Relaxed);
+    }
+
+    fn held_ms(&self, log: &Log) -> i64 {
+        let held_ms = self.history_ms.load(Ordering::Relaxed);
+        let is_held = held_ms > 0
+            && (topic_name::is_internal(&log.topic_partition().topic)
+                || log
+                    .active_producers()
+                    .iter()
+                    .any(|producer| producer.coordinator_epoch >= 0));
+        if is_held { held_ms } else { 0 }
+    }
+
     /// Returns the log with the highest dirty ratio among those that are due, and updates the
     /// metrics. Source: `LogCleanerManager.grabFilthiestCompactedLog`.
     fn filthiest(&self) -> Option<(HostedLog, Cleanable)> {
@@ -175,7 +194,8 @@ impl LogDirs {
         let mut max_ratio = 0.0f64;
         let mut max_overdue_ms = 0;
         for hosted in compacted {
-            let Ok(found) = hosted.log.note(cleaner::cleanable(&hosted.log, now_ms)) else {
+            let found = cleaner::cleanable(&hosted.log, now_ms, self.held_ms(&hosted.log));
+            let Ok(found) = hosted.log.note(found) else {
                 continue;
             };
             if found.checkpoint_is_invalid {
@@ -367,7 +387,8 @@ mod tests {
     use crate::storage::cleaner::tests::{batch, compacted};
     use crate::storage::config::{CleanupPolicy, LogConfig};
     use crate::storage::fs::{self, faults};
-    use crate::storage::log::tests::produce;
+    use crate::storage::log::AppendOrigin;
+    use crate::storage::log::tests::{marker, produce};
     use crate::storage::log_dirs::tests::{Node, tp};
     use ottla_wire::common::uuid::Uuid;
 
@@ -416,6 +437,25 @@ mod tests {
     }
 
     #[test]
+    fn held_history_delays_only_the_compaction_of_logs_with_transactions() {
+        let node = Node::new(1);
+        let dirs = node.start();
+        dirs.hold_history(i64::MAX);
+        dirty_log(&dirs, 0, 1);
+        let with_transaction = dirty_log(&dirs, 1, 1);
+        with_transaction
+            .append_as_leader(&marker(2, true), 0, AppendOrigin::Coordinator)
+            .expect("appended");
+
+        assert!(dirs.clean());
+        assert!(dirs.filthiest().is_none());
+
+        dirs.hold_history(0);
+        let (hosted, _) = dirs.filthiest().expect("the held log");
+        assert_eq!(*hosted.log.topic_partition(), tp(1));
+    }
+
+    #[test]
     fn a_log_that_is_deleted_during_the_selection_leaves_its_directory_online() {
         let node = Node::new(1);
         let dirs = node.start();
@@ -431,7 +471,7 @@ mod tests {
         log.set_aside(&aside).expect("renamed");
         std::fs::remove_dir_all(aside).expect("removed");
 
-        assert!(cleaner::cleanable(&log, 0).is_err());
+        assert!(cleaner::cleanable(&log, 0, 0).is_err());
         assert!(dirs.filthiest().is_none());
         assert!(log.is_online());
     }

@@ -372,3 +372,44 @@ fn a_restored_cluster_that_never_ran_passes_its_requirements_on() {
         ("/log.retention.ms=-1", 1)
     );
 }
+
+#[test]
+fn retention_is_suspended_only_where_the_backup_is_no_longer_fresh() {
+    const HOUR_MS: i64 = 3_600_000;
+    let tiered = "remote.storage.enable=true";
+    let on_disk = "retention.ms=-1 local.retention.ms=604800000";
+
+    for (broker, topic, age_ms, expected) in [
+        ("", tiered, 16 * HOUR_MS, ""),
+        ("", tiered, 17 * HOUR_MS, on_disk),
+        ("", tiered, -HOUR_MS, ""),
+        (
+            "log.local.retention.ms=5",
+            tiered,
+            17 * HOUR_MS,
+            "retention.ms=-1",
+        ),
+        ("log.retention.hours=-1", tiered, i64::MAX, ""),
+        (
+            "log.retention.hours=-1",
+            "retention.ms=10",
+            2,
+            "retention.ms=-1",
+        ),
+        ("log.retention.hours=1", "", HOUR_MS, "retention.ms=-1"),
+        ("", "cleanup.policy=compact", i64::MAX, ""),
+        (
+            "",
+            "cleanup.policy=compact,delete",
+            i64::MAX,
+            "retention.ms=-1",
+        ),
+    ] {
+        let old = OldCluster::new(&[Some(broker)], &[]);
+        let configs = Configs::from_iter(properties(topic));
+
+        let suspended = suspend_retention(&old.backup, &old.image, "t", &configs, age_ms);
+        let changes = Properties::from_iter(suspended.unwrap_or_default().0);
+        assert_eq!(changes, properties(expected), "{broker} {topic} {age_ms}");
+    }
+}

@@ -48,7 +48,7 @@ pub(in crate::storage) fn clean_within(
         clock,
         stopping: &AtomicBool::new(false),
     };
-    let found = cleanable(log, clock.now_ms())?;
+    let found = cleanable(log, clock.now_ms(), 0)?;
     let running = log.cleaning().begin().expect("nobody else cleans");
     let round = cleaner.clean(log, &found)?;
     log.cleaning().on_cleaned(round.end_offset);
@@ -511,7 +511,7 @@ fn a_log_is_overdue_when_its_oldest_dirty_record_has_waited_too_long() {
         max_compaction_lag_ms: 1000,
         ..fixture.config.clone()
     }));
-    let found = |now_ms| cleanable(&log, now_ms).expect("looked at");
+    let found = |now_ms| cleanable(&log, now_ms, 0).expect("looked at");
     assert_eq!(found(START_MS + 1000).overdue_ms, 0);
     assert_eq!(found(START_MS + 1500).overdue_ms, 500);
     assert!(found(START_MS + 1500).is_wanted(1.0) && !found(START_MS + 1000).is_wanted(1.0));
@@ -529,11 +529,11 @@ fn the_dirty_ratio_is_measured_in_bytes() {
         log.roll().expect("rolled");
     }
     log.cleaning().set_cleaned_to(Some(3));
-    let found = cleanable(&log, START_MS).expect("looked at");
+    let found = cleanable(&log, START_MS, 0).expect("looked at");
     assert_eq!((found.first_dirty_offset, found.end_offset), (3, 4));
     assert!((found.dirty_ratio() - 0.25).abs() < 0.01, "{found:?}");
     log.cleaning().set_cleaned_to(Some(9));
-    let found = cleanable(&log, START_MS).expect("looked at");
+    let found = cleanable(&log, START_MS, 0).expect("looked at");
     assert_eq!(
         (found.first_dirty_offset, found.checkpoint_is_invalid),
         (0, true)
@@ -822,7 +822,7 @@ fn throttling_does_not_delay_an_abort() {
         clock: &*fixture.clock,
         stopping: &stopping,
     };
-    let found = cleanable(&log, START_MS).expect("looked at");
+    let found = cleanable(&log, START_MS, 0).expect("looked at");
     let running = log.cleaning().begin().expect("idle");
 
     std::thread::scope(|scope| {

@@ -77,7 +77,7 @@ fn idempotent_batch(
     builder.finish_vec().expect("finished")
 }
 
-fn marker(producer_id: i64, commit: bool) -> Vec<u8> {
+pub(crate) fn marker(producer_id: i64, commit: bool) -> Vec<u8> {
     let mut builder = BatchBuilder::new(Compression::None)
         .producer(producer_id, 0, -1)
         .transactional(true)
