@@ -118,6 +118,7 @@ macro_rules! executable {
         static ALLOCATOR: $crate::Allocator = $crate::Allocator;
 
         fn main() -> std::process::ExitCode {
+            ALLOCATOR.start_collector();
             $run
         }
     };

@@ -27,6 +27,7 @@ use ottla_node::internal::{
 static ALLOCATOR: ottla::Allocator = ottla::Allocator;
 
 fn main() -> ExitCode {
+    ALLOCATOR.start_collector();
     ottla_sys::terminal::enable_escape_sequences();
     set_stop_check(wait_until_can_stop);
 

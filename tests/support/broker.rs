@@ -87,6 +87,11 @@ impl Broker {
         self.status("VmHWM:").parse::<u64>().expect("a number") / 1024
     }
 
+    #[cfg(target_os = "linux")]
+    pub fn anonymous_memory_mb(&self) -> u64 {
+        self.status("RssAnon:").parse::<u64>().expect("a number") / 1024
+    }
+
     /// Returns whether the kernel discards SIGHUP for this process.
     #[cfg(target_os = "linux")]
     pub fn ignores_hang_up(&self) -> bool {

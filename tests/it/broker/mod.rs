@@ -12,6 +12,8 @@ mod exposition;
 mod flush;
 mod hostile;
 pub(crate) mod hung_disks;
+#[cfg(target_os = "linux")]
+mod idle_memory;
 mod log_dirs;
 mod log_format;
 mod many_partitions;

@@ -11,6 +11,7 @@
 use std::alloc::{GlobalAlloc, Layout};
 use std::cell::Cell;
 use std::ptr;
+use std::time::Duration;
 
 use mimalloc::MiMalloc;
 
@@ -20,6 +21,7 @@ const MAX_BLOCKS_PER_CLASS: usize = 8;
 /// The alignment of cached blocks, and the step between the sizes of the smallest classes.
 const ALIGNMENT: usize = 16;
 const CLASSES: usize = 32;
+const COLLECT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A size class. As in mimalloc, there are four for each doubling, so rounding up wastes nothing.
 #[derive(Clone, Copy, PartialEq)]
@@ -96,6 +98,23 @@ impl Drop for Cache {
 }
 
 pub struct Allocator;
+
+impl Allocator {
+    /// Starts the thread that returns freed memory to the system. mimalloc does that only while it
+    /// is in use, so an idle server would keep hundreds of megabytes after one large response.
+    pub fn start_collector(&self) {
+        let collect = || {
+            loop {
+                std::thread::sleep(COLLECT_INTERVAL);
+                mimalloc::collect(false);
+            }
+        };
+        // A process that may start no thread works without it.
+        let _ = std::thread::Builder::new()
+            .name("allocator".to_owned())
+            .spawn(collect);
+    }
+}
 
 // SAFETY: every block comes from mimalloc, has at least the requested size and alignment, and
 // belongs either to one caller or to one thread's cache.

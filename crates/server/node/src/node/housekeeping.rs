@@ -148,7 +148,6 @@ impl Scheduler<'_> {
     fn schedule_sweeps(&mut self) {
         self.every(SWEEP_INTERVAL_MS, SWEEP_INTERVAL_MS, |broker| {
             broker.append_queue.release_decoders();
-            return_freed_memory();
             broker.replicas.log_dirs().fail_missing_dirs();
             broker.replicas.log_dirs().remove_deleted();
         });
@@ -331,14 +330,6 @@ async fn recover_epoch_histories(broker: Arc<Broker>) {
         broker.replicas.recover_leader_epochs().await;
         tokio::time::sleep(millis(SWEEP_INTERVAL_MS)).await;
     }
-}
-
-/// Makes mimalloc return freed memory to the OS, which it does only on a later large free. An idle
-/// broker would otherwise retain hundreds of megabytes after one large metadata response.
-fn return_freed_memory() {
-    /// Too large for the per-thread cache. Never written, so it uses no physical memory.
-    const LARGE_BYTES: usize = 32 << 20;
-    drop(std::hint::black_box(Vec::<u8>::with_capacity(LARGE_BYTES)));
 }
 
 fn cleaner_config(config: &BrokerConfig) -> CleanerConfig {
