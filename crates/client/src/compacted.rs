@@ -14,12 +14,13 @@ use ottla_wire::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use ottla_wire::protocol::messages::fetch_response::PartitionData;
 use ottla_wire::protocol::records::Records;
 
-use crate::admin::{Admin, ConfigResource, IsolationLevel, NewTopic, OffsetSpec};
+use crate::admin::{Admin, IsolationLevel, NewTopic, OffsetSpec};
 use crate::cluster::{AutoCreate, Cluster};
 use crate::error::{ApiError, ClientError};
 use crate::group::classic::BoxFuture;
 use crate::pool::Use;
 use crate::service_replicas::service_replicas;
+use crate::service_topics::{create_synced_topic, sync_topic, topic_config};
 
 const FETCH_BYTES: i32 = 1 << 20;
 /// The last version of Fetch that has a topic's name instead of its id.
@@ -81,7 +82,7 @@ impl ReadPosition {
 
 impl CompactedTopic {
     /// Opens the topic, creating it with one partition if needed. A small cluster gets fewer
-    /// replicas. A single replica fsyncs every write, to survive a power failure.
+    /// replicas. Each replica fsyncs every write, to survive a power failure.
     pub fn open(
         cluster: &Cluster,
         mut topic: NewTopic,
@@ -91,8 +92,8 @@ impl CompactedTopic {
             let is_missing = |error: &ClientError| error.is(ErrorCode::UnknownTopicOrPartition);
             let mut found = cluster.topic(&name, AutoCreate::Never).await;
             let mut is_new = false;
+            let admin = Admin::new(cluster.clone());
             if found.as_ref().is_err_and(is_missing) {
-                let admin = Admin::new(cluster.clone());
                 if let Some(wanted) = &mut topic.replication_factor {
                     *wanted = service_replicas(&admin, &name, *wanted).await?;
                 }
@@ -102,18 +103,9 @@ impl CompactedTopic {
                     .configs
                     .insert("cleanup.policy".to_owned(), "compact".to_owned());
 
-                if topic.replication_factor == Some(1) {
-                    topic
-                        .configs
-                        .entry("flush.messages".to_owned())
-                        .or_insert_with(|| "1".to_owned());
-                }
-
-                match admin.create_topics(&[topic], false).await.remove(&name) {
-                    Some(Err(error)) if !error.is(ErrorCode::TopicAlreadyExists) => {
-                        return Err(error);
-                    }
-                    created => is_new = matches!(created, Some(Ok(_))),
+                match create_synced_topic(&admin, topic).await {
+                    Err(error) if !error.is(ErrorCode::TopicAlreadyExists) => return Err(error),
+                    created => is_new = created.is_ok(),
                 }
 
                 // Brokers learn of a new topic a moment after the controller.
@@ -128,6 +120,10 @@ impl CompactedTopic {
             }
 
             let found = found?;
+            if !is_new {
+                sync_topic(&admin, &name).await;
+            }
+
             let partitions = found.partitions.len();
             let replication_factor = found
                 .partition(0)
@@ -148,25 +144,8 @@ impl CompactedTopic {
     pub fn cleanup_policy(&self) -> BoxFuture<'_, Result<String, ClientError>> {
         Box::pin(async move {
             let admin = Admin::new(self.cluster.clone());
-            let resources = [ConfigResource::topic(self.partition.topic.as_str())];
-            let mut attempts = self.cluster.attempts("describing the topic");
-            loop {
-                match admin
-                    .describe_configs(&resources, None, false, false)
-                    .await
-                    .remove(&resources[0])
-                    .unwrap_or(Ok(Vec::new()))
-                {
-                    Ok(entries) => {
-                        return Ok(entries
-                            .into_iter()
-                            .find(|entry| entry.name == "cleanup.policy")
-                            .and_then(|entry| entry.value)
-                            .unwrap_or_default());
-                    }
-                    Err(error) => attempts.pause(error).await?,
-                }
-            }
+            let policy = topic_config(&admin, &self.partition.topic, "cleanup.policy").await?;
+            Ok(policy.and_then(|entry| entry.value).unwrap_or_default())
         })
     }
 

@@ -35,6 +35,7 @@ pub use crate::group::heartbeat::{
 pub use crate::producer::partitioner::{KeyHash, KeyPartitioner};
 pub use crate::reachability::{Reachability, UnreachableListeners};
 pub use crate::service_replicas::service_replicas;
+pub use crate::service_topics::{create_synced_topic, sync_topic, topic_config};
 pub use crate::stop_signal::until_stopped;
 use crate::{Consumer, TopicPartition};
 use ottla_wire::protocol::messages::fetch_response::PartitionData;

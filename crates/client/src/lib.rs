@@ -66,6 +66,7 @@ pub mod producer;
 mod reachability;
 pub mod retry;
 mod service_replicas;
+mod service_topics;
 pub mod share_consumer;
 mod stop_signal;
 

@@ -8,6 +8,7 @@ mod processes;
 mod rights;
 mod schema_validation;
 mod settings;
+mod synced_topics;
 mod users;
 
 use std::collections::BTreeMap;

@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail};
 use ottla_client::admin::NewTopic;
-use ottla_client::internal::{CompactedTopic, ReadError, ReadPosition, service_replicas};
+use ottla_client::internal::{
+    CompactedTopic, ReadError, ReadPosition, create_synced_topic, service_replicas,
+};
 use ottla_client::{ErrorCode, Producer, ProducerRecord};
 use ottla_resource_limits::run_blocking;
 use ottla_sql::Engine;
@@ -440,26 +442,22 @@ async fn create(kafka: &Kafka, config: &Config) -> anyhow::Result<()> {
         ("retention.bytes", "-1"),
         ("unclean.leader.election.enable", "false"),
     ];
-
-    // With a single replica, fsync every write so that commands survive a power loss.
-    configs.extend(
-        for_ever
-            .into_iter()
-            .chain((replicas == 1).then_some(("flush.messages", "1")))
-            .map(|(key, value)| (key.to_owned(), value.to_owned())),
-    );
+    configs.extend(for_ever.map(|(key, value)| (key.to_owned(), value.to_owned())));
 
     let topic = NewTopic {
-        name,
+        name: name.clone(),
         num_partitions: Some(1),
         replication_factor: Some(replicas),
         configs,
         ..Default::default()
     };
 
-    match kafka.create(topic).await {
+    match create_synced_topic(&kafka.admin, topic).await {
         Err(error) if !error.is(ErrorCode::TopicAlreadyExists) => Err(error.into()),
-        _ => Ok(()),
+        _ => {
+            kafka.await_creation(&name).await;
+            Ok(())
+        }
     }
 }
 

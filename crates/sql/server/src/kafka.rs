@@ -180,9 +180,13 @@ impl Kafka {
             .await
             .remove(&name)
             .transpose()?;
-        self.cluster().forget_topic(&name);
-        self.await_existence(&name, true).await;
+        self.await_creation(&name).await;
         Ok(())
+    }
+
+    pub(crate) async fn await_creation(&self, topic: &str) {
+        self.cluster().forget_topic(topic);
+        self.await_existence(topic, true).await;
     }
 
     pub(crate) async fn delete(&self, topic: &str) -> Result<(), ClientError> {

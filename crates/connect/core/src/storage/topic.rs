@@ -2,9 +2,9 @@
 //!
 //! Source: `KafkaTopicBasedBackingStore`, `TopicAdmin`.
 
-use ottla_client::admin::{ConfigResource, NewTopic};
+use ottla_client::admin::NewTopic;
 use ottla_client::cluster::AutoCreate;
-use ottla_client::internal::service_replicas;
+use ottla_client::internal::{create_synced_topic, service_replicas, sync_topic, topic_config};
 use ottla_client::{Admin, ClientError, ErrorCode};
 use ottla_connect_api::{ConnectError, Properties, Result};
 use ottla_wire::common::escape::shell_word;
@@ -34,7 +34,7 @@ impl InternalTopic {
     /// Creates the topic if missing, and returns whether it did. Rejects a `delete` cleanup policy.
     pub async fn ensure(&self, admin: &Admin) -> Result<bool> {
         match admin.cluster().topic(&self.name, AutoCreate::Never).await {
-            Ok(_) => self.check(admin).await.map(|()| false),
+            Ok(_) => self.adopt(admin).await.map(|()| false),
             Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => self.create(admin).await,
             Err(error) => Err(client_failure(
                 format_args!("cannot look up the topic {}", self.name),
@@ -76,14 +76,6 @@ impl InternalTopic {
         });
         configs.insert("cleanup.policy".to_owned(), "compact".to_owned());
 
-        // With one replica, flush configs so that they survive power loss. Offsets are not flushed,
-        // because they could then survive while their records are lost.
-        if replicas == 1 && self.key == "config.storage.topic" {
-            configs
-                .entry("flush.messages".to_owned())
-                .or_insert_with(|| "1".to_owned());
-        }
-
         let topic = NewTopic {
             name: name.clone(),
             num_partitions: Some(self.partitions).filter(|count| *count > 0),
@@ -92,9 +84,15 @@ impl InternalTopic {
             ..NewTopic::default()
         };
 
-        match admin.create_topics(&[topic], false).await.remove(name) {
+        let created = if self.is_synced() {
+            Some(create_synced_topic(admin, topic).await)
+        } else {
+            let mut created = admin.create_topics(&[topic], false).await;
+            created.remove(name).map(|created| created.map(drop))
+        };
+        match created {
             Some(Err(error)) if error.is(ErrorCode::TopicAlreadyExists) => {
-                self.check(admin).await.map(|()| false)
+                self.adopt(admin).await.map(|()| false)
             }
             Some(Err(error)) if error.is(ErrorCode::InvalidReplicationFactor) => {
                 let reason = error.to_string();
@@ -122,10 +120,25 @@ impl InternalTopic {
         }
     }
 
+    /// Offsets are not synced, because they could then survive while their records are lost.
+    fn is_synced(&self) -> bool {
+        self.key == "config.storage.topic"
+    }
+
+    /// Prepares a topic that already exists.
+    async fn adopt(&self, admin: &Admin) -> Result<()> {
+        self.check(admin).await?;
+        if self.is_synced() {
+            sync_topic(admin, &self.name).await;
+        }
+        Ok(())
+    }
+
     /// Fails unless the topic's cleanup policy is `compact` alone, or this user may not read it.
     async fn check(&self, admin: &Admin) -> Result<()> {
         let name = &self.name;
-        match self.cleanup_policy(admin).await {
+        let policy = topic_config(admin, name, "cleanup.policy").await;
+        match policy.map(|entry| entry.and_then(|entry| entry.value).unwrap_or_default()) {
             Ok(policy) if policy.split(',').all(|policy| policy.trim() == "compact") => Ok(()),
             Ok(policy) => Err(ConnectError::config(format!(
                 "the topic {name}, which {} names, has cleanup.policy={policy}, so the brokers \
@@ -149,29 +162,6 @@ impl InternalTopic {
                 format_args!("cannot read the config of the topic {name}"),
                 &error,
             )),
-        }
-    }
-
-    async fn cleanup_policy(&self, admin: &Admin) -> Result<String, ClientError> {
-        let resources = [ConfigResource::topic(self.name.as_str())];
-        let mut attempts = admin.cluster().attempts("describing the topic");
-        loop {
-            match admin
-                .describe_configs(&resources, None, false, false)
-                .await
-                .remove(&resources[0])
-                .unwrap_or(Ok(Vec::new()))
-            {
-                Ok(entries) => {
-                    return Ok(entries
-                        .into_iter()
-                        .find(|entry| entry.name == "cleanup.policy")
-                        .and_then(|entry| entry.value)
-                        .unwrap_or_default());
-                }
-                // Retry, because a new topic's metadata takes a moment to reach the brokers.
-                Err(error) => attempts.pause(error).await?,
-            }
         }
     }
 }
