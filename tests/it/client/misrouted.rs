@@ -339,7 +339,7 @@ async fn the_client_follows_a_cluster_that_is_recreated_at_its_bootstrap_address
         let old = SharedMetadata::new(Some("old"), &brokers).start().await;
         let new = SharedMetadata::new(Some("new"), &brokers).start().await;
         proxy.forward_to(old.address);
-        let servers = format!("127.0.0.1:{},{}", closed_port().await, proxy.address);
+        let servers = proxy.address.to_string();
         let cluster = connect(&servers, &[("metadata.recovery.strategy", strategy)]).await;
         redirect(&proxy, &cluster, Some(&new)).await;
         assert_eq!(
@@ -348,6 +348,7 @@ async fn the_client_follows_a_cluster_that_is_recreated_at_its_bootstrap_address
             "{strategy}"
         );
         cluster.connection(1, Use::Fetch).await.expect("accepted");
+        assert!(cluster.lost_brokers().borrow().is_empty());
     }
 }
 
@@ -383,7 +384,7 @@ async fn the_client_stays_with_its_cluster_if_another_takes_the_bootstrap_addres
 }
 
 #[tokio::test]
-async fn the_client_follows_a_recreated_cluster_at_any_bootstrap_server() {
+async fn a_client_with_several_bootstrap_servers_never_changes_its_cluster() {
     let proxy = Proxy::start().await;
     let other_proxy = Proxy::start().await;
     let old = SharedMetadata::new(Some("old"), &[(1, port(proxy.address))])
@@ -400,11 +401,14 @@ async fn the_client_follows_a_recreated_cluster_at_any_bootstrap_server() {
     assert_eq!(refreshed_id(&cluster).await.as_deref(), Ok("old"));
 
     redirect(&proxy, &cluster, None).await;
-    assert_eq!(refreshed_id(&cluster).await.as_deref(), Ok("new"));
+    let error = refreshed_id(&cluster).await.expect_err("refused");
     assert!(
-        cluster.lost_brokers().borrow().is_empty(),
-        "the old cluster's broker is forgotten"
+        error.is(ErrorCode::InconsistentClusterId) && !error.recovery().is_retriable(),
+        "{error}"
     );
+
+    proxy.forward_to(old.address);
+    assert_eq!(refreshed_id(&cluster).await.as_deref(), Ok("old"));
 }
 
 #[tokio::test]

@@ -2,8 +2,8 @@
 //! names (KIP-1242). Source: `NetworkClient.handleApiVersionsResponse`.
 //!
 //! Invariant: once the cluster id is known, connections to nodes with a different id are rejected.
-//! The client switches ids only if the cluster was recreated: no known broker or bootstrap server
-//! reports the old id, and a bootstrap server reports a new id.
+//! The client switches ids only if the cluster was recreated: no known broker reports the old id,
+//! and the only bootstrap server reports a new one. Of several servers, one may be a mistake.
 //!
 //! The check normally takes one round trip. A broker with ApiVersions 5 compares both ids itself,
 //! in a second request, because Kafka ignores them before a login. Other nodes are asked for their
@@ -263,7 +263,7 @@ impl Cluster {
                             .map(|()| connection);
                     }
                     Err(error) => {
-                        replacement.get_or_insert((connection, response));
+                        replacement.get_or_insert((server.clone(), connection, response));
                         error
                     }
                 },
@@ -279,12 +279,21 @@ impl Cluster {
 
         // The old cluster may be up if the call had no time to reach it, or tried only one broker.
         let has_tried_all = !self.is_past_deadline() && self.preferred_broker.is_none();
-        let Some((connection, response)) = replacement.filter(|_| has_tried_all) else {
+        let Some((server, connection, response)) = replacement.filter(|_| has_tried_all) else {
             return Err(ConnectFailures { failures }.into());
         };
 
-        self.switch_cluster(&expected, &response)?;
-        Ok(connection)
+        if self.inner.has_one_bootstrap_server {
+            self.switch_cluster(&expected, &response)?;
+            return Ok(connection);
+        }
+
+        let message = format!(
+            "cluster {expected} does not respond, and the bootstrap server {server} belongs to \
+             cluster {}; list only one cluster's servers, and start again",
+            response.cluster_id.unwrap_or_default()
+        );
+        Err(ApiError::new(ErrorCode::InconsistentClusterId, Some(message)).into())
     }
 
     /// Returns a fatal error if an advertised address belongs to a different cluster and no broker

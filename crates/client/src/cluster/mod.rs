@@ -97,6 +97,8 @@ struct Inner {
     pool: Pool,
     guard: Option<ChangeGuard>,
     bootstrap: Vec<(String, u16)>,
+    /// Whether the configuration names one address, even if `bootstrap` has several names for it.
+    has_one_bootstrap_server: bool,
     /// Whether the bootstrap servers are controllers, which provide no topic metadata.
     controllers: bool,
     /// How long metadata may be unavailable before a rebootstrap; `None` disables it.
@@ -140,6 +142,7 @@ impl Cluster {
             .iter()
             .map(|server| map.advertised((server.host.clone(), server.port)))
             .collect();
+        let has_one_bootstrap_server = bootstrap.iter().all(|server| *server == bootstrap[0]);
         let resolve_timeout = config.millis("bootstrap.resolve.timeout.ms");
 
         // A lazily connecting client retries DNS resolution during each call instead.
@@ -171,6 +174,7 @@ impl Cluster {
                 pool: Pool::new(config, client_id, Arc::default(), liveness),
                 guard: config.guard().cloned(),
                 bootstrap,
+                has_one_bootstrap_server,
                 controllers: config.uses_controllers(),
                 rebootstrap_after: rebootstraps
                     .then(|| config.millis("metadata.recovery.rebootstrap.trigger.ms")),
