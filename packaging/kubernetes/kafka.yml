@@ -141,9 +141,6 @@ spec:
               value: CONTROLLER
             - name: KAFKA_CONTROLLER_QUORUM_VOTERS
               value: 0@kafka-0.$(DOMAIN):9093,1@kafka-1.$(DOMAIN):9093,2@kafka-2.$(DOMAIN):9093
-            # Pods with empty volumes start a new cluster only when all three are empty.
-            - name: KAFKA_CONTROLLER_QUORUM_BOOTSTRAP_TIMEOUT_MS
-              value: "-1"
             # The root of a volume may hold lost+found, which is not a partition.
             - name: KAFKA_LOG_DIRS
               value: /var/lib/kafka/data/log

@@ -2,6 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use ottla::protocol::messages::MetadataRequest;
+
 use super::*;
 
 fn start_all(containers: &[Container]) -> Vec<Broker> {
@@ -139,6 +141,34 @@ fn a_single_node_bootstraps_its_cluster() {
             "1"
         );
     }
+}
+
+#[test]
+fn without_a_cluster_id_only_a_sole_node_draws_one_and_it_keeps_that() {
+    const APACHES_ID: &str = "5L6g3nShT-eMCtK--X86sw";
+    let voter = |more: &str| {
+        Container::with_roles(1).with(&format!(
+            "KAFKA_CONTROLLER_QUORUM_VOTERS=1@{{controller}} {more}"
+        ))
+    };
+    let id_of = |container: &Container| {
+        let metadata = container
+            .start()
+            .connect()
+            .call(&MetadataRequest::default(), 12);
+        metadata.cluster_id.expect("an id")
+    };
+
+    let [first, second] = [(); 2].map(|()| voter("KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=1"));
+    let id = id_of(&first);
+    assert!(id != APACHES_ID && id != id_of(&second), "{id}");
+    assert_eq!(id_of(&first), id);
+
+    // Other brokers will join this node, and they have no other way to agree on an id.
+    assert_eq!(
+        id_of(&voter("KAFKA_DEFAULT_REPLICATION_FACTOR=3")),
+        APACHES_ID
+    );
 }
 
 #[test]

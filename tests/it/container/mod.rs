@@ -180,11 +180,7 @@ fn the_node_sees_the_variables_to_which_its_file_refers() {
     for _ in 0..2 {
         assert!(!container.is_healthy());
         let node = container.start();
-        assert!(
-            node.ready.contains("5L6g3nShT-eMCtK--X86sw") && container.is_healthy(),
-            "{}",
-            node.ready
-        );
+        assert!(container.is_healthy());
         assert_eq!(container.config("1", "broker.rack"), "zone-1");
         assert_eq!(node.terminate(), Some(0));
     }

@@ -49,9 +49,8 @@ pub(crate) static BROKER_SETTINGS: &[Setting] = table! {
     own("ottla.parent.services", List, ""),
     /// The cluster ID with which a node [formats its empty
     /// directories](../broker/containers.md#the-first-start-and-lost-volumes). `ottla restore` uses
-    /// it too. With it, set `controller.quorum.bootstrap.timeout.ms=-1`, and keep
-    /// `metadata.log.dir` out of `log.dirs`, because the controller recognizes lost partitions by
-    /// the new ID of their directory.
+    /// it too. With it, keep `metadata.log.dir` out of `log.dirs`, because the controller
+    /// recognizes lost partitions by the new ID of their directory.
     own("format.cluster.id", String, ""),
     /// The first voters of a dynamic quorum, as for `kafka-storage format --initial-controllers`.
     own("format.initial.controllers", List, ""),
@@ -65,8 +64,8 @@ pub(crate) static BROKER_SETTINGS: &[Setting] = table! {
     own("controller.death.watch.enable", Boolean, "true").if_dynamic(Warn),
     /// How long an empty voter [waits for the
     /// others](../broker/containers.md#the-first-start-and-lost-volumes) before it starts a new
-    /// cluster; `-1` is no limit. The default is `30000` if the node formatted itself, and
-    /// otherwise `0`.
+    /// cluster; `-1` is no limit. The default is `-1` if the node formatted itself, and otherwise
+    /// `0`.
     own("controller.quorum.bootstrap.timeout.ms", Long, "").at_least(0).or_minus_one(),
     /// Overrides a TLS, SASL or connection setting for one listener, as
     /// `listener.name.LISTENER.SETTING`.

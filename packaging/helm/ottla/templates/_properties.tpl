@@ -25,8 +25,6 @@
 process.roles=broker,controller
 format.initial.controllers={{ join "," $initial }}
 controller.quorum.auto.join.enable=true
-# With an empty volume, this voter starts a new cluster only if all others are empty too.
-controller.quorum.bootstrap.timeout.ms=-1
 {{- else }}
 process.roles=broker
 {{- end }}

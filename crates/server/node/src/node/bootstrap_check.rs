@@ -16,8 +16,6 @@ const DEFAULT_CONTROLLER_PORT: u16 = 9093;
 
 /// The file in `metadata.log.dir` that says that no operator formatted it. Apache Kafka ignores it.
 const SELF_FORMATTED_FILE: &str = "self-formatted";
-/// The default of `controller.quorum.bootstrap.timeout.ms` on a node that has that file.
-const SELF_FORMATTED_TIMEOUT_MS: u64 = 30_000;
 
 /// The error for a node that cannot run standalone because its config refers to other nodes.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -75,14 +73,11 @@ pub(super) fn mark_self_formatted(config: &BrokerConfig) -> Result<(), StorageEr
     fs::write_atomically(&config.metadata_log_dir.join(SELF_FORMATTED_FILE), b"")
 }
 
-/// Returns how long this node, if it is an empty voter, waits for the other voters.
+/// Returns how long this node, if it is an empty voter, waits for the other voters. One that an
+/// operator formatted does not wait, because its peers may be Apache Kafka's.
 pub(super) fn bootstrap_timeout_ms(config: &BrokerConfig) -> u64 {
     let is_self_formatted = fs::exists(&config.metadata_log_dir.join(SELF_FORMATTED_FILE));
-    let default_ms = if is_self_formatted {
-        SELF_FORMATTED_TIMEOUT_MS
-    } else {
-        0
-    };
+    let default_ms = if is_self_formatted { u64::MAX } else { 0 };
     config.bootstrap_timeout_ms().unwrap_or(default_ms)
 }
 
@@ -244,6 +239,17 @@ mod tests {
             false,
         )
         .map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn only_a_voter_that_formatted_itself_waits_for_the_others_and_without_a_limit() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let properties = [("log.dirs".to_owned(), dir.path().display().to_string())];
+        let config = BrokerConfig::from_properties(&properties.into()).expect("valid");
+        assert_eq!(bootstrap_timeout_ms(&config), 0);
+
+        mark_self_formatted(&config).expect("written");
+        assert_eq!(bootstrap_timeout_ms(&config), u64::MAX);
     }
 
     #[test]

@@ -3,7 +3,7 @@
 //!
 //! Invariant: a node whose config refers to other nodes joins them or fails to start. It never
 //! bootstraps its own cluster, which would cause a split brain. Voters start one together only
-//! after all have said that they are empty, or after `controller.quorum.bootstrap.timeout.ms`.
+//! after all have said that they are empty, unless `controller.quorum.bootstrap.timeout.ms` is set.
 
 use std::path::Path;
 use std::process::{Command, Stdio};

@@ -120,7 +120,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
         defaults.retain(|name, _| !cluster::is_for_sole_node(name));
     }
     let mut all = merge_properties(defaults, mounted, from_env);
-    volumes::avoid_anonymous_volume(session, &mut all);
+    volumes::avoid_anonymous_volume(session, &mut all)?;
     cluster::check_zookeeper(
         session,
         &given,

@@ -3,6 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
+use anyhow::bail;
 use ottla_cli::session::Session;
 use ottla_log::metadata::config::directory_names;
 use ottla_log::storage::meta_properties::META_PROPERTIES;
@@ -73,19 +74,20 @@ pub(super) fn choose(
 /// Handles a volume at `/var/lib/kafka`, over whose `data` the runtime mounts an anonymous volume
 /// because the image declares one.
 ///
-/// Kubernetes deletes that volume with the container, so new directories go beside it. Docker
-/// Compose keeps it when it recreates a container, so there the data stays in it, with a warning.
-pub(super) fn avoid_anonymous_volume(session: &mut Session, all: &mut Properties) {
-    let in_kubernetes = session.variable("KUBERNETES_SERVICE_HOST").is_some();
-    let data = Path::new("/var/lib/kafka/data");
-
-    for warning in relocate(all, data, &read_mountinfo(), in_kubernetes) {
+/// A new container may not get that volume, so new directories go beside it. Data that is already
+/// in it stays there, with a warning.
+pub(super) fn avoid_anonymous_volume(
+    session: &mut Session,
+    all: &mut Properties,
+) -> anyhow::Result<()> {
+    for warning in relocate(all, Path::new("/var/lib/kafka/data"), &read_mountinfo())? {
         session.warn(warning);
     }
+    Ok(())
 }
 
 /// Replaces the directories below `data` that belong beside it, and returns the warnings.
-fn relocate(all: &mut Properties, data: &Path, mountinfo: &str, may_move: bool) -> Vec<String> {
+fn relocate(all: &mut Properties, data: &Path, mountinfo: &str) -> anyhow::Result<Vec<String>> {
     let hidden = hidden_volume(mountinfo, data);
     let persistent = data.with_file_name("persistent-data");
     let has_data = |dir: &Path| dir.join(META_PROPERTIES).exists();
@@ -94,18 +96,25 @@ fn relocate(all: &mut Properties, data: &Path, mountinfo: &str, may_move: bool) 
     let mut choose_dir = |name: &str| {
         let dir = Path::new(name.trim());
         let Ok(rest) = dir.strip_prefix(data) else {
-            return name.to_owned();
+            return Ok(name.to_owned());
         };
         let moved: PathBuf = persistent.iter().chain(rest).collect();
-        let can_move = || may_move && hidden.is_some() && std::fs::create_dir_all(&moved).is_ok();
 
-        if !has_data(dir) && (has_data(&moved) || can_move()) {
+        if !has_data(dir) && (has_data(&moved) || hidden.is_some()) {
+            if let Err(error) = std::fs::create_dir_all(&moved) {
+                bail!(
+                    "cannot create {} in your volume: {error}; mount the volume at {}, or make it \
+                     writable for this user",
+                    moved.display(),
+                    data.display()
+                );
+            }
             warnings.push(format!(
                 "the data is in {}, because the volume that holds it is not mounted at {}",
                 moved.display(),
                 data.display()
             ));
-            return moved.display().to_string();
+            return Ok(moved.display().to_string());
         }
         if let Some(volume) = hidden {
             warnings.push(format!(
@@ -114,16 +123,16 @@ fn relocate(all: &mut Properties, data: &Path, mountinfo: &str, may_move: bool) 
                 data.display()
             ));
         }
-        name.to_owned()
+        Ok(name.to_owned())
     };
 
     for config in directory_names::DIRECTORY_CONFIGS {
         if let Some(list) = all.get_mut(config) {
-            let dirs: Vec<String> = list.split(',').map(&mut choose_dir).collect();
-            *list = dirs.join(",");
+            let dirs: anyhow::Result<Vec<String>> = list.split(',').map(&mut choose_dir).collect();
+            *list = dirs?.join(",");
         }
     }
-    warnings
+    Ok(warnings)
 }
 
 /// Returns the mount point of a volume above `data`, if `data` is an anonymous volume.
@@ -166,9 +175,9 @@ mod tests {
             std::fs::write(dir.join(META_PROPERTIES), "").expect("written");
         }
 
-        /// Returns `log.dirs` and the warnings. `~` is this directory, `ID` an anonymous volume's
-        /// name, and each mount is a source and a mount point.
-        fn choose(&self, dirs: &str, mounts: &[&str], in_kubernetes: bool) -> (String, String) {
+        /// Returns `log.dirs`, and the warnings or the error. `~` is this directory, `ID` an
+        /// anonymous volume's name, and each mount is a source and a mount point.
+        fn choose(&self, dirs: &str, mounts: &[&str]) -> (String, String) {
             let own = self.0.path().display().to_string();
             let fill = |text: &str| text.replace("ID", &"0f".repeat(32)).replace('~', &own);
             let lines: Vec<String> = ["/ /"]
@@ -179,8 +188,9 @@ mod tests {
             let mut all = Properties::from([("log.dirs".to_owned(), fill(dirs))]);
 
             let data = self.0.path().join("data");
-            let warnings = relocate(&mut all, &data, &lines.join("\n"), in_kubernetes);
-            (all["log.dirs"].replace(&own, "~"), warnings.concat())
+            let said = relocate(&mut all, &data, &lines.join("\n"))
+                .map_or_else(|error| format!("error: {error}"), |lines| lines.concat());
+            (all["log.dirs"].replace(&own, "~"), said)
         }
     }
 
@@ -188,33 +198,37 @@ mod tests {
     const DOCKER: [&str; 2] = ["/volumes/kafka/_data ~", "/volumes/ID/_data ~/data"];
 
     #[test]
-    fn a_claim_above_the_anonymous_volume_gets_the_data_and_keeps_it() {
-        let parent = Parent::new();
-        let (dirs, warning) = parent.choose("~/data,~/data/b,~/database", &CONTAINERD, true);
-        assert_eq!(dirs, "~/persistent-data,~/persistent-data/b,~/database");
-        assert!(warning.contains("the data is in"), "{warning}");
+    fn a_volume_above_the_anonymous_one_gets_the_data_and_keeps_it() {
+        for mounts in [CONTAINERD, DOCKER] {
+            let parent = Parent::new();
+            let (dirs, warning) = parent.choose("~/data,~/data/b,~/database", &mounts);
+            assert_eq!(dirs, "~/persistent-data,~/persistent-data/b,~/database");
+            assert!(warning.contains("the data is in"), "{warning}");
 
-        // Another runtime may not create anonymous volumes.
-        parent.format("persistent-data");
-        let (dirs, _) = parent.choose("~/data", &["/ ~"], false);
-        assert_eq!(dirs, "~/persistent-data");
+            // Another runtime may not create anonymous volumes.
+            parent.format("persistent-data");
+            let (dirs, _) = parent.choose("~/data", &["/ ~"]);
+            assert_eq!(dirs, "~/persistent-data");
+        }
     }
 
     #[test]
-    fn data_stays_in_the_anonymous_volume_with_a_warning_if_it_cannot_move() {
-        let (new, formatted, unwritable) = (Parent::new(), Parent::new(), Parent::new());
-        formatted.format("data");
-        std::fs::write(unwritable.0.path().join("persistent-data"), "").expect("written");
+    fn existing_data_stays_in_the_anonymous_volume_with_a_warning() {
+        let parent = Parent::new();
+        parent.format("data");
 
-        for (parent, mounts, in_kubernetes) in [
-            (new, DOCKER, false),
-            (formatted, DOCKER, true),
-            (unwritable, CONTAINERD, true),
-        ] {
-            let (dirs, warning) = parent.choose("~/data", &mounts, in_kubernetes);
-            assert_eq!(dirs, "~/data");
-            assert!(warning.contains("is NOT in the volume"), "{warning}");
-        }
+        let (dirs, warning) = parent.choose("~/data", &DOCKER);
+        assert_eq!(dirs, "~/data");
+        assert!(warning.contains("is NOT in the volume"), "{warning}");
+    }
+
+    #[test]
+    fn a_new_node_does_not_start_if_it_cannot_write_to_the_volume() {
+        let parent = Parent::new();
+        std::fs::write(parent.0.path().join("persistent-data"), "").expect("written");
+
+        let (_, said) = parent.choose("~/data", &DOCKER);
+        assert!(said.starts_with("error: cannot create"), "{said}");
     }
 
     #[test]
@@ -226,7 +240,7 @@ mod tests {
             &["/ ~", "/volumes/ID/_data/local-path/pvc-1 ~/data"],
         ];
         for mounts in cases {
-            let chosen = Parent::new().choose("~/data", mounts, true);
+            let chosen = Parent::new().choose("~/data", mounts);
             assert_eq!(chosen, ("~/data".to_owned(), String::new()), "{mounts:?}");
         }
     }

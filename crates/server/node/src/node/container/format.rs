@@ -7,16 +7,19 @@ use anyhow::{Context, Error, bail};
 use ottla_control_plane::config::BrokerConfig;
 use ottla_log::metadata::config::container::{
     Account, Accounts, ContainerEnv, INITIAL_CONTROLLERS_ENV, SKIP_FORMAT_ENV,
+    requested_broker_count,
 };
 use ottla_log::metadata::config::directory_names;
 use ottla_log::metadata::config::variables::CLUSTER_ID;
 use ottla_log::storage::meta_properties::META_PROPERTIES;
 use ottla_wire::common::config_providers;
+use ottla_wire::common::random::Random;
+use ottla_wire::common::uuid::Uuid;
 
 use super::print_notice;
 use crate::node::{bootstrap_check, memory_file, missing_disk, self_format};
 
-/// The default cluster id of the `apache/kafka` image.
+/// The default cluster id of the `apache/kafka` image, on which the nodes of a cluster agree.
 const DEFAULT_CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
 
 /// The default role properties of a standalone node, which `kafka-storage` needs spelled out.
@@ -87,7 +90,10 @@ pub(super) fn format_if_new(
         );
     }
 
-    let mut storage = self_format::storage_command(program, &cluster_id(variables)?);
+    let is_sole_node = others.is_none()
+        && config.is_broker()
+        && requested_broker_count(config.originals()).is_none_or(|count| count <= 1);
+    let mut storage = self_format::storage_command(program, &cluster_id(variables, is_sole_node)?);
     storage.args(quorum_option(config, variables, others)?);
 
     // Pass passwords in files, because command lines are visible to all local users.
@@ -129,12 +135,16 @@ pub(super) fn format_if_new(
     self_format::run(storage, config, config.is_controller() && others.is_some())
 }
 
-/// Returns the value of the first cluster id variable that is set, or else the default.
-fn cluster_id(variables: ContainerEnv<'_>) -> anyhow::Result<String> {
+/// Returns the value of the first cluster id variable that is set, or else a default. That of a
+/// sole node is random, so that clients can tell it from other clusters.
+fn cluster_id(variables: ContainerEnv<'_>, is_sole_node: bool) -> anyhow::Result<String> {
     let ids: Result<Vec<Option<String>>, String> =
         CLUSTER_ID.iter().map(|name| variables.get(name)).collect();
     let id = ids.map_err(Error::msg)?.into_iter().flatten().next();
-    Ok(id.unwrap_or_else(|| DEFAULT_CLUSTER_ID.to_owned()))
+    Ok(id.unwrap_or_else(|| match is_sole_node {
+        true => Uuid::random(&mut Random::from_entropy()).to_string(),
+        false => DEFAULT_CLUSTER_ID.to_owned(),
+    }))
 }
 
 /// Resolves a config reference in a password, which would otherwise itself become the password.
