@@ -33,7 +33,7 @@ use super::bad_blocks::block_at;
 use super::damage::{self, TaintedState};
 use super::epochs::LeaderEpochs;
 use super::errors::{StorageError, ignore_disk_full};
-use super::log::{AppendOrigin, LogOptions};
+use super::log::{AppendOrigin, LogOptions, lost_records};
 use super::producer_state::{ProducerState, snapshot_producers};
 use super::segment::{
     Boundary, DELETED_SUFFIX, INDEX_SUFFIX, LOG_SUFFIX, OffsetLookup, Segment, TIME_INDEX_SUFFIX,
@@ -516,6 +516,7 @@ impl LogLoader<'_> {
         };
         let is_short = log_end_offset < synced_below && !self.options.records_count_when_flushed;
         if is_short {
+            lost_records::write_marker(self.dir())?;
             tier_markers::write_missing_tail_marker(self.dir(), true)?;
         }
 

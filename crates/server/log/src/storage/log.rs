@@ -67,6 +67,7 @@ mod flush;
 mod flush_settings;
 mod gaps;
 mod local_retention;
+pub(super) mod lost_records;
 mod offsets;
 pub(crate) mod orphans;
 mod quarantine;

@@ -96,16 +96,22 @@ impl LogDirs {
         let end_offset = self
             .log(topic_partition)
             .map_or(0, |log| log.log_end_offset());
-        if end_offset >= recovery_point || self.has_offline_directory() {
+        if end_offset < recovery_point {
+            self.distrust_clean_shutdown(format_args!(
+                "{topic_partition} ends at offset {end_offset} but its recovery point is \
+                 {recovery_point}"
+            ));
+        }
+    }
+
+    pub(super) fn distrust_clean_shutdown(&self, reason: std::fmt::Arguments<'_>) {
+        if self.has_offline_directory() {
             return;
         }
 
         let was_clean = self.previous_broker_epoch.swap(-1, Ordering::AcqRel) >= 0;
         if was_clean {
-            tracing::warn!(
-                "{topic_partition} ends at offset {end_offset} but its recovery point is \
-                 {recovery_point}, so the last stop does not count as clean"
-            );
+            tracing::warn!("{reason}, so the last stop does not count as clean");
             // Persist this now: loading lowered the recovery point, which hides the loss.
             self.forget_clean_shutdown();
         }

@@ -21,7 +21,8 @@ use super::{
 use crate::storage::config::LogConfig;
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
-use crate::storage::log::{Log, LogOptions, parse_topic_partition_name};
+use crate::storage::log::{Log, LogOptions, lost_records, parse_topic_partition_name};
+use crate::storage::segment::LOG_SUFFIX;
 use crate::storage::truncated_records::TruncatedRecords;
 
 /// The interval between progress log messages.
@@ -66,6 +67,10 @@ impl LogDirs {
     /// once the replica assignments are known.
     #[doc(hidden)]
     pub fn load_before_metadata(&self, config: TopicConfigLookup<'_>) {
+        // Without it, nothing shows which logs a directory had.
+        let lacks_checkpoint = |dir: &&Dir| !fs::exists(&dir.path.join(RECOVERY_POINT_CHECKPOINT));
+        let unverifiable = self.dirs.iter().find(lacks_checkpoint);
+
         let all_checkpoints = Mutex::new(Vec::new());
         std::thread::scope(|scope| {
             for index in 0..self.dirs.len() {
@@ -85,6 +90,10 @@ impl LogDirs {
         });
 
         self.end_loading();
+        if let Some(dir) = unverifiable {
+            let path = dir.path.display();
+            self.distrust_clean_shutdown(format_args!("{path} has no {RECOVERY_POINT_CHECKPOINT}"));
+        }
         let all_checkpoints = all_checkpoints.into_inner();
         for (_, checkpoints) in &all_checkpoints {
             for (topic_partition, offset) in &checkpoints.recovery_points {
@@ -303,10 +312,22 @@ impl LogDirs {
         let offset_in = |file: &BTreeMap<TopicPartition, i64>| file.get(topic_partition).copied();
         let log_start_offset = offset_in(&checkpoints.log_start_offsets);
         let cleaned_to = offset_in(&checkpoints.cleaned_to);
+        let recovery_point = offset_in(&checkpoints.recovery_points);
+        let high_watermark = offset_in(&checkpoints.high_watermarks).unwrap_or(0);
+
+        // The loader compares the log with its recovery point. A clean stop writes one for every
+        // log, but after a crash it can be a minute old.
+        let is_unverifiable = match dir.had_clean_shutdown {
+            true => recovery_point.is_none(),
+            false => high_watermark > recovery_point.unwrap_or(0) && !has_segments(path)?,
+        };
+        if is_unverifiable {
+            lost_records::write_marker(path)?;
+        }
 
         let options = LogOptions {
             log_start_offset: log_start_offset.unwrap_or(0),
-            recovery_point: offset_in(&checkpoints.recovery_points).unwrap_or(0),
+            recovery_point: recovery_point.unwrap_or(0),
             had_clean_shutdown: dir.had_clean_shutdown,
             was_compacted: cleaned_to.is_some(),
             ..self.log_options(
@@ -318,7 +339,7 @@ impl LogDirs {
         };
         let log = Arc::new(Log::load(options, log_start_offset.is_some())?);
 
-        log.update_high_watermark(offset_in(&checkpoints.high_watermarks).unwrap_or(0));
+        log.update_high_watermark(high_watermark);
         log.cleaning()
             .set_cleaned_to(cleaned_to.map(|offset| offset.min(log.log_end_offset())));
         self.add_loaded_log(topic_partition, HostedLog { dir: index, log });
@@ -345,4 +366,9 @@ impl LogDirs {
             );
         }
     }
+}
+
+fn has_segments(dir: &std::path::Path) -> Result<bool, StorageError> {
+    let is_segment = |path: &PathBuf| path.to_string_lossy().ends_with(LOG_SUFFIX);
+    Ok(fs::list(dir)?.iter().any(is_segment))
 }
