@@ -1,6 +1,7 @@
-//! Tests of a partition whose last leader returns with an empty disk.
+//! Tests of a partition whose last leader returns with an empty disk, or without its records.
 
 use test_support::cluster::Cluster;
+use test_support::files::SyncedLogs;
 use test_support::programs::tool;
 
 use super::moves::run_ok;
@@ -16,10 +17,9 @@ async fn write(cluster: &Cluster, text: &str) {
     send(&producer, "t", 0, text).await;
 }
 
-/// Returns a cluster after a crash of all nodes. Node 1 has both records and is the only
-/// controller, node 2 has one record and is down, and node 3 was the leader and is empty.
-async fn lose_the_leaders_disk(keeps_directory_id: bool) -> Cluster {
-    let mut cluster = Cluster::new_unformatted();
+/// Starts three brokers, of which node 1 is the only controller.
+pub(super) fn start_with_one_controller(properties: &str) -> Cluster {
+    let cluster = Cluster::new_unformatted();
     let controller = free_address();
     for node in &cluster.nodes {
         let clients = format!("PLAINTEXT://127.0.0.1:{}", node.port);
@@ -28,8 +28,15 @@ async fn lose_the_leaders_disk(keeps_directory_id: bool) -> Cluster {
             1 => format!("listeners={clients},CONTROLLER://{controller}"),
             _ => format!("listeners={clients}\nprocess.roles=broker"),
         });
+        node.add_properties(properties);
     }
-    cluster = cluster.started();
+    cluster.started()
+}
+
+/// Returns a cluster after a crash of all nodes. Node 1 has both records and is the only
+/// controller, node 2 has one record and is down, and node 3 was the leader and is empty.
+async fn lose_the_leaders_disk(keeps_directory_id: bool) -> Cluster {
+    let mut cluster = start_with_one_controller("");
     create(&cluster, "t", "3:2:1");
     write(&cluster, "first").await;
     cluster.take(2).kill();
@@ -61,6 +68,47 @@ async fn the_most_complete_survivor_leads_even_after_more_restarts() {
 #[ignore = "slow"]
 async fn an_empty_disk_with_the_old_directory_id_does_not_lead() {
     assert_survivor_leads(lose_the_leaders_disk(true).await).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_last_leader_without_its_log_or_its_end_waits_for_the_others() {
+    let mut cluster = start_with_one_controller("min.insync.replicas=1");
+    let producer = Producer::connect(&cluster.config(ClientKind::Producer, &[]))
+        .await
+        .expect("connects");
+    for topic in ["removed", "cut", "intact"] {
+        create(&cluster, topic, "3:2");
+        send(&producer, topic, 0, "first").await;
+    }
+    let first = SyncedLogs::of(&cluster.dir.path().join("data-3"), "cut");
+    send(&producer, "cut", 0, "second").await;
+
+    for id in [2, 3] {
+        assert_eq!(cluster.take(id).terminate(), Some(0));
+    }
+    first.lose_later_writes();
+    std::fs::remove_dir_all(cluster.dir.path().join("data-3/removed-0")).expect("removed");
+    cluster.start_nodes(&[3]);
+
+    // The election of the intact log shows that the wait for node 2 has ended.
+    let describe = |topic: &str| format!("kafka-topics --describe --topic {topic}");
+    await_output(&cluster, &describe("intact"), |said| {
+        said.contains("Leader: 3")
+    });
+    assert!(
+        !cluster
+            .dir
+            .path()
+            .join("data-3/cut-0/lost-records")
+            .exists()
+    );
+    cluster.start_nodes(&[2]);
+
+    for (topic, records) in [("removed", "first\n"), ("cut", "first\nsecond\n")] {
+        await_output(&cluster, &describe(topic), |said| said.contains("Isr: 2,3"));
+        assert_eq!(run_ok(&cluster, &format!("ottla consume {topic}")), records);
+    }
 }
 
 async fn assert_survivor_leads(mut cluster: Cluster) {

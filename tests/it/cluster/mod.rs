@@ -21,6 +21,7 @@ mod power_cuts;
 mod probes;
 mod quarantine;
 mod rebalance;
+mod second_process;
 mod secured;
 mod service;
 mod start;

@@ -1,12 +1,17 @@
 //! Tests of a power cut of all nodes, after which each disk has a different part of the logs.
 
+use std::io::Write;
+
 use test_support::cluster::Cluster;
 use test_support::files::SyncedLogs;
+use test_support::programs::tool;
 use test_support::records::write_transaction;
 
+use super::lost_disks::start_with_one_controller;
 use super::moves::run_ok;
 use super::placement::{await_output, create, run_tool};
 use super::*;
+use crate::broker::hung_disks::make_pipe;
 
 fn synced_logs(cluster: &Cluster, node: i32, topic: &str) -> SyncedLogs {
     SyncedLogs::of(&cluster.dir.path().join(format!("data-{node}")), topic)
@@ -52,6 +57,83 @@ async fn the_most_complete_log_leads_and_health_reports_the_election() {
     }
     let (is_success, report, _) = run_tool(&cluster, "ottla health --wait --output json");
     assert!(is_success && report.contains("uncleanElection"), "{report}");
+}
+
+fn start_fourth_broker(cluster: &Cluster) -> Broker {
+    let file = cluster
+        .dir
+        .path()
+        .join("4.properties")
+        .display()
+        .to_string();
+    let third = std::fs::read_to_string(&cluster.nodes[2].properties).expect("read");
+    let own = format!(
+        "node.id=4\nlisteners=PLAINTEXT://{}\nlog.dirs={}\n",
+        free_address(),
+        cluster.dir.path().join("data-4").display()
+    );
+    std::fs::write(&file, third + &own).expect("written");
+
+    tool(
+        "kafka-storage",
+        &["format", "-t", "Mk3OEYBSD34fcwNTJENDM2", "-c", &file],
+    );
+    let broker = Broker::start_command(&mut command(&["--config", &file]));
+    cluster.sync_metadata();
+    broker
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn the_election_waits_for_a_broker_that_is_recovering_its_logs() {
+    let mut cluster =
+        start_with_one_controller("min.insync.replicas=1\nbroker.session.timeout.ms=6000");
+    let fourth = start_fourth_broker(&cluster);
+    let producer = Producer::connect(&cluster.config(ClientKind::Producer, &[]))
+        .await
+        .expect("connects");
+    create(&cluster, "t", "3:2");
+    create(&cluster, "other", "3:4");
+    send(&producer, "t", 0, "first").await;
+    let unsynced = synced_logs(&cluster, 3, "t");
+    send(&producer, "t", 0, "second").await;
+
+    // Nodes 2 and 4 leave the ISRs first. Node 4 stays down, and 2's recovery blocks on a FIFO.
+    let describe = |topic: &str| format!("kafka-topics --describe --topic {topic}");
+    cluster.take(2).kill();
+    fourth.kill();
+    for topic in ["t", "other"] {
+        await_output(&cluster, &describe(topic), |said| said.contains("Isr: 3\t"));
+    }
+    cluster.take(3).kill();
+    unsynced.lose_later_writes();
+    let epochs = cluster
+        .dir
+        .path()
+        .join("data-2/t-0/leader-epoch-checkpoint");
+    let aside = epochs.with_extension("pipe");
+    let content = b"0\n1\n0 0\n";
+    // The broker may not have written the file yet.
+    let _ = std::fs::remove_file(&epochs);
+    make_pipe(&epochs);
+
+    let mut command = cluster.nodes[1].command();
+    let recovering = std::thread::spawn(move || Broker::start_command(&mut command));
+    let pipe = std::fs::File::options().write(true).open(&epochs);
+    cluster.start_nodes(&[3]);
+
+    await_output(&cluster, &describe("other"), |said| {
+        said.contains("Leader: 3")
+    });
+    assert!(run_ok(&cluster, &describe("t")).contains("Leader: none"));
+
+    std::fs::rename(&epochs, aside).expect("renamed");
+    std::fs::write(&epochs, content).expect("written");
+    pipe.and_then(|mut pipe| pipe.write_all(content))
+        .expect("written");
+    cluster.nodes[1].process = Some(recovering.join().expect("started"));
+    await_output(&cluster, &describe("t"), |said| said.contains("Isr: 2,3"));
+    assert_eq!(run_ok(&cluster, "ottla consume t"), "first\nsecond\n");
 }
 
 #[tokio::test(flavor = "multi_thread")]

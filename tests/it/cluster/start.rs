@@ -64,6 +64,8 @@ fn a_node_that_waits_for_the_others_can_be_stopped() {
     cluster.format(1);
     let clean_stop = cluster.dir.path().join("data-1/.kafka_cleanshutdown");
     std::fs::write(&clean_stop, r#"{"version":0,"brokerEpoch":7}"#).expect("written");
+    let checkpoint = clean_stop.with_file_name("recovery-point-offset-checkpoint");
+    std::fs::write(checkpoint, "0\n0\n").expect("written");
     let file = cluster.nodes[0].properties.display().to_string();
     let mut waiting = command(&["--config", &file]).spawn().expect("started");
 

@@ -32,7 +32,6 @@ use super::config_names::{MIN_ISR, UNCLEAN_ELECTION};
 use super::configs::{CORDONED_LOG_DIRS, config_record};
 use super::operation::EndedBroker;
 use super::partition_change::{Election, PartitionChange};
-use super::replica_reports::EMPTY_BROKER_EPOCH;
 use super::sessions::{BrokerState, HandoverPace};
 use super::{Controller, ControllerResult};
 
@@ -115,9 +114,7 @@ impl Controller {
                 let clean = existing
                     .is_some_and(|existing| existing.epoch == request.previous_broker_epoch);
                 self.handle_broker_shutdown(id, clean, &mut records);
-                if request.previous_broker_epoch == EMPTY_BROKER_EPOCH {
-                    self.mark_replicas_lost(id, &record.log_dirs, &mut records);
-                }
+                self.mark_replicas_recreated(request, &mut records);
                 record.broker_epoch = self.next_offset;
                 self.sessions.remove(id);
             }
@@ -407,6 +404,11 @@ impl Controller {
     ) -> ControllerResult<BrokerHeartbeatResponse> {
         let id = request.broker_id;
         let Some(broker) = self.broker_with_epoch(id, request.broker_epoch).cloned() else {
+            // A broker that is still loading its logs sends heartbeats without an epoch.
+            if request.broker_epoch < 0 && self.image.cluster.broker(id).is_some() {
+                self.expect_reports(id);
+            }
+
             let error_code = ErrorCode::StaleBrokerEpoch.code();
             return ControllerResult::without_records(BrokerHeartbeatResponse {
                 error_code,
@@ -423,6 +425,11 @@ impl Controller {
         let state = self.sessions.state(id);
         let next = self.next_broker_state(state, request, caught_up);
         let mut records = Vec::new();
+
+        // The broker is catching up. Only Apache Kafka's ask to stay fenced, and they never report.
+        if next == BrokerState::Fenced && !request.want_fence {
+            self.expect_reports(id);
+        }
 
         // Partitions may remain after earlier steps or a controller failover.
         let is_due = state != next

@@ -152,7 +152,7 @@ pub struct Controller {
     registration_offsets: BTreeMap<i32, i64>,
     sessions: sessions::Sessions,
     replica_reports: replica_reports::ReplicaReports,
-    /// Until when elections wait for the reports of each broker that has just started.
+    /// Until when elections wait for the reports of each broker that is starting.
     report_deadlines: BTreeMap<i32, u64>,
     /// The finalized kraft.version. The Raft layer knows it, and the image does not contain it.
     kraft_version: i16,
@@ -396,17 +396,7 @@ impl Controller {
                 ),
                 None => self.sessions.remove(id),
             }
-
-            // A new registration is fenced too, but its broker is starting and will report.
-            let before = self.image.cluster.broker(id);
-            let is_down = after.is_some_and(|broker| {
-                broker.fenced && before.is_some_and(|before| before.epoch == broker.epoch)
-            });
-            if is_down {
-                self.report_deadlines.remove(&id);
-            } else {
-                self.expect_reports(id);
-            }
+            self.expect_reports(id);
         }
     }
 

@@ -1,36 +1,65 @@
 //! Chooses a leader by comparing logs, when no replica is known to have all committed records: the
-//! ISR and the ELR are empty, or the replica that would lead has lost its disk.
+//! ISR and the ELR are empty, or the replica that would lead has lost its disk or synced records.
 //!
 //! Differs: Kafka elects the last known leader even if it lacks records, and the others truncate.
 //!
 //! Brokers repeat the directory assignment of a leaderless partition every second, with the end of
 //! its log in a tagged field that Apache Kafka ignores. These reports are kept only in memory.
 //!
+//! After an unclean stop, a broker's registration lists its intact logs in another tagged field.
+//! Its other replicas count as recreated, as if their disk had been replaced.
+//!
 //! Invariant: the new directory of a recreated replica is not recorded before its partition has a
 //! leader. Until then the metadata shows the replica as offline, also to the next controller.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_log::metadata::image::directory::LOST;
 use ottla_log::metadata::image::{BrokerRegistration, PartitionRegistration};
 use ottla_log::metadata::record::VersionedRecord;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::codec::{Reader, TaggedField, TaggedFields, Writer};
-use ottla_wire::protocol::messages::PartitionChangeRecord;
 use ottla_wire::protocol::messages::assign_replicas_to_dirs_request::PartitionData;
+use ottla_wire::protocol::messages::{BrokerRegistrationRequest, PartitionChangeRecord};
 
 use super::Controller;
 
 const LOG_END_TAG: u32 = 10_022;
+const INTACT_LOGS_TAG: u32 = 10_023;
 
-/// How long after a broker's start an election waits for missing reports. They normally arrive at
-/// once, but Apache Kafka sends none.
-const REPORT_TIMEOUT_MS: u64 = 3000;
+/// The directory of a replica that has lost records. No broker has it, so every controller takes
+/// the replica for one whose disk was replaced. LOST would mean that it can return with its log.
+const REPLACED_DIRECTORY: Uuid = Uuid::from_u128(u128::MAX >> 8);
 
 /// The previous broker epoch of a broker that has started without any log. Apache Kafka and earlier
 /// releases take it for an unclean shutdown. Kafka uses -1 and -2 itself.
 pub const EMPTY_BROKER_EPOCH: i64 = -3;
+
+/// Returns the field of a registration that lists intact logs, by topic id and partition index.
+pub fn intact_logs_field(logs: &[(Uuid, i32)]) -> TaggedField {
+    let mut writer = Writer::new();
+    for &(topic_id, index) in logs {
+        writer.uuid(topic_id);
+        writer.i32(index);
+    }
+    TaggedField {
+        tag: INTACT_LOGS_TAG,
+        data: writer.into_bytes(),
+    }
+}
+
+/// Returns the intact logs of a registering broker, or `None` if it does not list them.
+fn intact_logs(request: &BrokerRegistrationRequest) -> Option<BTreeSet<(Uuid, i32)>> {
+    if request.previous_broker_epoch == EMPTY_BROKER_EPOCH {
+        return Some(BTreeSet::new());
+    }
+
+    let fields = request.unknown_tagged_fields.as_slice();
+    let field = fields.iter().find(|field| field.tag == INTACT_LOGS_TAG)?;
+    let mut reader = Reader::new(field.data.clone());
+    Some(std::iter::from_fn(|| reader.uuid().ok().zip(reader.i32().ok())).collect())
+}
 
 /// The end of a replica's log, which cannot change while the partition has no leader.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -128,27 +157,38 @@ impl Candidate<'_> {
 }
 
 impl Controller {
-    /// Takes the replicas of an empty broker offline where no other broker leads. A new disk
+    /// Takes the replicas without an intact log offline where no other broker leads. A new disk
     /// normally does that with its new id, but `--initial-controllers` gives it the old one.
-    pub(super) fn mark_replicas_lost(
+    pub(super) fn mark_replicas_recreated(
         &self,
-        broker_id: i32,
-        log_dirs: &[Uuid],
+        request: &BrokerRegistrationRequest,
         records: &mut Vec<VersionedRecord>,
     ) {
+        let Some(intact) = intact_logs(request) else {
+            return;
+        };
+
+        let broker_id = request.broker_id;
         for topic in self.image.topics.iter() {
             for (&partition_id, partition) in topic.partitions.iter() {
                 let has_other_leader = partition.has_leader() && partition.leader != broker_id;
                 let looks_online = partition
                     .directory(broker_id)
-                    .is_some_and(|id| log_dirs.contains(&id));
-                if has_other_leader || !looks_online || partition.replicas.len() == 1 {
+                    .is_some_and(|id| request.log_dirs.contains(&id));
+                let is_intact = intact.contains(&(topic.id, partition_id));
+                if is_intact || has_other_leader || !looks_online || partition.replicas.len() == 1 {
                     continue;
                 }
 
                 let placements = partition.replicas.iter().zip(&partition.directories);
                 let directories = placements
-                    .map(|(&id, &directory)| if id == broker_id { LOST } else { directory })
+                    .map(|(&id, &directory)| {
+                        if id == broker_id {
+                            REPLACED_DIRECTORY
+                        } else {
+                            directory
+                        }
+                    })
                     .collect();
                 let record = PartitionChangeRecord {
                     topic_id: topic.id,
@@ -240,10 +280,10 @@ impl Controller {
             })
     }
 
-    /// Gives a broker that has registered or was unfenced time to report its logs.
+    /// Gives a broker that shows a sign of starting another session timeout to report its logs.
     pub(super) fn expect_reports(&mut self, broker_id: i32) {
-        self.report_deadlines
-            .insert(broker_id, self.now_ms.saturating_add(REPORT_TIMEOUT_MS));
+        let deadline_ms = self.now_ms.saturating_add(self.sessions.timeout_ms());
+        self.report_deadlines.insert(broker_id, deadline_ms);
     }
 
     /// Returns when [`Controller::elect_unclean_leaders`] must run for the elections that wait.
@@ -301,8 +341,7 @@ impl Controller {
 
     /// Returns the leader for a partition whose ISR and ELR are empty, if it can be chosen now.
     ///
-    /// As in Kafka, that is when the last known leader is back. Replicas that are down are not
-    /// waited for.
+    /// As in Kafka, the last known leader must be back. Replicas that stay down are not waited for.
     pub(super) fn leader_without_eligible<'a>(
         &self,
         partition: &PartitionRegistration,
@@ -338,19 +377,14 @@ impl Controller {
             .max_by_key(Candidate::completeness)
     }
 
-    /// Returns whether a replica on a running or starting broker may still become comparable.
+    /// Returns whether a log is still unknown while one of the brokers is starting. A broker that
+    /// is down gets that time too, because machines that lost power boot at their own pace.
     fn awaits_reports(&self, candidates: &[Candidate<'_>]) -> bool {
         let is_starting = |replica: &Candidate<'_>| {
             let deadline_ms = self.report_deadlines.get(&replica.id);
             deadline_ms.is_some_and(|deadline_ms| self.now_ms < *deadline_ms)
         };
-        let is_missing = |replica: &Candidate<'_>| {
-            if replica.is_online {
-                replica.log_end.is_none()
-            } else {
-                is_starting(replica)
-            }
-        };
+        let is_missing = |replica: &Candidate<'_>| !replica.is_online || replica.log_end.is_none();
         candidates.iter().any(is_starting) && candidates.iter().any(is_missing)
     }
 }

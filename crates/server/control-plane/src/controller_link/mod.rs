@@ -5,6 +5,7 @@
 //! | [`link`] | requests to a remote active controller |
 //! | [`envelope`] | forwarding of client requests |
 //! | [`lifecycle`] | a broker's registration, heartbeats and shutdown |
+//! | `recovery_heartbeats` | a broker's sign of life while it loads its logs |
 //! | [`heartbeat_trigger`] | state changes that trigger an immediate heartbeat |
 //! | [`heartbeat_connections`] | the controller's view of which brokers are connected |
 
@@ -14,6 +15,7 @@ pub mod heartbeat_connections;
 pub mod heartbeat_trigger;
 pub mod lifecycle;
 pub mod link;
+pub(crate) mod recovery_heartbeats;
 
 #[cfg(test)]
 mod mock;

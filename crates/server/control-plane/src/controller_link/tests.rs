@@ -418,6 +418,7 @@ fn lifecycle_options() -> LifecycleOptions {
             rack: None,
             directories: vec![Uuid::from_u128(1 << 100)],
             previous_broker_epoch: -1,
+            intact_logs: None,
             incarnation_id: Uuid::from_u128(1 << 101),
             has_backups: false,
         },

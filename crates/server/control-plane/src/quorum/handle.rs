@@ -66,6 +66,8 @@ pub(super) enum Message {
     Operation(SubmittedOperation),
     Describe(oneshot::Sender<QuorumDescription>),
     Raft(RaftMessage),
+    /// Another process runs as this controller, so this one must stop.
+    SecondProcess,
     /// Closes the log and ends the thread.
     Close(oneshot::Sender<()>),
 }
@@ -612,6 +614,12 @@ impl ControllerHandle {
         let (reply, answer) = oneshot::channel();
         self.sender.send(Message::Describe(reply)).ok()?;
         answer.await.ok()
+    }
+
+    /// Makes this controller fail and refuse to start again, because another process has its id.
+    #[doc(hidden)]
+    pub fn fail_as_second_process(&self) {
+        let _ = self.sender.send(Message::SecondProcess);
     }
 
     /// Closes the metadata log and waits for the quorum thread. Later operations are rejected.

@@ -48,6 +48,7 @@ pub mod sole_node;
 mod stored_state;
 mod thread;
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, mpsc};
@@ -69,6 +70,7 @@ pub use self::snapshot_files::SnapshotFileError;
 #[doc(hidden)]
 pub use self::stored_state::StoredMetadata;
 use ottla_client::nodes::NodeConnections;
+use ottla_controller::replica_reports::intact_logs_field;
 use ottla_controller::topic_policy::TopicPolicy;
 use ottla_security::internal::UserStore;
 use ottla_wire::common::clock::Clock;
@@ -78,6 +80,7 @@ use ottla_wire::common::uuid::Uuid;
 use self::stored_state::StoredQuorum;
 use self::thread::{OpenedQuorum, QuorumThread};
 use crate::controller_link::link::ControllerLink;
+use crate::controller_link::recovery_heartbeats;
 use crate::schema_validation::registry;
 use ottla_controller::tiering_default::{BACKUP_FEATURE, DOWNLOAD_FEATURE};
 pub use ottla_log::metadata::cache::MetadataCache;
@@ -104,6 +107,7 @@ use ottla_wire::protocol::messages::{
     controller_registration_request,
 };
 use tokio::runtime::Handle;
+use tokio::task::JoinSet;
 
 /// The configuration of this node's quorum replica.
 #[derive(Clone)]
@@ -182,6 +186,9 @@ pub struct BrokerOptions {
     pub incarnation_id: Uuid,
     /// Whether the broker has a bucket, and backs up to it.
     pub has_backups: bool,
+    /// After an unclean stop, the topic id and index of each log that has kept its synced records.
+    #[doc(hidden)]
+    pub intact_logs: Option<Vec<(Uuid, i32)>>,
 }
 
 impl BrokerOptions {
@@ -211,7 +218,7 @@ impl BrokerOptions {
             }
         });
 
-        BrokerRegistrationRequest {
+        let mut request = BrokerRegistrationRequest {
             broker_id: node_id,
             cluster_id: self.cluster_id.clone(),
             incarnation_id: self.incarnation_id,
@@ -221,7 +228,11 @@ impl BrokerOptions {
             log_dirs: self.directories.clone(),
             previous_broker_epoch: self.previous_broker_epoch,
             ..Default::default()
+        };
+        if let Some(logs) = &self.intact_logs {
+            request.unknown_tagged_fields.push(intact_logs_field(logs));
         }
+        request
     }
 }
 
@@ -523,6 +534,7 @@ impl Quorum {
                 bootstrap_servers: options.bootstrap_servers,
                 static_voters: Some(options.static_voters).filter(|voters| !voters.is_empty()),
                 election_timeout: Duration::from_millis(options.timeouts.election_timeout_ms),
+                fetch_timeout_ms: options.timeouts.fetch_timeout_ms,
                 retry_backoff_ms: options.timeouts.retry_backoff_ms.max(1),
                 is_controller: options.is_controller,
                 auto_join: options.auto_join && options.is_controller,
@@ -586,6 +598,30 @@ impl Quorum {
     /// records.
     pub fn image(&self) -> &MetadataImage {
         &self.image
+    }
+
+    /// Tells the other controllers that this node's broker is loading its logs, until the returned
+    /// tasks are dropped.
+    #[doc(hidden)]
+    pub fn announce_recovery(&self, runtime: &Handle) -> JoinSet<()> {
+        let parts = &self.parts;
+        let voter_sets = parts.engine.voters().latest().into_iter();
+        let voters = voter_sets
+            .chain(&parts.static_voters)
+            .flat_map(VoterSet::iter);
+        let addresses = voters
+            .filter(|voter| voter.key.id != parts.node_id)
+            .filter_map(|voter| voter.endpoints.first())
+            .map(|endpoint| (endpoint.host.clone(), endpoint.port))
+            .chain(parts.bootstrap_servers.iter().cloned());
+
+        let mut tasks = JoinSet::new();
+        for address in BTreeSet::from_iter(addresses) {
+            let connections = Arc::clone(&self.connections);
+            let heartbeats = recovery_heartbeats::run(connections, address, parts.node_id);
+            tasks.spawn_on(heartbeats, runtime);
+        }
+        tasks
     }
 
     /// Starts the quorum. If this node is the only voter, the first image is published when the

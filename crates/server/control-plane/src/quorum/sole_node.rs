@@ -17,6 +17,8 @@ use super::metadata_log::METADATA_DIR;
 
 /// The marker file that records that the cluster has another quorum. Apache Kafka ignores it.
 const OTHER_QUORUM_MARKER_FILE: &str = "other-quorum";
+/// The marker file that records that another process was running as this controller.
+const SECOND_PROCESS_MARKER_FILE: &str = "second-process";
 
 /// The error for a standalone node whose data belongs to a multi-node cluster.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -42,21 +44,43 @@ impl OtherNodes {
 /// single voter. Without the marker, each restart would briefly serve an empty cluster and bump
 /// this node's epoch towards the real quorum's epoch.
 pub(super) fn write_other_quorum_marker(dir: &Path, leader_id: i32) -> OtherNodes {
-    if let Err(error) = fs::write_atomically(
-        &dir.join(OTHER_QUORUM_MARKER_FILE),
-        format!("Node {leader_id} leads another quorum.\n").as_bytes(),
-    ) {
-        tracing::error!(%error, "failed to write the marker file for a conflicting quorum");
-    }
+    let text = format!("Node {leader_id} leads another quorum.\n");
+    write_marker(&dir.join(OTHER_QUORUM_MARKER_FILE), &text);
     other_quorum_error(dir)
 }
 
-/// Fails if `dir` has the marker left by contact with another quorum's leader.
-pub(super) fn check_no_other_quorum(dir: &Path) -> Result<(), OtherNodes> {
+/// Persists that this node duplicates a running controller, and returns the error that stops it.
+/// Without the marker, it would take that controller's place at the other's next restart.
+pub(super) fn write_second_process_marker(dir: &Path) -> OtherNodes {
+    let text = "Another process was running as this controller.\n";
+    write_marker(&dir.join(SECOND_PROCESS_MARKER_FILE), text);
+    second_process_error(dir)
+}
+
+fn write_marker(path: &Path, text: &str) {
+    if let Err(error) = fs::write_atomically(path, text.as_bytes()) {
+        tracing::error!(%error, "failed to write the marker file that prevents a restart");
+    }
+}
+
+/// Fails if `dir` has one of the markers that prevent a restart.
+pub(super) fn check_no_marker(dir: &Path) -> Result<(), OtherNodes> {
     if fs::exists(&dir.join(OTHER_QUORUM_MARKER_FILE)) {
         Err(other_quorum_error(dir))
+    } else if fs::exists(&dir.join(SECOND_PROCESS_MARKER_FILE)) {
+        Err(second_process_error(dir))
     } else {
         Ok(())
+    }
+}
+
+fn second_process_error(dir: &Path) -> OtherNodes {
+    OtherNodes {
+        found: "another running controller has the same node.id".to_owned(),
+        advice: format!(
+            "keep this node stopped; or, if it is the right one, stop the other and delete {}",
+            dir.join(SECOND_PROCESS_MARKER_FILE).display()
+        ),
     }
 }
 

@@ -84,7 +84,7 @@ impl StoredQuorum {
             directory_id,
         };
 
-        sole_node::check_no_other_quorum(&metadata_dir)?;
+        sole_node::check_no_marker(&metadata_dir)?;
 
         let quorum_state_path = metadata_dir.join(QUORUM_STATE);
 

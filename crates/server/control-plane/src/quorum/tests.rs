@@ -103,6 +103,7 @@ impl Node {
             rack: None,
             directories: vec![quorum.directory_id()],
             previous_broker_epoch,
+            intact_logs: None,
             incarnation_id: Uuid::random(&mut random),
             has_backups: false,
         };

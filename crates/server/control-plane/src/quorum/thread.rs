@@ -16,9 +16,10 @@ mod bootstrap;
 mod following;
 mod refusing;
 mod search;
+mod second_process;
 mod upgrade;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicI16, AtomicI64, AtomicU64, Ordering};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
@@ -63,7 +64,7 @@ use super::peers::{ElectionRequest, Peers};
 use super::recovery::RecoveredMetadata;
 use super::snapshot_files::SnapshotFiles;
 use super::stored_state::QUORUM_STATE;
-use super::{BrokerOptions, QuorumError, cleaning};
+use super::{BrokerOptions, QuorumError, cleaning, sole_node};
 
 /// The maximum number of operations that share one fsync.
 const MAX_OPERATIONS_PER_COMMIT: usize = 256;
@@ -125,6 +126,7 @@ pub(super) struct QuorumThread {
     /// `controller.quorum.voters`.
     static_voters: Option<VoterSet>,
     election_timeout: Duration,
+    fetch_timeout_ms: u64,
     /// The initial backoff after a failed fetch (`controller.quorum.retry.backoff.ms`).
     retry_backoff_ms: u64,
     /// Whether the node has the controller role.
@@ -140,6 +142,9 @@ pub(super) struct QuorumThread {
     has_reached_leader: bool,
     /// The voters that turned out to have another history since this node last had a leader.
     voters_of_other_history: BTreeSet<i32>,
+    /// For each voter that names this node as its leader although it does not lead: the epoch, and
+    /// the number of such responses in a row.
+    followers_of_own_id: BTreeMap<i32, (i32, u64)>,
     bootstrap_wait: Option<BootstrapWait>,
     /// Whether `bootstrap_wait` is set, for other threads.
     pub(super) awaits_voters: Arc<AtomicBool>,
@@ -188,6 +193,7 @@ pub(super) struct OpenedQuorum {
     pub(super) bootstrap_servers: Vec<Address>,
     pub(super) static_voters: Option<VoterSet>,
     pub(super) election_timeout: Duration,
+    pub(super) fetch_timeout_ms: u64,
     pub(super) retry_backoff_ms: u64,
     pub(super) is_controller: bool,
     /// `controller.quorum.auto.join.enable`, which only controllers have.
@@ -250,6 +256,7 @@ impl QuorumThread {
             bootstrap_servers: parts.bootstrap_servers,
             static_voters: parts.static_voters,
             election_timeout: parts.election_timeout,
+            fetch_timeout_ms: parts.fetch_timeout_ms,
             retry_backoff_ms: parts.retry_backoff_ms,
             is_controller: parts.is_controller,
             auto_join: parts.auto_join,
@@ -258,6 +265,7 @@ impl QuorumThread {
             named_leader: None,
             has_reached_leader: false,
             voters_of_other_history: BTreeSet::new(),
+            followers_of_own_id: BTreeMap::new(),
             bootstrap_wait: None,
             awaits_voters: Arc::default(),
             first_candidacy_ms: 0,
@@ -516,6 +524,7 @@ impl QuorumThread {
                 self.next_cleaning_ms = self.clock.monotonic_ms();
                 self.refresh_snapshot_range()
             }
+            Message::SecondProcess => Err(sole_node::write_second_process_marker(&self.dir).into()),
             Message::Close(reply) => {
                 let deadline_ms = self.clock.monotonic_ms() + RESIGNATION_TIMEOUT_MS;
                 self.closing = Some(ShutdownState {

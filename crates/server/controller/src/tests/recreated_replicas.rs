@@ -5,7 +5,7 @@ use ottla_log::metadata::image::directory::LOST;
 
 use super::*;
 use crate::operation::EndedBroker;
-use crate::replica_reports::LogEnd;
+use crate::replica_reports::{LogEnd, intact_logs_field};
 
 /// The last epoch and the end offset of a log, or `None` from a broker that does not report them.
 type End = Option<(i32, i64)>;
@@ -288,6 +288,7 @@ fn a_replica_that_was_offline_leads_at_once_only_with_its_log() {
         for is_replaced in [false, true] {
             let mut cluster = Cluster::with_replicas(&[1, 2]);
             cluster.fence(2);
+            cluster.pass_report_deadlines();
             assert_eq!(cluster.report(1, offline, None), NO_LEADER);
             if is_replaced {
                 assert_eq!(cluster.restart_and_report(1, new_disk(1), EMPTY), NO_LEADER);
@@ -353,6 +354,13 @@ impl Cluster {
         cluster
     }
 
+    /// Lets time pass, and returns the leader.
+    fn leader_after(&mut self, ms: u64) -> i32 {
+        self.controller.set_time(self.controller.now_ms + ms);
+        self.run(Controller::elect_unclean_leaders);
+        self.partition("a", 0).leader
+    }
+
     /// Lets the elections stop waiting for reports, and returns the leader.
     fn pass_report_deadlines(&mut self) -> i32 {
         while let Some(deadline_ms) = self.controller.next_report_deadline_ms() {
@@ -390,10 +398,80 @@ fn after_a_power_cut_the_most_complete_log_leads() {
 }
 
 #[test]
-fn a_replica_that_is_down_is_not_waited_for() {
+fn a_replica_that_stays_down_is_waited_for_during_one_session_timeout() {
     let mut cluster = Cluster::after_power_cut();
     cluster.restart_and_report(2, directory(2), Some((0, 10)));
-    assert_eq!(cluster.restart_and_report(3, directory(3), Some((0, 5))), 2);
+    assert_eq!(
+        cluster.restart_and_report(3, directory(3), Some((0, 5))),
+        -1
+    );
+
+    assert_eq!(cluster.leader_after(8999), -1);
+    assert_eq!(cluster.leader_after(1), 2);
+}
+
+#[test]
+fn a_recovering_broker_is_waited_for_until_it_reports_or_falls_silent() {
+    for (returns, leader) in [(true, 1), (false, 2)] {
+        let mut cluster = Cluster::after_power_cut();
+        cluster.restart_and_report(2, directory(2), Some((0, 10)));
+        cluster.restart_and_report(3, directory(3), Some((0, 5)));
+        let mut heartbeat = BrokerHeartbeatRequest {
+            broker_id: 1,
+            broker_epoch: -1,
+            current_metadata_offset: -1,
+            ..Default::default()
+        };
+
+        // The broker first loads its logs, and then registers and catches up with the metadata.
+        for round in 0..20 {
+            if round == 10 {
+                heartbeat.broker_epoch = cluster.register(1, 99, -1);
+            }
+            cluster.run(|controller| controller.heartbeat(&heartbeat));
+            assert_eq!(cluster.leader_after(5000), -1, "round {round}");
+        }
+
+        if returns {
+            cluster.heartbeat(1, false);
+            assert_eq!(cluster.report(1, directory(1), Some((0, 11))), leader);
+        }
+        assert_eq!(cluster.leader_after(4000), leader);
+    }
+}
+
+#[test]
+fn a_last_leader_that_has_lost_synced_records_waits_for_all_replicas() {
+    for (is_intact, end) in [(true, (0, 5)), (false, (0, 5)), (false, (-1, 0))] {
+        let mut cluster = Cluster::with_replicas(&[1, 2, 3]);
+        [3, 2, 1].into_iter().for_each(|id| cluster.fence(id));
+        let topic = cluster
+            .controller
+            .image()
+            .topics
+            .topic("a")
+            .expect("a topic");
+        let logs = [(topic.id, 1), (topic.id, if is_intact { 0 } else { 2 })];
+
+        let mut request = registration(1, 99, -1);
+        request.unknown_tagged_fields.push(intact_logs_field(&logs));
+        cluster.run(|controller| controller.register_broker(&request));
+        cluster.heartbeat(1, false);
+        cluster.replace_controller();
+        cluster.report(1, directory(1), Some(end));
+        if is_intact {
+            assert_eq!(cluster.pass_report_deadlines(), 1);
+            continue;
+        }
+
+        assert_eq!(cluster.pass_report_deadlines(), NO_LEADER);
+        cluster.restart_and_report(2, directory(2), Some((0, 9)));
+        assert_eq!(cluster.pass_report_deadlines(), NO_LEADER);
+        assert_eq!(
+            cluster.restart_and_report(3, directory(3), Some((0, 10))),
+            3
+        );
+    }
 }
 
 #[test]

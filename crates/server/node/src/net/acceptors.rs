@@ -188,6 +188,7 @@ impl Acceptors {
             rack: registered.rack.clone(),
             directories: registered.directories.clone(),
             previous_broker_epoch: registered.epoch,
+            intact_logs: None,
             incarnation_id: registered.incarnation_id,
             has_backups: broker.backups.is_some(),
         };

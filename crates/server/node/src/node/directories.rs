@@ -10,14 +10,12 @@ use std::time::Duration;
 use ottla_control_plane::controller_link::heartbeat_trigger::{
     directories_request, unreported_directories,
 };
-use ottla_controller::replica_reports::{EMPTY_BROKER_EPOCH, LogEnd};
+use ottla_controller::replica_reports::LogEnd;
 use ottla_data_plane::context::Broker;
 use ottla_log::metadata::features::MetadataVersion;
-use ottla_log::metadata::image::{MetadataImage, PartitionRegistration, directory};
-use ottla_log::storage::log_dirs::{LogDir, LogDirs};
-use ottla_replication::tier::is_tiered;
+use ottla_log::metadata::image::{MetadataImage, directory};
+use ottla_log::storage::log_dirs::LogDir;
 use ottla_server_common::tasks::{is_stopping, spawn_blocking};
-use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::AssignReplicasToDirsRequest;
@@ -30,123 +28,6 @@ pub(super) const MAX_PER_REQUEST: usize = 2250;
 const INTERVAL: Duration = Duration::from_secs(1);
 /// How many of its last leader epochs a log reports, to show whether it has diverged from another.
 const REPORTED_EPOCHS: usize = 8;
-
-/// Returns the broker epoch of the last clean shutdown, or a negative one if records may have been
-/// lost since. `image` is the local metadata from before this startup.
-///
-/// Differs: Kafka checks only the directories still in `log.dirs`, so it may elect a replica whose
-/// log was recreated empty or has missing records.
-pub(super) fn previous_broker_epoch(
-    log_dirs: &LogDirs,
-    image: &MetadataImage,
-    broker_id: i32,
-) -> i64 {
-    let epoch = log_dirs.previous_broker_epoch();
-    if epoch < 0 {
-        let is_empty = !log_dirs.has_offline_directory() && log_dirs.logs().is_empty();
-        return if is_empty { EMPTY_BROKER_EPOCH } else { epoch };
-    }
-
-    if let Some(id) = find_missing_directory(log_dirs, image, broker_id, epoch) {
-        warn!(
-            "the log directory {id} had replicas and is not in log.dirs, so the last stop does not \
-             count as clean"
-        );
-        return -1;
-    }
-    if has_eligible_replica_with_gap(log_dirs, image, broker_id) {
-        return -1;
-    }
-    epoch
-}
-
-/// Returns a directory that is absent although the metadata assigns it a replica of this broker.
-/// `epoch` is that of the broker's last clean shutdown.
-fn find_missing_directory(
-    log_dirs: &LogDirs,
-    image: &MetadataImage,
-    broker_id: i32,
-    epoch: i64,
-) -> Option<Uuid> {
-    let present = log_dirs.directories();
-    let last_registration = image
-        .cluster
-        .broker(broker_id)
-        .filter(|own| own.epoch == epoch);
-
-    for topic in image.topics.iter() {
-        for (&index, partition) in &topic.partitions {
-            let Some(id) = partition.directory(broker_id) else {
-                continue;
-            };
-            let has_log = || {
-                log_dirs
-                    .log(&TopicPartition::new(topic.name.clone(), index))
-                    .is_some()
-            };
-
-            // A replica that the last process recreated keeps its old directory while it has no
-            // leader.
-            let was_recreated = last_registration.is_some_and(|own| !own.has_online_directory(id))
-                && has_log()
-                && !is_eligible(partition, broker_id);
-            if was_recreated {
-                continue;
-            }
-
-            let is_missing = if id == directory::LOST {
-                // A replica that was handed over, or a tiered one that this broker cannot serve, is
-                // also marked LOST, but still has its log.
-                !has_log() && (!is_tiered(image, &topic.name) || is_eligible(partition, broker_id))
-            } else {
-                !directory::is_reserved(id) && present.iter().all(|dir| dir.id != id)
-            };
-            if is_missing {
-                return Some(id);
-            }
-        }
-    }
-
-    None
-}
-
-/// Returns whether the controller may elect this broker's replica.
-fn is_eligible(partition: &PartitionRegistration, broker_id: i32) -> bool {
-    partition.isr.contains(&broker_id) || partition.elr.contains(&broker_id)
-}
-
-/// Returns whether an electable replica has an unexplained offset gap, so electing it could lose
-/// records. Known corruption is excluded: readers cannot skip it, and reporting an unclean shutdown
-/// would make the broker's healthy replicas ineligible too.
-fn has_eligible_replica_with_gap(
-    log_dirs: &LogDirs,
-    image: &MetadataImage,
-    broker_id: i32,
-) -> bool {
-    for topic in image.topics.iter() {
-        for (&index, partition) in topic.partitions.iter() {
-            if partition.replicas.len() < 2 || !is_eligible(partition, broker_id) {
-                continue;
-            }
-
-            let topic_partition = TopicPartition::new(topic.name.clone(), index);
-            let Some(log) = log_dirs.log(&topic_partition) else {
-                continue;
-            };
-
-            // Treat an I/O error like a gap, because it takes the log directory offline.
-            if !log.unexplained_gaps().is_ok_and(|gaps| gaps.is_empty()) {
-                warn!(
-                    "{topic_partition} may lack records between its segments, so the last stop \
-                     does not count as clean"
-                );
-                return true;
-            }
-        }
-    }
-
-    false
-}
 
 /// Reports failed log directories to the controller, so that it moves leadership away.
 pub(super) async fn report_failures(broker: Arc<Broker>) {
@@ -391,13 +272,6 @@ mod tests {
     use ottla_log::metadata::delta::MetadataDelta;
     use ottla_log::metadata::image::{BrokerRegistration, Provenance};
     use ottla_log::metadata::record::MetadataRecord;
-    use ottla_log::storage::config::LogConfig;
-    use ottla_log::storage::log::AppendOrigin;
-    use ottla_log::storage::log_dirs::LogDirsOptions;
-    use ottla_log::storage::meta_properties::MetaProperties;
-    use ottla_wire::common::clock::SystemClock;
-    use ottla_wire::protocol::batch::BatchBuilder;
-    use ottla_wire::protocol::compression::Compression;
     use ottla_wire::protocol::messages::{NoOpRecord, PartitionRecord, TopicRecord};
 
     #[test]
@@ -463,135 +337,5 @@ mod tests {
             ..Default::default()
         };
         assert!(!same_assignments(&first, &after(&first, partition.into())));
-    }
-
-    #[test]
-    fn a_stop_is_not_clean_if_a_disk_a_segment_or_a_log_has_gone_since() {
-        let dir = tempfile::tempdir().expect("a directory");
-        let [topic_id, present, removed] = [7, 1_000, 2_000].map(Uuid::from_u128);
-        let meta = MetaProperties {
-            cluster_id: "cluster".to_owned(),
-            node_id: 1,
-            directory_id: Some(present),
-        };
-        meta.write(dir.path(), "now").expect("written");
-
-        let start = || {
-            let options = LogDirsOptions {
-                dirs: vec![dir.path().to_owned()],
-                metadata_only_dir: None,
-                node_id: 1,
-                clock: SystemClock::shared(),
-                recovery_threads_per_data_dir: 1,
-                producer_id_expiration_ms: 1000,
-                progress: Arc::default(),
-            };
-            let log_dirs = LogDirs::open(options).expect("opened");
-            log_dirs.load_before_metadata(&|_| Arc::default());
-            log_dirs
-        };
-
-        let log_dirs = start();
-        let mut batch = BatchBuilder::new(Compression::None);
-        batch
-            .append(1, None, Some(b"value"), &[])
-            .expect("a small record");
-
-        let batch = batch.finish().expect("a batch");
-        let config = LogConfig {
-            segment_bytes: 100,
-            ..Default::default()
-        };
-
-        let log = log_dirs
-            .create(
-                &TopicPartition::new("t", 0),
-                topic_id,
-                None,
-                Arc::new(config),
-            )
-            .expect("created");
-
-        for _ in 0..3 {
-            log.append_as_leader(&batch, 0, AppendOrigin::Client)
-                .expect("appended");
-        }
-
-        log_dirs.shutdown(42);
-        let image_with = |directory, eligible: &[i32]| {
-            let mut delta = MetadataDelta::new(Arc::default());
-            delta
-                .replay(
-                    &TopicRecord {
-                        name: "t".to_owned(),
-                        topic_id,
-                        ..Default::default()
-                    }
-                    .into(),
-                )
-                .expect("a topic");
-
-            let partition = PartitionRecord {
-                topic_id,
-                partition_id: 0,
-                replicas: vec![1, 2],
-                directories: vec![directory, directory::UNASSIGNED],
-                eligible_leader_replicas: Some(eligible.to_vec()),
-                ..Default::default()
-            };
-            delta.replay(&partition.into()).expect("a partition");
-            delta.apply(Provenance::default())
-        };
-
-        for (registered, eligible, expected) in
-            [(present, 2, 42), (present, 1, -1), (removed, 2, -1)]
-        {
-            let mut image = image_with(removed, &[eligible]);
-            let own = BrokerRegistration {
-                id: 1,
-                epoch: 42,
-                directories: vec![registered],
-                ..Default::default()
-            };
-            image.cluster.brokers.insert(1, Arc::new(own));
-            assert_eq!(
-                previous_broker_epoch(&start(), &image, 1),
-                expected,
-                "a replaced disk counts only once"
-            );
-        }
-
-        let epoch_with = |directory, eligible: &[i32]| {
-            previous_broker_epoch(&start(), &image_with(directory, eligible), 1)
-        };
-        let epoch = |directory| epoch_with(directory, &[]);
-        assert_eq!(
-            [present, directory::UNASSIGNED, directory::LOST, removed].map(epoch),
-            [42, 42, 42, -1]
-        );
-        assert_eq!(epoch_with(present, &[1]), 42);
-
-        std::fs::remove_file(dir.path().join("t-0/00000000000000000001.log")).expect("removed");
-        assert_eq!(
-            epoch_with(present, &[1]),
-            42,
-            "its index makes it damage, which is repaired"
-        );
-
-        for suffix in ["log", "index", "timeindex"] {
-            std::fs::remove_file(
-                dir.path()
-                    .join(format!("t-0/00000000000000000001.{suffix}")),
-            )
-            .expect("removed");
-        }
-
-        assert_eq!(
-            (epoch_with(present, &[2]), epoch_with(present, &[1])),
-            (42, -1)
-        );
-
-        std::fs::remove_dir_all(dir.path().join("t-0")).expect("removed");
-        assert_eq!(epoch(present), EMPTY_BROKER_EPOCH);
     }
 }

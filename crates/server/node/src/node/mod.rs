@@ -10,6 +10,7 @@ mod full_disks;
 mod hand_over;
 mod housekeeping;
 mod hung_disks;
+mod last_stop;
 mod load_bar;
 mod memory_file;
 mod missing_disk;

@@ -442,6 +442,7 @@ mod tests {
             rack: None,
             directories: vec![Uuid::from_u128(directory << 100)],
             previous_broker_epoch: -1,
+            intact_logs: None,
             incarnation_id: Uuid::from_u128(incarnation << 100),
             has_backups: false,
         };

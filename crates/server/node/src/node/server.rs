@@ -1,8 +1,8 @@
 //! Node startup and shutdown. Sources: `KafkaRaftServer`, `SharedServer`, `ControllerServer`.
 //!
-//! Startup order: metrics endpoint, log directories (format, lock, check), metadata log, partition
-//! logs, ports, quorum, controller listeners, broker. The broker is registered and unfenced before
-//! clients can connect, so they see every topic. A single-node cluster does this in one commit.
+//! Startup order: metrics endpoint, log directories (format, lock, check), metadata log, ports,
+//! partition logs, quorum, controller listeners, broker. The broker is registered and unfenced
+//! before clients can connect, so they see every topic. A single node does this in one commit.
 //!
 //! Add new startup checks to the read-only steps that `serve/check.rs` also runs.
 //!
@@ -21,6 +21,7 @@ use tracing::{error, info, warn};
 
 use super::broker_role::{BrokerParts, BrokerRole};
 use super::hung_disks::DiskWatchdog;
+use super::last_stop::LastStop;
 use super::parts::{NodeParts, format_options, log_dirs_options};
 pub use super::start_error::StartError;
 use ottla_control_plane::config::tiering::TieringConfig;
@@ -47,7 +48,7 @@ use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::user_store::is_marker;
 
 use super::startup_topics::StartupTopics;
-use super::{bootstrap_check, directories, full_disks, housekeeping, pauses, troubled_disks};
+use super::{bootstrap_check, full_disks, housekeeping, pauses, troubled_disks};
 use crate::delegation_tokens;
 use crate::metrics::endpoint::MetricsSources;
 use crate::net::acceptors;
@@ -164,8 +165,15 @@ impl Server {
         let image = quorum.image();
         config.topic_policy.warn_of_unmatched_patterns(image);
         before_ports(&config, image).map_err(StartError::Config)?;
-        let previous_epoch = load_logs(&log_dirs, parts.dynamic_config(), image)?;
-        let listeners = bind_listeners(&config, &parts, &mut quorum, cluster).await?;
+        parts.dynamic_config().update(image);
+        let reserved = open_listeners(&parts, quorum.is_alone(), quorum.stored_users()).await?;
+
+        let heartbeats = config
+            .is_broker()
+            .then(|| quorum.announce_recovery(cluster));
+        let last_stop = load_logs(&log_dirs, parts.dynamic_config(), image)?;
+        drop(heartbeats);
+        let listeners = bind_listeners(&config, &parts, reserved, &mut quorum, cluster).await?;
 
         let mut incarnation_id = Uuid::random(&mut random);
         if config.is_broker() && tiering.is_some() {
@@ -176,7 +184,8 @@ impl Server {
             listeners: listeners.advertised,
             rack: config.broker_rack.clone(),
             directories: online_directory_ids(&log_dirs),
-            previous_broker_epoch: previous_epoch,
+            previous_broker_epoch: last_stop.broker_epoch,
+            intact_logs: last_stop.intact_logs,
             incarnation_id,
             has_backups: config.is_backup_enabled(),
         });
@@ -226,6 +235,9 @@ impl Server {
             None => StartOutcome::Ready(server),
         };
         if let StartOutcome::Ready(server) = &mut outcome {
+            for log in last_stop.incomplete_logs {
+                log.forget_lost_records();
+            }
             server.check_security(&config, user_store.as_deref());
         }
         Ok(outcome)
@@ -503,14 +515,12 @@ fn open_storage(
     Ok((log_dirs, quorum))
 }
 
-/// Loads the partition logs with the configs in the stored metadata. Returns the
-/// [previous broker epoch](directories::previous_broker_epoch).
+/// Loads the partition logs with the configs in the stored metadata.
 fn load_logs(
     log_dirs: &LogDirs,
     dynamic_config: &DynamicConfig,
     image: &MetadataImage,
-) -> Result<i64, StartError> {
-    dynamic_config.update(image);
+) -> Result<LastStop, StartError> {
     let current = dynamic_config.current();
     log_dirs.set_producer_id_expiration_ms(i64::from(current.producer_id_expiration_ms));
     if current.is_backup_enabled() {
@@ -519,11 +529,11 @@ fn load_logs(
     log_dirs.load_before_metadata(&|topic| dynamic_config.log_config(image, topic));
 
     let config = dynamic_config.static_config();
-    let previous_epoch = directories::previous_broker_epoch(log_dirs, image, config.node_id);
+    let last_stop = LastStop::assess(log_dirs, image, config.node_id);
     log_dirs.set_cordoned(|path| current.is_cordoned(path));
     match log_dirs.fatal_failure(&config.metadata_log_dir) {
         Some(reason) => Err(StartError::LogDirsFailed(reason)),
-        None => Ok(previous_epoch),
+        None => Ok(last_stop),
     }
 }
 
@@ -532,14 +542,14 @@ fn online_directory_ids(log_dirs: &LogDirs) -> Vec<Uuid> {
     online.map(|dir| dir.id).collect()
 }
 
-/// Reserves all ports, listens on those of the controller, and tells `quorum` its address.
+/// Listens on the controller's reserved ports, and tells `quorum` its address.
 async fn bind_listeners(
     config: &BrokerConfig,
     parts: &NodeParts,
+    (bound, ports): (Vec<BoundListener<ReservedSocket>>, Ports),
     quorum: &mut Quorum,
     cluster: &Handle,
 ) -> Result<Listeners, StartError> {
-    let (bound, ports) = open_listeners(parts, quorum.is_alone(), quorum.stored_users()).await?;
     parts
         .authentication()
         .save_crl_issuers(config)

@@ -162,6 +162,8 @@ impl QuorumThread {
                 pre_vote,
                 answer,
             } => {
+                self.check_leader_with_own_id(from, &answer)?;
+
                 // A voter grants the pre-vote of an empty node only if its own log is empty too.
                 if pre_vote && answer.error == ErrorCode::None {
                     self.note_peer_log(from, answer.granted);

@@ -90,6 +90,7 @@ fn registration(node: &Node, id: i32, port: Option<u16>) -> BrokerRegistrationRe
         rack: None,
         directories: vec![Uuid::from_u128((id as u128) << 100)],
         previous_broker_epoch: -1,
+        intact_logs: None,
         incarnation_id: Uuid::from_u128((id as u128) << 101),
         has_backups: false,
     };
