@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use ottla::protocol::messages::ProduceResponse;
 use test_support::broker::Broker;
 use test_support::connection::{Connection, fetch_request, only_partition, produce_request};
+use test_support::files::data_dir;
 use test_support::records::{batch, values};
 use test_support::wait::TIMEOUT;
 
@@ -20,6 +21,23 @@ fn read_produce_response(
         connection.receive::<ProduceRequest>(9).expect("a response");
     connection.correlation_id = last;
     response.responses.remove(0).partition_responses.remove(0)
+}
+
+#[test]
+fn a_requests_timeout_does_not_apply_to_the_sync_of_the_only_replica() {
+    let (_keep, dir) = data_dir();
+    let broker = Broker::start_with(&["--data", &dir.display().to_string()]);
+    let mut connection = broker.connect();
+    connection.create_topic("t", 1);
+
+    for offset in 0..20 {
+        let request = ProduceRequest {
+            timeout_ms: 0,
+            ..produce_request("t", 0, batch(&["a"]), -1)
+        };
+        let response = &connection.call(&request, 9).responses[0].partition_responses[0];
+        assert_eq!((response.error_code, response.base_offset), (0, offset));
+    }
 }
 
 #[test]

@@ -919,31 +919,34 @@ async fn wait_for_partitions(
         .map(|pending| pending.partition.register(&waiter))
         .collect();
 
-    // As in Kafka, the request timeout applies only to replication (`acks=all`).
+    // As in Kafka, the request timeout applies only to replication, and not to the leader's disk.
     let timeout_ms = if acks == -1 { timeout_ms } else { i32::MAX };
     let deadline =
         tokio::time::Instant::now() + Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
 
+    let mut is_late = false;
     loop {
-        pending.retain(|pending| match pending.is_complete(acks) {
-            Ok(is_complete) => !is_complete,
-            Err(error) => {
-                pending.fail(responses, error);
-                false
-            }
+        pending.retain(|pending| {
+            // This comes first, because a sync commits its records before it ends.
+            let has_timed_out = is_late && !pending.partition.syncs_as_sole_replica();
+            let error = match pending.is_complete(acks) {
+                Ok(true) => return false,
+                Ok(false) if has_timed_out => ErrorCode::RequestTimedOut,
+                Ok(false) => return true,
+                Err(error) => error,
+            };
+            pending.fail(responses, error);
+            false
         });
         if pending.is_empty() {
             return;
         }
 
-        if tokio::time::timeout_at(deadline, waiter.woken())
-            .await
-            .is_err()
-        {
-            for pending in pending {
-                pending.fail(responses, ErrorCode::RequestTimedOut);
-            }
-            return;
+        if is_late {
+            waiter.woken().await;
+        } else {
+            let woken = tokio::time::timeout_at(deadline, waiter.woken());
+            is_late = woken.await.is_err();
         }
     }
 }

@@ -53,6 +53,12 @@ impl<L: ReplicaLog> Partition<L> {
         self.sync_state.get() != IDLE
     }
 
+    /// Returns whether the only in-sync replica has a sync outstanding.
+    #[doc(hidden)]
+    pub fn syncs_as_sole_replica(&self) -> bool {
+        self.awaits_sync() && self.state().registration.isr.len() == 1
+    }
+
     /// Waits until the syncs have ended or failed. Returns early if this broker stops following,
     /// since a leader's syncs may never end.
     pub(crate) async fn wait_for_follower_sync(&self) {
