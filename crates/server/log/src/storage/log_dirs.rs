@@ -236,6 +236,8 @@ pub struct LogDirs {
     previous_broker_epoch: AtomicI64,
     last_stop: Mutex<LastStop>,
     has_recorded_page_cache: AtomicBool,
+    /// Whether the clean-shutdown files get no epoch, so that the controller assumes a crash.
+    withholds_broker_epoch: AtomicBool,
     /// The entries of the fetch time checkpoints, as they were at the start.
     fetch_times: Mutex<BTreeMap<TopicPartition, i64>>,
     /// A separate `metadata.log.dir`, which is locked and monitored but has no partitions.
@@ -337,6 +339,7 @@ impl LogDirs {
             previous_broker_epoch: AtomicI64::new(previous_broker_epoch),
             last_stop: Mutex::default(),
             has_recorded_page_cache: AtomicBool::new(false),
+            withholds_broker_epoch: AtomicBool::new(false),
             fetch_times: Mutex::default(),
             metadata_only_dir,
             dirs,
@@ -748,6 +751,8 @@ impl LogDirs {
                     .all(|duplicate| duplicate.dir != index);
 
             if closed.is_ok() && was_loaded && self.checkpoint_dir(index).is_ok() {
+                let is_withheld = self.withholds_broker_epoch.load(Ordering::Acquire);
+                let broker_epoch = if is_withheld { -1 } else { broker_epoch };
                 let written = clean_shutdown::write(&dir.path, broker_epoch);
                 let _ = dir.health.note(written);
             }

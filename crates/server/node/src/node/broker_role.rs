@@ -337,7 +337,13 @@ impl BrokerRole {
             .await_unless_hung(None, self.broker.replicas.stop_fetching())
             .await;
         let replicas = Arc::clone(&self.broker.replicas);
-        let checkpoint = spawn_blocking(move || replicas.checkpoint_fetch_times(true));
+        let checkpoint = spawn_blocking(move || {
+            let partitions = replicas.partitions();
+            if partitions.iter().any(|it| it.last_loss().is_some()) {
+                replicas.log_dirs().carry_last_stop_over();
+            }
+            replicas.checkpoint_fetch_times(true);
+        });
         disks.await_unless_hung(None, checkpoint).await;
 
         if let Some(last_backup) = last_backup {

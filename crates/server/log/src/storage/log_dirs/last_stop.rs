@@ -59,6 +59,15 @@ impl LogDirs {
         *last_stop = found.max(*last_stop);
     }
 
+    /// Makes the coming stop count as unclean if the last one still needs action, so that the next
+    /// start finds it again.
+    #[doc(hidden)]
+    pub fn carry_last_stop_over(&self) {
+        let is_recorded = self.has_recorded_page_cache.load(Ordering::Acquire);
+        self.withholds_broker_epoch
+            .store(!is_recorded, Ordering::Release);
+    }
+
     /// Records this run's page cache, once `is_recovered` says that the last stop needs no further
     /// action. Call it periodically.
     #[doc(hidden)]
