@@ -182,6 +182,8 @@ async function start({ properties = {}, data, topics, schemaRegistry = false, no
   } else {
     options.push("--data", ownData, "--new-cluster");
   }
+  // A test has no use for records that survive a power failure.
+  if (!options.includes("--ephemeral")) options.push("--override", `log.flush.interval.messages=${2n ** 63n - 1n}`);
   for (const [name, value] of Object.entries(properties)) options.push("--override", `${name}=${value}`);
 
   const shared = { env: { KAFKA_LOG: "warn", ...process.env }, pipe: directory.pipe, log: "" };

@@ -178,6 +178,9 @@ class Broker:
                 self._options += ["--ephemeral", "--override", f"log.dirs={own_data}"]
             else:
                 self._options += ["--data", own_data, "--new-cluster"]
+            if "--ephemeral" not in self._options:
+                # A test has no use for records that survive a power failure.
+                self._options += ["--override", f"log.flush.interval.messages={2**63 - 1}"]
             for name, value in (properties or {}).items():
                 text = str(value).lower() if isinstance(value, bool) else str(value)
                 self._options += ["--override", f"{name}={text}"]
