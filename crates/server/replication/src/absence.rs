@@ -19,7 +19,8 @@ use ottla_log::storage::log::LastWrite;
 use ottla_wire::protocol::batch::Batches;
 
 /// Returns for how long after a follower's fetch the leader keeps tombstones for it. Without the
-/// minimum, a throttled copy of a topic with a tiny `delete.retention.ms` could start over for ever.
+/// minimum, a throttled copy of a topic with a tiny `delete.retention.ms` could start over for
+/// ever.
 pub(crate) fn hold_ms(delete_retention_ms: i64) -> i64 {
     delete_retention_ms.max(30_000)
 }

@@ -45,8 +45,8 @@ impl GroupCommit {
         }
     }
 
-    /// Enables group commit for the partition's log if its config may require fsyncs. Called whenever
-    /// the log or its config changes.
+    /// Enables group commit for the partition's log if its config may require fsyncs. Called
+    /// whenever the log or its config changes.
     pub(crate) fn serve(&self, partition: &Arc<Partition>) {
         let may_sync = |log: &Arc<Log>| log.has_flush_settings() || log.config().syncs_sole_replica;
         let (Some(runtime), Some(log)) = (&self.runtime, partition.log().ok().filter(may_sync))

@@ -44,7 +44,7 @@ pub fn read_cached(file: &File, buffer: &mut [u8], position: u64) -> Result<(), 
 }
 
 /// Identifies the page cache of the file system that holds `path`: the boot and, where `/sys` shows
-/// it, the file system's instance. That changes when the disk is mounted anew, but is the same in
+/// it, the file system's instance. That changes when the disk is mounted again, but is the same in
 /// every container and mount namespace.
 pub fn page_cache_id(path: &Path) -> Option<String> {
     let boot_id = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;

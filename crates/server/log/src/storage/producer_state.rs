@@ -451,8 +451,8 @@ impl ProducerState {
         self.expiration_ms = expiration_ms;
     }
 
-    /// Differs: Kafka goes by the timestamps of the records alone, also when it loads a snapshot. So
-    /// it can forget a producer of old records between a batch and its retry.
+    /// Differs: Kafka goes by the timestamps of the records alone, also when it loads a snapshot.
+    /// So it can forget a producer of old records between a batch and its retry.
     pub(super) fn remove_expired(&mut self, now_ms: i64) {
         let expiration_ms = self.expiration_ms;
         self.producers.retain(|_, entry| {

@@ -57,7 +57,8 @@ impl Leader {
         .map(|(name, value)| (name.to_owned(), value.to_owned()))
         .into();
 
-        let config = Arc::new(BrokerConfig::from_properties(&properties).expect("valid"));
+        let config = BrokerConfig::from_properties(&properties).expect("valid");
+        let config = Arc::new(config.ephemeral());
         let mut server = Server::start(config, SystemClock::shared(), Arc::default())
             .await
             .expect("started");

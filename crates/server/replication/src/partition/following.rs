@@ -168,8 +168,8 @@ impl<L: ReplicaLog> Partition<L> {
         self.gaps().is_repair_over = true;
     }
 
-    /// Returns the replicas that have yet to say whether they have the offsets that are missing from
-    /// this leader's log.
+    /// Returns the replicas that have yet to say whether they have the offsets that are missing
+    /// from this leader's log.
     #[doc(hidden)]
     pub fn awaited_replicas(&self) -> Vec<i32> {
         self.gaps().awaited_replicas.clone().unwrap_or_default()

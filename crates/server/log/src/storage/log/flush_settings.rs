@@ -112,8 +112,8 @@ impl Log {
         requires_syncs(&self.config())
     }
 
-    /// Sets whether this replica leads with no other in the ISR. Its earlier records then get a sync
-    /// too, because the replicas that have left may never be elected.
+    /// Sets whether this replica leads with no other in the ISR. Its earlier records then get a
+    /// sync too, because the replicas that have left may never be elected.
     #[doc(hidden)]
     pub fn set_sole_replica(&self, is_sole: bool) {
         let was_sole = self.syncs.is_sole_replica.swap(is_sole, Ordering::AcqRel);

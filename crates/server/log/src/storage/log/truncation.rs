@@ -265,9 +265,9 @@ impl Log {
         self.note(emptied)
     }
 
-    /// Like [`Log::truncate_fully_and_start_at`], for a log that is about to be filled again, so its
-    /// files are not kept for `file.delete.delay.ms`. Returns false, and does nothing, while the log
-    /// is being compacted or moved to another directory, which would keep the old records.
+    /// Like [`Log::truncate_fully_and_start_at`], for a log that is about to be filled again, so
+    /// its files are not kept for `file.delete.delay.ms`. Returns false, and does nothing, while
+    /// the log is being compacted or moved to another directory, which would keep the old records.
     #[doc(hidden)]
     pub fn clear_for_refill(&self, offset: i64) -> Result<bool, StorageError> {
         let Some(_exclusive) = self.cleaning.begin() else {

@@ -60,7 +60,8 @@ impl Cluster {
                     .map(|(name, value)| ((*name).to_owned(), (*value).to_owned())),
             );
 
-            let config = Arc::new(BrokerConfig::from_properties(&properties).expect("valid"));
+            let config = BrokerConfig::from_properties(&properties).expect("valid");
+            let config = Arc::new(config.ephemeral());
             let mut server = Server::start(config, SystemClock::shared(), Arc::default())
                 .await
                 .expect("started");
