@@ -1,6 +1,7 @@
 //! The simulator's command-line options, and two internal subcommands for its child processes.
 
 use std::ffi::OsString;
+use std::fmt::Debug;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -12,8 +13,18 @@ use crate::faults::{FAULTS, Fault, TIER_FAULTS};
 use crate::history::{ROUNDS, runs_for_all_fault_pairs};
 use crate::kernel::tracee::exec_traced;
 use crate::load::ClientTask;
+use crate::routine::OPERATIONS;
 use crate::runs::{self, Options, Seeds, TieredRuns};
 use crate::world::Programs;
+
+/// Returns the choice that `--tell` prints as `name`.
+fn parse_name<T: Copy + Debug>(name: &str, choices: &[T]) -> Result<T, String> {
+    let names = Vec::from_iter(choices.iter().map(|choice| format!("{choice:?}")));
+    let index = names.iter().position(|known| known == name);
+    index
+        .map(|index| choices[index])
+        .ok_or_else(|| format!("the names are {}", names.join(", ")))
+}
 
 fn command() -> Command {
     let number = |name: &'static str, help: String| {
@@ -73,16 +84,16 @@ fn command() -> Command {
                 .long("fault")
                 .value_name("NAME")
                 .value_parser(|name: &str| {
-                    let all = [FAULTS, TIER_FAULTS, &[Fault::LongAbsence]].concat();
-                    let names = || all.iter().map(|fault| format!("{fault:?}"));
-                    let found = names()
-                        .position(|known| known == name)
-                        .map(|index| all[index]);
-                    found.ok_or_else(|| {
-                        format!("the faults are {}", names().collect::<Vec<_>>().join(", "))
-                    })
+                    parse_name(name, &[FAULTS, TIER_FAULTS, &[Fault::LongAbsence]].concat())
                 })
                 .help("Adds this fault to every round, under the name that --tell prints"),
+            Arg::new("operation")
+                .long("operation")
+                .value_name("NAME")
+                .value_parser(|name: &str| parse_name(name, &OPERATIONS))
+                .help("Begins every history with this routine operation [default: each in turn]"),
+            flag("faults-only", "Begins no history with a routine operation")
+                .conflicts_with("operation"),
             flag(
                 "tiered",
                 "Gives every history tiered topics [default: one in three]",
@@ -173,6 +184,12 @@ pub fn run() -> Result<bool> {
         },
     };
 
+    let operations = match matches.get_one("operation") {
+        Some(&operation) => vec![operation],
+        None if matches.get_flag("faults-only") => Vec::new(),
+        None => OPERATIONS.to_vec(),
+    };
+
     runs::run(&Options {
         programs: Programs {
             ottla,
@@ -182,6 +199,7 @@ pub fn run() -> Result<bool> {
         seeds,
         rounds: number("rounds").unwrap_or(ROUNDS),
         focus,
+        operations,
         tiered,
         time_limit: number("seconds").map_or(Duration::MAX, Duration::from_secs),
         jobs: number("jobs").map_or(usize::MAX, |jobs| jobs.max(1) as usize),

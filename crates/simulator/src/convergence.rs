@@ -8,8 +8,7 @@ use crate::damage::FileKind;
 use crate::faults::{STOP_TIMEOUT_NS, active_machines};
 use crate::kernel::{MILLISECOND, SECOND};
 use crate::load::{Role, is_written_by_writer};
-use crate::operator::WIDE_TOPIC;
-use crate::plan::TOPICS;
+use crate::plan::{TOPICS, WIDE_TOPIC};
 use crate::service;
 use crate::violation::Violation;
 use crate::world::{World, find_registered_machine};
@@ -171,8 +170,8 @@ fn retire_duplicate_nodes(world: &mut World<'_>) {
     }
 }
 
-/// Returns the first reason why the cluster has not converged, or `None` if it has.
-pub(crate) fn why_not_converged(world: &World<'_>) -> Option<String> {
+/// Returns a node that is not in service, or a partition that is not in sync.
+pub(crate) fn why_not_in_sync(world: &World<'_>) -> Option<String> {
     let image = world.checker.image();
     for machine in world.machines.iter().filter(|machine| !machine.is_retired) {
         let is_broker = world.plan.brokers.contains(&machine.node_id);
@@ -209,6 +208,16 @@ pub(crate) fn why_not_converged(world: &World<'_>) -> Option<String> {
         }
     }
 
+    None
+}
+
+/// Returns the first reason why the cluster has not converged, or `None` if it has.
+pub(crate) fn why_not_converged(world: &World<'_>) -> Option<String> {
+    if let Some(reason) = why_not_in_sync(world) {
+        return Some(reason);
+    }
+
+    let image = world.checker.image();
     if let Some(throttle) = find_throttle(&image) {
         return Some(format!("the balancer keeps {throttle}"));
     }

@@ -15,8 +15,9 @@ use crate::kernel::{MILLISECOND, ProcessId, SECOND};
 use crate::load::{
     INPUT_TOPIC, OFFSETS_TOPIC, REMOTE_METADATA, Role, TIERING_TOPICS, TRANSACTIONS_TOPIC,
 };
-use crate::operator::{FormatMode, TierMode, WIDE_TOPIC, may_delete_records};
-use crate::plan::{CONTROLLER_PORT, MIN_INSYNC_REPLICAS, TOPICS};
+use crate::open_transaction;
+use crate::operator::{FormatMode, TierMode, may_delete_records};
+use crate::plan::{CONTROLLER_PORT, MIN_INSYNC_REPLICAS, TOPICS, WIDE_TOPIC};
 use crate::service;
 use crate::store::{ActiveFault, STORE, StoreFault};
 use crate::trigger::{FaultTrigger, NodeActivity};
@@ -345,9 +346,11 @@ impl FaultRound {
             Fault::KillAll => everybody
                 .into_iter()
                 .try_for_each(|other| self.bring_down(world, Fault::Kill, other))?,
-            Fault::PowerCutAll => everybody
-                .into_iter()
-                .try_for_each(|other| self.bring_down(world, Fault::PowerCut, other))?,
+            Fault::PowerCutAll => {
+                self.reverts
+                    .extend(everybody.iter().copied().map(RevertAction::Start));
+                open_transaction::cut_power(world, &everybody)?;
+            }
             Fault::Pause => self.pause(world, world.machines[index].process()),
             Fault::ShortLife => {
                 self.bring_down(world, Fault::Stop, index)?;
@@ -690,6 +693,7 @@ impl FaultRound {
                 (OFFSETS_TOPIC, 0),
                 (OFFSETS_TOPIC, 1),
                 (TRANSACTIONS_TOPIC, 0),
+                (TRANSACTIONS_TOPIC, 1),
                 ("__share_group_state", 0),
                 (REMOTE_METADATA, 0),
             ];

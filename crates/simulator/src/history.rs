@@ -1,5 +1,7 @@
 //! A history is one simulation run: bootstrap a cluster, inject faults under load, and verify it.
 //!
+//! A routine operation comes first, while the cluster has seen no fault.
+//!
 //! Each round injects one pair of faults plus some random ones; consecutive seeds cover all ordered
 //! pairs. The faults are then reverted in random order, and the cluster must converge.
 //!
@@ -29,6 +31,7 @@ use crate::kernel::disk::{DiskImage, Health};
 use crate::load::{INPUT_TOPIC, Role};
 use crate::operator::TierMode;
 use crate::recovery;
+use crate::routine::{self, Operation};
 use crate::violation::require;
 use crate::world::{Client, World, topics};
 
@@ -43,8 +46,13 @@ pub(crate) fn run_simulation(
     seed: u64,
     rounds: u64,
     focus: Option<Fault>,
+    operation: Option<Operation>,
 ) -> Result<()> {
     bootstrap(world)?;
+    if let Some(operation) = operation {
+        routine::run(world, operation)?;
+    }
+
     let mut old_disks = copy_disks(world)?;
     let background_faults: Vec<_> = (0..world.random.below(4))
         .map(|_| pick(&mut world.random, BACKGROUND_FAULTS))

@@ -8,7 +8,8 @@
 //! | `plan`, `machine`, `world` | the cluster's configuration, state and event loop |
 //! | `store` | the object store of tiered topics |
 //! | `load`, `operator` | client workloads and admin actions |
-//! | `faults`, `absence`, `trigger`, `damage`, `corruption` | fault injection |
+//! | `faults`, `absence`, `open_transaction`, `trigger`, `damage`, `corruption` | fault injection |
+//! | `routine`, `meter` | routine operations, and what they cost |
 //! | `checker`, `service`, `exit_reasons` | checks of safety invariants, availability and node exits |
 //! | `convergence`, `recovery` | the end of a round's faults, and the last phase of a history |
 //! | `history`, `runs` | one seeded run (a *history*), and batches of runs |
@@ -29,9 +30,12 @@ mod history;
 mod kernel;
 mod load;
 mod machine;
+mod meter;
+mod open_transaction;
 mod operator;
 mod plan;
 mod recovery;
+mod routine;
 mod runs;
 mod service;
 mod store;

@@ -10,7 +10,7 @@ use ottla_log::metadata::image::MetadataImage;
 use crate::checker::Node;
 use crate::damage::{Damage, FileKind};
 use crate::kernel::network::Host;
-use crate::kernel::{DiskId, FSTAB, MOUNTINFO, ProcessId};
+use crate::kernel::{BOOT_ID, DiskId, FSTAB, MOUNTINFO, ProcessId};
 
 /// The state of one node process, from its start to its exit.
 #[derive(Default)]
@@ -71,6 +71,8 @@ pub(crate) struct Machine {
     /// The indexes in `disks` of the disks listed in `log.dirs`.
     pub(crate) data_disks: Vec<usize>,
     pub(crate) life: Option<Incarnation>,
+    /// How often the machine has lost its power. Each time gives it a new boot ID.
+    pub(crate) power_cuts: u64,
     /// When to restart the node if it is down. `None` leaves it down.
     pub(crate) starts_at_ns: Option<u64>,
     /// The indexes of the disks that are not mounted.
@@ -114,8 +116,8 @@ impl Machine {
             .collect()
     }
 
-    /// Writes the machine's simulated `fstab` and `mountinfo` files.
-    pub(crate) fn write_mount_tables(&self, has_fstab: bool) -> std::io::Result<()> {
+    /// Writes the machine's simulated `fstab`, `mountinfo` and `boot_id` files.
+    pub(crate) fn write_system_files(&self, has_fstab: bool) -> std::io::Result<()> {
         let point = |place: usize| {
             self.directory
                 .join(format!("disk{place}"))
@@ -131,16 +133,21 @@ impl Machine {
         let mountinfo_lines = (1..)
             .zip(["/".to_owned()].into_iter().chain(mounted))
             .map(|(id, point)| format!("{id} 1 8:{id} / {point} rw - xfs disk rw\n"));
+        let boot_id = format!(
+            "{:08x}-0000-4000-8000-{:012x}\n",
+            self.host, self.power_cuts
+        );
 
-        for (name, table) in [
+        for (name, content) in [
             (FSTAB, fstab_lines.collect::<String>()),
             (MOUNTINFO, mountinfo_lines.collect()),
+            (BOOT_ID, boot_id),
         ] {
             let path = self.directory.join(name.trim_start_matches('/'));
             path.parent()
                 .into_iter()
                 .try_for_each(std::fs::create_dir_all)?;
-            std::fs::write(path, table)?;
+            std::fs::write(path, content)?;
         }
 
         Ok(())

@@ -6,17 +6,15 @@ use ottla_log::metadata::image::ConfigResource;
 use serde_json::{Value, json};
 
 use crate::chance::{pick, random_in};
-use crate::kernel::ProcessId;
 use crate::kernel::network::Host;
+use crate::kernel::{ProcessId, SECOND};
 use crate::load::{INPUT_TOPIC, OUTPUT_TOPIC, REMOTE_OWNER_TOPIC, TABLE_TOPIC};
 use crate::machine::Machine;
-use crate::plan::Topic;
+use crate::plan::{Topic, WIDE_PARTITIONS, WIDE_TOPIC};
 use crate::world::World;
 
-/// A topic with enough partitions on two brokers to exceed every threshold that changes a node's
-/// behavior. The highest is 250, for batched leadership handover.
-pub(crate) const WIDE_TOPIC: &str = "crowd";
-const WIDE_PARTITIONS: usize = 260;
+/// A topic, a partition's index, and its replicas.
+pub(crate) type Assignment = (String, i32, Vec<Host>);
 
 /// How a controller of a dynamic quorum is formatted.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -165,6 +163,31 @@ impl World<'_> {
                  {replication_factor}{config}"
             ),
         )
+    }
+
+    /// Creates a topic with these replicas for each partition, and waits for that.
+    pub(crate) fn create_on(
+        &mut self,
+        topic: &str,
+        partitions: &[Vec<Host>],
+        configs: &[String],
+    ) -> Result<()> {
+        let list = |replicas: &Vec<Host>| Vec::from_iter(replicas.iter().map(Host::to_string));
+        let lists = Vec::from_iter(partitions.iter().map(|replicas| list(replicas).join(":")));
+        let mut options = format!(
+            "--create --topic {topic} --replica-assignment {}",
+            lists.join(",")
+        );
+        options.extend(configs.iter().map(|config| format!(" --config {config}")));
+
+        let tool = self.ask("topics", &options)?;
+        self.finish_tool(tool)?;
+        self.await_metadata()
+    }
+
+    /// Gives all brokers, and so the checker, time to get the metadata that a tool has changed.
+    fn await_metadata(&mut self) -> Result<()> {
+        self.run_for(SECOND / 2)
     }
 
     pub(crate) fn delete(&mut self, topic: &str) -> Result<ProcessId> {
@@ -359,6 +382,22 @@ impl World<'_> {
             &format!("--reassignment-json-file {file} {action}"),
         )
         .map(drop)
+    }
+
+    /// Starts these reassignments, and returns the name of the file that lists them.
+    pub(crate) fn assign_all(
+        &mut self,
+        assignments: &[Assignment],
+        options: &str,
+    ) -> Result<String> {
+        let plan = |(topic, partition, replicas): &Assignment| json!({ "topic": topic, "partition": partition, "replicas": replicas });
+        let file = self.file(&Vec::from_iter(assignments.iter().map(plan)))?;
+
+        let options = format!("--reassignment-json-file {file} --execute --additional {options}");
+        let tool = self.ask("reassign-partitions", &options)?;
+        self.finish_tool(tool)?;
+        self.await_metadata()?;
+        Ok(file)
     }
 
     /// Makes a broker the preferred leader of the partitions of `topics` that it has a replica of.

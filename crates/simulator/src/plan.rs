@@ -18,6 +18,11 @@ pub(crate) const CONTROLLER_PORT: u16 = 9093;
 pub(crate) const MIN_INSYNC_REPLICAS: usize = 2;
 pub(crate) const OFFSETS_PARTITIONS: i32 = 2;
 
+/// A topic with enough partitions on two brokers to exceed every threshold that changes a node's
+/// behavior. The highest is 250, for batched leadership handover.
+pub(crate) const WIDE_TOPIC: &str = "crowd";
+pub(crate) const WIDE_PARTITIONS: usize = 260;
+
 pub(crate) struct Topic {
     pub(crate) name: &'static str,
     pub(crate) partitions: i32,
@@ -425,7 +430,7 @@ const SETTINGS: &str = "
 controller.listener.names=CONTROLLER
 auto.create.topics.enable=false
 offsets.topic.replication.factor=3
-transaction.state.log.num.partitions=1
+transaction.state.log.num.partitions=2
 transaction.state.log.replication.factor=3
 transaction.state.log.min.isr=2
 transaction.abort.timed.out.transaction.cleanup.interval.ms=3000

@@ -14,6 +14,7 @@ use ottla_wire::internal::sync::Mutex;
 use crate::faults::Fault;
 use crate::history;
 use crate::kernel::SECOND;
+use crate::routine::Operation;
 use crate::violation::Violation;
 use crate::world::{Programs, World};
 
@@ -49,6 +50,8 @@ pub(crate) struct Options {
     pub(crate) rounds: u64,
     /// A fault to inject in every round, in addition to the others.
     pub(crate) focus: Option<Fault>,
+    /// The routine operations, which consecutive seeds take in turn.
+    pub(crate) operations: Vec<Operation>,
     pub(crate) tiered: TieredRuns,
     /// The time limit after which no new simulation run starts.
     pub(crate) time_limit: Duration,
@@ -113,12 +116,15 @@ fn run_seed(seed: u64, options: &Options) -> Result<(Outcome, String)> {
         root.path(),
     );
 
-    let failure = history::run_simulation(&mut world, seed, options.rounds, options.focus)
-        .err()
-        .map(|error| match error.downcast::<Violation>() {
-            Ok(Violation { invariant, detail }) => (invariant, detail),
-            Err(error) => ("the simulator failed", format!("{error:#}")),
-        });
+    let index = seed.checked_rem(options.operations.len() as u64);
+    let operation = index.map(|index| options.operations[index as usize]);
+    let failure =
+        history::run_simulation(&mut world, seed, options.rounds, options.focus, operation)
+            .err()
+            .map(|error| match error.downcast::<Violation>() {
+                Ok(Violation { invariant, detail }) => (invariant, detail),
+                Err(error) => ("the simulator failed", format!("{error:#}")),
+            });
     if options.keep.is_some() {
         world.store.save(&root.path().join("bucket"))?;
     }

@@ -7,11 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use nix::sys::signal::Signal;
 use ottla_log::metadata::image::MetadataImage;
 use ottla_wire::common::random::Random;
 
+use crate::checker::durability::SYNC_TIMEOUT_NS;
 use crate::checker::elections::Candidate;
 use crate::checker::{DataLoss, InvariantChecker, files};
 use crate::exit_reasons::{EXIT_MESSAGES, ExitCause};
@@ -21,9 +22,10 @@ use crate::kernel::tracee::Program;
 use crate::kernel::{
     Event, FileOperation, Kernel, MILLISECOND, ProcessExit, ProcessId, SECOND, WALL_OFFSET_NS,
 };
-use crate::load::{ClientTask, Role};
+use crate::load::{ClientTask, Report, Role};
 use crate::machine::{Incarnation, Machine};
-use crate::plan::{BROKER_PORT, ClusterPlan, TOPICS, servers};
+use crate::meter::Meter;
+use crate::plan::{BROKER_PORT, ClusterPlan, TOPICS, WIDE_TOPIC, servers};
 use crate::store::{CompletedRequest, Operation, STORE, STORE_PORT, Store};
 use crate::trigger::{FaultTrigger, NodeActivity, REBUILD_LOG_MESSAGE, TriggerAction};
 use crate::violation::require;
@@ -57,6 +59,10 @@ pub(crate) struct World<'a> {
     pub(crate) triggers: Vec<FaultTrigger>,
     /// The exit status (if finished) and output of each admin tool process.
     pub(crate) tools: BTreeMap<ProcessId, (Option<ProcessExit>, String)>,
+    /// The clients whose open transaction has lost a record, each with that record.
+    pub(crate) forbidden_commits: BTreeMap<ProcessId, String>,
+    /// Measures the nodes during a routine operation.
+    pub(crate) meter: Option<Meter>,
     /// The config that a node has suggested for reclaiming ownership of the bucket.
     pub(crate) takeover: Option<String>,
     /// Whether a file was ever corrupted or made unreadable.
@@ -130,6 +136,8 @@ impl<'a> World<'a> {
             clients,
             triggers,
             tools,
+            forbidden_commits: BTreeMap::new(),
+            meter: None,
             takeover: None,
             was_damaged: false,
             rejected_connections: 0,
@@ -204,7 +212,7 @@ impl<'a> World<'a> {
             OPERATOR_HOST,
             &self.programs.ottla,
             directory,
-            command.split(' ').map(str::to_owned).collect(),
+            command.split_whitespace().map(str::to_owned).collect(),
             4096,
         )?;
         self.tools.insert(process, (None, String::new()));
@@ -217,6 +225,21 @@ impl<'a> World<'a> {
         self.kernel.kill(tool);
         let (end, output) = &self.tools[&tool];
         Ok((*end != Some(ProcessExit::Exit(0))).then(|| output.clone()))
+    }
+
+    /// Waits for a tool that must succeed.
+    pub(crate) fn finish_tool(&mut self, tool: ProcessId) -> Result<()> {
+        let failure = self.wait_for_tool_error(tool)?;
+        ensure!(failure.is_none(), "a tool has failed: {failure:?}");
+        Ok(())
+    }
+
+    /// Returns what a client of [`World::run_once_as`] has reported so far.
+    pub(crate) fn reports(&self, client: ProcessId) -> impl Iterator<Item = Report> {
+        let (_, output) = &self.tools[&client];
+        output
+            .lines()
+            .filter_map(|line| serde_json::from_str(line).ok())
     }
 
     /// Returns the brokers' addresses in a random order.
@@ -296,7 +319,7 @@ impl<'a> World<'a> {
             return Ok(());
         }
 
-        machine.write_mount_tables(self.plan.has_fstab)?;
+        machine.write_system_files(self.plan.has_fstab)?;
         let host = machine.host;
         let directory = machine.directory.clone();
         self.log_event(&format!("node {host}"), "is started");
@@ -364,8 +387,26 @@ impl<'a> World<'a> {
         Ok(())
     }
 
+    /// Returns whether a node was able to sync the logs that have lost their followers.
+    fn had_time_to_sync(&self, index: usize) -> bool {
+        let machine = &self.machines[index];
+        let image = self.checker.image();
+        let is_undisturbed =
+            |life: &Incarnation| life.unreachable_at_ns + SYNC_TIMEOUT_NS <= self.kernel.now_ns;
+
+        machine.is_ready()
+            && machine.life.as_ref().is_some_and(is_undisturbed)
+            && find_registered_machine(&self.machines, &image, machine.id()) == Some(index)
+            // Hundreds of logs take longer.
+            && image.topics.topic(WIDE_TOPIC).is_none()
+    }
+
     /// Kills a node, and leaves it down.
     pub(crate) fn kill(&mut self, index: usize) {
+        if self.had_time_to_sync(index) {
+            self.checker.note_time_to_sync(self.machines[index].id());
+        }
+
         self.machines[index].starts_at_ns = None;
         if let Some(life) = self.machines[index].life.take() {
             self.log_event(&format!("node {}", self.machines[index].host), "is killed");
@@ -378,6 +419,7 @@ impl<'a> World<'a> {
 
     pub(crate) fn cut_power(&mut self, index: usize) -> Result<()> {
         self.kill(index);
+        self.machines[index].power_cuts += 1;
         let machine = &self.machines[index];
         self.log_event(&format!("node {}", machine.host), "loses its power");
         self.checker
@@ -385,8 +427,8 @@ impl<'a> World<'a> {
         self.kernel.cut_power(machine.host, &machine.disks)
     }
 
-    /// Stops a node with SIGTERM, followed by SIGKILL after `timeout_ns`.
-    pub(crate) fn stop(&mut self, index: usize, timeout_ns: u64) -> Result<()> {
+    /// Sends SIGTERM to a node if it runs.
+    pub(crate) fn terminate(&mut self, index: usize) -> Result<()> {
         if let Some(life) = &mut self.machines[index].life {
             life.is_stopping = true;
             let process = life.process;
@@ -396,6 +438,14 @@ impl<'a> World<'a> {
             );
             self.kernel.terminate(process)?;
             self.on_activity_start(index, NodeActivity::Stop);
+        }
+        Ok(())
+    }
+
+    /// Stops a node with SIGTERM, followed by SIGKILL after `timeout_ns`.
+    pub(crate) fn stop(&mut self, index: usize, timeout_ns: u64) -> Result<()> {
+        if let Some(process) = self.machines[index].process() {
+            self.terminate(index)?;
             self.run_until(timeout_ns, |world| {
                 world.machines[index].process() != Some(process)
             })?;
@@ -461,7 +511,17 @@ impl<'a> World<'a> {
         id: &str,
         topics: Vec<(String, i32)>,
     ) -> Result<ProcessId> {
-        let process = self.spawn_client(role, id, OPERATOR_HOST, topics)?;
+        self.run_once_on(OPERATOR_HOST, role, id, topics)
+    }
+
+    pub(crate) fn run_once_on(
+        &mut self,
+        host: Host,
+        role: Role,
+        id: &str,
+        topics: Vec<(String, i32)>,
+    ) -> Result<ProcessId> {
+        let process = self.spawn_client(role, id, host, topics)?;
         self.tools.insert(process, (None, String::new()));
         Ok(process)
     }
@@ -530,6 +590,7 @@ impl<'a> World<'a> {
                 .flatten()
                 .fold(deadline_ns, u64::min);
             let event = self.kernel.run_until(due_ns)?;
+            self.checker.now_ns = self.kernel.now_ns;
 
             if self.plan.tiering.is_some() {
                 self.checker
@@ -798,6 +859,10 @@ impl<'a> World<'a> {
             return Ok(());
         };
 
+        if let Some(meter) = &mut self.meter {
+            meter.on_file_change(machine, path);
+        }
+
         let has_suffix = |suffix| path.to_string_lossy().ends_with(suffix);
         let is_under_mount = machine
             .missing_disks
@@ -886,6 +951,10 @@ impl<'a> World<'a> {
             "{}: {line}",
             who.unwrap_or_default()
         );
+        if let Some((meter, index)) = self.meter.as_mut().zip(index) {
+            meter.on_line(self.machines[index].host, &line, self.kernel.now_ns);
+        }
+
         if let Some(index) = index
             && line.contains(REBUILD_LOG_MESSAGE)
         {
@@ -929,6 +998,14 @@ impl<'a> World<'a> {
             "nothing_spins",
             "a program loops without a system call"
         );
+
+        if let Some(record) = self.forbidden_commits.remove(&process) {
+            require!(
+                end != ProcessExit::Exit(0),
+                "commits_have_their_records",
+                "a commit succeeds, although a power cut has lost its record {record}"
+            );
+        }
 
         let restart_at_ns = Some(self.kernel.now_ns + SECOND);
         if let Some((tool, _)) = self.tools.get_mut(&process) {

@@ -31,7 +31,7 @@ pub(super) fn starts_balancer_move(
         && new.adding_replicas.iter().all(is_marked)
 }
 
-/// Returns any configured throttle. In a simulation, only the balancer sets throttles.
+/// Returns any configured throttle. Outside a routine operation, only the balancer sets one.
 pub(crate) fn find_throttle(image: &MetadataImage) -> Option<String> {
     let is_throttle = |name: &str| {
         throttle_markers::SIDES

@@ -69,7 +69,7 @@ impl InvariantChecker {
             .map(|_| (topic.id, partition.partition))
     }
 
-    /// Records each partition's end and last committed offset on a starting node's disk.
+    /// Records each partition's last committed offset on a starting node's disk.
     pub(crate) fn on_node_start(&mut self, node: &Node) {
         self.at_start.retain(|(id, _), _| *id != node.id);
         for (&key, ledger) in self
@@ -77,15 +77,13 @@ impl InvariantChecker {
             .iter()
             .filter(|(key, _)| self.metadata.image().topics.topic_by_id(key.0).is_some())
         {
-            let replica = self.replica(node, key, 0);
-            let end = replica.last_key_value().map_or(0, |(last, _)| last + 1);
-            self.ends_at_start.insert((node.id, key), end);
-
             if self.amnesia.contains_key(&node.id)
                 || self.is_replica_damaged(node.id, &ledger.topic, key.1)
             {
                 continue;
             }
+
+            let replica = self.replica(node, key, 0);
             let is_committed =
                 |(offset, record): &(i64, _)| ledger.records.get(offset) == Some(record);
             if let Some((offset, _)) = replica.into_iter().rfind(is_committed) {

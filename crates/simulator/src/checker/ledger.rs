@@ -5,8 +5,8 @@
 //! that permits the loss may not have been observed yet.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
-use std::ops::Range;
 
+use super::durability::Durability;
 use super::objects::RemoteObjects;
 use super::retention::Retention;
 use super::segments::{Record, RecordKind, Records, first_marker, visible_records};
@@ -32,8 +32,9 @@ pub(super) struct ReferenceLog {
     /// The end of the log after the last permitted loss. Below it, replicas may have compacted by
     /// markers and tombstones that were lost.
     pub(super) exact_from: i64,
-    /// The offsets whose records their producer may write once more.
-    pub(super) repeatable: Vec<Range<i64>>,
+    pub(super) durability: Durability,
+    /// The size of the batches in all fetch responses.
+    pub(super) fetched_bytes: u64,
     /// The first suspected violation since the cluster last converged.
     pub(super) suspect_violation: Option<Violation>,
     /// Whether an election since the last convergence could lose records in Apache Kafka too.
@@ -199,7 +200,6 @@ impl ReferenceLog {
         // state.
         self.visible()
             .range(self.deletable_below..)
-            .filter(|(offset, _)| !self.repeatable.iter().any(|range| range.contains(offset)))
             .find(|(_, record)| record.value.is_some() && !seen.insert(&record.value))
             .map(|(&offset, _)| offset)
     }
@@ -341,25 +341,6 @@ mod tests {
                 Some("committed_records_survive")
             ]
         );
-    }
-
-    #[test]
-    fn a_repeatable_record_may_come_twice_and_no_other() {
-        let duplicate = |records| {
-            let mut ledger = ReferenceLog {
-                records: log(records),
-                ..Default::default()
-            };
-            ledger.repeatable.push(0..1);
-            ledger.duplicate()
-        };
-
-        assert_eq!(duplicate(&[(0, "a", "1"), (1, "a", "1")]), None);
-        assert_eq!(
-            duplicate(&[(0, "a", "1"), (1, "a", "1"), (2, "a", "1")]),
-            Some(2)
-        );
-        assert_eq!(duplicate(&[(1, "b", "2"), (2, "b", "2")]), Some(2));
     }
 
     #[test]

@@ -6,6 +6,7 @@
 
 pub(crate) mod balancer;
 mod compaction;
+pub(crate) mod durability;
 pub(crate) mod elections;
 pub(crate) mod files;
 mod ledger;
@@ -13,7 +14,6 @@ mod metadata;
 mod objects;
 mod reports;
 mod retention;
-mod retries;
 pub(crate) mod segments;
 mod sessions;
 mod shares;
@@ -35,6 +35,7 @@ use ottla_log::raft::snapshot::SnapshotId;
 use ottla_log::raft::voters::VoterSet;
 use ottla_wire::common::uuid::Uuid;
 
+use self::durability::Durability;
 use self::elections::{Elections, last_known_leader};
 use self::ledger::ReferenceLog;
 use self::metadata::Metadata;
@@ -47,7 +48,8 @@ use crate::damage::Damage;
 use crate::kernel::ProcessId;
 use crate::kernel::network::SocketId;
 use crate::load::{
-    INPUT_TOPIC, OUTPUT_TOPIC, RecordPosition, Report, Role, SHARE_GROUP, TIERING_TOPICS,
+    ARCHIVE_TOPIC, INPUT_TOPIC, OUTPUT_TOPIC, RecordPosition, Report, Role, SHARE_GROUP,
+    TIERING_TOPICS,
 };
 use crate::plan::MIN_INSYNC_REPLICAS;
 use crate::violation::{Violation, require};
@@ -75,6 +77,7 @@ pub(crate) enum DataLoss {
 }
 
 pub(crate) struct InvariantChecker {
+    pub(crate) now_ns: u64,
     tap: TrafficDecoder,
     metadata: Metadata,
     ledgers: BTreeMap<PartitionKey, ReferenceLog>,
@@ -93,8 +96,6 @@ pub(crate) struct InvariantChecker {
     to_keep: Vec<(ProcessId, PartitionKey, i64, Record)>,
     /// The offset of the last committed record that each broker had at its start.
     at_start: BTreeMap<(i32, PartitionKey), i64>,
-    /// The end offset of each broker's logs at its start.
-    ends_at_start: BTreeMap<(i32, PartitionKey), i64>,
     /// Replicas that have joined the ISR and were not checked yet.
     joined: Vec<(PartitionKey, i32)>,
     /// Whether the brokers fsync every append.
@@ -203,6 +204,7 @@ fn replaces_recreated_replica(
 impl InvariantChecker {
     pub(crate) fn new(syncs_all: bool) -> InvariantChecker {
         InvariantChecker {
+            now_ns: 0,
             tap: TrafficDecoder::default(),
             metadata: Metadata::new(),
             ledgers: BTreeMap::new(),
@@ -215,7 +217,6 @@ impl InvariantChecker {
             last_watermarks: BTreeMap::new(),
             to_keep: Vec::new(),
             at_start: BTreeMap::new(),
-            ends_at_start: BTreeMap::new(),
             joined: Vec::new(),
             syncs_all,
             amnesia: BTreeMap::new(),
@@ -294,6 +295,27 @@ impl InvariantChecker {
         is_whole && !ledger.may_lose && first >= ledger.deletable_below.min(ledger.end())
     }
 
+    pub(crate) fn has_offset(&self, node: &Node, key: PartitionKey, offset: i64) -> bool {
+        self.replica(node, key, offset).contains_key(&offset)
+    }
+
+    /// Returns whether a node's disks have this record, committed or not.
+    pub(crate) fn has_value(&self, node: &Node, place: &RecordPosition, value: &str) -> bool {
+        let topic = self.metadata.image().topics.topic(&place.topic);
+        topic.is_some_and(|topic| {
+            let directories =
+                segments::directories(&node.log_dirs, &topic.name, topic.id, place.partition);
+            directories
+                .iter()
+                .flat_map(|directory| segments::read_records(directory, 0, &node.damage))
+                .any(|(_, record)| record.value.as_deref() == Some(value.as_bytes()))
+        })
+    }
+
+    pub(crate) fn fetched_bytes(&self, key: PartitionKey) -> u64 {
+        self.ledgers[&key].fetched_bytes
+    }
+
     /// Returns the topics that were compacted at some time.
     pub(crate) fn ever_compacted(&self) -> impl Iterator<Item = &str> {
         self.ledgers
@@ -305,7 +327,11 @@ impl InvariantChecker {
     pub(crate) fn note_data_loss(&mut self, broker: i32, amnesia: DataLoss) {
         let worst = self.amnesia.entry(broker).or_insert(amnesia);
         *worst = amnesia.max(*worst);
-        if amnesia != DataLoss::PowerCut {
+        if amnesia == DataLoss::PowerCut {
+            for ledger in self.ledgers.values_mut() {
+                ledger.durability.on_power_cut(broker);
+            }
+        } else {
             self.stopped_cleanly.remove(&broker);
         }
     }
@@ -371,6 +397,11 @@ impl InvariantChecker {
             match claim {
                 Observation::WantsSnapshot => wants_snapshot = true,
                 Observation::Hurries => self.record_coverage("hurried fetch sessions"),
+                Observation::Fetched(key, bytes) => {
+                    self.ledgers
+                        .entry(key)
+                        .and_modify(|ledger| ledger.fetched_bytes += bytes);
+                }
                 Observation::Omitted(key, omission) => {
                     self.check_fetch_omission(node, key, omission)?
                 }
@@ -490,16 +521,21 @@ impl InvariantChecker {
 
                     // Skip the batch unless exactly one partition matches.
                     if let [key] = named.map(|(key, _)| *key).collect::<Vec<_>>()[..] {
-                        match base_offset {
-                            Some(offset) => self.acknowledged(node, key, offset, &batch),
-                            None => self.on_out_of_order(node, key, &batch),
-                        }
+                        self.acknowledged(node, key, base_offset, &batch);
                     }
                 }
             }
         }
 
         Ok(wants_snapshot)
+    }
+
+    /// Returns whether a routine operation throttles the partition. The balancer's rates are too
+    /// high for that.
+    fn is_throttled(&self, key: PartitionKey) -> bool {
+        let is_archive = |ledger: &ReferenceLog| ledger.topic == ARCHIVE_TOPIC;
+        self.ledgers.get(&key).is_some_and(is_archive)
+            && balancer::find_throttle(self.metadata.image()).is_some()
     }
 
     /// Checks that `node` had a valid reason to leave records out of a fetch response.
@@ -515,6 +551,7 @@ impl InvariantChecker {
             }
             _ => false,
         };
+        let is_throttled = self.is_throttled(key);
         let Some(ledger) = self.ledgers.get_mut(&key) else {
             return Ok(());
         };
@@ -549,6 +586,7 @@ impl InvariantChecker {
             // Remote reads may starve during an object store fault, so that other partitions can
             // proceed.
             FetchOmission::Starved { .. } if is_remote && self.store_was_disturbed => {}
+            FetchOmission::Starved { .. } if is_throttled => {}
             FetchOmission::Starved { times, .. } => {
                 require!(
                     false,
@@ -658,11 +696,13 @@ impl InvariantChecker {
                     self.elections.add((topic.id, index), old, new, time_ms);
                 }
 
-                if self.may_lose(&after, &topic.name, index, old, new)
-                    && let Some(ledger) = self.ledgers.get_mut(&(topic.id, index))
-                {
-                    ledger.may_lose = true;
-                    ledger.may_have_lost = true;
+                let may_lose = self.may_lose(&after, topic, index, old, new);
+                if let Some(ledger) = self.ledgers.get_mut(&(topic.id, index)) {
+                    ledger.may_lose |= may_lose;
+                    ledger.may_have_lost |= may_lose;
+                    ledger
+                        .durability
+                        .on_change(new.leader, &new.isr, self.now_ns);
                 }
             }
         }
@@ -674,7 +714,7 @@ impl InvariantChecker {
     fn may_lose(
         &self,
         image: &MetadataImage,
-        topic: &str,
+        topic: &TopicImage,
         index: i32,
         old: &PartitionRegistration,
         new: &PartitionRegistration,
@@ -683,6 +723,8 @@ impl InvariantChecker {
             return false;
         }
 
+        let durability = &self.ledgers[&(topic.id, index)].durability;
+        let topic = &*topic.name;
         let is_unclean = is_unclean_election(old, new);
         let is_last_resort = is_unclean || old.isr == [new.leader] && !image.features.elr_enabled();
         let is_synced = self.syncs_all
@@ -692,10 +734,8 @@ impl InvariantChecker {
                 == Some("1");
         let has_lost_data = |id: i32| {
             self.is_replica_damaged(id, topic, index)
-                || self
-                    .amnesia
-                    .get(&id)
-                    .is_some_and(|&amnesia| amnesia == DataLoss::Noticed || !is_synced)
+                || self.amnesia.get(&id) == Some(&DataLoss::Noticed)
+                || (!is_synced && durability.may_have_lost.contains(&id))
         };
 
         let is_requested = self.is_unclean_election_requested;
@@ -740,7 +780,7 @@ impl InvariantChecker {
             let expires = limits != Limits::default() || topic.name == "__share_group_state";
             let is_tiered = config("remote.storage.enable") == Some("true");
             let is_compacted = config("cleanup.policy") == Some("compact");
-            for &partition in topic.partitions.keys() {
+            for (&partition, registration) in &topic.partitions {
                 let new = || ReferenceLog {
                     topic: topic.name.clone(),
                     partition,
@@ -749,6 +789,7 @@ impl InvariantChecker {
                         .get(&(topic.name.clone(), partition))
                         .copied()
                         .unwrap_or(0),
+                    durability: Durability::of_new_partition(registration),
                     ..Default::default()
                 };
 
@@ -1021,9 +1062,10 @@ impl InvariantChecker {
 
         self.reports
             .check_records(&self.ledgers.values().collect::<Vec<_>>())?;
-        self.ledgers
-            .values_mut()
-            .for_each(|ledger| (ledger.suspect_violation, ledger.may_lose) = (None, false));
+        for ledger in self.ledgers.values_mut() {
+            (ledger.suspect_violation, ledger.may_lose) = (None, false);
+            ledger.durability.may_have_lost.clear();
+        }
         self.track_topic_configs(&image, true);
         self.amnesia.clear();
         self.unlisted.clear();

@@ -95,7 +95,7 @@ impl ClientReports {
                 self.shares.accepted.insert((place.partition, place.offset));
                 self.has_accepted = true;
             }
-            Report::Unstable { .. } => {}
+            Report::Unstable { .. } | Report::Latency(_) => {}
             Report::TransactionEnded {
                 name,
                 is_committed,

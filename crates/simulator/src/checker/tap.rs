@@ -37,13 +37,12 @@ pub(super) enum Observation {
         offset: i64,
         log_start_offset: i64,
     },
-    /// A produce was answered. The topic is given by name or ID, depending on the API version.
+    /// A batch was acknowledged. The topic is given by name or ID, depending on the API version.
     Produced {
         topic: String,
         topic_id: Uuid,
         partition: i32,
-        /// `None` if the batch was rejected for its sequence number.
-        base_offset: Option<i64>,
+        base_offset: i64,
         batch: Bytes,
     },
     /// The sender issued a replica fetch with this broker id and broker epoch.
@@ -54,6 +53,8 @@ pub(super) enum Observation {
     WantsSnapshot,
     /// The sender asks its leader to complete its pending fetch now.
     Hurries,
+    /// The sender's fetch response has this many bytes of a partition.
+    Fetched((Uuid, i32), u64),
     /// The sender's fetch response omits data of a partition.
     Omitted((Uuid, i32), FetchOmission),
     /// A fetch response's batches. For `read_committed`, also its aborted transaction list.
@@ -262,6 +263,10 @@ fn observe_fetch_response(request: &FetchRequest, response: FetchResponse) -> Ve
                 .records
                 .as_ref()
                 .and_then(|records| records.as_bytes().cloned());
+            let key = (topic.topic_id, data.partition_index);
+            let bytes = batches.as_ref().map_or(0, Bytes::len);
+            claims.push(Observation::Fetched(key, bytes as u64));
+
             // Only a consumer has a negative replica id. Isolation level 1 is `read_committed`.
             if let Some(batches) = batches.filter(|_| request.replica_state.replica_id < 0) {
                 let aborted = data
@@ -271,7 +276,7 @@ fn observe_fetch_response(request: &FetchRequest, response: FetchResponse) -> Ve
                     .map(|transaction| (transaction.producer_id, transaction.first_offset));
                 let aborted = (request.isolation_level == 1).then(|| aborted.collect());
                 claims.push(Observation::Served {
-                    key: (topic.topic_id, data.partition_index),
+                    key,
                     batches,
                     aborted,
                     is_shared: false,
@@ -283,8 +288,7 @@ fn observe_fetch_response(request: &FetchRequest, response: FetchResponse) -> Ve
     claims
 }
 
-/// Reports each `acks=all` batch that was acknowledged, or, without a base offset, rejected as out
-/// of order.
+/// Reports each `acks=all` batch that was acknowledged.
 fn observe_produce(request: ProduceRequest, response: ProduceResponse) -> Result<Vec<Observation>> {
     let mut claims = Vec::new();
     for topic in response
@@ -297,11 +301,10 @@ fn observe_produce(request: ProduceRequest, response: ProduceResponse) -> Result
             .iter()
             .filter(|asked| (&asked.name, asked.topic_id) == (&topic.name, topic.topic_id));
         for answer in &topic.partition_responses {
-            let base_offset = match ErrorCode::from_code(answer.error_code) {
-                ErrorCode::None => Some(answer.base_offset),
-                ErrorCode::OutOfOrderSequenceNumber => None,
-                _ => continue,
-            };
+            if ErrorCode::from_code(answer.error_code) != ErrorCode::None {
+                continue;
+            }
+
             let data = asked
                 .clone()
                 .flat_map(|asked| &asked.partition_data)
@@ -314,7 +317,7 @@ fn observe_produce(request: ProduceRequest, response: ProduceResponse) -> Result
                 topic,
                 topic_id,
                 partition: answer.index,
-                base_offset,
+                base_offset: answer.base_offset,
                 batch,
             });
         }

@@ -39,9 +39,10 @@ pub(crate) const WALL_OFFSET_NS: u64 = 1_767_225_600 * SECOND;
 
 pub(crate) const FSTAB: &str = "/etc/fstab";
 pub(crate) const MOUNTINFO: &str = "/proc/self/mountinfo";
+pub(crate) const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
 /// Per-host system files. Access to them is redirected into the program's working directory.
-const HOST_FILES: [&str; 2] = [FSTAB, MOUNTINFO];
+const HOST_FILES: [&str; 3] = [FSTAB, MOUNTINFO, BOOT_ID];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ProcessExit {

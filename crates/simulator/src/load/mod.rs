@@ -7,6 +7,7 @@ mod provisioner;
 mod reader;
 mod recovery;
 mod share_consumer;
+mod steady;
 mod updater;
 mod writer;
 
@@ -23,6 +24,9 @@ use ottla_wire::common::random::Random;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::recovery::ABORTED_SUFFIX;
+pub(crate) use self::steady::{
+    ARCHIVE_BATCH_BYTES, DEGRADED_PARTITION, HEALTHY_PARTITION, id_in_partition,
+};
 
 /// The input and output topics of the exactly-once workload. Their records are never deleted.
 pub(crate) const INPUT_TOPIC: &str = "input";
@@ -30,6 +34,9 @@ pub(crate) const OUTPUT_TOPIC: &str = "output";
 
 /// A compacted topic that is written in transactions, and whose keys get deleted.
 pub(crate) const TABLE_TOPIC: &str = "table";
+
+/// A topic of routine operations, whose records are two days old. Only its replicas read it.
+pub(crate) const ARCHIVE_TOPIC: &str = "archive";
 
 pub(crate) const OFFSETS_TOPIC: &str = "__consumer_offsets";
 pub(crate) const TRANSACTIONS_TOPIC: &str = "__transaction_state";
@@ -78,6 +85,8 @@ pub(crate) enum Role {
     Updater,
     /// Reads all topics from their beginning for a few seconds, and exits.
     Latecomer,
+    /// Like `Latecomer`, until it is killed.
+    Watcher,
     /// Sends a few batches that may be malformed, and exits.
     Forger,
     /// Sets many quotas through the broker with this ID, and exits.
@@ -94,6 +103,16 @@ pub(crate) enum Role {
     RecoverySharer,
     /// Exits when all transactions that were open at its start have ended.
     StableOffsetWatcher,
+    /// Writes bursts of batches with an idempotent producer, until SIGTERM.
+    SteadyWriter,
+    /// Commits transactions until SIGTERM, and pauses inside them or between them.
+    SteadyTransactor { stays_open: bool },
+    /// Reports the records of one transaction, commits it a moment later, and exits.
+    Committer,
+    /// Opens transactions and joins a group with many members, and exits.
+    Abandoner { coordinator: i32 },
+    /// Writes large batches with old timestamps, and exits.
+    Archiver { batches: usize },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -125,6 +144,8 @@ pub(crate) enum Report {
     Accepted(RecordPosition),
     /// A partition's last stable offset is still below `end`.
     Unstable { place: RecordPosition, end: i64 },
+    /// A burst of batches or a transaction has taken this many nanoseconds.
+    Latency(u64),
     /// A transaction ended. Its records use the transaction's name as their key.
     TransactionEnded {
         name: String,
@@ -221,7 +242,8 @@ impl ClientTask {
                     Role::Copier(number) => copier::copy(&self, number).await,
                     Role::Sharer => share_consumer::run_share_consumer(&self).await,
                     Role::Updater => updater::update_table(&self).await,
-                    Role::Latecomer => reader::catch_up(&self).await,
+                    Role::Latecomer => reader::catch_up(&self, Duration::from_secs(4)).await,
+                    Role::Watcher => reader::catch_up(&self, Duration::MAX).await,
                     Role::Forger => malformed_producer::send_malformed_batches(&self).await,
                     Role::Provisioner(broker) => provisioner::set_quotas(&self, broker).await,
                     Role::Auditor => reader::audit_topics(&self).await,
@@ -230,6 +252,13 @@ impl ClientTask {
                     Role::RecoveryReader => recovery::consume(&self).await,
                     Role::RecoverySharer => recovery::consume_shared(&self).await,
                     Role::StableOffsetWatcher => recovery::await_stable_offsets(&self).await,
+                    Role::SteadyWriter => steady::write(&self).await,
+                    Role::SteadyTransactor { stays_open } => {
+                        steady::transact(&self, stays_open).await
+                    }
+                    Role::Committer => steady::commit_late(&self).await,
+                    Role::Abandoner { coordinator } => steady::abandon(&self, coordinator).await,
+                    Role::Archiver { batches } => steady::fill_archive(&self, batches).await,
                 }
             })
     }

@@ -84,10 +84,10 @@ async fn assign_all_partitions(task: &ClientTask) -> Result<(Consumer, Vec<Topic
 }
 
 /// Reads from the earliest offsets. The invariant checker verifies the fetches on the wire.
-pub(super) async fn catch_up(task: &ClientTask) -> Result<()> {
+pub(super) async fn catch_up(task: &ClientTask, duration: Duration) -> Result<()> {
     let (consumer, _) = assign_all_partitions(task).await?;
-    let end = Instant::now() + Duration::from_secs(4);
-    while Instant::now() < end {
+    let started = Instant::now();
+    while started.elapsed() < duration {
         consumer.poll(Duration::from_millis(500)).await?;
     }
     Ok(())

@@ -18,6 +18,7 @@ use crate::load::{
     COPIER_GROUP, OFFSETS_TOPIC, READER_GROUP, RecordPosition, Role, SHARE_GROUP, copier_id,
     updater_ids,
 };
+use crate::open_transaction;
 use crate::plan::TOPICS;
 use crate::violation::Violation;
 use crate::world::{World, topics};
@@ -56,9 +57,7 @@ pub(crate) fn cut_all_power(world: &mut World<'_>) -> Result<()> {
 
     world.log_event("fault", "the last power cut");
     let mut machines = active_machines(world);
-    for &index in &machines {
-        world.cut_power(index)?;
-    }
+    open_transaction::cut_power(world, &machines)?;
     world.remove_clients();
 
     world.random.shuffle(&mut machines);

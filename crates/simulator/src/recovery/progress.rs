@@ -47,7 +47,10 @@ impl ClientOutput {
                     place.topic, place.partition, place.offset
                 ));
             }
-            Report::Committed(_) | Report::Delivered { .. } | Report::TransactionEnded { .. } => {}
+            Report::Committed(_)
+            | Report::Delivered { .. }
+            | Report::Latency(_)
+            | Report::TransactionEnded { .. } => {}
         }
     }
 
