@@ -21,6 +21,7 @@ mod power_cuts;
 mod probes;
 mod quarantine;
 mod rebalance;
+mod routine;
 mod second_process;
 mod secured;
 mod service;
