@@ -16,6 +16,8 @@ from harness import Broker, Suite, free_port, sh
 CLUSTER_ID = "cG93ZXItY3V0cy10ZXN0cw"
 #: The partitions of each topic. The broker writes `busy` back long before the kernel would.
 TOPICS = {"busy": 2, "quiet": 1}
+#: The topic of the clients that use no transactions.
+PLAIN_TOPIC = "plain"
 #: Only a cluster that is stuck reaches this, also in a debug build on a busy machine.
 WAIT_SECONDS = 180
 MAX_BOOT_INTERVAL_SECONDS = 4
@@ -42,9 +44,10 @@ class Node(Broker):
         self.controller_address = f"localhost:{self.port + 1}"
         self.log_path = f"{suite.work}/node-{node_id}.log"
         self.properties = Path(suite.work, f"node-{node_id}.properties")
+        #: Unless it is formatted for a cluster, a node has no properties at all.
+        self.options = ["--data", self.dir, "--listen", self.bootstrap]
 
     def format(self, voters: list[Node]) -> None:
-        min_isr = min(2, len(voters))
         addresses = [f"{voter.id}@{voter.controller_address}" for voter in voters]
         settings = {
             "node.id": self.id,
@@ -53,26 +56,27 @@ class Node(Broker):
             "controller.listener.names": "CONTROLLER",
             "controller.quorum.voters": ",".join(addresses),
             "log.dirs": self.dir,
-            "min.insync.replicas": min_isr,
+            "min.insync.replicas": 2,
             "offsets.topic.num.partitions": 3,
             "offsets.topic.replication.factor": len(voters),
             "transaction.state.log.num.partitions": 3,
             "transaction.state.log.replication.factor": len(voters),
-            "transaction.state.log.min.isr": min_isr,
+            "transaction.state.log.min.isr": 2,
         }
         self.properties.write_text("".join(f"{key}={value}\n" for key, value in settings.items()))
 
         storage = self.suite.tool("kafka-storage")
         sh(storage, "format", "--cluster-id", CLUSTER_ID, "--config", self.properties)
+        self.options = ["--config", str(self.properties)]
 
     def start(self) -> None:
-        self.launch([self.suite.tool("ottla"), "serve", "--config", str(self.properties)])
+        self.launch([self.suite.tool("ottla"), "serve", *self.options])
 
     def segments(self) -> list[Path]:
-        """Returns the segment files of all partitions, without those of the metadata log."""
+        """Returns the segment files that have batches, without those of the metadata log."""
         topics = [*TOPICS, "__consumer_offsets", "__transaction_state"]
-        patterns = [f"{topic}-[0-9]/*.log" for topic in topics]
-        return sorted(file for pattern in patterns for file in Path(self.dir).glob(pattern))
+        files = [file for topic in topics for file in Path(self.dir).glob(f"{topic}-*/*.log")]
+        return sorted(file for file in files if file.stat().st_size > 0)
 
 
 class Cluster:
@@ -86,11 +90,13 @@ class Cluster:
     def start(self) -> None:
         """Formats and starts the nodes, and creates the topics."""
         for node in self.nodes:
-            node.format(self.nodes)
+            if len(self.nodes) > 1:
+                node.format(self.nodes)
             self.start_node(node)
         self.wait_until_in_sync()
 
-        topics = [NewTopic(name, count, len(self.nodes)) for name, count in TOPICS.items()]
+        partitions = {**TOPICS, PLAIN_TOPIC: 1}
+        topics = [NewTopic(name, count, len(self.nodes)) for name, count in partitions.items()]
         for created in self.admin.create_topics(topics).values():
             created.result()
 

@@ -4,7 +4,7 @@ import itertools
 import os
 import random
 import shutil
-from collections.abc import Generator, Iterator
+from collections.abc import Iterator
 from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
@@ -12,13 +12,12 @@ from pathlib import Path
 import pytest
 from cluster import Cluster
 from disks import Disk, enter_private_mount_namespace, has_loop_devices
-from harness import Options, Skip, Suite
+from harness import Suite
 from producers import Producer
 
 #: Each test has a new cluster, so that the logs stay small and a failure is quick to repeat.
 MAX_CUTS_PER_CLUSTER = 5
 FILE_SYSTEMS = ("ext4", "xfs")
-HAS_FAILED = pytest.StashKey[bool]()
 
 
 @dataclass(frozen=True)
@@ -35,7 +34,6 @@ class Case:
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--bin", default=Options.bin, help="where the programs are")
     parser.addoption("--cuts", type=int, default=30, help="the cuts of one node, and of three")
     parser.addoption("--seed", type=int, default=1, help="chooses the times and the boot orders")
 
@@ -54,18 +52,7 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     metafunc.parametrize("case", cases, ids=str)
 
 
-@pytest.hookimpl(wrapper=True)
-def pytest_runtest_makereport(
-    item: pytest.Item,
-) -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    """Tells the fixtures whether their test has failed."""
-    report = yield
-    if report.failed:
-        item.stash[HAS_FAILED] = True
-    return report
-
-
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="session", autouse=True)
 def private_mounts() -> None:
     """Hides this run's mounts from the machine, and lets the kernel remove them in the end."""
     if os.geteuid() != 0:
@@ -76,22 +63,6 @@ def private_mounts() -> None:
         enter_private_mount_namespace()
     except PermissionError:
         pytest.skip("power cuts need the permission to mount")
-
-
-@pytest.fixture
-def suite(request: pytest.FixtureRequest, private_mounts: None) -> Iterator[Suite]:
-    """Provides a directory and Apache Kafka's jars. The directory stays after a failure."""
-    suite = Suite(Options(bin=request.config.getoption("bin")))
-    try:
-        suite.need_java()
-        yield suite
-    except Skip as skip:
-        pytest.skip(str(skip))
-    finally:
-        has_failed = request.node.stash.get(HAS_FAILED, False)
-        suite.close(keep_files=has_failed)
-        if has_failed:
-            print(f"\nThe logs and the disk images are in {suite.work}")
 
 
 @pytest.fixture

@@ -32,6 +32,10 @@ class History:
     committed: set[int]
     aborted: set[int]
 
+    def next_number(self) -> int:
+        """Returns the lowest number of a transaction that has not begun."""
+        return max(self.begin, default=0) + 1
+
 
 class Producer:
     """A program with one transactional id. Unless it `survives`, it loses power with the nodes."""
@@ -52,16 +56,12 @@ class Producer:
         else:
             program = [sys.executable, str(FOLDER / "transaction_loop.py")]
 
-        arguments = [self.bootstrap, self.id, str(self.next_number())]
+        arguments = [self.bootstrap, self.id, str(self.history().next_number())]
         self.process = self.suite.start([*program, *arguments], str(self.log_path))
 
     def kill(self) -> None:
         self.process.send_signal(signal.SIGKILL)
         self.process.wait()
-
-    def next_number(self) -> int:
-        """Returns the lowest number of a transaction that has not begun."""
-        return max(self.history().begin, default=0) + 1
 
     def wait_for_commits(self, first_number: int) -> None:
         """Waits until several transactions from this number on have committed."""

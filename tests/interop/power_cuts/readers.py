@@ -72,13 +72,13 @@ def read_committed(cluster: Cluster, ends: Offsets) -> dict[tuple[str, int], lis
     return transactions
 
 
-def stable_group_offset(cluster: Cluster, group: str) -> int:
-    """Returns a group's offset at a moment when no transaction is changing it."""
+def group_offset(cluster: Cluster, group: str, topic: str, require_stable: bool) -> int:
+    """Returns a group's offset in a topic's first partition, or a negative number if it has none."""
 
     def fetch() -> TopicPartition | None:
-        request = [ConsumerGroupTopicPartitions(group, [TopicPartition("quiet", 0)])]
-        answers = cluster.admin.list_consumer_group_offsets(request, require_stable=True)
+        request = [ConsumerGroupTopicPartitions(group, [TopicPartition(topic, 0)])]
+        answers = cluster.admin.list_consumer_group_offsets(request, require_stable=require_stable)
         [partition] = answers[group].result().topic_partitions
         return None if partition.error else partition
 
-    return wait_until(fetch, f"a stable offset of the group {group}").offset
+    return wait_until(fetch, f"the offset of the group {group}").offset
