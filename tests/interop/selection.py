@@ -51,6 +51,8 @@ NOT_IN_ONCE = (
     r"migration-(?!classic-protocol-with-4\.3\.0).*",
     r"streams-exactly-once|connect-cluster-mixed-eager|exactly-once-on-apache-transaction-version-1",
     r"tiered-(swap|mixed)-(s3|encrypted)",
+    # The simulator and the cluster tests have these operations too, without Apache Kafka.
+    r"routine-.*",
     # These test the benchmarks' scripts.
     r"named-directory-of-(?!run).*",
     # These need programs that the suite does not install, and a skip would leave a release partial.
