@@ -65,6 +65,7 @@ const UNTRACED_CALLS: &[i64] = &[
     libc::SYS_setsockopt,
     libc::SYS_sigaltstack,
     libc::SYS_sysinfo,
+    libc::SYS_umask,
     libc::SYS_uname,
 ];
 
