@@ -158,7 +158,7 @@ pub(super) async fn ask_coordinators<F: Future<Output = LookupAnswer>>(
         let data = call_with_field(brokers, leader, producer_ids.to_vec(), question).await;
         LookupAnswer::decode(data.ok()?).ok()
     };
-    let answers = run_concurrently(expected.keys().copied().collect(), |leader| ask(leader)).await;
+    let answers = run_concurrently(expected.keys().copied().collect(), ask).await;
 
     let mut found = Vec::new();
     for (answer, coverage) in answers.into_iter().zip(expected.values()) {
