@@ -232,9 +232,12 @@ fn a_session_ends_only_if_it_has_a_limit() {
 
 #[test]
 fn a_session_that_ends_gets_the_answers_to_its_earlier_requests() {
-    let node = SecuredBroker::start("connections.max.reauth.ms=3000");
+    // With a second log directory, the node outlives the failure of the first.
+    let node = SecuredBroker::start(
+        "connections.max.reauth.ms=3000\nlog.dirs=data,spare\nmetadata.log.dir=metadata",
+    );
     let mut plain = node.broker.connect();
-    plain.create_topic_with("t", 1, &[("flush.messages", "1")]);
+    plain.create_topic("t", 1);
     assert_eq!(plain.produce("t", 0, batch(&["before"]), -1).error_code, 0);
     assert_eq!(node.broker.terminate(), Some(0));
 
@@ -244,19 +247,24 @@ fn a_session_that_ends_gets_the_answers_to_its_earlier_requests() {
     };
 
     // The first fsync after startup opens partition.metadata, so making it a FIFO blocks the sync.
-    let pipe = node.dir.path().join("data/t-0/partition.metadata");
+    let pipes =
+        ["data", "spare"].map(|dir| node.dir.path().join(dir).join("t-0/partition.metadata"));
+    let pipe = pipes.into_iter().find(|it| it.exists()).expect("found");
     std::fs::remove_file(&pipe).expect("removed");
     crate::broker::hung_disks::make_pipe(&pipe);
     let mut connection = logged_in(&node, "alice");
-    let mut request = produce_request("t", 0, batch(&["held"]), -1);
-    request.timeout_ms = 6000;
+    let request = produce_request("t", 0, batch(&["held"]), -1);
     connection.send(&request, 9);
     std::thread::sleep(Duration::from_millis(3100));
     connection.send(&request, 9);
     node.logged("the session of \"alice\" has ended");
+
+    // Opening the FIFO unblocks the sync, which then fails because FIFOs do not support fsync.
+    let writer = std::fs::File::options().write(true).open(&pipe);
+    let _writer = writer.expect("opened");
     assert!(
         connection.read_frame().is_some(),
-        "the first request gets its timeout"
+        "the first request gets its error"
     );
     assert!(connection.is_closed());
 }

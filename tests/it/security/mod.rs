@@ -62,7 +62,7 @@ impl SecuredBroker {
              ssl.keystore.type=PEM\nssl.keystore.location=server.pem\nssl.truststore.type=PEM\nssl.truststore.location=ca.pem\n\
              sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512\nlistener.name.sasl_ssl.plain.sasl.jaas.config={users}\n\
              listener.name.sasl_plaintext.plain.sasl.jaas.config={users}\nmetrics.listener=127.0.0.1:0\n\
-             group.initial.rebalance.delay.ms=0\noffsets.topic.num.partitions=1\n{more}"
+             log.dirs=data\ngroup.initial.rebalance.delay.ms=0\noffsets.topic.num.partitions=1\n{more}"
         );
 
         let keystore = issue(&authority).keystore();
@@ -212,7 +212,7 @@ async fn assert_fails(mut call: Call, words: &str) {
 fn serve(dir: &TempDir) -> Broker {
     let log = std::fs::File::create(dir.path().join("log")).expect("a file");
     Broker::start_command(
-        command(&["server.properties", "--data", "data"])
+        command(&["server.properties"])
             .current_dir(dir)
             .env("KAFKA_LOG", "debug")
             .stderr(log),
