@@ -548,8 +548,8 @@ pub(crate) static BROKER_SETTINGS: &[Setting] = table! {
     define("group.coordinator.cached.buffer.max.bytes", Int, "1048588").at_least(524288).cluster_wide().harmless("It tunes a write buffer of Kafka's coordinator."),
     /// The longest text that may be committed with an offset, in bytes.
     define("offset.metadata.max.bytes", Int, "4096").high(),
-    /// How long a group without members keeps its offsets. If unset, also for their topic's
-    /// retention, up to a year.
+    /// How long a group without members keeps its offsets. If unset, their topic's retention is
+    /// added, up to a year.
     define("offsets.retention.minutes", Int, "10080").at_least(1).high(),
     /// The time between two checks for expired offsets, in milliseconds.
     define("offsets.retention.check.interval.ms", Long, "600000").at_least(1).high(),

@@ -15,12 +15,13 @@ use super::records::{group_tombstones, offset_commit_tombstone};
 use super::{ClassicGroup, ClassicGroupState, Effects, GroupShard, TimerAction, TimerKey};
 use crate::timers::Now;
 
-/// The longest time for which a topic's retention keeps an offset.
-const MAX_TOPIC_RETENTION_MS: i64 = 365 * 24 * 3_600_000;
+/// The longest time for which an offset is kept by default.
+const MAX_RETENTION_MS: i64 = 365 * 24 * 3_600_000;
 
 type LogConfigs = dyn Fn(&MetadataImage, &str) -> Arc<LogConfig> + Send + Sync;
 
-/// Keeps offsets for as long as their topics keep records. Holds the look-up of a topic's config.
+/// Keeps an offset until its topic has deleted the records that arrived during the offsets' usual
+/// retention. Holds the look-up of a topic's config.
 #[derive(Clone)]
 pub struct TopicRetention(pub Arc<LogConfigs>);
 
@@ -35,11 +36,13 @@ impl TopicRetention {
         shard.topic_retention = Some(self.clone());
     }
 
-    fn retention_ms(&self, image: &MetadataImage, topic: &str) -> i64 {
+    fn extend(&self, usual_ms: i64, image: &MetadataImage, topic: &str) -> i64 {
         let config = self.0(image, topic);
         match config.retention_ms {
-            ms @ 0..MAX_TOPIC_RETENTION_MS if config.cleanup_policy.delete => ms,
-            _ => MAX_TOPIC_RETENTION_MS,
+            ms @ 0.. if config.cleanup_policy.delete => {
+                ms.saturating_add(usual_ms).min(MAX_RETENTION_MS)
+            }
+            _ => MAX_RETENTION_MS,
         }
     }
 }
@@ -74,9 +77,10 @@ impl GroupShard {
                 let is_older_than = |retention_ms| {
                     group.is_offset_expired(topic, offset, now.wall_ms, retention_ms)
                 };
-                let expired = is_older_than(self.config.offsets_retention_ms)
+                let usual_ms = self.config.offsets_retention_ms;
+                let expired = is_older_than(usual_ms)
                     && self.topic_retention.as_ref().is_none_or(|topics| {
-                        is_older_than(topics.retention_ms(self.topics.image(), topic))
+                        is_older_than(topics.extend(usual_ms, self.topics.image(), topic))
                     });
 
                 if expired && !self.offsets.is_pending(group_id, topic, partition) {

@@ -275,12 +275,14 @@ fn offsets_of_a_simple_group_expire_a_week_after_their_commit() {
 }
 
 #[test]
-fn offsets_stay_for_their_topics_retention_between_a_week_and_a_year() {
+fn offsets_stay_for_a_week_and_their_topics_retention_up_to_a_year() {
     const DAY_MS: i64 = 86_400_000;
 
     for (retention_ms, deletes, days) in [
-        (1, true, 7),
-        (30 * DAY_MS, true, 30),
+        (0, true, 7),
+        (7 * DAY_MS, true, 14),
+        (30 * DAY_MS, true, 37),
+        (i64::MAX, true, 365),
         (1000 * DAY_MS, true, 365),
         (-1, true, 365),
         (1, false, 365),
