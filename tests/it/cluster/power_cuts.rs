@@ -244,6 +244,12 @@ async fn a_coordinator_that_kept_running_learns_of_a_loss_from_the_leader() {
         "kafka-topics --describe --topic credits",
         |said| said.contains("Leader: 2"),
     );
+
+    // The leader forgets the loss when it restarts, so the abort must not wait for the commit.
+    let list = "kafka-transactions list";
+    await_output(&cluster, list, |said| said.contains("Empty"));
+    assert_eq!(cluster.take(2).terminate(), Some(0));
+    cluster.start_nodes(&[2]);
     producer.commit_transaction().await.expect_err("fenced");
 
     write_transaction(&cluster.bootstrap(), "id", "credits", "after", Some(true)).await;

@@ -567,6 +567,14 @@ impl Replicas {
         self.create_partition(topic, index, registration, image)
     }
 
+    /// Returns whether a sole replica of this topic syncs what it acknowledges with `acks=all`, if
+    /// its broker has the configs of this one.
+    #[doc(hidden)]
+    pub fn syncs_sole_replicas(&self, image: &MetadataImage, topic: &str) -> bool {
+        let config = (self.log_configs)(image, topic);
+        config.syncs_sole_replica || config.flush_messages == 1
+    }
+
     /// Opens a new partition's log and starts serving it. Returns `None` if, during a disk stall,
     /// its topic was deleted or another thread has created it.
     fn create_partition(

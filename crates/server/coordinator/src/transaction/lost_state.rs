@@ -4,7 +4,7 @@
 //! | May be lost | Risk | Defence |
 //! |---|---|---|
 //! | The end of this log | A commit forgets a partition, or an old epoch is valid again | Every id from before the loss is fenced |
-//! | The end of a partition | A commit lacks records | A transaction that was open during an election asks its partitions' leaders before it commits |
+//! | The end of a partition | A commit lacks records | A transaction that was open during an election asks its partitions' leaders, at once and before it commits |
 //! | Either, unnoticed in a crash | An epoch is issued twice, and new batches pass for retries | A loaded id gets a new producer id when its producer restarts |
 //!
 //! A fenced id loses its open transaction and gets a new producer id in the log, so that later
@@ -36,6 +36,9 @@ pub(super) enum LoadedProducer {
 /// A transaction that may commit only if none of its partitions has lost records since it began.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LossCheck {
+    pub transactional_id: String,
+    producer: ProducerIdAndEpoch,
+    start_timestamp_ms: i64,
     pub partitions: BTreeSet<TopicPartition>,
     pub age_ms: i64,
 }
@@ -94,11 +97,39 @@ impl TransactionShard {
             return None;
         }
 
-        let metadata = self.find(id, request.producer).ok()?;
-        (metadata.producer() == request.producer).then(|| LossCheck {
+        self.check_of(now, id)
+            .filter(|check| check.producer == request.producer)
+    }
+
+    /// Returns what must be asked for each transaction that was open during an election.
+    #[doc(hidden)]
+    pub fn loss_checks(&self, now: Now) -> Vec<LossCheck> {
+        let ids = self.unchecked.iter();
+        ids.filter_map(|id| self.check_of(now, id)).collect()
+    }
+
+    fn check_of(&self, now: Now, transactional_id: &str) -> Option<LossCheck> {
+        let metadata = self.transactions.get(transactional_id)?;
+        let producer = metadata.producer();
+        self.check_not_retired(transactional_id, producer).ok()?;
+
+        (metadata.state == TransactionState::Ongoing).then(|| LossCheck {
+            transactional_id: transactional_id.to_owned(),
+            producer,
+            start_timestamp_ms: metadata.start_timestamp_ms,
             partitions: metadata.partitions.clone(),
             age_ms: now.wall_ms.saturating_sub(metadata.start_timestamp_ms),
         })
+    }
+
+    /// Fences the producer of a checked transaction, unless that has ended meanwhile.
+    #[doc(hidden)]
+    pub fn fail_check(&mut self, now: Now, check: &LossCheck, partition: &TopicPartition) {
+        let identity = |check: &LossCheck| (check.producer, check.start_timestamp_ms);
+        let current = self.check_of(now, &check.transactional_id);
+        if current.is_some_and(|current| identity(&current) == identity(check)) {
+            self.fence_after_loss(now, &check.transactional_id, partition);
+        }
     }
 
     /// Fences the producer of an id, because `partition` may lack its records or is ahead of it.

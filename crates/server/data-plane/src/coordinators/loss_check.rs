@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 
 use ottla_coordinator::internal::LossCheck;
+use ottla_log::metadata::image::PartitionRegistration;
 use ottla_replication::replicas::Replicas;
 use ottla_server_common::concurrent::run_concurrently;
 use ottla_wire::common::topic_partition::TopicPartition;
@@ -108,20 +109,20 @@ async fn ask(
 }
 
 /// Returns a partition of the transaction that may have lost its records. Fails with a retriable
-/// error while a partition with several replicas has no leader that answers.
+/// error while a partition has no leader that answers, unless it `is_safe`.
 pub(super) async fn find_loss(
     brokers: &InterBrokerClient,
     replicas: &Replicas,
-    check: LossCheck,
+    check: &LossCheck,
+    is_safe: impl Fn(&str, &PartitionRegistration) -> bool,
 ) -> Result<Option<TopicPartition>, ErrorCode> {
-    // A single replica has synced its records, so a commit need not wait for its broker.
     let image = replicas.image();
     let mut by_leader: BTreeMap<i32, (Vec<TopicPartition>, bool)> = BTreeMap::new();
-    for name in check.partitions {
+    for name in &check.partitions {
         if let Some(registration) = image.topics.partition(&name.topic, name.partition) {
             let (partitions, needs_answer) = by_leader.entry(registration.leader).or_default();
-            partitions.push(name);
-            *needs_answer |= registration.replicas.len() > 1;
+            partitions.push(name.clone());
+            *needs_answer |= !is_safe(&name.topic, registration);
         }
     }
 

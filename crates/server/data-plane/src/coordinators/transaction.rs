@@ -21,7 +21,7 @@ use ottla_coordinator::transaction::{
 };
 use ottla_log::metadata::delta::MetadataDelta;
 use ottla_log::metadata::features::TRANSACTION_VERSION;
-use ottla_log::metadata::image::MetadataImage;
+use ottla_log::metadata::image::{MetadataImage, PartitionRegistration};
 use ottla_log::metadata::publisher::Publisher;
 use ottla_log::storage::log_dirs::LastStop;
 use ottla_replication::replicas::Replicas;
@@ -30,6 +30,7 @@ use ottla_server_common::tasks::boxed;
 use ottla_wire::common::clock::Clock;
 use ottla_wire::common::topic_name;
 use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::internal::Backoff;
 use ottla_wire::protocol::compression::Compression;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::describe_transactions_response::TransactionState as DescribedTransaction;
@@ -46,6 +47,8 @@ use crate::inter_broker::InterBrokerClient;
 
 /// The backoff before marker results are reported again to a shard that is still loading.
 const LOADING_BACKOFF: Duration = Duration::from_millis(20);
+/// The backoff while a transaction cannot be checked for lost records.
+const CHECK_BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
 
 type TransactionRuntime = Runtime<TransactionShard, CoordinatorLog>;
 
@@ -56,6 +59,8 @@ pub struct TransactionCoordinator {
     markers: Arc<MarkerWriter>,
     /// Notified when a transaction is complete.
     completed: Arc<Notify>,
+    /// Notified when a partition's leader may have changed.
+    elections: Notify,
     brokers: Arc<InterBrokerClient>,
 }
 
@@ -144,6 +149,7 @@ impl TransactionCoordinator {
             replicas,
             markers,
             completed,
+            elections: Notify::new(),
             brokers,
         }
     }
@@ -295,17 +301,60 @@ impl TransactionCoordinator {
             Err(check) => check,
         };
 
-        let lost = Box::pin(loss_check::find_loss(&self.brokers, &self.replicas, check)).await?;
+        // A commit need not wait for the broker of a single replica that has synced its records.
+        let image = self.replicas.image();
+        let is_synced = |topic: &str, partition: &PartitionRegistration| {
+            partition.replicas.len() == 1 && self.replicas.syncs_sole_replicas(&image, topic)
+        };
+        let lost = loss_check::find_loss(&self.brokers, &self.replicas, &check, is_synced);
+        let lost = Box::pin(lost).await?;
+
         let end_checked = move |shard: &mut TransactionShard, now| {
-            // The transaction may have ended meanwhile.
-            if let Some(partition) = lost
-                && shard.loss_check(now, &request).is_some()
-            {
-                shard.fence_after_loss(now, &request.transactional_id, &partition);
+            if let Some(partition) = lost {
+                shard.fail_check(now, &check, &partition);
             }
             end(shard, now, &request)
         };
         self.runtime.write(partition, end_checked).await?
+    }
+
+    /// Checks the open transactions after each election. Their commit may be too late for that,
+    /// because only the elected leader knows of a loss, and only until it stops. Never returns.
+    pub async fn check_after_elections(&self) {
+        loop {
+            self.elections.notified().await;
+
+            for failures in 0.. {
+                let checks = run_concurrently(self.runtime.partitions(), |partition| {
+                    self.check_shard(partition)
+                });
+                if checks.await.iter().all(Result::is_ok) {
+                    break;
+                }
+                let delay = CHECK_BACKOFF.exact(failures);
+                let _ = tokio::time::timeout(delay, self.elections.notified()).await;
+            }
+        }
+    }
+
+    /// Fences the producers in a shard whose partitions may have lost records. Fails if the shard
+    /// or a leader cannot tell yet.
+    async fn check_shard(&self, partition: i32) -> Result<(), ErrorCode> {
+        let list = |shard: &mut TransactionShard, now| shard.loss_checks(now);
+        let checks = self.runtime.run_now(partition, list).await?;
+
+        let outcomes = run_concurrently(checks, |check| async move {
+            let lost = loss_check::find_loss(&self.brokers, &self.replicas, &check, |_, _| false);
+            let Some(lost) = lost.await? else {
+                return Ok(());
+            };
+            let fence = move |shard: &mut TransactionShard, now| {
+                shard.fail_check(now, &check, &lost);
+                Ok(((), Effects::default()))
+            };
+            self.runtime.write(partition, fence).await
+        });
+        outcomes.await.into_iter().collect()
     }
 
     pub async fn list_transactions(
@@ -403,6 +452,7 @@ impl Publisher for TransactionCoordinator {
                 shard.end_backoffs(now);
                 Effects::default()
             });
+            self.elections.notify_one();
         }
     }
 }

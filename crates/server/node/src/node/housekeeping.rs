@@ -126,6 +126,8 @@ impl Scheduler<'_> {
 
         self.spawn_until_shutdown(dead_letters::writer::run(broker()));
         self.spawn_until_shutdown(orphaned_transactions::run(broker()));
+        let transactions = Arc::clone(&self.broker.transactions);
+        self.spawn_until_shutdown(async move { transactions.check_after_elections().await });
         if let Some(tiering) = &self.broker.tiering {
             self.spawn_until_shutdown(Arc::clone(tiering).run());
         }
