@@ -2,6 +2,8 @@
 
 use std::path::PathBuf;
 
+use ottla::common::uuid::Uuid;
+use ottla::storage::meta_properties::MetaProperties;
 use tempfile::TempDir;
 use test_support::broker::NO_SYNCS;
 use test_support::files::{SyncedLogs, page_cache_file, reboot};
@@ -312,6 +314,29 @@ fn a_power_failure_of_a_node_with_default_settings_fences_nobody() {
     machine.kill();
     reboot(&machine.dir);
     let mut connection = machine.boot(NO_SWEEPS);
+    survivor.reconnect(&mut connection).commit();
+    assert_eq!(read(&mut connection, "u", READ_COMMITTED).0, ["credit"]);
+}
+
+#[test]
+fn an_added_log_directory_fences_nobody() {
+    let mut machine = Machine::start_with(true);
+    let (survivor, _) = open_transaction(&machine, true);
+
+    machine.stop();
+    let (_keep, added) = data_dir();
+    let meta = MetaProperties {
+        directory_id: Some(Uuid::from_u128(1_000)),
+        ..MetaProperties::read(&machine.dir)
+            .expect("read")
+            .expect("formatted")
+    };
+    std::fs::create_dir_all(&added).expect("created");
+    meta.write(&added, "now").expect("written");
+
+    let log_dirs = format!("log.dirs={},{}", machine.dir.display(), added.display());
+    let broker = Broker::start_with(&["--override", &log_dirs]);
+    let mut connection = broker.connect();
     survivor.reconnect(&mut connection).commit();
     assert_eq!(read(&mut connection, "u", READ_COMMITTED).0, ["credit"]);
 }

@@ -26,6 +26,8 @@ pub(super) struct LastStop {
 impl LastStop {
     /// Examines the loaded logs. `image` is the local metadata from before this startup.
     pub(super) fn assess(log_dirs: &LogDirs, image: &MetadataImage, broker_id: i32) -> LastStop {
+        log_dirs.judge_blank_directories(|| may_lack_logs(log_dirs, image, broker_id));
+
         let stored_epoch = log_dirs.previous_broker_epoch();
         let was_clean = stored_epoch >= 0;
         let mut is_clean = was_clean;
@@ -85,6 +87,18 @@ impl LastStop {
             incomplete_logs,
         }
     }
+}
+
+/// Returns false if the metadata proves that each replica of this broker has its log.
+fn may_lack_logs(log_dirs: &LogDirs, image: &MetadataImage, broker_id: i32) -> bool {
+    let lacks_log = |topic: &str, index| log_dirs.log(&TopicPartition::new(topic, index)).is_none();
+
+    image.cluster.broker(broker_id).is_none()
+        || image.topics.iter().any(|topic| {
+            topic.partitions.iter().any(|(&index, partition)| {
+                partition.replicas.contains(&broker_id) && lacks_log(&topic.name, index)
+            })
+        })
 }
 
 /// Returns a directory that is absent although the metadata assigns it a replica of this broker.
@@ -352,6 +366,21 @@ mod tests {
                     log_dirs.shutdown(log_dirs.previous_broker_epoch());
                 }
             }
+        }
+
+        // Only a power failure explains a cut above the recovery point.
+        if cfg!(target_os = "linux") {
+            let dir = directory_with_log();
+            let log_dirs = load(dir.path());
+            log_dirs.record_page_cache(|| true);
+            log_dirs.shutdown(42);
+            drop(log_dirs);
+            cut(dir.path());
+            remove_all(dir.path(), "cleanshutdown");
+            remove_all(dir.path(), "recovery-point");
+
+            let stop = LastStop::assess(&load(dir.path()), &MetadataImage::default(), 1);
+            assert_eq!(stop.intact_logs, Some(Vec::new()));
         }
 
         let dir = directory_with_log();

@@ -59,6 +59,22 @@ impl LogDirs {
         *last_stop = found.max(*last_stop);
     }
 
+    /// Returns whether a directory shows no earlier run. It is new, or has lost everything.
+    pub(super) fn is_blank(&self, index: usize) -> bool {
+        self.logs_in(index).is_empty() && self.dirs[index].stored_page_cache_id().is_none()
+    }
+
+    /// Takes a directory that shows no earlier run for a lost one, if `may_lack_logs`. Only the
+    /// metadata can tell it from one that was added. Call it after the logs are loaded.
+    #[doc(hidden)]
+    pub fn judge_blank_directories(&self, may_lack_logs: impl FnOnce() -> bool) {
+        let is_loaded = |index: &usize| self.dirs[*index].health.is_online();
+        let mut loaded = (0..self.dirs.len()).filter(is_loaded);
+        if loaded.any(|index| self.is_blank(index)) && may_lack_logs() {
+            self.note_last_stop(LastStop::Unknown);
+        }
+    }
+
     /// Makes the coming stop count as unclean if the last one still needs action, so that the next
     /// start finds it again.
     #[doc(hidden)]
@@ -79,11 +95,15 @@ impl LogDirs {
         }
 
         let mut is_recorded = true;
-        for dir in self.dirs.iter().filter(|dir| dir.health.is_online()) {
+        for (index, dir) in self.dirs.iter().enumerate() {
             let id = dir.page_cache_id();
-            if dir.stored_page_cache_id().as_ref() != Some(&id) {
-                let written = fs::write_atomically(&dir.path.join(PAGE_CACHE_FILE), &id);
-                is_recorded &= dir.health.note_unless_full(written).is_ok();
+            if dir.health.is_online() && dir.stored_page_cache_id().as_ref() != Some(&id) {
+                // After a crash, a high watermark from before the power failure would show a loss.
+                let written = self.checkpoint_dir_high_watermarks(index).and_then(|()| {
+                    let written = fs::write_atomically(&dir.path.join(PAGE_CACHE_FILE), &id);
+                    dir.health.note_unless_full(written)
+                });
+                is_recorded &= written.is_ok();
             }
         }
         self.has_recorded_page_cache

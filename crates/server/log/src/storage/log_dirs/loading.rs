@@ -83,7 +83,7 @@ impl LogDirs {
                         && let Ok(checkpoints) = dir.health.note(self.load_dir(index, config))
                     {
                         dir.loaded.store(true, Ordering::Release);
-                        all_checkpoints.lock().push((dir, checkpoints));
+                        all_checkpoints.lock().push((index, checkpoints));
                     }
                 });
             }
@@ -100,8 +100,10 @@ impl LogDirs {
                 self.check_recovery_point(topic_partition, *offset);
             }
         }
-        for (dir, checkpoints) in all_checkpoints {
-            self.note_last_stop(self.last_stop_of(dir, &checkpoints));
+        for (index, checkpoints) in all_checkpoints {
+            if !self.is_blank(index) {
+                self.note_last_stop(self.last_stop_of(&self.dirs[index], &checkpoints));
+            }
             self.fetch_times.lock().extend(checkpoints.fetch_times);
         }
 
@@ -338,6 +340,14 @@ impl LogDirs {
             )
         };
         let log = Arc::new(Log::load(options, log_start_offset.is_some())?);
+
+        // A power failure can lose records below the high watermark, but a crash cannot.
+        if log.log_end_offset() < high_watermark
+            && !dir.had_clean_shutdown
+            && dir.unclean_stop() == LastStop::Crash
+        {
+            lost_records::write_marker(path)?;
+        }
 
         log.update_high_watermark(high_watermark);
         log.cleaning()
