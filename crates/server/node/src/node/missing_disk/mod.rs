@@ -74,7 +74,7 @@ pub(super) fn check(dirs: &[PathBuf], advice: &str) -> anyhow::Result<()> {
         if let Some(other) = inside.find(|other| other.join(META_PROPERTIES).exists()) {
             bail!(
                 "{} is not formatted, but {} has a node's data; start that node with its own \
-                 properties, or move its data elsewhere",
+                 properties, or move its files up one level if it is this node",
                 dir.display(),
                 other.display()
             );

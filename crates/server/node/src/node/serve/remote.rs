@@ -100,7 +100,8 @@ impl RemoteStartup<'_> {
             None if !self.properties.contains_key(ENABLE) => {
                 bail!(
                     "{dir} uses a store: {again}, or do without tiered topics and backups with \
-                     --override {ENABLE}=false"
+                     --override {ENABLE}=false; each tiered topic is then offline until it gets \
+                     remote.storage.enable=false and remote.log.delete.on.disable=true"
                 )
             }
             _ => Ok(false),
