@@ -6,13 +6,6 @@ use ottla_wire::common::{escape, topic_name};
 use crate::description::{Description, Naming, TopicDescription};
 use crate::error::StreamsError;
 
-/// The name suffixes of repartition topics, as in Java.
-const REPARTITION_ENDINGS: [&str; 3] = [
-    "-repartition",
-    "-subscription-registration-topic",
-    "-subscription-response-topic",
-];
-
 /// The (sub-topology index, input index) of a pattern subscription.
 pub(crate) type PatternInput = (usize, usize);
 
@@ -76,7 +69,7 @@ impl Description {
 
     /// Whether `topic` is a repartition topic of this or any other version of the topology.
     pub(crate) fn is_repartition(&self, topic: &str) -> bool {
-        REPARTITION_ENDINGS
+        topic_name::REPARTITION_ENDINGS
             .iter()
             .any(|ending| self.is_own(topic, ending))
             || self

@@ -22,6 +22,7 @@ use super::job::Job;
 use super::membership::{self, MemberLink, Tasks};
 use super::opening::{self, TaskOpener};
 use super::progress::ProgressPoller;
+use super::purging::PurgeHistory;
 use super::stalls::Restarts;
 use super::state::SYNC_INTERVAL;
 use super::status::{TaskId, TaskRole};
@@ -72,6 +73,7 @@ struct Member {
     committed_at: Option<Instant>,
     next_maintenance_at: Instant,
     purged_at: Instant,
+    purges: PurgeHistory,
     restores_logged_at: Instant,
     /// When all offsets were last recommitted, which keeps those of idle tasks from expiring.
     renewed_at: Instant,
@@ -140,6 +142,7 @@ pub(super) async fn run(
         committed_at: None,
         next_maintenance_at: Instant::now(),
         purged_at: Instant::now(),
+        purges: PurgeHistory::default(),
         restores_logged_at: Instant::now(),
         renewed_at: Instant::now(),
         has_renewed: false,
@@ -780,6 +783,7 @@ impl Member {
                 }
             }
         }
+        let purge = self.purges.advance(Instant::now(), purge_offsets);
 
         // List the standby tasks' inputs, whose committed offsets the job fetches.
         let standbys = self
@@ -828,20 +832,7 @@ impl Member {
 
         // Make the broker requests in the background. Failures are retried in the next run.
         let maintenance = async move {
-            if !purge_offsets.is_empty()
-                && let Some((partition, Err(error))) = app
-                    .admin
-                    .delete_records(&purge_offsets)
-                    .await
-                    .into_iter()
-                    .find(|(_, result)| result.is_err())
-            {
-                tracing::warn!(
-                    application = app.id,
-                    "cannot delete the processed records of {partition}, which keeps growing: \
-                     {error}"
-                );
-            }
+            purge.run(&app).await;
 
             // Without a group, new partitions must be discovered here. So must a second writer of
             // a repartition topic, whose readers then hold back stream time.

@@ -49,6 +49,7 @@ mod opening;
 mod patterns;
 mod pool;
 mod progress;
+mod purging;
 mod recent_drops;
 mod restore;
 mod sorter;

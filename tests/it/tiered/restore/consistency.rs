@@ -157,6 +157,111 @@ fn transactions_that_share_a_producer_epoch_are_aborted_too() {
     aborts_what_one_partition_lacks(1);
 }
 
+/// Commits a record in `output` together with offset 1 of `input`, for a group of that name.
+fn pass_on(clients: &Clients, producer: &Producer, input: &str, output: &str) {
+    clients.runtime.block_on(async {
+        producer.begin_transaction().expect("begun");
+        send(producer, output, 0).await.expect("written");
+        let offsets = BTreeMap::from([(TopicPartition::new(input, 0), 1.into())]);
+        producer
+            .send_offsets_to_transaction(&offsets, &ConsumerGroupMetadata::new(input))
+            .await
+            .expect("sent");
+        end(producer, true).await.expect("committed");
+    });
+}
+
+fn purge(tiered: &TieredCluster, topic: &str) {
+    let servers = tiered.bootstrap();
+    tool(
+        "ottla",
+        &["topics", "purge", topic, "--yes", "-b", &servers],
+    );
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_repartition_topic_that_was_read_and_purged_tears_no_transaction() {
+    let mut tiered = TieredCluster::start(1, &BACKUP);
+    create_input(&tiered);
+    tiered.create("app-repartition", "1", &[]);
+    tiered.create("counts", "1", &COMPACTED);
+
+    let clients = Clients::new(tiered.bootstrap());
+    let producer = clients.producer("app-0");
+    pass_on(&clients, &producer, "input", "app-repartition");
+    pass_on(&clients, &producer, "app-repartition", "counts");
+    await_checkpoint(&tiered, &clients, "first");
+    purge(&tiered, "app-repartition");
+    await_checkpoint(&tiered, &clients, "second");
+    await_checkpoint(&tiered, &clients, "third");
+    lose_disks(&mut tiered, &[1]);
+
+    let report = restore_and_start(&mut tiered, &[1]);
+    let clients = Clients::new(tiered.bootstrap());
+    assert_eq!(clients.read("counts", None).len(), 1, "{report}");
+    assert_eq!(committed(&clients, "input"), 1, "{report}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn later_stages_abort_what_they_made_of_aborted_records_but_not_of_lost_ones() {
+    let mut tiered = TieredCluster::start(1, &BACKUP);
+    create_input(&tiered);
+    for topic in ["middle", "source"] {
+        tiered.create(topic, "1", &[]);
+    }
+    for topic in ["late", "last", "derived", "final"] {
+        tiered.create(topic, "1", &COMPACTED);
+    }
+
+    let clients = Clients::new(tiered.bootstrap());
+    let stages = [
+        ("input", "middle"),
+        ("middle", "late"),
+        ("late", "last"),
+        ("source", "derived"),
+        ("derived", "final"),
+    ];
+    let producers = stages.map(|(input, _)| clients.producer(input));
+    await_checkpoint(&tiered, &clients, "first");
+
+    // `middle` and `source` fill no segment, so they lose everything.
+    tiered.produce("source", 0..1);
+    for ((input, output), producer) in stages.into_iter().zip(&producers) {
+        pass_on(&clients, producer, input, output);
+    }
+    await_checkpoint(&tiered, &clients, "second");
+    await_checkpoint(&tiered, &clients, "third");
+    lose_disks(&mut tiered, &[1]);
+
+    let report = restore_and_start(&mut tiered, &[1]);
+    let clients = Clients::new(tiered.bootstrap());
+    let counts = stages.map(|(_, output)| clients.read(output, None).len());
+    assert_eq!(counts, [0, 0, 0, 1, 1], "{report}");
+    assert_eq!(report["warnings"], json!([]));
+}
+
+#[test]
+fn a_group_that_would_have_to_read_purged_records_again_gets_a_warning() {
+    let tiered = TieredCluster::start(1, &BACKUP);
+    create_input(&tiered);
+    tiered.create("output", "1", &[]);
+    let clients = Clients::new(tiered.bootstrap());
+    clients.commit("app", "input", 5);
+    await_checkpoint(&tiered, &clients, "first");
+    await_checkpoint(&tiered, &clients, "second");
+
+    tiered.produce("output", 0..1);
+    clients.commit("app", "input", 20);
+    purge(&tiered, "input");
+
+    let warning = "group app may lack records that it cannot read again from input";
+    await_backup(&tiered, "", |report| {
+        report["warnings"].to_string().contains(warning)
+    });
+}
+
 #[test]
 #[ignore = "slow"]
 fn a_deleted_topic_gets_no_part_of_a_transaction() {

@@ -147,9 +147,9 @@ fn a_copy_with_shuffled_times_and_missing_objects_restores_what_its_dry_run_stat
             let found = clients.read(topic, None);
 
             // Each round is a transaction. Only the last ones may be aborted, and only with notice.
-            let is_aborted = report["tornTransactions"][0]["aborted"]
-                .as_array()
-                .is_some_and(|names| names.contains(&json!(format!("{topic}-0"))));
+            let is_aborted = (report["tornTransactions"].as_array().into_iter().flatten())
+                .filter_map(|torn| torn["aborted"].as_array())
+                .any(|names| names.contains(&json!(format!("{topic}-0"))));
             let last_round = found
                 .values()
                 .map(|number| number / 100)

@@ -10,6 +10,14 @@ pub const SHARE_GROUP_STATE: &str = "__share_group_state";
 /// The metadata log, which clients never see as a topic.
 pub const CLUSTER_METADATA: &str = "__cluster_metadata";
 
+/// The name suffixes of Streams' repartition topics, as in Java.
+#[doc(hidden)]
+pub const REPARTITION_ENDINGS: [&str; 3] = [
+    "-repartition",
+    "-subscription-registration-topic",
+    "-subscription-response-topic",
+];
+
 const MAX_LENGTH: usize = 249;
 
 /// Returns whether a coordinator stores its state in this topic.

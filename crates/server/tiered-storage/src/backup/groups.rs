@@ -28,7 +28,7 @@ use super::store::{Result, Store, backup_error, run_concurrently};
 
 // The types of records in `__consumer_offsets`.
 const LEGACY_OFFSET_COMMIT: i16 = 0;
-const OFFSET_COMMIT: i16 = 1;
+pub(super) const OFFSET_COMMIT: i16 = 1;
 const SHARE_GROUP: i16 = 11;
 const SHARE_GROUP_PARTITIONS: i16 = 15;
 // The types of records in `__share_group_state`.
@@ -289,6 +289,8 @@ struct GroupAdjuster<'a> {
     /// For each group, the partitions whose offsets were adjusted.
     groups: BTreeMap<String, BTreeSet<String>>,
     rewound: Vec<RewoundOffset>,
+    /// For each group, the topics that have deleted records which it would have to read again.
+    purged: BTreeMap<String, BTreeSet<String>>,
     now_ms: i64,
 }
 
@@ -376,6 +378,14 @@ impl GroupAdjuster<'_> {
         };
         let offset = partition.translate_offset(wanted);
 
+        // A reader that has caught up can still be before the last transaction marker.
+        let skips_in_flight = partition.is_purged_repartition() && offset - 1 > old.offset;
+        let is_purged = wanted.min(partition.first_lost_offset()) > old.offset;
+        if skips_in_flight || (is_purged && !partition.is_only_local) {
+            let topics = self.purged.entry(key.group.clone()).or_default();
+            topics.insert(key.topic.clone());
+        }
+
         // Reset the epoch, which the log may lack, and the times that drive expiry.
         entry.change(|new: &mut OffsetCommitValue| {
             (new.offset, new.leader_epoch) = (offset, -1);
@@ -399,6 +409,7 @@ pub(super) async fn adjust_group_state(
     partitions: &[RestoredPartition],
     completeness: &Completeness,
     now_ms: i64,
+    warnings: &mut Vec<String>,
 ) -> Result<(RestoredGroups, Vec<RewoundOffset>)> {
     let mut limits = ReadLimits {
         until_ms: i64::MAX,
@@ -426,6 +437,7 @@ pub(super) async fn adjust_group_state(
         share_states: BTreeSet::new(),
         groups: BTreeMap::new(),
         rewound: Vec::new(),
+        purged: BTreeMap::new(),
         now_ms,
     };
 
@@ -467,6 +479,14 @@ pub(super) async fn adjust_group_state(
             .then(|| BackupIndex::from_inline_batches(&batches))
             .transpose()?;
     }
+
+    warnings.extend(adjuster.purged.into_iter().map(|(group, topics)| {
+        format!(
+            "the results of group {group} may lack records that it cannot read again from {}; \
+             compute them anew, by resetting its application or recreating its query",
+            Vec::from_iter(topics).join(", ")
+        )
+    }));
 
     let groups = adjuster
         .groups

@@ -13,6 +13,7 @@
 //! failed or silently corrupted write therefore loses no backup. Invariant: a restored cluster has
 //! a new id, so it never writes below the id of the old one.
 
+mod aborted_inputs;
 pub mod cluster;
 pub mod completeness;
 pub mod ends;

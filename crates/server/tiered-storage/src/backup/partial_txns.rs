@@ -3,17 +3,20 @@
 //!
 //! The backup of `__transaction_state` lists each transaction's partitions. The first one whose
 //! marker is missing in one of them is aborted, and so are all later ones of its transactional id,
-//! including those that the backup does not list yet. The restore turns their commit markers into
-//! abort markers, so no other record is lost or changes its offset.
+//! including those that the backup does not list yet, and those that have read their records. The
+//! restore turns their commit markers into abort markers, so no other record is lost or changes its
+//! offset.
 //!
 //! With `transaction.version=2`, each transaction's markers have their own producer epoch. Those of
 //! older clients differ only in their timestamps, which come from the brokers' clocks.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::FutureExt;
+use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::messages::{TransactionLogKey, TransactionLogValue};
 
+use super::aborted_inputs::{AbortedInputs, find_aborted_inputs};
 use super::completeness::{Completeness, MAX_CLOCK_SKEW_MS};
 use super::ends::TxnCutoff;
 use super::format::stored;
@@ -37,7 +40,7 @@ pub struct PartialTxn {
     pub cut: Vec<(String, i64)>,
     /// The partitions that end inside a transaction with an unknown outcome.
     pub undecided: Vec<(String, i64)>,
-    /// The partitions that lack the end of the first aborted transaction.
+    /// The partitions that lack the end of the first aborted transaction, or its input.
     pub behind: Vec<String>,
     /// The partitions in which transactions are aborted.
     pub aborted: Vec<String>,
@@ -58,10 +61,17 @@ struct TxnHistory {
     completed_ms: Option<i64>,
     /// The partitions that lack the first torn transaction. The cutoffs are final once it has any.
     behind: Vec<String>,
+    /// When the first aborted transaction began to commit, or may have.
+    aborted_from_ms: i64,
+    /// The partitions of all its transactions.
+    outputs: BTreeSet<TopicPartition>,
 }
+
+type TxnHistories = Vec<BTreeMap<String, TxnHistory>>;
 
 struct TxnStateReader<'a> {
     partitions: &'a PartitionsByName<'a>,
+    aborted_inputs: &'a AbortedInputs,
     floor_ms: i64,
     /// Transactions after this time may be missing from the state.
     known_until_ms: i64,
@@ -96,12 +106,24 @@ impl TxnStateReader<'_> {
     /// Moves the cutoff before a transaction when it begins to commit, and past it if it is whole.
     fn replay(&self, history: &mut TxnHistory, value: TransactionLogValue, time_ms: i64) {
         let status = value.transaction_status;
+        if status == PREPARE_COMMIT {
+            for topic in value.transaction_partitions.iter().flatten() {
+                let name = |&index: &i32| TopicPartition::new(&*topic.topic, index);
+                history.outputs.extend(topic.partition_ids.iter().map(name));
+            }
+        }
+
         if ![ONGOING, PREPARE_COMMIT, PREPARE_ABORT].contains(&status) {
             history.completed_ms = Some(time_ms);
             if let Some(txn) = history.committing.take()
                 && let Some(cutoff) = history.cutoffs.get_mut(&txn.producer_id)
             {
                 history.behind = self.partitions_without(&txn, *cutoff, time_ms);
+                if let Some((read_ms, input)) = self.aborted_inputs.get(&txn.producer_id)
+                    && history.aborted_from_ms >= *read_ms
+                {
+                    history.behind.push(input.to_string());
+                }
                 if history.behind.is_empty() {
                     // The producer id changes here if its epochs are used up.
                     cutoff.after_ms = i64::MAX;
@@ -141,6 +163,10 @@ impl TxnStateReader<'_> {
         };
 
         history.cutoffs.insert(producer_id, cutoff);
+        history.aborted_from_ms = match status {
+            PREPARE_COMMIT => time_ms,
+            _ => unknown_ms,
+        };
         history.committing = (status == PREPARE_COMMIT).then_some(value);
     }
 
@@ -179,6 +205,53 @@ fn ends_with_marker_after(producer: &TxnProducerState, cutoff: TxnCutoff) -> boo
         && cutoff.precedes(producer.id, producer.epoch, producer.last_timestamp)
 }
 
+/// Reads `states` until the aborts have reached the last stage of each pipeline.
+async fn read_histories(
+    store: &Store,
+    partitions: &[&RestoredPartition],
+    states: &[RestoredPartition],
+    completeness: &Completeness,
+) -> Result<TxnHistories> {
+    let floor_ms = completeness.floor_ms;
+    let by_name: PartitionsByName<'_> = partitions
+        .iter()
+        .filter(|partition| !partition.is_purged_repartition())
+        .map(|partition| {
+            let name = (partition.topic.as_str(), partition.partition);
+            (name, (*partition, completeness.of(partition)))
+        })
+        .collect();
+
+    let mut aborted_inputs = AbortedInputs::new();
+    let mut aborted_from_ms = BTreeMap::new();
+    loop {
+        let readers = states.iter().map(|state| {
+            let reader = TxnStateReader {
+                partitions: &by_name,
+                aborted_inputs: &aborted_inputs,
+                floor_ms,
+                known_until_ms: completeness.of(state).max(floor_ms),
+            };
+            reader.read(store, state).boxed()
+        });
+        let histories = run_concurrently(16, readers.collect()).await?;
+
+        // The times only move back, so the loop ends.
+        for history in histories.iter().flat_map(BTreeMap::values) {
+            for output in &history.outputs {
+                let from_ms = aborted_from_ms.entry(output.clone()).or_insert(i64::MAX);
+                *from_ms = history.aborted_from_ms.max(floor_ms).min(*from_ms);
+            }
+        }
+
+        let found = find_aborted_inputs(store, partitions, &aborted_from_ms).await?;
+        if found == aborted_inputs {
+            return Ok(histories);
+        }
+        aborted_inputs = found;
+    }
+}
+
 /// Gives `partitions` the cutoffs that abort torn transactions, and returns their producers.
 /// `states` are the partitions of `__transaction_state`.
 pub(super) async fn abort_partial_txns(
@@ -188,23 +261,8 @@ pub(super) async fn abort_partial_txns(
     completeness: &Completeness,
 ) -> Result<Vec<PartialTxn>> {
     let floor_ms = completeness.floor_ms;
-    let by_name: PartitionsByName<'_> = partitions
-        .iter()
-        .map(|partition| {
-            let name = (partition.topic.as_str(), partition.partition);
-            (name, (&**partition, completeness.of(partition)))
-        })
-        .collect();
-
-    let readers = states.iter().map(|state| {
-        let reader = TxnStateReader {
-            partitions: &by_name,
-            floor_ms,
-            known_until_ms: completeness.of(state).max(floor_ms),
-        };
-        reader.read(store, state).boxed()
-    });
-    let histories = run_concurrently(16, readers.collect()).await?;
+    let all = Vec::from_iter(partitions.iter().map(|partition| &**partition));
+    let histories = read_histories(store, &all, states, completeness).await?;
 
     let mut known = BTreeMap::new();
     for (transactional_id, history) in histories.iter().flatten() {

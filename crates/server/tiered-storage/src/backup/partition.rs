@@ -264,6 +264,15 @@ impl RestoredPartition {
         }
     }
 
+    /// Returns whether this is a repartition topic whose records were purged before their upload,
+    /// so that no transaction which has read them can be repeated.
+    pub(super) fn is_purged_repartition(&self) -> bool {
+        let mut endings = topic_name::REPARTITION_ENDINGS.iter();
+        endings.any(|ending| self.topic.ends_with(ending))
+            && !self.has_records()
+            && self.first_lost_offset() > 0
+    }
+
     pub(super) fn has_cutoff(&self, producer_id: i64) -> bool {
         let mut cutoffs = self.cutoffs.iter();
         cutoffs.any(|cutoff| cutoff.producer_id == producer_id)

@@ -260,6 +260,7 @@ impl RestorePlan {
             &partitions,
             &completeness,
             request.now_ms,
+            &mut backup.warnings,
         )
         .await?;
         let connectors =
