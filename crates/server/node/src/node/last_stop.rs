@@ -336,8 +336,8 @@ mod tests {
         let remove_files = |dir: &Path| remove_all(&dir.join("t-0"), "");
 
         // Each loss, and whether it shows after a crash that came before the first recovery point.
-        let losses: [(&dyn Fn(&Path), bool); 4] = [
-            (&remove_log, true),
+        let losses = [
+            (&remove_log as &dyn Fn(&Path), true),
             (&remove_segments, true),
             (&remove_files, true),
             (&cut, false),
