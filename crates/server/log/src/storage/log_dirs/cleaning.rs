@@ -313,8 +313,12 @@ impl LogDirs {
                     %error,
                     "no space to compact the log, trying again later"
                 );
+
+                // Other files may have filled the disk meanwhile. A round needs at most a copy.
+                let left = usable_space(&log.dir()).map_or(free, |(_, left)| left);
+                let too_little = free.min(left + log.size_bytes());
                 log.cleaning().set_space_wait(Some(SpaceWait {
-                    free_bytes: free + reserved_bytes(total),
+                    free_bytes: too_little + reserved_bytes(total),
                     until_ms: self.due_ms(NO_SPACE_BACKOFF_MS),
                 }));
                 false
