@@ -23,18 +23,18 @@ use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use ottla::protocol::api_key::ApiKey;
-use ottla::protocol::codec::{Message, Reader};
-use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::frame::{decode_request_header, encode_response};
-use ottla::protocol::messages::api_versions_response::ApiVersion;
-use ottla::protocol::messages::list_offsets_response::{
+use ottla_wire::protocol::api_key::ApiKey;
+use ottla_wire::protocol::codec::{Message, Reader};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::frame::{decode_request_header, encode_response};
+use ottla_wire::protocol::messages::api_versions_response::ApiVersion;
+use ottla_wire::protocol::messages::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
 };
-use ottla::protocol::messages::metadata_response::{
+use ottla_wire::protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
-use ottla::protocol::messages::{
+use ottla_wire::protocol::messages::{
     ApiVersionsResponse, InitProducerIdResponse, ListOffsetsRequest, ListOffsetsResponse,
     MetadataRequest, MetadataResponse,
 };

@@ -34,20 +34,20 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, bail, ensure};
 use bytes::{Bytes, BytesMut};
-use ottla::protocol::api_key::ApiKey;
-use ottla::protocol::batch::{BatchBuilder, BatchHeader};
-use ottla::protocol::codec::{Message, Reader, Request};
-use ottla::protocol::compression::Compression;
-use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::frame::{decode_response_header, encode_request};
-use ottla::protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use ottla::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use ottla::protocol::messages::metadata_request::MetadataRequestTopic;
-use ottla::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use ottla::protocol::messages::{
+use ottla_wire::protocol::api_key::ApiKey;
+use ottla_wire::protocol::batch::{BatchBuilder, BatchHeader};
+use ottla_wire::protocol::codec::{Message, Reader, Request};
+use ottla_wire::protocol::compression::Compression;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::frame::{decode_response_header, encode_request};
+use ottla_wire::protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use ottla_wire::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use ottla_wire::protocol::messages::metadata_request::MetadataRequestTopic;
+use ottla_wire::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use ottla_wire::protocol::messages::{
     ApiVersionsRequest, CreateTopicsRequest, FetchRequest, MetadataRequest, ProduceRequest,
 };
-use ottla::protocol::records::Records;
+use ottla_wire::protocol::records::Records;
 use serde_json::{Value, json};
 
 /// The maximum API versions: the last ones that use topic names instead of ids.
@@ -376,7 +376,7 @@ impl Load<'_> {
         loop {
             let response = connection.call(&request)?;
             let led =
-                |topic: &ottla::protocol::messages::metadata_response::MetadataResponseTopic| {
+                |topic: &ottla_wire::protocol::messages::metadata_response::MetadataResponseTopic| {
                     !topic.partitions.is_empty()
                         && topic
                             .partitions
@@ -975,7 +975,7 @@ fn keep_producing(
 /// Returns the scheduled send times stored in a batch's records.
 fn due_times(batch: &[u8]) -> anyhow::Result<Vec<u64>> {
     let mut due = Vec::new();
-    for view in ottla::protocol::batch::Batches::new(batch) {
+    for view in ottla_wire::protocol::batch::Batches::new(batch) {
         for record in view?.records() {
             let value = record?.value.context("a benchmark record has no value")?;
             due.push(u64::from_be_bytes(

@@ -3,7 +3,15 @@
 use std::path::Path;
 use std::process::ExitCode;
 
-pub use ottla_connect_api::*;
+#[doc(inline)]
+pub use ottla_connect_api::{
+    BigDecimal, Bytes, Config, ConfigDef, ConfigKey, ConfigProblem, ConfigType, ConnectError,
+    Connector, Context, Converter, Data, ErrorKind, Field, Header, HeaderConverter, Importance,
+    JsonMap, Logical, Offsets, Origin, Plugin, Predicate, Properties, PutProgress, Record,
+    RecordHeader, Rejection, Result, Schema, SchemaRef, SinkConnector, SinkOffsets, SinkRecord,
+    SinkTask, SourceBatch, SourceConnector, SourceTask, Struct, TimestampType, TopicPartition,
+    Transformation, Type, Value, Written, async_trait,
+};
 
 /// The database drivers compiled into this build for the JDBC source and sink.
 const JDBC_DRIVERS: &[&dyn ottla_connector_jdbc::Driver] = &[
@@ -37,7 +45,6 @@ pub fn main(own: Vec<Plugin>) -> ExitCode {
 }
 
 /// Returns the built-in connectors. The worker adds the converters and transforms itself.
-#[doc(hidden)]
 pub fn plugins() -> Vec<Plugin> {
     let by_crate = [
         ottla_connector_file::plugins(),

@@ -4,11 +4,10 @@
 
 use std::collections::BTreeMap;
 
-use ottla_node::internal::schema_validation::{
+use ottla_node::schema_validation::{
     Rule, SchemaCheck, Strategy, TopicValidator, ValidationAttempt, ValidationRules, Validator,
 };
-use ottla_serdes::SubjectNameStrategy;
-use ottla_serdes::internal::validation as serdes;
+use ottla_serdes_core::{SubjectNameStrategy, validation as serdes};
 use ottla_wire::protocol::batch::{BatchError, BatchView};
 
 /// Creates the validator that a broker uses for topics with schema validation.

@@ -55,13 +55,6 @@ fn to_camel_case(name: &str) -> String {
     name[..1].to_ascii_lowercase() + &name[1..]
 }
 
-/// The last key of Kafka 4.3. `ApiKey` is exhaustive and released, so it ends there.
-const LAST_API_KEY: i16 = 92;
-
-fn has_api_key(request: &Message) -> bool {
-    request.api_key <= Some(LAST_API_KEY)
-}
-
 fn api_table(messages: &[Message]) -> String {
     let mut requests: Vec<&Message> = messages
         .iter()
@@ -75,7 +68,7 @@ fn api_table(messages: &[Message]) -> String {
             .find(|message| message.kind == "response" && message.api_key == request.api_key);
         let listens = |name: &str| request.listeners.iter().any(|listener| listener == name);
         format!(
-            "        {} = {} => Facts {{ min: {}, max: {}, unstable: {}, opt_in: {}, request_flexible: {}, response_flexible: {}, broker: {}, controller: {} }},\n",
+            "    {} = {} => Facts {{ min: {}, max: {}, unstable: {}, opt_in: {}, request_flexible: {}, response_flexible: {}, broker: {}, controller: {} }},\n",
             request.name.trim_end_matches("Request"),
             request.api_key.unwrap_or(-1),
             request.versions.min,
@@ -89,19 +82,9 @@ fn api_table(messages: &[Message]) -> String {
         )
     };
 
-    let lines = |with_key: bool| {
-        requests
-            .iter()
-            .copied()
-            .filter(|request| has_api_key(request) == with_key)
-            .map(line)
-            .collect::<String>()
-    };
-
+    let lines: String = requests.into_iter().map(line).collect();
     format!(
-        "{HEADER}//! One line for each API.\n\nuse super::Facts;\n\n#[rustfmt::skip]\napis! {{\n    with_key {{\n{}    }}\n    later {{\n{}    }}\n}}\n",
-        lines(true),
-        lines(false)
+        "{HEADER}//! One line for each API.\n\nuse super::Facts;\n\n#[rustfmt::skip]\napis! {{\n{lines}}}\n"
     )
 }
 
@@ -175,18 +158,10 @@ fn message_file(message: &Message) -> String {
 
     if message.kind == "request" {
         let base = message.name.trim_end_matches("Request");
-        let constant = |name: &str, type_: &str, value: &str| {
-            format!(
-                "    const {name}: crate::protocol::api_key::{type_} = crate::protocol::api_key::{type_}::{value};\n"
-            )
-        };
-        let keys = match has_api_key(message) {
-            true => constant("KEY", "ApiKey", base),
-            false => constant("KEY", "ApiKey", "LATER") + &constant("API", "Api", base),
-        };
+        let key = "crate::protocol::api_key::ApiKey";
         let _ = write!(
             out,
-            "impl Request for {} {{\n{keys}    type Response = super::{base}Response;\n}}\n",
+            "impl Request for {} {{\n    const KEY: {key} = {key}::{base};\n    type Response = super::{base}Response;\n}}\n",
             message.name
         );
     }

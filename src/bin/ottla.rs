@@ -10,21 +10,19 @@ mod schema_validation;
 use std::collections::BTreeMap;
 use std::process::ExitCode;
 
-use ottla::broker::config::BrokerConfig;
-use ottla::broker::container;
 use ottla::connect::plugins;
-use ottla::tools::OwnCommand;
-use ottla::tools::internal::{dispatch, read_topics_file, wait_until_can_stop};
 use ottla_connect_start::{internal_topics, mirror_maker};
-use ottla_log::internal::{CONFIG_CHECK, StartCheck};
-use ottla_node::internal::{
-    ColocatedService, check_start, child, serve_command, serve_main, service_command,
-    set_stop_check,
+use ottla_control_plane::config::BrokerConfig;
+use ottla_log::start_check::{CONFIG_CHECK, StartCheck};
+use ottla_node::{
+    ColocatedService, check_start, child, container, serve, service_command, set_stop_check,
 };
+use ottla_tools::{OwnCommand, dispatch, read_topics_file, wait_until_can_stop};
 
-// See `ottla::executable!` for why this is not the system's allocator.
+// A response consists of many small pieces that are freed together. With glibc's allocator this
+// took a third of the time of a Metadata request, and a tenth of that of a small Produce request.
 #[global_allocator]
-static ALLOCATOR: ottla::Allocator = ottla::Allocator;
+static ALLOCATOR: ottla_allocator::Allocator = ottla_allocator::Allocator;
 
 fn main() -> ExitCode {
     ALLOCATOR.start_collector();
@@ -69,8 +67,8 @@ const SERVICES: &[ColocatedService] = &[
 /// `dispatch` gets these commands from here.
 const SERVERS: [OwnCommand; 9] = [
     OwnCommand {
-        command: || serve_command(SERVICES),
-        run: |words| serve_main(words, SERVICES, schema_validation::open, read_topics_file),
+        command: || serve::command(SERVICES),
+        run: |words| serve::main(words, SERVICES, schema_validation::open, read_topics_file),
     },
     OwnCommand {
         command: service_command,

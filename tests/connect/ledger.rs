@@ -3,7 +3,7 @@
 use std::process::{Output, Stdio};
 
 use ottla::connect::Context;
-use ottla_connect_api::internal::{Discrepancy, SnapshotProgress};
+use ottla_connect_api::{Discrepancy, SnapshotProgress};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use test_support::programs::{ottla, output_of};

@@ -2,8 +2,8 @@
 
 use std::fs::File;
 
-use ottla::client::{ClientConfig, ClientKind, Producer, ProducerRecord};
-use ottla::protocol::messages::MetadataRequest;
+use ottla_client_core::{ClientConfig, ClientKind, Producer, ProducerRecord};
+use ottla_wire::protocol::messages::MetadataRequest;
 use rustix::process::Signal;
 use serde_json::json;
 use tempfile::TempDir;

@@ -1,6 +1,6 @@
 //! Tests that sinks do not silently lose records to retention or an unsuitable dead-letter queue.
 
-use ottla::client::{ClientConfig, ClientKind, Producer, ProducerRecord};
+use ottla_client_core::{ClientConfig, ClientKind, Producer, ProducerRecord};
 use serde_json::{Value, json};
 use test_support::programs::ottla;
 use test_support::wait::eventually;

@@ -1,7 +1,7 @@
 //! Tests of the lag and progress metrics that reveal a stalled task.
 
-use ottla::client::{ClientConfig, ClientKind, Producer, ProducerRecord};
 use ottla::connect::ConnectError;
+use ottla_client_core::{ClientConfig, ClientKind, Producer, ProducerRecord};
 use serde_json::{Value, json};
 use test_support::programs::{ottla, output_of};
 use test_support::wait::eventually;

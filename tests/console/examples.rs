@@ -252,8 +252,9 @@ pub(crate) fn create_example_resources(owner: &Browser) {
 }
 
 pub(crate) fn read_password(file: &std::path::Path) -> String {
-    let own = ottla::common::properties::parse(&std::fs::read_to_string(file).expect("readable"))
-        .expect("valid");
+    let own =
+        ottla_wire::common::properties::parse(&std::fs::read_to_string(file).expect("readable"))
+            .expect("valid");
     own["sasl.jaas.config"]
         .split("password=\"")
         .nth(1)

@@ -7,8 +7,8 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::{Arc, Mutex};
 
-use ottla::security::tls::ClientTls;
-use ottla::security::transport::TlsStream;
+use ottla_security::tls::ClientTls;
+use ottla_security::transport::TlsStream;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use test_support::programs::{ottla, output_of};

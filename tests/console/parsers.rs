@@ -1,6 +1,6 @@
 //! Property tests for cursors, filters and redaction.
 
-use ottla_console::internal::{filter_matches, redact_record, round_trip_cursor};
+use ottla_console::fuzz::{filter_matches, redact_record, round_trip_cursor};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 

@@ -1,6 +1,6 @@
 //! Tests that produced records follow their key's partition and their topic's schema.
 
-use ottla::client::producer::partition_for_key;
+use ottla_client_core::producer::partition_for_key;
 use serde_json::{Value, json};
 use test_support::programs::ottla;
 

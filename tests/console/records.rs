@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use ottla::client::{ClientConfig, ClientKind, Producer, ProducerRecord};
-use ottla::common::random::Random;
+use ottla_client_core::{ClientConfig, ClientKind, Producer, ProducerRecord};
+use ottla_wire::common::random::Random;
 use serde_json::{Value, json};
 use test_support::programs::ottla;
 use test_support::wait::eventually;

@@ -1,11 +1,11 @@
 //! Tests of record batches with Kafka 4.3's bytes (tests/golden/batch), random and corrupt input.
 
 use bytes::Bytes;
-use ottla::protocol::batch::{
+use ottla_wire::protocol::batch::{
     BATCH_OVERHEAD, BatchBuilder, BatchError, BatchView, BatchViewMut, Batches, ControlRecord,
     ControlRecordType, DecompressionLimits, Record, RecordHeader, TimestampType, empty_batch,
 };
-use ottla::protocol::compression::Compression;
+use ottla_wire::protocol::compression::Compression;
 use proptest::prelude::*;
 
 const T: i64 = 1_700_000_000_000;

@@ -7,12 +7,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-use ottla::client::admin::{IsolationLevel, NewTopic, OffsetSpec};
-use ottla::client::config::{ClientConfig, ClientKind};
-use ottla::client::consumer::{Consumer, OffsetAndMetadata};
-use ottla::client::{Admin, ClientError, Producer, ProducerRecord, TransactionError};
-use ottla::common::random::Random;
-use ottla::common::topic_partition::TopicPartition;
+use ottla_client_core::admin::{IsolationLevel, NewTopic, OffsetSpec};
+use ottla_client_core::config::{ClientConfig, ClientKind};
+use ottla_client_core::consumer::{Consumer, OffsetAndMetadata};
+use ottla_client_core::{Admin, ClientError, Producer, ProducerRecord, TransactionError};
+use ottla_wire::common::random::Random;
+use ottla_wire::common::topic_partition::TopicPartition;
 use test_support::broker::Broker;
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;

@@ -2,9 +2,9 @@
 //! request or record batch must not panic or allocate much.
 
 use bytes::Bytes;
-use ottla::broker::dispatch::SERVED;
-use ottla::common::random::Random;
-use ottla::protocol::batch::Batches;
+use ottla_node::dispatch::SERVED;
+use ottla_wire::common::random::Random;
+use ottla_wire::protocol::batch::Batches;
 
 const ROUNDS: usize = 300;
 

@@ -1,22 +1,22 @@
 //! Wire-level tests of classic groups: membership, assignments, commits and crash recovery.
 
 use bytes::Bytes;
-use ottla::common::uuid::Uuid;
-use ottla::protocol::batch::Batches;
-use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::join_group_request::JoinGroupRequestProtocol;
-use ottla::protocol::messages::leave_group_request::MemberIdentity;
-use ottla::protocol::messages::offset_commit_request::{
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::batch::Batches;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::join_group_request::JoinGroupRequestProtocol;
+use ottla_wire::protocol::messages::leave_group_request::MemberIdentity;
+use ottla_wire::protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
-use ottla::protocol::messages::offset_delete_request::{
+use ottla_wire::protocol::messages::offset_delete_request::{
     OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
 };
-use ottla::protocol::messages::offset_fetch_request::{
+use ottla_wire::protocol::messages::offset_fetch_request::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
 };
-use ottla::protocol::messages::sync_group_request::SyncGroupRequestAssignment;
-use ottla::protocol::messages::*;
+use ottla_wire::protocol::messages::sync_group_request::SyncGroupRequestAssignment;
+use ottla_wire::protocol::messages::*;
 use test_support::broker::Broker;
 use test_support::connection::Connection;
 use test_support::files::data_dir;

@@ -8,26 +8,26 @@ mod tiered;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use ottla::common::uuid::Uuid;
-use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::alter_share_group_offsets_request::{
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
 };
-use ottla::protocol::messages::delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic;
-use ottla::protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
-use ottla::protocol::messages::describe_share_group_offsets_response::DescribeShareGroupOffsetsResponsePartition;
-use ottla::protocol::messages::incremental_alter_configs_request::{
+use ottla_wire::protocol::messages::delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic;
+use ottla_wire::protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
+use ottla_wire::protocol::messages::describe_share_group_offsets_response::DescribeShareGroupOffsetsResponsePartition;
+use ottla_wire::protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
-use ottla::protocol::messages::share_acknowledge_request::{
+use ottla_wire::protocol::messages::share_acknowledge_request::{
     AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch,
 };
-use ottla::protocol::messages::share_fetch_request::{FetchPartition, FetchTopic};
-use ottla::protocol::messages::share_fetch_response::PartitionData;
-use ottla::protocol::messages::write_share_group_state_request::{
+use ottla_wire::protocol::messages::share_fetch_request::{FetchPartition, FetchTopic};
+use ottla_wire::protocol::messages::share_fetch_response::PartitionData;
+use ottla_wire::protocol::messages::write_share_group_state_request::{
     PartitionData as WrittenPartition, StateBatch, WriteStateData,
 };
-use ottla::protocol::messages::{
+use ottla_wire::protocol::messages::{
     AlterShareGroupOffsetsRequest, DeleteGroupsRequest, DeleteShareGroupOffsetsRequest,
     DescribeShareGroupOffsetsRequest, FindCoordinatorRequest, IncrementalAlterConfigsRequest,
     ShareAcknowledgeRequest, ShareFetchRequest, ShareGroupDescribeRequest,

@@ -1,13 +1,13 @@
 //! Wire-level tests of streams groups: internal topics, tasks, offsets and crash recovery.
 
-use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::offset_commit_request::{
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
-use ottla::protocol::messages::streams_group_heartbeat_request::{
+use ottla_wire::protocol::messages::streams_group_heartbeat_request::{
     Subtopology, TaskIds, TopicInfo, Topology,
 };
-use ottla::protocol::messages::*;
+use ottla_wire::protocol::messages::*;
 use test_support::broker::Broker;
 use test_support::connection::Connection;
 use test_support::files::data_dir;

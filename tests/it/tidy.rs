@@ -11,8 +11,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
-use ottla::broker::dispatch::SERVED;
-use ottla::common::loggers;
+use ottla_node::dispatch::SERVED;
+use ottla_wire::common::loggers;
 
 /// The layers of `docs/internals/architecture.md`: each one's name, its folders in `crates`, and
 /// the other layers and single crates that it may use.

@@ -111,7 +111,7 @@ fn user(broker: &Broker, certificates: &Path, name: &str) -> release_b98e06e::Cl
             .join("client.properties"),
     )
     .expect("a readable file");
-    ottla::common::properties::parse(&text)
+    ottla_wire::common::properties::parse(&text)
         .expect("properties")
         .into_iter()
         .chain(anybody(broker))

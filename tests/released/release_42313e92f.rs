@@ -7,9 +7,9 @@
 use std::fs;
 use std::path::Path;
 
-use ottla::client::{ClientConfig, ClientKind, Producer};
-use ottla::protocol::batch::Batches;
-use ottla::protocol::error_code::ErrorCode;
+use ottla_client_core::{ClientConfig, ClientKind, Producer};
+use ottla_wire::protocol::batch::Batches;
+use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::{Value, json};
 use test_support::connection::Connection;
 use test_support::programs::{self, ottla};
@@ -145,7 +145,8 @@ fn init_renews_the_folders_of_42313e92f_and_keeps_their_external_listener() {
     assert_eq!(report["editedFiles"], json!([]));
 
     // A later release may add settings.
-    let parse = |path: &Path| ottla::common::properties::parse(&read(path)).expect("properties");
+    let parse =
+        |path: &Path| ottla_wire::common::properties::parse(&read(path)).expect("properties");
     for name in ["nodes/b/server.properties", "admin/external.properties"] {
         let renewed = parse(&copy.join("folders").join(name));
         for (key, value) in parse(&released.join(name)) {

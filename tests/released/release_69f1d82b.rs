@@ -113,7 +113,8 @@ fn init_renews_the_folders_of_69f1d82b_and_keeps_their_identity() {
 
         // A later release may add settings.
         let properties = path("server.properties");
-        let parse = |text: String| ottla::common::properties::parse(&text).expect("properties");
+        let parse =
+            |text: String| ottla_wire::common::properties::parse(&text).expect("properties");
         let renewed = parse(after(&properties));
         for (key, value) in parse(before(&properties)) {
             assert_eq!(renewed.get(&key), Some(&value), "{host}: {key}");

@@ -1,6 +1,6 @@
 //! Tests which records ad-hoc queries read, and that schema inference does not affect results.
 
-use ottla_client::{ClientConfig, ClientKind, Producer, ProducerRecord, RecordHeader};
+use ottla_client_core::{ClientConfig, ClientKind, Producer, ProducerRecord, RecordHeader};
 
 use crate::shell::TestEnv;
 

@@ -1,6 +1,6 @@
 //! Tests that queries see the whole record: all schemas and their types, headers and tombstones.
 
-use ottla::common::random::Random;
+use ottla_wire::common::random::Random;
 use serde_json::{Value, json};
 use test_support::wait::wait_until;
 

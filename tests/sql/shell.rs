@@ -651,7 +651,7 @@ fn a_declaration_without_a_server_may_state_the_partitions() {
 
 #[test]
 fn a_query_skips_aborted_records_and_reports_an_open_transaction() {
-    use ottla_client::{ClientConfig, ClientKind, Producer, ProducerRecord};
+    use ottla_client_core::{ClientConfig, ClientKind, Producer, ProducerRecord};
 
     let place = TestEnv::start_with(&[]);
     place.ok("ottla topics create paid --partitions 1");

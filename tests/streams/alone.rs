@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use ottla::client::admin::{ListGroupsFilter, NewPartitions};
 use ottla::streams::prelude::*;
+use ottla_client_core::admin::{ListGroupsFilter, NewPartitions};
 use tokio::sync::mpsc;
 
 use crate::fixture::{Fixture, WORDS, assert_contains, run_until_error, start_and_wait};
@@ -95,7 +95,7 @@ async fn it_starts_at_the_latest_record_pauses_and_finds_new_partitions() {
         .into_values()
         .for_each(|grown| grown.expect("grown"));
     kafka
-        .send([ottla::client::ProducerRecord {
+        .send([ottla_client_core::ProducerRecord {
             topic: "words",
             partition: Some(1),
             value: Some(b"there"),

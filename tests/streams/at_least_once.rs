@@ -1,8 +1,8 @@
 //! Tests that without transactions, a failure may duplicate records but never loses any.
 
-use ottla::client::ProducerRecord;
 use ottla::streams::prelude::*;
 use ottla::streams::{RunningStreams, TaskRole};
+use ottla_client_core::ProducerRecord;
 use test_support::wait::wait_until_async;
 
 use crate::fixture::{

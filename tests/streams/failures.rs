@@ -5,10 +5,10 @@ use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
 use ottla::broker::TemporaryBroker;
-use ottla::client::ProducerRecord;
-use ottla::client::admin::OffsetSpec;
 use ottla::streams::Unavailable;
 use ottla::streams::prelude::*;
+use ottla_client_core::ProducerRecord;
+use ottla_client_core::admin::OffsetSpec;
 use test_support::ports::free_address;
 use test_support::programs::program;
 use test_support::wait::wait_until_async;
@@ -444,7 +444,7 @@ async fn tls_and_a_login_work_and_a_wrong_password_or_a_missing_right_is_an_erro
     assert!(made.expect("it runs").status.success());
 
     let file = |name: &str| folder.path().join("certs").join(name);
-    let mut server = ottla::common::properties::parse(
+    let mut server = ottla_wire::common::properties::parse(
         &std::fs::read_to_string(file("server/server.properties")).expect("a file"),
     )
     .expect("properties");

@@ -5,16 +5,16 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use ottla::broker::TemporaryBroker;
-use ottla::client::admin::{
+use ottla::streams::RunningStreams;
+use ottla::streams::prelude::*;
+use ottla_client_core::admin::{
     AlterConfigOp, AlterConfigOpType, ConfigResource, IsolationLevel, NewTopic, OffsetSpec,
 };
-use ottla::client::consumer::OffsetAndMetadata;
-use ottla::client::{
+use ottla_client_core::consumer::OffsetAndMetadata;
+use ottla_client_core::{
     Admin, ClientConfig, ClientKind, Consumer, ConsumerRecord, Producer, ProducerRecord,
     TopicPartition,
 };
-use ottla::streams::RunningStreams;
-use ottla::streams::prelude::*;
 use tempfile::TempDir;
 use test_support::wait::wait_until_async;
 
@@ -312,7 +312,7 @@ impl Fixture {
     }
 }
 
-fn text(bytes: &Option<ottla::client::Bytes>) -> String {
+fn text(bytes: &Option<ottla_client_core::Bytes>) -> String {
     String::from_utf8_lossy(bytes.as_deref().unwrap_or_default()).into_owned()
 }
 

@@ -1,9 +1,9 @@
 //! Tests of several instances in one streams group, and of topology changes.
 
-use ottla::client::admin::ListGroupsFilter;
-use ottla::client::{ClientConfig, ClientKind, Producer, ProducerRecord};
 use ottla::streams::prelude::*;
 use ottla::streams::{RunningStreams, StreamsState, TaskRole};
+use ottla_client_core::admin::ListGroupsFilter;
+use ottla_client_core::{ClientConfig, ClientKind, Producer, ProducerRecord};
 use test_support::wait::wait_until_async;
 
 use crate::fixture::{

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use ottla::client::consumer::ConsumerGroupMetadata;
-use ottla::client::{ClientConfig, ClientKind, Producer, ProducerRecord, TopicPartition};
 use ottla::streams::RunningStreams;
 use ottla::streams::prelude::*;
+use ottla_client_core::consumer::ConsumerGroupMetadata;
+use ottla_client_core::{ClientConfig, ClientKind, Producer, ProducerRecord, TopicPartition};
 use test_support::wait::wait_until_async;
 
 use crate::fixture::{

@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use ottla::broker::TemporaryBroker;
-use ottla::protocol::codec::Message;
-use ottla::protocol::messages::StreamsGroupHeartbeatResponse;
+use ottla_wire::protocol::codec::Message;
+use ottla_wire::protocol::messages::StreamsGroupHeartbeatResponse;
 use test_support::ports::free_address;
 use tokio::io::{self, AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;

@@ -2,9 +2,9 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use ottla::client::ProducerRecord;
 use ottla::streams::RunningStreams;
 use ottla::streams::prelude::*;
+use ottla_client_core::ProducerRecord;
 use test_support::wait::wait_until_async;
 
 use crate::fixture::{

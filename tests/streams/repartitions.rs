@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use ottla::client::ProducerRecord;
 use ottla::streams::prelude::*;
+use ottla_client_core::ProducerRecord;
 use test_support::wait::wait_until_async;
 
 use crate::fixture::{Fixture, WORDS, start_and_wait};

@@ -5,9 +5,9 @@ use std::fs;
 use std::process::Command;
 
 use ottla::broker::TemporaryBroker;
-use ottla::client::TopicPartition;
-use ottla::client::admin::OffsetSpec;
 use ottla::streams::prelude::*;
+use ottla_client_core::TopicPartition;
+use ottla_client_core::admin::OffsetSpec;
 use test_support::programs::program;
 use test_support::wait::wait_until_async;
 

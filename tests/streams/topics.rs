@@ -5,10 +5,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use ottla::client::admin::NewPartitions;
-use ottla::client::consumer::ConsumerGroupMetadata;
-use ottla::client::{ClientConfig, ClientKind, Producer, ProducerRecord, TopicPartition};
 use ottla::streams::prelude::*;
+use ottla_client_core::admin::NewPartitions;
+use ottla_client_core::consumer::ConsumerGroupMetadata;
+use ottla_client_core::{ClientConfig, ClientKind, Producer, ProducerRecord, TopicPartition};
 use test_support::wait::wait_until_async;
 
 use crate::fixture::{

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use ottla::client::admin::OffsetSpec;
-use ottla::client::consumer::ConsumerGroupMetadata;
-use ottla::client::{ClientConfig, ClientKind, Producer, ProducerRecord, TopicPartition};
 use ottla::streams::StreamsState;
 use ottla::streams::prelude::*;
+use ottla_client_core::admin::OffsetSpec;
+use ottla_client_core::consumer::ConsumerGroupMetadata;
+use ottla_client_core::{ClientConfig, ClientKind, Producer, ProducerRecord, TopicPartition};
 use test_support::wait::wait_until_async;
 
 use crate::fixture::{

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use ottla::client::ProducerRecord;
-use ottla::client::admin::OffsetSpec;
 use ottla::streams::prelude::*;
 use ottla::streams::{StreamsPool, StreamsState};
+use ottla_client_core::ProducerRecord;
+use ottla_client_core::admin::OffsetSpec;
 use test_support::wait::wait_until_async;
 
 use crate::fixture::{

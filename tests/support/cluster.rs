@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::Command;
 
-use ottla_client::Admin;
-use ottla_client::admin::NewTopic;
-use ottla_client::config::{ClientConfig, ClientKind};
-use ottla_client::conn::{Connection, ConnectionOptions};
+use ottla_client_core::Admin;
+use ottla_client_core::admin::NewTopic;
+use ottla_client_core::config::{ClientConfig, ClientKind};
+use ottla_client_core::conn::{Connection, ConnectionOptions};
 use ottla_wire::common::properties;
 use ottla_wire::protocol::messages::ApiVersionsRequest;
 use serde_json::Value;

@@ -121,7 +121,7 @@ impl Rounds {
     fn on_request(&self, api_key: i16) -> Option<usize> {
         let mut mismatches = lock(&self.mismatches);
         for (index, round) in mismatches.missing.iter_mut().enumerate() {
-            if let Some(position) = round.iter().position(|key| key.api().code() == api_key) {
+            if let Some(position) = round.iter().position(|key| key.code() == api_key) {
                 round.remove(position);
                 self.arrived.notify_all();
                 return Some(index + 1);
@@ -130,10 +130,10 @@ impl Rounds {
 
         // A consumer may prefetch and send heartbeats at any time, but must not wait for a
         // prefetch.
-        if api_key == ApiKey::Fetch.api().code() {
+        if api_key == ApiKey::Fetch.code() {
             return None;
         }
-        if api_key != ApiKey::Heartbeat.api().code() {
+        if api_key != ApiKey::Heartbeat.code() {
             mismatches.unexpected_api_keys.push(api_key);
         }
         Some(0)

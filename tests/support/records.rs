@@ -1,7 +1,7 @@
 //! Builds record batches, and reads the records of a fetch response.
 
 use bytes::Bytes;
-use ottla_client::{ClientConfig, ClientKind, Producer, ProducerRecord};
+use ottla_client_core::{ClientConfig, ClientKind, Producer, ProducerRecord};
 use ottla_wire::protocol::batch::{BatchBuilder, BatchError, Batches};
 use ottla_wire::protocol::compression::Compression;
 use ottla_wire::protocol::messages::fetch_response::PartitionData;

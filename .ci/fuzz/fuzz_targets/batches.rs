@@ -2,7 +2,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use ottla::protocol::batch::Batches;
+use ottla_wire::protocol::batch::Batches;
 
 fuzz_target!(|data: &[u8]| {
     for batch in Batches::new(data) {

@@ -3,8 +3,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use ottla_connect_api::internal::Factory;
-use ottla_connect_api::{Bytes, Data, Properties};
+use ottla_connect_api::{Bytes, Data, Factory, Properties};
 use ottla_data::json::{Style, read_plain, write_plain};
 use ottla_java::time::SimpleDateFormat;
 

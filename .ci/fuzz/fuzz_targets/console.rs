@@ -3,7 +3,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use ottla_console::internal::{filter_matches, redact_record, round_trip_cursor};
+use ottla_console::fuzz::{filter_matches, redact_record, round_trip_cursor};
 
 fuzz_target!(|bytes: &[u8]| {
     let mut lines = bytes.splitn(3, |byte| *byte == b'\n');

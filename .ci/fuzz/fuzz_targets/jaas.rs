@@ -2,7 +2,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use ottla::security::jaas;
+use ottla_security::jaas;
 
 fuzz_target!(|text: &str| {
     let _ = jaas::parse_property(text);

@@ -2,8 +2,8 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use ottla::security::oauth::jwks::Jwks;
-use ottla::security::oauth::jwt::Jwt;
+use ottla_security::oauth::jwks::Jwks;
+use ottla_security::oauth::jwt::Jwt;
 
 const JWKS: &str = include_str!("../../../tests/golden/oauth/jwks.json");
 const TOKENS: &str = include_str!("../../../tests/golden/oauth/tokens.txt");

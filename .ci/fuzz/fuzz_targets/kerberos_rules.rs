@@ -2,8 +2,8 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use ottla::security::internal::ShortNamer;
 use ottla_kerberos::Principal;
+use ottla_security::sasl::ShortNamer;
 
 fuzz_target!(|input: (&str, &str)| {
     let (rule, principal) = input;

@@ -2,9 +2,9 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use ottla::security::internal::{
-    AwsCredentials, is_no_proxy_host, parse_aws_profiles, region_of_host, split_command, xml_text,
-};
+use ottla_security::aws::{AwsCredentials, parse_aws_profiles, region_of_host, xml_text};
+use ottla_security::command::split_command;
+use ottla_security::http::is_no_proxy_host;
 
 fuzz_target!(|text: &str| {
     assert!(

@@ -2,7 +2,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use ottla::security::x509::mapping_rules::MappingRules;
+use ottla_security::x509::mapping_rules::MappingRules;
 
 fuzz_target!(|input: (&str, &str)| {
     let (rules, subject) = input;

@@ -3,11 +3,11 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use ottla::common::escape;
-use ottla::protocol::batch::TimestampType;
 use ottla_record_tools::query::Query;
 use ottla_record_tools::readable::{self, Layout};
 use ottla_record_tools::to_print::{AS_BYTES, PrintableRecord};
+use ottla_wire::common::escape;
+use ottla_wire::protocol::batch::TimestampType;
 
 fuzz_target!(|bytes: &[u8]| {
     let mut lines = bytes.splitn(2, |byte| *byte == b'\n');

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
-use ottla::broker::dispatch::SERVED;
+use ottla_node::dispatch::SERVED;
 
 fuzz_target!(|data: &[u8]| {
     let [api, version, body @ ..] = data else {

@@ -5,9 +5,9 @@ use std::sync::LazyLock;
 use std::task::{Context, Poll, Waker};
 
 use libfuzzer_sys::fuzz_target;
-use ottla::common::scram::{Mechanism, Verifiers};
-use ottla::security::sasl::{SaslClient, SaslServer, ScramUser, Step, TokenUser, Users};
-use ottla::security::settings::Settings;
+use ottla_security::sasl::{SaslClient, SaslServer, ScramUser, Step, TokenUser, Users};
+use ottla_security::settings::Settings;
+use ottla_wire::common::scram::{Mechanism, Verifiers};
 
 struct Node {
     server: SaslServer,

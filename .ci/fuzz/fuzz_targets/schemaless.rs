@@ -5,12 +5,12 @@
 use std::sync::{Arc, LazyLock};
 
 use libfuzzer_sys::fuzz_target;
-use ottla::common::escape;
-use ottla::serdes::internal::{Decoder, Part};
 use ottla_java::json::{Dialect, read};
 use ottla_record_tools::readable::{self, Layout};
 use ottla_record_tools::schemaless::{Encoding, decoding_hint};
 use ottla_schema::{CodecOptions, Schema, SchemaType, Strictness};
+use ottla_serdes_core::{Decoder, Part};
+use ottla_wire::common::escape;
 
 static SCHEMAS: LazyLock<[Arc<dyn Schema>; 2]> = LazyLock::new(|| {
     [

@@ -2,7 +2,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use ottla::serdes::internal::{RegistryUrl, resolve_avro};
+use ottla_serdes_core::{RegistryUrl, resolve_avro};
 
 fuzz_target!(|input: (&str, &str, &[u8])| {
     let (writer, reader, data) = input;

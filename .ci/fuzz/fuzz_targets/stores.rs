@@ -2,7 +2,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use ottla::security::stores::Store;
+use ottla_security::stores::Store;
 
 fuzz_target!(|data: &[u8]| {
     // Without a password the integrity check is skipped, so mutated bytes reach the parsers.

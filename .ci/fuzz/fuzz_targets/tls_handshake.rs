@@ -4,9 +4,9 @@
 use std::sync::LazyLock;
 
 use libfuzzer_sys::fuzz_target;
-use ottla::security::security_protocol::SecurityProtocol;
-use ottla::security::settings::Settings;
-use ottla::security::tls::ServerTls;
+use ottla_security::security_protocol::SecurityProtocol;
+use ottla_security::settings::Settings;
+use ottla_security::tls::ServerTls;
 
 static LISTENER: LazyLock<ServerTls> = LazyLock::new(|| {
     let settings = Settings::from_iter([

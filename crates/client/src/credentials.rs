@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use ottla_security::internal::{TokenCallback, lacks_mechanism};
+use ottla_security::oauth::TokenCallback;
 use ottla_security::sasl::SaslClient;
 use ottla_security::security_protocol::SecurityProtocol;
 use ottla_security::settings::{SettingError, Settings};
@@ -37,7 +37,7 @@ impl Credentials {
         settings: &Settings,
     ) -> Result<Credentials, SettingError> {
         Credentials::with(protocol, settings, || {
-            Ok(if lacks_mechanism(settings)? {
+            Ok(if SaslClient::lacks_mechanism(settings)? {
                 Mechanism::Missing
             } else {
                 Mechanism::Supported(Arc::new(SaslClient::new(settings)?))
@@ -106,7 +106,6 @@ impl Credentials {
     }
 
     /// Returns the user as whom the brokers know this client, if its settings tell.
-    #[doc(hidden)]
     pub fn user(&self) -> Option<&str> {
         match &self.mechanism {
             Some(Mechanism::Supported(client)) => client.user(),

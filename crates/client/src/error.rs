@@ -4,15 +4,10 @@ use std::fmt;
 use std::time::Duration;
 
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::protocol::error_code::{ErrorCode, LaterErrorCode};
+use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::config::ConfigError;
 use super::conn::{AuthenticationError, ConnectFailures, Disconnect, RequestError};
-
-/// The producer's message for a valid record in a rejected batch. Its error code is that of the
-/// invalid records, and [`ApiError`] cannot get another field.
-pub(crate) const BATCH_HAS_INVALID_RECORD: &str =
-    "The record was not appended, because others in its batch are invalid";
 
 /// Why a call failed. Cheap to clone, because a failed request fails all of its items.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -91,10 +86,9 @@ impl ClientError {
     }
 
     /// Returns whether a record was rejected only because others in its batch are invalid.
-    #[doc(hidden)]
     pub fn is_caused_by_other_records(&self) -> bool {
         match self {
-            ClientError::Api(error) => error.message() == BATCH_HAS_INVALID_RECORD,
+            ClientError::Api(error) => error.is_caused_by_other_records,
             ClientError::TimedOut {
                 last: Some(cause), ..
             }
@@ -118,10 +112,7 @@ impl ClientError {
 
 impl From<ErrorCode> for ClientError {
     fn from(code: ErrorCode) -> ClientError {
-        ClientError::Api(ApiError {
-            code,
-            message: None,
-        })
+        ClientError::Api(ApiError::new(code, None))
     }
 }
 
@@ -179,6 +170,7 @@ pub struct ApiError {
     pub code: ErrorCode,
     /// The broker's own message, if it sent one.
     pub message: Option<String>,
+    is_caused_by_other_records: bool,
 }
 
 impl ApiError {
@@ -186,12 +178,22 @@ impl ApiError {
         ApiError {
             code,
             message: message.filter(|message| !message.is_empty()),
+            is_caused_by_other_records: false,
+        }
+    }
+
+    /// Returns the error for a valid record in a rejected batch. Its code is that of the invalid
+    /// records, as in Java.
+    pub(crate) fn batch_has_invalid_record() -> ApiError {
+        let message = "The record was not appended, because others in its batch are invalid";
+        ApiError {
+            is_caused_by_other_records: true,
+            ..ApiError::new(ErrorCode::InvalidRecord, Some(message.to_owned()))
         }
     }
 
     /// Returns the error for a fetch that got CORRUPT_MESSAGE, whose own text names no place. A
     /// share consumer does not know the offset.
-    #[doc(hidden)]
     pub fn damaged_batch(partition: &TopicPartition, offset: Option<i64>) -> ApiError {
         let at = offset.map_or(String::new(), |offset| format!(" at offset {offset}"));
         let message = format!(
@@ -208,18 +210,11 @@ impl ApiError {
             .unwrap_or_else(|| self.code.message())
     }
 
-    /// Returns `Ok` if the code means success, otherwise the error. A [`LaterErrorCode`] becomes
-    /// `UnknownServerError`, but keeps its message.
+    /// Returns `Ok` if the code means success, otherwise the error.
     pub fn check(code: i16, message: Option<String>) -> Result<(), ClientError> {
         match ErrorCode::from_code(code) {
             ErrorCode::None => Ok(()),
-            known => {
-                let mut error = ApiError::new(known, message);
-                error.message = error.message.or_else(|| {
-                    LaterErrorCode::from_code(code).map(|later| later.message().to_owned())
-                });
-                Err(ClientError::Api(error))
-            }
+            code => Err(ApiError::new(code, message).into()),
         }
     }
 }
@@ -236,7 +231,7 @@ mod tests {
         let in_transaction =
             |error| ClientError::from(TransactionError::Abortable(Box::new(error)));
 
-        let valid = rejected(BATCH_HAS_INVALID_RECORD);
+        let valid = ClientError::from(ApiError::batch_has_invalid_record());
         assert!(valid.is_caused_by_other_records());
         assert!(in_transaction(valid).is_caused_by_other_records());
 

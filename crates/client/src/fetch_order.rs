@@ -5,7 +5,7 @@
 
 use std::hash::Hash;
 
-use ottla_wire::internal::LookupMap;
+use ottla_wire::common::lookup_map::LookupMap;
 
 /// The order in which partitions are listed in a Fetch request.
 #[derive(Debug)]

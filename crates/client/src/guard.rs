@@ -5,10 +5,10 @@
 use std::fmt;
 use std::sync::Arc;
 
-use ottla_wire::protocol::api_key::{Api, ApiKey};
+use ottla_wire::protocol::api_key::ApiKey;
 use ottla_wire::protocol::codec::Request;
 
-type CheckFn = dyn Fn(Api) -> Result<(), String> + Send + Sync;
+type CheckFn = dyn Fn(ApiKey) -> Result<(), String> + Send + Sync;
 type OnClusterFn = dyn Fn(Option<&str>, Vec<String>) + Send + Sync;
 
 /// A callback that runs before each modifying request. An error from it blocks the request.
@@ -27,13 +27,7 @@ impl fmt::Debug for ChangeGuard {
 }
 
 impl ChangeGuard {
-    /// `ask` gets [`ApiKey::LATER`] for an API that is newer than Kafka 4.3.
     pub fn new(ask: impl Fn(ApiKey) -> Result<(), String> + Send + Sync + 'static) -> ChangeGuard {
-        ChangeGuard::by_api(move |api| ask(api.key()))
-    }
-
-    /// Like [`ChangeGuard::new`], but `ask` can also distinguish APIs newer than Kafka 4.3.
-    pub fn by_api(ask: impl Fn(Api) -> Result<(), String> + Send + Sync + 'static) -> ChangeGuard {
         ChangeGuard {
             ask: Arc::new(ask),
             meet: None,
@@ -43,7 +37,6 @@ impl ChangeGuard {
 
     /// Calls `meet` with the cluster id and node addresses after each metadata fetch. The first
     /// call precedes any modifying request.
-    #[doc(hidden)]
     pub fn with_cluster_observer(
         self,
         meet: impl Fn(Option<&str>, Vec<String>) + Send + Sync + 'static,
@@ -75,68 +68,68 @@ impl ChangeGuard {
 
     /// Fails if the guard forbids this modifying API.
     pub(crate) fn allows(&self, api: ApiKey) -> Result<(), String> {
-        (self.ask)(api.api())
+        (self.ask)(api)
     }
 
     pub(crate) fn check<R: Request>(&self, request: &R, version: i16) -> Result<(), String> {
         // The constant keeps the compiler from generating `to_json` for all other requests.
-        if is_read_only(R::API)
-            || (const { has_validate_only_flag(R::API) } && is_validate_only(request, version))
+        if is_read_only(R::KEY)
+            || (const { has_validate_only_flag(R::KEY) } && is_validate_only(request, version))
         {
             return Ok(());
         }
-        (self.ask)(R::API)
+        (self.ask)(R::KEY)
     }
 }
 
-fn is_read_only(api: Api) -> bool {
+fn is_read_only(api: ApiKey) -> bool {
     matches!(
         api,
-        Api::ApiVersions
-            | Api::ConsumerGroupDescribe
-            | Api::DescribeAcls
-            | Api::DescribeClientQuotas
-            | Api::DescribeCluster
-            | Api::DescribeConfigs
-            | Api::DescribeDelegationToken
-            | Api::DescribeGroups
-            | Api::DescribeLogDirs
-            | Api::DescribeProducers
-            | Api::DescribeQuorum
-            | Api::DescribeShareGroupOffsets
-            | Api::DescribeTopicPartitions
-            | Api::DescribeTransactions
-            | Api::DescribeUserScramCredentials
-            | Api::Fetch
-            | Api::FetchSnapshot
-            | Api::FindCoordinator
-            | Api::GetTelemetrySubscriptions
-            | Api::ListConfigResources
-            | Api::ListGroups
-            | Api::ListOffsets
-            | Api::ListPartitionReassignments
-            | Api::ListTransactions
-            | Api::Metadata
-            | Api::OffsetFetch
-            | Api::OffsetForLeaderEpoch
-            | Api::ReadShareGroupState
-            | Api::ReadShareGroupStateSummary
-            | Api::SaslAuthenticate
-            | Api::SaslHandshake
-            | Api::ShareGroupDescribe
-            | Api::StreamsGroupDescribe
+        ApiKey::ApiVersions
+            | ApiKey::ConsumerGroupDescribe
+            | ApiKey::DescribeAcls
+            | ApiKey::DescribeClientQuotas
+            | ApiKey::DescribeCluster
+            | ApiKey::DescribeConfigs
+            | ApiKey::DescribeDelegationToken
+            | ApiKey::DescribeGroups
+            | ApiKey::DescribeLogDirs
+            | ApiKey::DescribeProducers
+            | ApiKey::DescribeQuorum
+            | ApiKey::DescribeShareGroupOffsets
+            | ApiKey::DescribeTopicPartitions
+            | ApiKey::DescribeTransactions
+            | ApiKey::DescribeUserScramCredentials
+            | ApiKey::Fetch
+            | ApiKey::FetchSnapshot
+            | ApiKey::FindCoordinator
+            | ApiKey::GetTelemetrySubscriptions
+            | ApiKey::ListConfigResources
+            | ApiKey::ListGroups
+            | ApiKey::ListOffsets
+            | ApiKey::ListPartitionReassignments
+            | ApiKey::ListTransactions
+            | ApiKey::Metadata
+            | ApiKey::OffsetFetch
+            | ApiKey::OffsetForLeaderEpoch
+            | ApiKey::ReadShareGroupState
+            | ApiKey::ReadShareGroupStateSummary
+            | ApiKey::SaslAuthenticate
+            | ApiKey::SaslHandshake
+            | ApiKey::ShareGroupDescribe
+            | ApiKey::StreamsGroupDescribe
     )
 }
 
-const fn has_validate_only_flag(api: Api) -> bool {
+const fn has_validate_only_flag(api: ApiKey) -> bool {
     matches!(
         api,
-        Api::AlterClientQuotas
-            | Api::AlterConfigs
-            | Api::CreatePartitions
-            | Api::CreateTopics
-            | Api::IncrementalAlterConfigs
-            | Api::UpdateFeatures
+        ApiKey::AlterClientQuotas
+            | ApiKey::AlterConfigs
+            | ApiKey::CreatePartitions
+            | ApiKey::CreateTopics
+            | ApiKey::IncrementalAlterConfigs
+            | ApiKey::UpdateFeatures
     )
 }
 

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_security::settings::SettingError;
-use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::api_key::ApiKey;
 use ottla_wire::protocol::codec::Request;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 
 /// The maximum number of remembered addresses; a broker may get a new one at each restart.
 const MAX_ADDRESSES: usize = 1000;

@@ -6,9 +6,9 @@
 use std::time::Duration;
 
 use ottla_wire::common::random::Random;
-use ottla_wire::internal::retries::{RetryKind, report_retry};
-use ottla_wire::internal::sync::Mutex;
+use ottla_wire::common::retries::{RetryKind, report_retry};
 use ottla_wire::protocol::error_code::ErrorCode;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::config::ClientConfig;
@@ -92,14 +92,14 @@ impl ClientError {
 /// Exponential backoff with 20 % jitter, so that clients do not retry in lockstep.
 #[derive(Debug)]
 pub struct Backoff {
-    pauses: ottla_wire::internal::Backoff,
+    pauses: ottla_wire::common::backoff::Backoff,
     random: Mutex<Random>,
 }
 
 impl Backoff {
     pub fn new(initial: Duration, max: Duration) -> Backoff {
         Backoff {
-            pauses: ottla_wire::internal::Backoff::new(initial, max),
+            pauses: ottla_wire::common::backoff::Backoff::new(initial, max),
             random: Mutex::new(Random::from_entropy()),
         }
     }

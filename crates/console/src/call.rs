@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_client::cluster::AutoCreate;
-use ottla_client::metadata::TopicMetadata;
-use ottla_client::{Admin, TopicPartition};
+use ottla_client_core::cluster::AutoCreate;
+use ottla_client_core::metadata::TopicMetadata;
+use ottla_client_core::{Admin, TopicPartition};
 use ottla_wire::common::escape::shell_word;
 use ottla_wire::common::topic_name;
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::sync::mpsc;
 

@@ -7,14 +7,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use ottla_client::cluster::AutoCreate;
-use ottla_client::conn::AuthenticationError;
-use ottla_client::{
+use ottla_client_core::cluster::AutoCreate;
+use ottla_client_core::conn::AuthenticationError;
+use ottla_client_core::{
     Admin, ChangeGuard, ClientConfig, ClientConfigBuilder, ClientError, ClientKind, Cluster,
     Consumer, Producer, Profile,
 };
-use ottla_serdes::SerdesError;
-use ottla_serdes::internal::{Registry, RegistryConfig, URL, USER_INFO};
+use ottla_serdes_core::{Registry, RegistryConfig, SerdesError, URL, USER_INFO};
 use ottla_service::cluster_users::{LOGIN_CACHE_TTL, mechanisms, with_user_credentials};
 use ottla_sql_topics::consumer_config;
 use ottla_wire::common::clock::SystemClock;

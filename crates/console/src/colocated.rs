@@ -2,7 +2,7 @@
 
 use anyhow::bail;
 use ottla_cli::exit::one_line;
-use ottla_serdes::internal::RULES_DISABLED;
+use ottla_serdes_core::RULES_DISABLED;
 use ottla_service::colocated::{ColocatedService, RunningService, ServiceContext};
 use ottla_service::endpoint::Pending;
 use ottla_service::http_server::BindError;

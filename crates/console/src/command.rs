@@ -14,7 +14,7 @@ use ottla_cli::help::{help, version};
 use ottla_cli::profile::{self, ProfileService, Profiles};
 use ottla_cli::session::Session;
 use ottla_cli::{connect, schema_registry, secret};
-use ottla_client::Profile;
+use ottla_client_core::Profile;
 use ottla_security::secret::Secret;
 use ottla_service::http_server::BindError;
 use ottla_service::loggers::{self, LogFormat};
@@ -325,7 +325,7 @@ fn read_settings(
         properties: client,
         guard,
         ..
-    } = connect::resolve_profile(session, options)?;
+    } = connect::resolve_profile(session, options.connection())?;
     let entry = Profiles::load(session)?
         .profiles
         .remove(&name)

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use hyper::header::{self, HeaderName, HeaderValue};
 use hyper::{HeaderMap, Request, Response};
 use ottla_cli::exit::excerpt;
-use ottla_connect_cli::internal::encode_segment;
+use ottla_connect_cli::encode_segment;
 use ottla_service::caller::Caller;
 use ottla_service::cluster_users::LOGIN_CACHE_TTL;
 use ottla_service::streamed::continue_body;

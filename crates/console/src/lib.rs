@@ -28,8 +28,7 @@ mod colocated;
 mod command;
 mod dispatch;
 mod fields;
-#[doc(hidden)]
-pub mod internal;
+pub mod fuzz;
 mod list;
 mod permits;
 mod pins;

@@ -4,9 +4,9 @@
 
 use std::collections::BTreeSet;
 
-use ottla_client::TopicPartition;
+use ottla_client_core::TopicPartition;
 use ottla_wire::common::escape::shell_word;
-use ottla_wire::internal::topic_owner::TopicOwner;
+use ottla_wire::common::topic_owner::TopicOwner;
 use serde_json::{Value, json};
 
 use crate::fields::long_as_string;

@@ -4,9 +4,9 @@ use std::ops::Range;
 
 use hyper::StatusCode;
 use ottla_cli::exit::{Failure, Usage, one_line};
-use ottla_client::conn::RequestError;
-use ottla_client::{ClientError, ConfigError, ConsumerError, ErrorCode};
-use ottla_serdes::SerdesError;
+use ottla_client_core::conn::RequestError;
+use ottla_client_core::{ClientError, ConfigError, ConsumerError, ErrorCode};
+use ottla_serdes_core::SerdesError;
 use serde_json::{Value, json};
 
 pub(crate) type Result<T> = std::result::Result<T, Problem>;
@@ -265,14 +265,14 @@ fn client_error<'a>(cause: &'a (dyn std::error::Error + 'static)) -> Option<&'a 
     }
 }
 
-pub(crate) fn single_result<K, T>(results: ottla_client::admin::Results<K, T>) -> Result<T> {
+pub(crate) fn single_result<K, T>(results: ottla_client_core::admin::Results<K, T>) -> Result<T> {
     Ok(results.into_values().next().ok_or_else(|| {
         Cause::Failed.because("the brokers' response has no result for this request")
     })??)
 }
 
 /// Fails if any item of an admin call failed. The error states whether other items succeeded.
-pub(crate) fn require_all_ok<K, T>(results: ottla_client::admin::Results<K, T>) -> Result<()> {
+pub(crate) fn require_all_ok<K, T>(results: ottla_client_core::admin::Results<K, T>) -> Result<()> {
     let total = results.len();
     let mut errors = results.into_values().filter_map(|result| result.err());
     let Some(first) = errors.next().map(Problem::from) else {

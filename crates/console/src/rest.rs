@@ -9,7 +9,7 @@ use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
 use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
 use hyper::{Method, Request, StatusCode};
-use ottla_security::internal::http_client::{HttpClient, Instances, Limits};
+use ottla_security::http::{HttpClient, Instances, Limits};
 use ottla_service::caller::MISSING_ACL_ADVICE;
 use ottla_service::http_server::LOGIN_PROBE_HEADER;
 use serde_json::Value;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use hyper::header::{self, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode, Uri};
-use ottla_client::ClientKind;
+use ottla_client_core::ClientKind;
 use ottla_security::secret::Secret;
 use ottla_service::browsers::{AllowedHosts, Pages};
 use ottla_service::colocated::{ReadyInfo, RunningService};

@@ -12,7 +12,7 @@ use hyper::header::COOKIE;
 use ottla_security::secret::Secret;
 use ottla_service::caller::Caller;
 use ottla_service::throttle::Throttle;
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::sync::watch;
 

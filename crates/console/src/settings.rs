@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use hyper::Uri;
-use ottla_client::ChangeGuard;
-use ottla_security::internal::http_client::split_urls;
+use ottla_client_core::ChangeGuard;
+use ottla_security::http::split_urls;
 use ottla_security::secret::Secret;
 use ottla_security::tls::ClientTls;
-use ottla_serdes::internal::Registry;
+use ottla_serdes_core::Registry;
 use ottla_service::rest_config::keys::Keys;
 use ottla_service::rest_config::listeners::{self, Endpoint};
 

@@ -1,7 +1,7 @@
 //! The interface between the REST API and the registry instance.
 
 use ottla_service::endpoint::Pending;
-use ottla_wire::internal::sync::RwLock;
+use parking_lot::RwLock;
 
 /// A record of the topic `_schemas`.
 #[derive(Clone, Debug, PartialEq, Eq)]

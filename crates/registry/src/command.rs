@@ -146,7 +146,7 @@ fn with_port_hint(error: &anyhow::Error, port_option: &str) -> String {
 }
 
 fn run(matches: &ArgMatches) -> anyhow::Result<()> {
-    ottla_wire::internal::adopt_java_options(JAVA_OPTIONS);
+    ottla_wire::common::java_options::add_service_variable(JAVA_OPTIONS);
     let is_json = matches
         .get_one::<String>("log-format")
         .is_some_and(|format| format == "json");
@@ -229,7 +229,7 @@ fn properties(matches: &ArgMatches) -> anyhow::Result<BTreeMap<String, String>> 
 
     let servers = matches
         .get_one::<String>("bootstrap-server")
-        .map(|servers| ottla_client::internal::with_default_port(servers));
+        .map(|servers| ottla_client_core::with_default_port(servers));
     all.extend(servers.map(|servers| (BOOTSTRAP_SERVERS.to_owned(), servers)));
 
     for text in matches.get_many::<String>("override").into_iter().flatten() {

@@ -8,11 +8,11 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_client::cluster::CoordinatorKind;
-use ottla_client::internal::{
-    BoxFuture, Group, GroupProtocol, GroupSettings, JoinInterruption, NextStep,
+use ottla_client_core::cluster::CoordinatorKind;
+use ottla_client_core::{
+    BoxFuture, ClientError, Cluster, ErrorCode, Group, GroupProtocol, GroupSettings,
+    JoinInterruption, NextStep,
 };
-use ottla_client::{ClientError, Cluster, ErrorCode};
 use ottla_wire::protocol::messages::leave_group_request::MemberIdentity;
 use ottla_wire::protocol::messages::{JoinGroupResponse, LeaveGroupRequest};
 use serde_json::{Value, json};

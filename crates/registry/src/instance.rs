@@ -5,11 +5,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use hyper::header::{self, HeaderName, HeaderValue};
 use hyper::{Method, Request, Response};
-use ottla_security::internal::http_client::HttpClient;
+use ottla_security::http::HttpClient;
 use ottla_service::endpoint::Pending;
 use ottla_service::forwarding::{Repeatable, send_to_owner};
 use ottla_service::routes::segments;
-use ottla_wire::internal::sync::RwLock;
+use parking_lot::RwLock;
 use tokio::sync::{Mutex, MutexGuard, watch};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
@@ -42,7 +42,7 @@ pub(crate) struct Instance {
     pub(crate) leader: watch::Receiver<Leader>,
     pub(crate) writer: Mutex<Writer>,
     /// The term and time at which this instance last caught up as the leader.
-    pub(crate) last_caught_up: ottla_wire::internal::sync::Mutex<Option<(u64, Instant)>>,
+    pub(crate) last_caught_up: parking_lot::Mutex<Option<(u64, Instant)>>,
     pub(crate) client: HttpClient,
     /// The URL at which the other instances reach this one.
     pub(crate) url: String,

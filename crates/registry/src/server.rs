@@ -9,8 +9,8 @@ use anyhow::bail;
 use bytes::Bytes;
 use hyper::header::{CONTENT_TYPE, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode};
-use ottla_client::Cluster;
-use ottla_security::internal::http_client::HttpClient;
+use ottla_client_core::Cluster;
+use ottla_security::http::HttpClient;
 use ottla_service::colocated::child::report_bound;
 use ottla_service::colocated::{ReadyInfo, RunningService};
 use ottla_service::endpoint::{Failure, MonitoredServer, Pending};
@@ -96,7 +96,7 @@ pub(crate) async fn start(mut config: Config) -> anyhow::Result<RunningService> 
         topic,
         leader,
         writer: Mutex::new(Writer::new(config.write_timeout)),
-        last_caught_up: ottla_wire::internal::sync::Mutex::new(None),
+        last_caught_up: parking_lot::Mutex::new(None),
         client: HttpClient::new(config.forwarding_tls, config.forwarding),
         url: identity.url(),
         cluster_id: cluster.metadata().cluster_id.clone().unwrap_or_default(),

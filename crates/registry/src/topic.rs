@@ -8,12 +8,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail};
-use ottla_client::admin::NewTopic;
-use ottla_client::internal::{CompactedTopic, ReadError, ReadPosition};
-use ottla_client::{Cluster, ErrorCode};
+use ottla_client_core::admin::NewTopic;
+use ottla_client_core::{Cluster, CompactedTopic, ErrorCode, ReadError, ReadPosition};
 use ottla_wire::common::escape::shell_word;
-use ottla_wire::internal::sync::RwLock;
 use ottla_wire::protocol::batch::{BatchHeader, Record, increment_sequence};
+use parking_lot::RwLock;
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{error, info, warn};

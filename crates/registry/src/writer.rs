@@ -19,8 +19,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_client::pool::Use;
-use ottla_client::{ApiError, ClientError, ErrorCode};
+use ottla_client_core::pool::Use;
+use ottla_client_core::{ApiError, ClientError, ErrorCode};
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::protocol::batch::{BatchBuilder, BatchError, increment_sequence};
 use ottla_wire::protocol::compression::Compression;

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use nix::sched::{CpuSet, sched_getaffinity, sched_setaffinity};
 use nix::unistd::Pid;
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 
 use crate::faults::Fault;
 use crate::history;

@@ -34,8 +34,8 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use ottla_client::TopicPartition;
-use ottla_client::consumer::OffsetAndMetadata;
+use ottla_client_core::TopicPartition;
+use ottla_client_core::consumer::OffsetAndMetadata;
 
 use crate::description::Description;
 use crate::offset_metadata;

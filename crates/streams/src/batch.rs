@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_client::ConsumerRecord;
+use ottla_client_core::ConsumerRecord;
 use ottla_wire::protocol::batch::Record;
 
 use crate::background::thread_waker;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use ottla_wire::internal::sync::RwLock;
+use parking_lot::RwLock;
 
 use crate::error::StreamsError;
 

@@ -86,7 +86,7 @@ pub trait Data: Clone + Send + Sync + 'static {
         false
     }
 
-    #[doc(hidden)]
+    /// Like [`Self::format`], for a windowed key whose layout the runtime chooses.
     fn format_with(_: KeyWindowing) -> Option<Format<Self>> {
         Self::format()
     }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_client::producer::partition_for_key;
+use ottla_client_core::producer::partition_for_key;
 use ottla_wire::protocol::batch::{Record, RecordHeader};
 
 use crate::background::thread_waker;

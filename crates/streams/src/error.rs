@@ -65,7 +65,6 @@ impl Unavailable {
     }
 
     /// Marks an error as not retriable, so that it stops the application at once.
-    #[doc(hidden)]
     pub fn permanent(cause: impl Into<BoxError>) -> Unavailable {
         Unavailable {
             cause: cause.into(),

@@ -1,20 +1,5 @@
-//! Kafka Streams as a Rust library. Depend on this crate directly or use it as `ottla::streams`;
-//! its public paths are stable across releases. The manual is `docs/rust/streams.md`.
+//! Kafka Streams. `ottla-streams` exports the part of it that programs use.
 //!
-//! The features `schema-registry` (`Format::registry` and `serdes`) and `metrics` are on by
-//! default.
-//!
-//! | To | Use |
-//! |---|---|
-//! | name a topic, and serialize its types | [`Topic`], [`Json`], [`AsJson`], [`Codec`], [`Format`] |
-//! | read topics | [`Topology`] |
-//! | filter, map, join | [`Stream`], [`Table`], [`GlobalTable`] |
-//! | count and add up | [`GroupedStream`], [`GroupedTable`], [`Tumbling`], [`Sessions`] |
-//! | write an operator with stores and timers | [`Stream::process`] |
-//! | run, and query stores | [`Streams`], [`RunningStreams`] |
-//! | test | [`TestDriver`] |
-//!
-//! # Inside
 //! The operators in `dsl/` are closures that `topology` gathers into a `plan`, which all tasks
 //! share. A `task` has the state of one partition: its `context`, with the write `buffer` over a
 //! `byte_store`. The runtime and the test `driver` both drive tasks.
@@ -64,9 +49,6 @@ mod stores;
 mod task;
 
 pub use bytes::Bytes;
-pub use ottla_client as client;
-#[cfg(feature = "schema-registry")]
-pub use ottla_serdes as serdes;
 pub use ottla_wire::protocol::batch::RecordHeader;
 
 pub use self::batch::Batch;
@@ -96,14 +78,11 @@ pub use self::time::TimeUnits;
 pub use self::topic::{Store, Topic};
 pub use self::topology::{Topology, TopologyDescription};
 
-/// Internals for the SQL server. Not a stable API.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::dsl::shortcut::{FastPathContext, shortcut};
-    pub use crate::host::Host;
-    pub use crate::runtime::{hosted, recent_drops_of, stall_of};
-    pub use crate::settings::dropped_by_reason;
-}
+// For the SQL server. `ottla-streams` does not export these.
+pub use crate::dsl::shortcut::{FastPathContext, shortcut};
+pub use crate::host::Host;
+pub use crate::runtime::{hosted, recent_drops_of, stall_of};
+pub use crate::settings::dropped_by_reason;
 
 /// What most applications need: `use crate::prelude::*`.
 pub mod prelude {

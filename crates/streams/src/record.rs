@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use ottla_client::producer::partition_for_key;
+use ottla_client_core::producer::partition_for_key;
 use ottla_wire::protocol::batch::RecordHeader;
 
 use crate::extent::{Extent, Pair};

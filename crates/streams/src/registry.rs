@@ -1,6 +1,6 @@
 //! Adapts Schema Registry serializers to a `Format`.
 
-use ottla_serdes::{Deserializer, SerdesError, Serializer};
+use ottla_serdes_core::{Deserializer, SerdesError, Serializer};
 
 use crate::background::wait;
 use crate::error::{BoxError, Unavailable};

@@ -20,7 +20,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-use ottla_client::producer::partition_for_key;
+use ottla_client_core::producer::partition_for_key;
 use ottla_wire::protocol::batch::Record;
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;

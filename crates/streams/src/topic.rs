@@ -134,7 +134,6 @@ impl<K: Data, V: Data> Topic<K, V> {
     }
 
     /// Removes these headers from the records that are read, so that results do not inherit them.
-    #[doc(hidden)]
     pub fn framing_headers(self, framing: FramingHeaders) -> Topic<K, V> {
         Topic { framing, ..self }
     }

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use ottla_client::producer::murmur2;
+use ottla_client_core::producer::murmur2;
 use ottla_wire::common::topic_name;
 
 use crate::description::{

@@ -6,13 +6,13 @@
 use std::io::{self, BufWriter, Write};
 
 use anyhow::{Context, bail};
-use ottla::common::uuid::Uuid;
-use ottla::protocol::acls::{AclOperation, AclPermissionType, PatternType, ResourceType};
-use ottla::security::acl::{
+use ottla_security::acl::{
     ALLOW_EVERYONE_IF_NO_ACL_FOUND, Acl, Authorizer, Resource, SUPER_USERS, host_text,
 };
-use ottla::security::principal::Principal;
-use ottla::security::settings::Settings;
+use ottla_security::principal::Principal;
+use ottla_security::settings::Settings;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::acls::{AclOperation, AclPermissionType, PatternType, ResourceType};
 
 fn main() -> anyhow::Result<()> {
     let mut authorizer = Authorizer::default();

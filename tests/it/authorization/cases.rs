@@ -2,11 +2,11 @@
 
 use std::ops::RangeInclusive;
 
-use ottla::protocol::acls::ResourceType;
-use ottla::protocol::api_key::Api;
-use ottla::protocol::batch::BatchBuilder;
-use ottla::protocol::compression::Compression;
-use ottla::protocol::records::Records;
+use ottla_wire::protocol::acls::ResourceType;
+use ottla_wire::protocol::api_key::ApiKey;
+use ottla_wire::protocol::batch::BatchBuilder;
+use ottla_wire::protocol::compression::Compression;
+use ottla_wire::protocol::records::Records;
 use test_support::records::batch_of;
 
 use super::*;
@@ -29,7 +29,7 @@ const X: Resource = Resource {
 type SendRequest = Box<dyn Fn(&mut Connection, i16) -> Vec<ErrorCode>>;
 
 pub(super) struct Case {
-    pub(super) key: Api,
+    pub(super) key: ApiKey,
     pub(super) versions: RangeInclusive<i16>,
     pub(super) is_on_brokers: bool,
     pub(super) rights: Vec<Permission>,
@@ -59,14 +59,14 @@ impl Case {
 }
 
 fn case<R: Request + 'static>(rights: &[Permission], request: R) -> Case {
-    let api = ottla::broker::dispatch::SERVED
+    let api = ottla_node::dispatch::SERVED
         .iter()
-        .find(|api| api.api == R::API)
+        .find(|api| api.api == R::KEY)
         .expect("served");
     let call =
         Box::new(move |connection: &mut Connection, version| connection.errors(&request, version));
     Case {
-        key: R::API,
+        key: R::KEY,
         versions: api.min..=api.max,
         is_on_brokers: api.is_on_brokers(),
         rights: rights.to_vec(),

@@ -1,9 +1,9 @@
 //! Measures the cost of one authorization check.
 
-use ottla::common::uuid::Uuid;
-use ottla::protocol::acls::{AclOperation, AclPermissionType, PatternType, ResourceType};
-use ottla::security::acl::{Acl, Authorizer, Resource};
-use ottla::security::principal::Principal;
+use ottla_security::acl::{Acl, Authorizer, Resource};
+use ottla_security::principal::Principal;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::acls::{AclOperation, AclPermissionType, PatternType, ResourceType};
 
 #[test]
 fn a_decision_allocates_nothing() {

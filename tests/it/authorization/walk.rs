@@ -1,7 +1,7 @@
 //! Calls every API with no ACLs, with the minimal ACLs, and with all.
 
-use ottla::broker::dispatch::SERVED;
-use ottla::protocol::acls::ResourceType;
+use ottla_node::dispatch::SERVED;
+use ottla_wire::protocol::acls::ResourceType;
 
 use super::cases::{self, Case};
 use super::*;

@@ -2,20 +2,20 @@
 
 use std::time::Duration;
 
-use ottla::protocol::messages::alter_configs_request;
-use ottla::protocol::messages::create_partitions_request::CreatePartitionsTopic;
-use ottla::protocol::messages::create_topics_request::CreatableReplicaAssignment;
-use ottla::protocol::messages::delete_topics_request::DeleteTopicState;
-use ottla::protocol::messages::describe_configs_request::DescribeConfigsResource;
-use ottla::protocol::messages::describe_configs_response::{
+use ottla_wire::protocol::messages::alter_configs_request;
+use ottla_wire::protocol::messages::create_partitions_request::CreatePartitionsTopic;
+use ottla_wire::protocol::messages::create_topics_request::CreatableReplicaAssignment;
+use ottla_wire::protocol::messages::delete_topics_request::DeleteTopicState;
+use ottla_wire::protocol::messages::describe_configs_request::DescribeConfigsResource;
+use ottla_wire::protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult,
 };
-use ottla::protocol::messages::describe_topic_partitions_request::TopicRequest;
-use ottla::protocol::messages::incremental_alter_configs_request::{
+use ottla_wire::protocol::messages::describe_topic_partitions_request::TopicRequest;
+use ottla_wire::protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
-use ottla::protocol::messages::metadata_request::MetadataRequestTopic;
-use ottla::protocol::messages::*;
+use ottla_wire::protocol::messages::metadata_request::MetadataRequestTopic;
+use ottla_wire::protocol::messages::*;
 use test_support::broker::Broker;
 use test_support::connection::Connection;
 use test_support::files::data_dir;

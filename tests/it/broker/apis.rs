@@ -2,20 +2,22 @@
 
 use std::collections::BTreeSet;
 
-use ottla::broker::dispatch;
-use ottla::protocol::api_key::Api;
-use ottla::protocol::messages::delete_records_request::{
+use ottla_node::dispatch;
+use ottla_wire::protocol::api_key::ApiKey;
+use ottla_wire::protocol::messages::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsTopic,
 };
-use ottla::protocol::messages::describe_producers_request::TopicRequest;
-use ottla::protocol::messages::fetch_request::ForgottenTopic;
-use ottla::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use ottla::protocol::messages::list_offsets_response::ListOffsetsPartitionResponse;
-use ottla::protocol::messages::metadata_request::MetadataRequestTopic;
-use ottla::protocol::messages::offset_for_leader_epoch_request::{
+use ottla_wire::protocol::messages::describe_producers_request::TopicRequest;
+use ottla_wire::protocol::messages::fetch_request::ForgottenTopic;
+use ottla_wire::protocol::messages::list_offsets_request::{
+    ListOffsetsPartition, ListOffsetsTopic,
+};
+use ottla_wire::protocol::messages::list_offsets_response::ListOffsetsPartitionResponse;
+use ottla_wire::protocol::messages::metadata_request::MetadataRequestTopic;
+use ottla_wire::protocol::messages::offset_for_leader_epoch_request::{
     OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
-use ottla::protocol::messages::*;
+use ottla_wire::protocol::messages::*;
 use test_support::broker::Broker;
 use test_support::connection::{Connection, fetch_request, only_partition, produce_request};
 use test_support::records::{batch, batch_of, values};
@@ -72,8 +74,14 @@ fn api_versions_is_the_table_of_served_apis() {
             .collect();
 
         // Produce is advertised from version 0, for compatibility with old librdkafka.
-        let first = |api: &dispatch::ServedApi| if api.api == Api::Produce { 0 } else { api.min };
-        let needs_subscription = [Api::GetTelemetrySubscriptions, Api::PushTelemetry];
+        let first = |api: &dispatch::ServedApi| {
+            if api.api == ApiKey::Produce {
+                0
+            } else {
+                api.min
+            }
+        };
+        let needs_subscription = [ApiKey::GetTelemetrySubscriptions, ApiKey::PushTelemetry];
         let is_announced = |api: &&dispatch::ServedApi| {
             api.is_on_brokers() && !needs_subscription.contains(&api.api)
         };
@@ -129,7 +137,7 @@ fn a_client_that_expects_another_node_must_rebootstrap() {
         let request = ApiVersionsRequest {
             cluster_id,
             node_id,
-            ..ottla::client::conn::api_versions_request()
+            ..ottla_client_core::conn::api_versions_request()
         };
         assert_eq!(
             code(connection.call(&request, 5).error_code),
@@ -547,7 +555,7 @@ fn log_append_time_uses_the_broker_clock() {
         .and_then(Records::as_bytes)
         .cloned()
         .expect("records");
-    let batch = ottla::protocol::batch::Batches::new(&bytes)
+    let batch = ottla_wire::protocol::batch::Batches::new(&bytes)
         .next()
         .expect("a batch")
         .expect("a whole one");

@@ -1,18 +1,18 @@
 //! Tests of cluster admin APIs: quorum, features, SCRAM, elections, loggers and client metrics.
 
-use ottla::protocol::messages::alter_partition_reassignments_request::{
+use ottla_wire::protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
-use ottla::protocol::messages::alter_user_scram_credentials_request::{
+use ottla_wire::protocol::messages::alter_user_scram_credentials_request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,
 };
-use ottla::protocol::messages::describe_configs_request::DescribeConfigsResource;
-use ottla::protocol::messages::elect_leaders_request::TopicPartitions;
-use ottla::protocol::messages::incremental_alter_configs_request::{
+use ottla_wire::protocol::messages::describe_configs_request::DescribeConfigsResource;
+use ottla_wire::protocol::messages::elect_leaders_request::TopicPartitions;
+use ottla_wire::protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
-use ottla::protocol::messages::update_features_request::FeatureUpdateKey;
-use ottla::protocol::messages::*;
+use ottla_wire::protocol::messages::update_features_request::FeatureUpdateKey;
+use ottla_wire::protocol::messages::*;
 use test_support::broker::{Broker, command};
 use test_support::connection::Connection;
 use test_support::wait::wait_until;

@@ -2,7 +2,7 @@
 
 use std::fs::File;
 
-use ottla::protocol::messages::FetchRequest;
+use ottla_wire::protocol::messages::FetchRequest;
 use rustix::fs::{Advice, fadvise};
 use test_support::broker::Broker;
 use test_support::connection::fetch_request;

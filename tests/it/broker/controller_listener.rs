@@ -2,8 +2,8 @@
 
 use std::net::SocketAddr;
 
-use ottla::protocol::api_key::ApiKey;
-use ottla::protocol::messages::{
+use ottla_wire::protocol::api_key::ApiKey;
+use ottla_wire::protocol::messages::{
     ApiVersionsRequest, ControllerRegistrationRequest, DescribeClusterRequest,
 };
 use test_support::broker::{Broker, command};

@@ -7,10 +7,12 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::Output;
 
-use ottla::common::random::Random;
-use ottla::protocol::batch::{Batches, ControlRecord};
-use ottla::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use ottla::protocol::messages::{ListOffsetsRequest, MetadataRequest};
+use ottla_wire::common::random::Random;
+use ottla_wire::protocol::batch::{Batches, ControlRecord};
+use ottla_wire::protocol::messages::list_offsets_request::{
+    ListOffsetsPartition, ListOffsetsTopic,
+};
+use ottla_wire::protocol::messages::{ListOffsetsRequest, MetadataRequest};
 use test_support::broker::{Broker, command};
 use test_support::connection::{Connection, fetch_request, only_partition};
 use test_support::files::{copy_dir, data_dir};

@@ -2,10 +2,10 @@
 
 use std::net::TcpStream;
 
-use ottla::protocol::messages::incremental_alter_configs_request::{
+use ottla_wire::protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
-use ottla::protocol::messages::{IncrementalAlterConfigsRequest, MetadataRequest};
+use ottla_wire::protocol::messages::{IncrementalAlterConfigsRequest, MetadataRequest};
 use test_support::broker::Broker;
 use test_support::connection::Connection;
 use test_support::files::data_dir;

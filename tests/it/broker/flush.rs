@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use ottla::protocol::messages::ProduceResponse;
+use ottla_wire::protocol::messages::ProduceResponse;
 use test_support::broker::Broker;
 use test_support::connection::{Connection, fetch_request, only_partition, produce_request};
 use test_support::files::data_dir;

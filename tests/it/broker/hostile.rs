@@ -1,8 +1,8 @@
 //! Tests that malformed input closes only the sender's connection.
 
-use ottla::protocol::codec::Request;
-use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, MetadataRequest};
+use ottla_wire::protocol::codec::Request;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, MetadataRequest};
 use test_support::broker::Broker;
 use test_support::connection::{Connection, produce_request};
 use test_support::records::{batch, values};

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
-use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::{
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::{
     DeleteTopicsRequest, DescribeLogDirsRequest, MetadataRequest, ProduceRequest,
 };
 use rustix::process::Signal;

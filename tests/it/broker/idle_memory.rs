@@ -1,7 +1,7 @@
 //! Tests that the program returns freed memory to the system while it is idle.
 
-use ottla::protocol::messages::MetadataRequest;
-use ottla::protocol::messages::metadata_request::MetadataRequestTopic;
+use ottla_wire::protocol::messages::MetadataRequest;
+use ottla_wire::protocol::messages::metadata_request::MetadataRequestTopic;
 use test_support::broker::Broker;
 use test_support::wait::wait_until;
 

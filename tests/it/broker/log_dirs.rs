@@ -1,11 +1,11 @@
 //! Tests of moving replicas between log directories while clients are active.
 
-use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::alter_replica_log_dirs_request::{
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::alter_replica_log_dirs_request::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic,
 };
-use ottla::protocol::messages::create_partitions_request::CreatePartitionsTopic;
-use ottla::protocol::messages::{
+use ottla_wire::protocol::messages::create_partitions_request::CreatePartitionsTopic;
+use ottla_wire::protocol::messages::{
     AlterReplicaLogDirsRequest, CreatePartitionsRequest, DescribeLogDirsRequest,
 };
 use test_support::broker::{Broker, command};

@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use ottla::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use ottla::protocol::messages::{ListOffsetsRequest, MetadataRequest};
+use ottla_wire::protocol::messages::list_offsets_request::{
+    ListOffsetsPartition, ListOffsetsTopic,
+};
+use ottla_wire::protocol::messages::{ListOffsetsRequest, MetadataRequest};
 use test_support::broker::{Broker, command};
 use test_support::connection::Connection;
 use test_support::files::data_dir;

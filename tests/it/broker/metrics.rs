@@ -5,10 +5,10 @@ use std::net::TcpStream;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use ottla::protocol::messages::offset_commit_request::{
+use ottla_wire::protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
-use ottla::protocol::messages::{FindCoordinatorRequest, OffsetCommitRequest};
+use ottla_wire::protocol::messages::{FindCoordinatorRequest, OffsetCommitRequest};
 use test_support::broker::{Broker, command};
 use test_support::connection::Connection;
 use test_support::records::{batch, values, write_transaction};

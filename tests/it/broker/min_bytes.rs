@@ -1,7 +1,7 @@
 //! Tests of fetches that return at once although they have less than `min_bytes`.
 
-use ottla::protocol::messages::FetchRequest;
-use ottla::protocol::messages::fetch_request::FetchPartition;
+use ottla_wire::protocol::messages::FetchRequest;
+use ottla_wire::protocol::messages::fetch_request::FetchPartition;
 use test_support::broker::Broker;
 use test_support::connection::{fetch_request, only_partition};
 use test_support::records::{batch, values};

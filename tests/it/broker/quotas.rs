@@ -2,8 +2,8 @@
 //!
 //! A throttled connection is muted for seconds, so each such step uses its own connection.
 
-use ottla::protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
-use ottla::protocol::messages::*;
+use ottla_wire::protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
+use ottla_wire::protocol::messages::*;
 use test_support::broker::Broker;
 use test_support::connection::{Connection, fetch_request, produce_request};
 use test_support::files::data_dir;

@@ -1,8 +1,8 @@
 //! Tests `max.decompressed.message.bytes`, which limits each record in a compressed batch.
 
-use ottla::protocol::batch::BatchBuilder;
-use ottla::protocol::compression::Compression;
-use ottla::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::batch::BatchBuilder;
+use ottla_wire::protocol::compression::Compression;
+use ottla_wire::protocol::error_code::ErrorCode;
 use test_support::broker::Broker;
 use test_support::connection::Connection;
 

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use ottla::metadata::format::{Formatting, NewDirectory};
-use ottla::metadata::record::{MetadataRecord, VersionedRecord};
-use ottla::protocol::messages::{
+use ottla_log::metadata::format::{Formatting, NewDirectory};
+use ottla_log::metadata::record::{MetadataRecord, VersionedRecord};
+use ottla_log::raft::control::{data_batch, read_batches};
+use ottla_log::raft::voters::{ReplicaKey, Voter, VoterEndpoint, VoterSet};
+use ottla_wire::protocol::messages::{
     ConfigRecord, FeatureLevelRecord, TopicRecord, ZkMigrationStateRecord,
 };
-use ottla::raft::control::{data_batch, read_batches};
-use ottla::raft::voters::{ReplicaKey, Voter, VoterEndpoint, VoterSet};
 use test_support::broker::{Broker, command};
 use test_support::programs::program;
 

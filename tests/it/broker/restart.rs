@@ -1,6 +1,6 @@
 //! Tests that acknowledged records survive a kill or a clean restart.
 
-use ottla::protocol::messages::DeleteTopicsRequest;
+use ottla_wire::protocol::messages::DeleteTopicsRequest;
 use test_support::broker::Broker;
 use test_support::connection::fetch_request;
 use test_support::files::data_dir;

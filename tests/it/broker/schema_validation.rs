@@ -4,11 +4,11 @@ use std::net::SocketAddr;
 
 use bytes::Bytes;
 use ottla::broker::TemporaryBroker;
-use ottla::protocol::batch::{BatchBuilder, RecordHeader};
-use ottla::protocol::compression::Compression;
-use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::ProduceRequest;
-use ottla::protocol::messages::produce_response::PartitionProduceResponse;
+use ottla_wire::protocol::batch::{BatchBuilder, RecordHeader};
+use ottla_wire::protocol::compression::Compression;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::ProduceRequest;
+use ottla_wire::protocol::messages::produce_response::PartitionProduceResponse;
 use rustix::process::Signal;
 use serde_json::json;
 use test_support::broker::Broker;

@@ -1,9 +1,11 @@
 //! Tests that a node of a multi-node cluster does not start as a single-node cluster.
 
-use ottla::metadata::format::{Formatting, NewDirectory, bootstrap_records};
-use ottla::protocol::messages::{LeaderChangeMessage, RegisterBrokerRecord, leader_change_message};
-use ottla::raft::control::{RaftRecord, control_batch};
-use ottla::raft::voters::VoterSet;
+use ottla_log::metadata::format::{Formatting, NewDirectory, bootstrap_records};
+use ottla_log::raft::control::{RaftRecord, control_batch};
+use ottla_log::raft::voters::VoterSet;
+use ottla_wire::protocol::messages::{
+    LeaderChangeMessage, RegisterBrokerRecord, leader_change_message,
+};
 use test_support::broker::Broker;
 use test_support::ports::free_address;
 

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Stdio;
 
-use ottla::protocol::messages::ConfigRecord;
+use ottla_wire::protocol::messages::ConfigRecord;
 use serde_json::{Value, json};
 use test_support::broker::{Broker, command};
 

@@ -6,8 +6,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use ottla::broker::TemporaryBroker;
-use ottla::client::admin::NewTopic;
-use ottla::client::{Admin, ClientConfig, ClientKind};
+use ottla_client_core::admin::NewTopic;
+use ottla_client_core::{Admin, ClientConfig, ClientKind};
 
 async fn admin(broker: &TemporaryBroker) -> Admin {
     Admin::connect(&ClientConfig::with_servers(ClientKind::Admin, broker.address()).expect("valid"))

@@ -2,20 +2,20 @@
 
 mod power_cuts;
 
-use ottla::common::topic_partition::TopicPartition;
-use ottla::protocol::messages::add_partitions_to_txn_request::{
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::messages::add_partitions_to_txn_request::{
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
 };
-use ottla::protocol::messages::offset_fetch_request::{
+use ottla_wire::protocol::messages::offset_fetch_request::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopics,
 };
-use ottla::protocol::messages::txn_offset_commit_request::{
+use ottla_wire::protocol::messages::txn_offset_commit_request::{
     TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
-use ottla::protocol::messages::write_txn_markers_request::{
+use ottla_wire::protocol::messages::write_txn_markers_request::{
     WritableTxnMarker, WritableTxnMarkerTopic,
 };
-use ottla::protocol::messages::{
+use ottla_wire::protocol::messages::{
     AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, DescribeTransactionsRequest, EndTxnRequest,
     EndTxnResponse, InitProducerIdRequest, ListOffsetsRequest, ListTransactionsRequest,
     OffsetFetchRequest, TxnOffsetCommitRequest, WriteTxnMarkersRequest,
@@ -252,7 +252,7 @@ fn read(connection: &mut Connection, topic: &str, isolation_level: i8) -> (Vec<S
     let mut values = Vec::new();
     let mut skipping = std::collections::BTreeSet::new();
 
-    for batch in ottla::protocol::batch::Batches::new(&bytes) {
+    for batch in ottla_wire::protocol::batch::Batches::new(&bytes) {
         let batch = batch.expect("a whole batch");
         let header = batch.header();
         while aborted
@@ -276,7 +276,9 @@ fn read(connection: &mut Connection, topic: &str, isolation_level: i8) -> (Vec<S
 }
 
 fn latest_offset(connection: &mut Connection, topic: &str, isolation_level: i8) -> i64 {
-    use ottla::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+    use ottla_wire::protocol::messages::list_offsets_request::{
+        ListOffsetsPartition, ListOffsetsTopic,
+    };
     let partition = ListOffsetsPartition {
         timestamp: -1,
         ..Default::default()
@@ -546,7 +548,7 @@ fn offsets_are_committed_by_topic_id() {
 
     let id = connection
         .call(
-            &ottla::protocol::messages::MetadataRequest {
+            &ottla_wire::protocol::messages::MetadataRequest {
                 topics: None,
                 ..Default::default()
             },

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use ottla::protocol::messages::DeleteTopicsRequest;
+use ottla_wire::protocol::messages::DeleteTopicsRequest;
 use test_support::broker::{Broker, command};
 use test_support::connection::{Connection, fetch_request};
 use test_support::records::batch;

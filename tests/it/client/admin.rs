@@ -4,27 +4,27 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use ottla::client::Admin;
-use ottla::client::admin::{
+use ottla_client_core::Admin;
+use ottla_client_core::admin::{
     GroupType, IsolationLevel, ListGroupsFilter, NewPartitions, OffsetSpec,
 };
-use ottla::client::config::{ClientConfig, ClientKind};
-use ottla::client::conn::RequestError;
-use ottla::client::error::ClientError;
-use ottla::common::topic_partition::TopicPartition;
-use ottla::protocol::api_key::ApiKey;
-use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::delete_groups_response::DeletableGroupResult;
-use ottla::protocol::messages::delete_topics_response::DeletableTopicResult;
-use ottla::protocol::messages::describe_topic_partitions_response::{
+use ottla_client_core::config::{ClientConfig, ClientKind};
+use ottla_client_core::conn::RequestError;
+use ottla_client_core::error::ClientError;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::api_key::ApiKey;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::delete_groups_response::DeletableGroupResult;
+use ottla_wire::protocol::messages::delete_topics_response::DeletableTopicResult;
+use ottla_wire::protocol::messages::describe_topic_partitions_response::{
     Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
 };
-use ottla::protocol::messages::find_coordinator_response::Coordinator;
-use ottla::protocol::messages::list_groups_response::ListedGroup;
-use ottla::protocol::messages::list_offsets_response::{
+use ottla_wire::protocol::messages::find_coordinator_response::Coordinator;
+use ottla_wire::protocol::messages::list_groups_response::ListedGroup;
+use ottla_wire::protocol::messages::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
 };
-use ottla::protocol::messages::{
+use ottla_wire::protocol::messages::{
     CreatePartitionsRequest, DeleteGroupsRequest, DeleteGroupsResponse, DeleteTopicsRequest,
     DeleteTopicsResponse, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse,
     FindCoordinatorRequest, FindCoordinatorResponse, ListGroupsRequest, ListGroupsResponse,

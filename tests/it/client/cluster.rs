@@ -4,16 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use ottla::client::cluster::{AutoCreate, Cluster, CoordinatorKind, Topics};
-use ottla::client::config::{ClientConfig, ClientKind};
-use ottla::client::error::ClientError;
-use ottla::client::pool::Use;
-use ottla::common::topic_partition::TopicPartition;
-use ottla::protocol::api_key::ApiKey;
-use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::describe_cluster_response::DescribeClusterBroker;
-use ottla::protocol::messages::find_coordinator_response::Coordinator;
-use ottla::protocol::messages::{
+use ottla_client_core::cluster::{AutoCreate, Cluster, CoordinatorKind, Topics};
+use ottla_client_core::config::{ClientConfig, ClientKind};
+use ottla_client_core::error::ClientError;
+use ottla_client_core::pool::Use;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::api_key::ApiKey;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::describe_cluster_response::DescribeClusterBroker;
+use ottla_wire::protocol::messages::find_coordinator_response::Coordinator;
+use ottla_wire::protocol::messages::{
     DescribeClusterRequest, DescribeClusterResponse, FindCoordinatorRequest,
     FindCoordinatorResponse, MetadataRequest, MetadataResponse,
 };

@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use ottla::client::consumer::{Consumer, ConsumerError};
-use ottla::common::uuid::Uuid;
-use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::{
+use ottla_client_core::consumer::{Consumer, ConsumerError};
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::{
     HeartbeatRequest, JoinGroupRequest, MetadataRequest, OffsetCommitRequest, OffsetCommitResponse,
 };
 
@@ -235,7 +235,7 @@ async fn a_commit_for_a_topic_that_was_created_again_fails() {
 
     // Wait for a fetch, which proves that the client has the topic's metadata.
     broker
-        .wait_for::<ottla::protocol::messages::FetchRequest>(1)
+        .wait_for::<ottla_wire::protocol::messages::FetchRequest>(1)
         .await;
     let outcome = consumer.commit_sync().await;
     assert_eq!(

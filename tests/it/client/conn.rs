@@ -3,10 +3,12 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla::client::config::{ClientConfig, ClientKind};
-use ottla::client::conn::{ConnectError, Connection, ConnectionOptions, Disconnect, RequestError};
-use ottla::protocol::api_key::ApiKey;
-use ottla::protocol::messages::{
+use ottla_client_core::config::{ClientConfig, ClientKind};
+use ottla_client_core::conn::{
+    ConnectError, Connection, ConnectionOptions, Disconnect, RequestError,
+};
+use ottla_wire::protocol::api_key::ApiKey;
+use ottla_wire::protocol::messages::{
     DescribeClusterRequest, DescribeClusterResponse, ListGroupsRequest, ListGroupsResponse,
     MetadataRequest, MetadataResponse,
 };

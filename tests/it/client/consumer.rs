@@ -5,26 +5,26 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla::client::config::{ClientConfig, ClientKind};
-use ottla::client::consumer::{Consumer, ConsumerError, ConsumerRecord, RebalanceEvent};
-use ottla::common::topic_partition::TopicPartition;
-use ottla::protocol::batch::{BatchBuilder, ControlRecord};
-use ottla::protocol::codec::{Message, Writer};
-use ottla::protocol::compression::Compression;
-use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::consumer_protocol_assignment::TopicPartition as AssignedTopic;
-use ottla::protocol::messages::fetch_response::{
+use ottla_client_core::config::{ClientConfig, ClientKind};
+use ottla_client_core::consumer::{Consumer, ConsumerError, ConsumerRecord, RebalanceEvent};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::batch::{BatchBuilder, ControlRecord};
+use ottla_wire::protocol::codec::{Message, Writer};
+use ottla_wire::protocol::compression::Compression;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::consumer_protocol_assignment::TopicPartition as AssignedTopic;
+use ottla_wire::protocol::messages::fetch_response::{
     AbortedTransaction, FetchableTopicResponse, PartitionData,
 };
-use ottla::protocol::messages::find_coordinator_response::Coordinator;
-use ottla::protocol::messages::list_offsets_response::{
+use ottla_wire::protocol::messages::find_coordinator_response::Coordinator;
+use ottla_wire::protocol::messages::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
 };
-use ottla::protocol::messages::offset_commit_response::{
+use ottla_wire::protocol::messages::offset_commit_response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
-use ottla::protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
-use ottla::protocol::messages::{
+use ottla_wire::protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
+use ottla_wire::protocol::messages::{
     ConsumerProtocolAssignment, FetchRequest, FetchResponse, FindCoordinatorRequest,
     FindCoordinatorResponse, HeartbeatRequest, HeartbeatResponse, JoinGroupRequest,
     JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse, ListOffsetsRequest,

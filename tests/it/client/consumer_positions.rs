@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use ottla::client::admin::OffsetSpec;
-use ottla::client::consumer::LentRecord;
-use ottla::common::topic_partition::TopicPartition;
-use ottla::common::uuid::Uuid;
-use ottla::protocol::compression::Compression;
-use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::fetch_response::PartitionData;
-use ottla::protocol::messages::{FetchRequest, ListOffsetsRequest, MetadataRequest};
+use ottla_client_core::admin::OffsetSpec;
+use ottla_client_core::consumer::LentRecord;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::compression::Compression;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::fetch_response::PartitionData;
+use ottla_wire::protocol::messages::{FetchRequest, ListOffsetsRequest, MetadataRequest};
 
 use super::consumer::{
     LONG_TIMEOUT, batch, broker_with_log, consumer, fetch_response, from_log,

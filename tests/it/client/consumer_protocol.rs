@@ -4,23 +4,25 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use ottla::client::config::{ClientConfig, ClientKind};
-use ottla::client::consumer::{Consumer, ConsumerError, RebalanceEvent};
-use ottla::common::topic_partition::TopicPartition;
-use ottla::common::uuid::Uuid;
-use ottla::protocol::api_key::ApiKey;
-use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::consumer_group_heartbeat_response::{Assignment, TopicPartitions};
-use ottla::protocol::messages::find_coordinator_response::Coordinator;
-use ottla::protocol::messages::list_offsets_response::{
+use ottla_client_core::config::{ClientConfig, ClientKind};
+use ottla_client_core::consumer::{Consumer, ConsumerError, RebalanceEvent};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::api_key::ApiKey;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::consumer_group_heartbeat_response::{
+    Assignment, TopicPartitions,
+};
+use ottla_wire::protocol::messages::find_coordinator_response::Coordinator;
+use ottla_wire::protocol::messages::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
 };
-use ottla::protocol::messages::metadata_response::MetadataResponseTopic;
-use ottla::protocol::messages::offset_commit_response::{
+use ottla_wire::protocol::messages::metadata_response::MetadataResponseTopic;
+use ottla_wire::protocol::messages::offset_commit_response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
-use ottla::protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
-use ottla::protocol::messages::{
+use ottla_wire::protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
+use ottla_wire::protocol::messages::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, FetchRequest,
     FindCoordinatorRequest, FindCoordinatorResponse, ListOffsetsRequest, ListOffsetsResponse,
     MetadataRequest, MetadataResponse, OffsetCommitRequest, OffsetCommitResponse,

@@ -6,13 +6,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::StreamExt;
-use ottla::client::consumer::{ConsumerEvent, OffsetAndMetadata, RebalanceEvent, RebalanceHook};
-use ottla::client::share_consumer::ShareConsumer;
-use ottla::client::{
+use ottla_client_core::consumer::{
+    ConsumerEvent, OffsetAndMetadata, RebalanceEvent, RebalanceHook,
+};
+use ottla_client_core::share_consumer::ShareConsumer;
+use ottla_client_core::{
     ClientConfig, ClientError, ClientKind, Consumer, ConsumerError, ErrorCode, Producer,
     TopicPartition,
 };
-use ottla::protocol::messages::{HeartbeatRequest, JoinGroupRequest, OffsetCommitRequest};
+use ottla_wire::protocol::messages::{HeartbeatRequest, JoinGroupRequest, OffsetCommitRequest};
 use test_support::wait::wait_until_async;
 use tokio::time::timeout;
 

@@ -5,16 +5,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use ottla::client::cluster::{AutoCreate, Cluster};
-use ottla::client::config::{ClientConfig, ClientKind};
-use ottla::client::conn::{ConnectError, Disconnect, RequestError};
-use ottla::client::error::ClientError;
-use ottla::client::pool::Use;
-use ottla::client::producer::{Producer, ProducerRecord};
-use ottla::common::clock::SystemClock;
-use ottla::protocol::api_key::ApiKey;
-use ottla::protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
-use ottla::protocol::messages::{
+use ottla_client_core::cluster::{AutoCreate, Cluster};
+use ottla_client_core::config::{ClientConfig, ClientKind};
+use ottla_client_core::conn::{ConnectError, Disconnect, RequestError};
+use ottla_client_core::error::ClientError;
+use ottla_client_core::pool::Use;
+use ottla_client_core::producer::{Producer, ProducerRecord};
+use ottla_wire::common::clock::SystemClock;
+use ottla_wire::protocol::api_key::ApiKey;
+use ottla_wire::protocol::messages::produce_response::{
+    PartitionProduceResponse, TopicProduceResponse,
+};
+use ottla_wire::protocol::messages::{
     ApiVersionsRequest, FetchRequest, HeartbeatRequest, HeartbeatResponse, InitProducerIdRequest,
     InitProducerIdResponse, MetadataRequest, ProduceRequest, ProduceResponse,
 };

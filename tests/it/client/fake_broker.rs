@@ -5,15 +5,15 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
 use bytes::{Buf, Bytes};
-use ottla::protocol::api_key::{Api, ApiKey};
-use ottla::protocol::codec::{Reader, Request, VersionRange};
-use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::frame::{decode_request_header, encode_response};
-use ottla::protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey};
-use ottla::protocol::messages::metadata_response::{
+use ottla_wire::protocol::api_key::ApiKey;
+use ottla_wire::protocol::codec::{Reader, Request, VersionRange};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::frame::{decode_request_header, encode_response};
+use ottla_wire::protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey};
+use ottla_wire::protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
-use ottla::protocol::messages::{
+use ottla_wire::protocol::messages::{
     ApiVersionsRequest, ApiVersionsResponse, MetadataRequest, MetadataResponse,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -52,7 +52,6 @@ impl Gate {
 
 #[derive(Clone, Debug)]
 pub(crate) struct ReceivedRequest {
-    pub(crate) api: Api,
     pub(crate) key: ApiKey,
     pub(crate) version: i16,
     /// The zero-based index of the connection that received the request.
@@ -63,8 +62,8 @@ pub(crate) struct ReceivedRequest {
 type Script = Box<dyn FnMut(i16, i32, Bytes) -> Action<Bytes> + Send>;
 
 struct State {
-    scripts: BTreeMap<Api, Script>,
-    versions: BTreeMap<Api, VersionRange>,
+    scripts: BTreeMap<ApiKey, Script>,
+    versions: BTreeMap<ApiKey, VersionRange>,
     features: Vec<(&'static str, i16)>,
     api_versions_max: i16,
     seen: Vec<ReceivedRequest>,
@@ -135,16 +134,14 @@ impl FakeBrokerBuilder {
 
         self.state
             .versions
-            .entry(R::API)
-            .or_insert(R::API.default_versions());
-        self.state.scripts.insert(R::API, script);
+            .entry(R::KEY)
+            .or_insert(R::KEY.default_versions());
+        self.state.scripts.insert(R::KEY, script);
         self
     }
 
     pub(crate) fn versions(mut self, key: ApiKey, min: i16, max: i16) -> FakeBrokerBuilder {
-        self.state
-            .versions
-            .insert(key.api(), VersionRange::new(min, max));
+        self.state.versions.insert(key, VersionRange::new(min, max));
         self
     }
 
@@ -188,7 +185,7 @@ impl FakeBroker {
     }
 
     pub(crate) fn requests<R: Request>(&self) -> Vec<(i16, R)> {
-        let seen = self.seen().into_iter().filter(|seen| seen.api == R::API);
+        let seen = self.seen().into_iter().filter(|seen| seen.key == R::KEY);
         seen.map(|seen| {
             (
                 seen.version,
@@ -200,7 +197,7 @@ impl FakeBroker {
 
     pub(crate) async fn wait_for<R: Request>(&self, count: usize) {
         let mut changes = self.count.clone();
-        while self.seen().iter().filter(|seen| seen.api == R::API).count() < count {
+        while self.seen().iter().filter(|seen| seen.key == R::KEY).count() < count {
             changes.changed().await.expect("the broker runs");
         }
     }
@@ -275,17 +272,16 @@ fn handle_request(frame: Bytes, connection: usize, state: &Mutex<State>) -> Acti
     let version = frame.slice(2..4).get_i16();
     let mut reader = Reader::new(frame);
     let header = decode_request_header(&mut reader).expect("a request header");
-    let key = Api::from_code(header.request_api_key).expect("a known API");
+    let key = ApiKey::from_code(header.request_api_key).expect("a known API");
     let body = reader.into_rest();
     state.seen.push(ReceivedRequest {
-        api: key,
-        key: key.key(),
+        key,
         version,
         connection,
         body: body.clone(),
     });
 
-    if key == Api::ApiVersions && !state.scripts.contains_key(&key) {
+    if key == ApiKey::ApiVersions && !state.scripts.contains_key(&key) {
         return Action::Answer(api_versions(&state, header.correlation_id, version));
     }
 
@@ -296,7 +292,7 @@ fn handle_request(frame: Bytes, connection: usize, state: &Mutex<State>) -> Acti
 }
 
 fn api_versions(state: &State, correlation_id: i32, version: i16) -> Bytes {
-    let range = |key: &Api, range: &VersionRange| ApiVersion {
+    let range = |key: &ApiKey, range: &VersionRange| ApiVersion {
         api_key: key.code(),
         min_version: range.min,
         max_version: range.max,

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use ottla::client::config::{ClientConfig, ClientKind};
-use ottla::client::consumer::Consumer;
-use ottla::common::topic_partition::TopicPartition;
-use ottla::protocol::batch::BatchBuilder;
-use ottla::protocol::compression::Compression;
-use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
-use ottla::protocol::messages::{FetchRequest, FetchResponse, MetadataRequest};
+use ottla_client_core::config::{ClientConfig, ClientKind};
+use ottla_client_core::consumer::Consumer;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::batch::BatchBuilder;
+use ottla_wire::protocol::compression::Compression;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
+use ottla_wire::protocol::messages::{FetchRequest, FetchResponse, MetadataRequest};
 
 use super::fake_broker::{Action, FakeBroker, FakeBrokerBuilder, metadata, metadata_for};
 

@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla::client::config::{ClientConfig, ClientKind};
-use ottla::client::internal::{BoxFuture, Group, GroupProtocol, GroupSettings, JoinInterruption};
-use ottla::client::{Admin, ClientError, Cluster};
-use ottla::protocol::messages::JoinGroupResponse;
+use ottla_client_core::config::{ClientConfig, ClientKind};
+use ottla_client_core::{
+    Admin, BoxFuture, ClientError, Cluster, Group, GroupProtocol, GroupSettings, JoinInterruption,
+};
+use ottla_wire::protocol::messages::JoinGroupResponse;
 use test_support::broker::Broker;
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::timeout;

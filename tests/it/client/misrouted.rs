@@ -2,15 +2,15 @@
 
 use std::sync::{Arc, Mutex};
 
-use ottla::client::cluster::{AutoCreate, Cluster, CoordinatorKind, Topics};
-use ottla::client::config::{ClientConfig, ClientKind};
-use ottla::client::error::ClientError;
-use ottla::client::pool::Use;
-use ottla::protocol::api_key::{Api, ApiKey};
-use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::describe_cluster_response::DescribeClusterBroker;
-use ottla::protocol::messages::find_coordinator_response::Coordinator;
-use ottla::protocol::messages::{
+use ottla_client_core::cluster::{AutoCreate, Cluster, CoordinatorKind, Topics};
+use ottla_client_core::config::{ClientConfig, ClientKind};
+use ottla_client_core::error::ClientError;
+use ottla_client_core::pool::Use;
+use ottla_wire::protocol::api_key::ApiKey;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::describe_cluster_response::DescribeClusterBroker;
+use ottla_wire::protocol::messages::find_coordinator_response::Coordinator;
+use ottla_wire::protocol::messages::{
     DescribeClusterRequest, DescribeClusterResponse, FindCoordinatorRequest,
     FindCoordinatorResponse, MetadataRequest, MetadataResponse,
 };
@@ -431,7 +431,7 @@ async fn a_node_without_a_cluster_id_is_accepted() {
 
 #[tokio::test]
 async fn the_cluster_id_check_costs_one_request_per_connection() {
-    for (max_version, check) in [(5, Api::ApiVersions), (4, Api::Metadata)] {
+    for (max_version, check) in [(5, ApiKey::ApiVersions), (4, ApiKey::Metadata)] {
         let bound = FakeBrokerBuilder::new()
             .await
             .versions(ApiKey::ApiVersions, 0, max_version)
@@ -452,9 +452,9 @@ async fn the_cluster_id_check_costs_one_request_per_connection() {
         assert_eq!(
             seen,
             [
-                (0, Api::ApiVersions),
-                (0, Api::Metadata),
-                (1, Api::ApiVersions),
+                (0, ApiKey::ApiVersions),
+                (0, ApiKey::Metadata),
+                (1, ApiKey::ApiVersions),
                 (1, check)
             ]
         );

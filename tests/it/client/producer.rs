@@ -5,20 +5,20 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use ottla::client::cluster::{AutoCreate, Cluster, Topics};
-use ottla::client::config::{ClientConfig, ClientKind};
-use ottla::client::pool::Use;
-use ottla::client::producer::{Delivery, Producer, ProducerRecord};
-use ottla::common::clock::SystemClock;
-use ottla::common::topic_partition::TopicPartition;
-use ottla::common::uuid::Uuid;
-use ottla::protocol::api_key::ApiKey;
-use ottla::protocol::batch::{BatchHeader, Batches};
-use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::produce_response::{
+use ottla_client_core::cluster::{AutoCreate, Cluster, Topics};
+use ottla_client_core::config::{ClientConfig, ClientKind};
+use ottla_client_core::pool::Use;
+use ottla_client_core::producer::{Delivery, Producer, ProducerRecord};
+use ottla_wire::common::clock::SystemClock;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::api_key::ApiKey;
+use ottla_wire::protocol::batch::{BatchHeader, Batches};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::produce_response::{
     LeaderIdAndEpoch, PartitionProduceResponse, TopicProduceResponse,
 };
-use ottla::protocol::messages::{
+use ottla_wire::protocol::messages::{
     InitProducerIdRequest, InitProducerIdResponse, MetadataRequest, ProduceRequest, ProduceResponse,
 };
 
@@ -677,7 +677,7 @@ async fn a_batch_that_is_too_large_is_split() {
                 value: Some(value.as_bytes()),
                 ..Default::default()
             };
-            let note = move |outcome: Result<ottla::client::producer::RecordMetadata, _>| {
+            let note = move |outcome: Result<ottla_client_core::producer::RecordMetadata, _>| {
                 outcomes
                     .lock()
                     .expect("no panic")

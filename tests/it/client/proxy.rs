@@ -5,10 +5,10 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use ottla::protocol::api_key::Api;
-use ottla::protocol::codec::Reader;
-use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::frame::decode_request_header;
+use ottla_wire::protocol::api_key::ApiKey;
+use ottla_wire::protocol::codec::Reader;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::frame::decode_request_header;
 use test_support::broker::{Broker, command};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, copy, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};
@@ -173,9 +173,9 @@ async fn deny_cluster_requests(client: &mut TcpStream, broker: &mut TcpStream) -
         let mut response = vec![0; broker.read_u32().await? as usize];
         broker.read_exact(&mut response).await?;
         // The header has five bytes, and one response begins with the throttle time.
-        let position = match Api::from_code(i16::from_be_bytes([request[0], request[1]])) {
-            Some(Api::DescribeQuorum) => Some(5),
-            Some(Api::DescribeLogDirs) => Some(9),
+        let position = match ApiKey::from_code(i16::from_be_bytes([request[0], request[1]])) {
+            Some(ApiKey::DescribeQuorum) => Some(5),
+            Some(ApiKey::DescribeLogDirs) => Some(9),
             _ => None,
         };
         if let Some(at) = position {

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use ottla::client::cluster::{AutoCreate, Cluster};
-use ottla::client::config::{ClientConfig, ClientKind};
-use ottla::client::producer::{Producer, ProducerRecord};
-use ottla::common::clock::SystemClock;
-use ottla::protocol::api_key::ApiKey;
-use ottla::protocol::messages::{MetadataRequest, ProduceRequest};
+use ottla_client_core::cluster::{AutoCreate, Cluster};
+use ottla_client_core::config::{ClientConfig, ClientKind};
+use ottla_client_core::producer::{Producer, ProducerRecord};
+use ottla_wire::common::clock::SystemClock;
+use ottla_wire::protocol::api_key::ApiKey;
+use ottla_wire::protocol::messages::{MetadataRequest, ProduceRequest};
 
 use super::fake_broker::{Action, FakeBrokerBuilder, metadata, metadata_for};
 

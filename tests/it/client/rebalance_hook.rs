@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use ottla::client::config::{ClientConfig, ClientKind};
-use ottla::client::consumer::{
+use ottla_client_core::config::{ClientConfig, ClientKind};
+use ottla_client_core::consumer::{
     Consumer, ConsumerError, OffsetAndMetadata, RebalanceEvent, RebalanceHook,
 };
-use ottla::client::{Producer, ProducerRecord};
-use ottla::common::topic_partition::TopicPartition;
-use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::{
+use ottla_client_core::{Producer, ProducerRecord};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::{
     FetchRequest, HeartbeatRequest, JoinGroupRequest, OffsetFetchRequest,
 };
 use test_support::broker::Broker;

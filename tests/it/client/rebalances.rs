@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use ottla::client::consumer::{ConsumerError, OffsetAndMetadata};
-use ottla::protocol::codec::{Message, Writer};
-use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::join_group_response::JoinGroupResponseMember;
-use ottla::protocol::messages::{
+use ottla_client_core::consumer::{ConsumerError, OffsetAndMetadata};
+use ottla_wire::protocol::codec::{Message, Writer};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::join_group_response::JoinGroupResponseMember;
+use ottla_wire::protocol::messages::{
     ConsumerProtocolSubscription, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest,
     MetadataRequest,
 };

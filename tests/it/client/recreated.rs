@@ -4,13 +4,12 @@ use std::net::SocketAddr;
 use std::process::Stdio;
 use std::time::Duration;
 
-use ottla::client::conn::RequestError;
-use ottla::client::internal::pin_to_cluster;
-use ottla::client::{
+use ottla_client_core::conn::RequestError;
+use ottla_client_core::{
     Admin, ClientConfig, ClientError, ClientKind, Consumer, ErrorCode, Producer, ProducerRecord,
-    TopicPartition, TransactionError,
+    TopicPartition, TransactionError, pin_to_cluster,
 };
-use ottla::protocol::messages::{InitProducerIdRequest, MetadataRequest};
+use ottla_wire::protocol::messages::{InitProducerIdRequest, MetadataRequest};
 use test_support::broker::{Broker, command};
 use test_support::connection::Connection;
 use test_support::ports::free_address;

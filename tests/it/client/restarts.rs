@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use ottla::client::admin::NewTopic;
-use ottla::client::config::{ClientConfig, ClientKind};
-use ottla::client::consumer::Consumer;
-use ottla::client::{Admin, Producer, ProducerRecord};
-use ottla::common::topic_partition::TopicPartition;
+use ottla_client_core::admin::NewTopic;
+use ottla_client_core::config::{ClientConfig, ClientKind};
+use ottla_client_core::consumer::Consumer;
+use ottla_client_core::{Admin, Producer, ProducerRecord};
+use ottla_wire::common::topic_partition::TopicPartition;
 
 use super::proxy::{Proxy, ProxyMode};
 

@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 use std::sync::mpsc;
 use std::time::Duration;
 
-use ottla::client::admin::{
+use ottla_client_core::admin::{
     Admin, AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType,
 };
-use ottla::client::config::{ClientConfig, ClientKind};
-use ottla::client::share_consumer::{
+use ottla_client_core::config::{ClientConfig, ClientKind};
+use ottla_client_core::share_consumer::{
     AcknowledgeType, CLOSE_TIMEOUT, ShareConsumer, ShareConsumerError, ShareRecord,
 };
-use ottla::common::topic_partition::TopicPartition;
+use ottla_wire::common::topic_partition::TopicPartition;
 use test_support::broker::Broker;
 use test_support::records::batch;
 

@@ -1,8 +1,8 @@
 //! Tests of a client that many tasks, or several runtimes, share.
 
-use ottla::client::cluster::{AutoCreate, Topics};
-use ottla::client::{ClientConfig, ClientError, ClientKind, Cluster, Producer, ProducerRecord};
-use ottla::protocol::messages::MetadataRequest;
+use ottla_client_core::cluster::{AutoCreate, Topics};
+use ottla_client_core::{ClientConfig, ClientError, ClientKind, Cluster, Producer, ProducerRecord};
+use ottla_wire::protocol::messages::MetadataRequest;
 use test_support::broker::Broker;
 use tokio::task::JoinSet;
 

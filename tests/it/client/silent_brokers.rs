@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use ottla::client::cluster::{AutoCreate, Cluster, Topics};
-use ottla::client::config::{ClientConfig, ClientKind};
-use ottla::client::conn::RequestError;
-use ottla::client::error::ClientError;
-use ottla::client::pool::Use;
-use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::find_coordinator_response::Coordinator;
-use ottla::protocol::messages::{
+use ottla_client_core::cluster::{AutoCreate, Cluster, Topics};
+use ottla_client_core::config::{ClientConfig, ClientKind};
+use ottla_client_core::conn::RequestError;
+use ottla_client_core::error::ClientError;
+use ottla_client_core::pool::Use;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::find_coordinator_response::Coordinator;
+use ottla_wire::protocol::messages::{
     FetchRequest, FindCoordinatorRequest, FindCoordinatorResponse, HeartbeatRequest,
     HeartbeatResponse, JoinGroupRequest, MetadataRequest, OffsetCommitRequest,
 };

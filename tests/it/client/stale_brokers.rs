@@ -4,19 +4,19 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use ottla::client::cluster::{AutoCreate, Cluster, Topics};
-use ottla::client::config::{ClientConfig, ClientKind};
-use ottla::client::pool::Use;
-use ottla::common::uuid::Uuid;
-use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::fetch_response::PartitionData;
-use ottla::protocol::messages::offset_fetch_response::{
+use ottla_client_core::cluster::{AutoCreate, Cluster, Topics};
+use ottla_client_core::config::{ClientConfig, ClientKind};
+use ottla_client_core::pool::Use;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::fetch_response::PartitionData;
+use ottla_wire::protocol::messages::offset_fetch_response::{
     OffsetFetchResponseGroup, OffsetFetchResponsePartitions, OffsetFetchResponseTopics,
 };
-use ottla::protocol::messages::offset_for_leader_epoch_response::{
+use ottla_wire::protocol::messages::offset_for_leader_epoch_response::{
     EpochEndOffset, OffsetForLeaderTopicResult,
 };
-use ottla::protocol::messages::{
+use ottla_wire::protocol::messages::{
     FetchRequest, MetadataRequest, OffsetFetchRequest, OffsetFetchResponse,
     OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
 };

@@ -4,26 +4,28 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use ottla::client::cluster::{AutoCreate, Cluster};
-use ottla::client::config::{ClientConfig, ClientKind};
-use ottla::client::consumer::{ConsumerGroupMetadata, OffsetAndMetadata};
-use ottla::client::producer::{Producer, ProducerRecord};
-use ottla::client::{ClientError, TransactionError};
-use ottla::common::clock::SystemClock;
-use ottla::common::topic_partition::TopicPartition;
-use ottla::common::uuid::Uuid;
-use ottla::protocol::api_key::ApiKey;
-use ottla::protocol::batch::Batches;
-use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::add_partitions_to_txn_response::{
+use ottla_client_core::cluster::{AutoCreate, Cluster};
+use ottla_client_core::config::{ClientConfig, ClientKind};
+use ottla_client_core::consumer::{ConsumerGroupMetadata, OffsetAndMetadata};
+use ottla_client_core::producer::{Producer, ProducerRecord};
+use ottla_client_core::{ClientError, TransactionError};
+use ottla_wire::common::clock::SystemClock;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::api_key::ApiKey;
+use ottla_wire::protocol::batch::Batches;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::add_partitions_to_txn_response::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnTopicResult,
 };
-use ottla::protocol::messages::find_coordinator_response::Coordinator;
-use ottla::protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
-use ottla::protocol::messages::txn_offset_commit_response::{
+use ottla_wire::protocol::messages::find_coordinator_response::Coordinator;
+use ottla_wire::protocol::messages::produce_response::{
+    PartitionProduceResponse, TopicProduceResponse,
+};
+use ottla_wire::protocol::messages::txn_offset_commit_response::{
     TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
 };
-use ottla::protocol::messages::{
+use ottla_wire::protocol::messages::{
     AddOffsetsToTxnRequest, AddOffsetsToTxnResponse, AddPartitionsToTxnRequest,
     AddPartitionsToTxnResponse, EndTxnRequest, EndTxnResponse, FindCoordinatorRequest,
     FindCoordinatorResponse, InitProducerIdRequest, InitProducerIdResponse, MetadataRequest,

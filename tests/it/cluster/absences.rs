@@ -2,8 +2,8 @@
 
 use std::os::unix::fs::MetadataExt;
 
-use ottla::client::Producer;
-use ottla::protocol::batch::Batches;
+use ottla_client_core::Producer;
+use ottla_wire::protocol::batch::Batches;
 use rustix::process::Signal;
 use test_support::cluster::Cluster;
 use test_support::wait::wait_until_async;

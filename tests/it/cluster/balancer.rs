@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use ottla::common::topic_partition::TopicPartition;
+use ottla_wire::common::topic_partition::TopicPartition;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use test_support::cluster::Cluster;

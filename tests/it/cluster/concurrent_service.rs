@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use ottla::client::{ClientKind, Consumer, Producer, ProducerRecord, TopicPartition};
+use ottla_client_core::{ClientKind, Consumer, Producer, ProducerRecord, TopicPartition};
 use test_support::cluster::Cluster;
 use test_support::wait::wait_until_async;
 use tokio::sync::oneshot;

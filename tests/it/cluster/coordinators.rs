@@ -2,11 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use ottla::client::admin::{AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType};
-use ottla::client::share_consumer::{CLOSE_TIMEOUT, ShareConsumer};
-use ottla::coordinator::java_hash;
-use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::{AddOffsetsToTxnRequest, EndTxnRequest};
+use ottla_client_core::admin::{
+    AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType,
+};
+use ottla_client_core::share_consumer::{CLOSE_TIMEOUT, ShareConsumer};
+use ottla_coordinator::java_hash;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::{AddOffsetsToTxnRequest, EndTxnRequest};
 use test_support::cluster::Cluster;
 use test_support::wait::TIMEOUT;
 

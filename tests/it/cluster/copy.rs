@@ -2,9 +2,9 @@
 
 use std::process::Stdio;
 
-use ottla::common::clock::{Clock, SystemClock};
-use ottla::protocol::batch::BatchBuilder;
-use ottla::protocol::compression::Compression;
+use ottla_wire::common::clock::{Clock, SystemClock};
+use ottla_wire::protocol::batch::BatchBuilder;
+use ottla_wire::protocol::compression::Compression;
 use test_support::cluster::Cluster;
 use test_support::programs::{program, tool};
 

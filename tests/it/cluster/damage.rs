@@ -2,7 +2,7 @@
 
 use std::os::unix::fs::FileExt;
 
-use ottla::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::error_code::ErrorCode;
 use test_support::call::call;
 use test_support::cluster::Cluster;
 use test_support::files::data_dir;
@@ -177,7 +177,7 @@ fn remove_segment(cluster: &Cluster, id: i32, index: usize) {
 /// file.
 fn block_repairs(cluster: &Cluster, id: i32) -> PathBuf {
     let data = cluster.dir.path().join(format!("data-{id}"));
-    let topic_id = ottla::storage::partition_metadata::read(&data.join("t-0"))
+    let topic_id = ottla_log::storage::partition_metadata::read(&data.join("t-0"))
         .expect("read")
         .expect("a topic id");
     let entry = data.join(format!(
@@ -409,7 +409,7 @@ async fn a_coordinator_loads_after_its_log_is_repaired() {
         );
     }
 
-    let partition = ottla::coordinator::java_hash::partition_for("readers", 3);
+    let partition = ottla_coordinator::java_hash::partition_for("readers", 3);
     let leader = cluster.whole("__consumer_offsets").await[&partition];
 
     // Corrupt a different byte on each follower, so the new leader needs the other's copy.

@@ -3,8 +3,8 @@
 use std::fs::File;
 use std::process::Stdio;
 
-use ottla::protocol::messages::CreateTopicsRequest;
-use ottla::protocol::messages::create_topics_request::CreatableTopic;
+use ottla_wire::protocol::messages::CreateTopicsRequest;
+use ottla_wire::protocol::messages::create_topics_request::CreatableTopic;
 use rustix::process::Signal;
 use test_support::cluster::{Cluster, Node};
 use test_support::process::Process;

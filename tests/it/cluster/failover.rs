@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
-use ottla::client::consumer::Consumer;
-use ottla::common::topic_partition::TopicPartition;
+use ottla_client_core::consumer::Consumer;
+use ottla_wire::common::topic_partition::TopicPartition;
 use test_support::cluster::Cluster;
 use test_support::connection::fetch_request;
 use test_support::programs::run;

@@ -1,8 +1,8 @@
 //! Tests that `acks=all` waits for the followers to replicate and fsync.
 
-use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::describe_configs_request::DescribeConfigsResource;
-use ottla::protocol::messages::{DescribeConfigsRequest, ProduceRequest};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::describe_configs_request::DescribeConfigsResource;
+use ottla_wire::protocol::messages::{DescribeConfigsRequest, ProduceRequest};
 use rustix::process::Signal;
 use test_support::cluster::Cluster;
 use test_support::connection::{Connection, produce_request};

@@ -1,6 +1,6 @@
 //! Tests of `ottla health` while nodes fail and recover.
 
-use ottla::client::internal::service_replicas;
+use ottla_client_core::service_replicas;
 use test_support::call::call;
 use test_support::cluster::Cluster;
 use test_support::programs::tool;
@@ -115,7 +115,7 @@ async fn a_replica_that_a_move_adds_is_not_a_problem() {
     cluster.take(3).kill();
     await_problems(&cluster, "--quiet", &["brokerFenced", "voterSilent"]).await;
 
-    let partition = ottla::client::TopicPartition::new("t", 0);
+    let partition = ottla_client_core::TopicPartition::new("t", 0);
     let targets = BTreeMap::from([(partition.clone(), Some(vec![1, 2, 3]))]);
     cluster
         .admin()
@@ -195,7 +195,7 @@ async fn service_topics_wait_for_a_late_broker_but_not_for_a_dead_one() {
     cluster.start_nodes(&[1, 2]);
     let config = cluster.config(ClientKind::Admin, &[]);
     let impatient = config.with_call_timeout(Duration::from_secs(2));
-    let impatient = ottla::client::Admin::connect(&impatient)
+    let impatient = ottla_client_core::Admin::connect(&impatient)
         .await
         .expect("connected");
 
@@ -203,7 +203,7 @@ async fn service_topics_wait_for_a_late_broker_but_not_for_a_dead_one() {
         .await
         .expect_err("it waits");
     assert!(
-        matches!(error, ottla::client::ClientError::TimedOut { .. }),
+        matches!(error, ottla_client_core::ClientError::TimedOut { .. }),
         "{error}"
     );
     assert_eq!(

@@ -1,7 +1,7 @@
 //! Tests of a hung disk in a cluster. `broker::hung_disks` explains how it is simulated.
 
-use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::{MetadataRequest, ProduceRequest};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::{MetadataRequest, ProduceRequest};
 use rustix::process::Signal;
 use test_support::cluster::Cluster;
 use test_support::connection::produce_request;

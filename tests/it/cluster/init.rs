@@ -164,7 +164,7 @@ fn changed_settings_reach_an_edited_file() {
         "c --with sql --override num.partitions= --override log.retention.hours=2",
     );
 
-    let properties = ottla::common::properties::parse(&read()).expect("valid");
+    let properties = ottla_wire::common::properties::parse(&read()).expect("valid");
     assert_eq!(properties["broker.rack"], "r");
     assert_eq!(properties["log.retention.hours"], "2");
     assert_eq!(properties["ottla.services"], "sql=:8088");

@@ -33,9 +33,9 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use ottla::client::admin::NewTopic;
-use ottla::client::config::{ClientConfig, ClientKind};
-use ottla::client::{Producer, ProducerRecord};
+use ottla_client_core::admin::NewTopic;
+use ottla_client_core::config::{ClientConfig, ClientKind};
+use ottla_client_core::{Producer, ProducerRecord};
 use serde_json::Value;
 use test_support::broker::{Broker, command};
 use test_support::ports::free_address;

@@ -4,8 +4,8 @@ use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use ottla::client::config::ClientKind;
-use ottla::client::{Producer, ProducerRecord};
+use ottla_client_core::config::ClientKind;
+use ottla_client_core::{Producer, ProducerRecord};
 use serde_json::{Value, json};
 use test_support::call::call;
 use test_support::cluster::Cluster;

@@ -35,7 +35,7 @@ fn a_node_that_waits_for_the_others_says_so_to_probes_and_in_its_log() {
 
     // Without a quorum the node exits after a minute, so reading its log cannot hang.
     let properties =
-        ottla::common::properties::parse(&std::fs::read_to_string(&file).expect("read"))
+        ottla_wire::common::properties::parse(&std::fs::read_to_string(&file).expect("read"))
             .expect("properties");
     let mut unnamed: Vec<&str> = properties["controller.quorum.voters"]
         .split(',')

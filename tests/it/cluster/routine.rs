@@ -7,11 +7,11 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use ottla::coordinator::java_hash;
-use ottla::protocol::batch::{BatchBuilder, Batches};
-use ottla::protocol::compression::Compression;
-use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::{ConsumerGroupHeartbeatRequest, InitProducerIdRequest};
+use ottla_coordinator::java_hash;
+use ottla_wire::protocol::batch::{BatchBuilder, Batches};
+use ottla_wire::protocol::compression::Compression;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::{ConsumerGroupHeartbeatRequest, InitProducerIdRequest};
 use rustix::process::Signal;
 use serde_json::json;
 use test_support::cluster::Cluster;

@@ -1,6 +1,6 @@
 //! Tests of TLS and authentication between nodes.
 
-use ottla::security::certificates::{Authority, Validity};
+use ottla_security::certificates::{Authority, Validity};
 use test_support::cluster::Cluster;
 use test_support::programs::tool;
 
@@ -65,7 +65,7 @@ fn start_with(controllers: &str, renewal: impl FnOnce(&Authority) -> String) -> 
 
     let client =
         format!("security.protocol=SASL_SSL\nsasl.mechanism=SCRAM-SHA-256\n{trust}\n{jaas}");
-    cluster.credentials = ottla::common::properties::parse(&client).expect("properties");
+    cluster.credentials = ottla_wire::common::properties::parse(&client).expect("properties");
     cluster.start_nodes(&[1, 2, 3]);
     cluster
 }

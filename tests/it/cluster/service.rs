@@ -1,14 +1,14 @@
 //! Tests that a broker stays responsive with the controller down, a stalled replica or stale
 //! clients. No test measures time: a wrongly blocked request hits the connection's timeout.
 
-use ottla::common::uuid::Uuid;
-use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::metadata_request::MetadataRequestTopic;
-use ottla::protocol::messages::offset_commit_request::{
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::metadata_request::MetadataRequestTopic;
+use ottla_wire::protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
-use ottla::protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
-use ottla::protocol::messages::*;
+use ottla_wire::protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use ottla_wire::protocol::messages::*;
 use rustix::process::Signal;
 use test_support::cluster::Cluster;
 use test_support::connection::{Connection, produce_request};

@@ -1,7 +1,7 @@
 //! Tests of delegation token requests, which brokers forward to the active controller.
 
-use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::*;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::*;
 use test_support::cluster::Cluster;
 use test_support::connection::Connection;
 
@@ -39,7 +39,7 @@ fn every_broker_manages_tokens_for_its_client_at_every_version() {
         .for_each(|node| node.add_properties(SASL_PROPERTIES));
 
     let client = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.username=node\nsasl.password=p";
-    cluster.credentials = ottla::common::properties::parse(client).expect("properties");
+    cluster.credentials = ottla_wire::common::properties::parse(client).expect("properties");
 
     let cluster = cluster.started();
     for (port, version) in cluster

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use ottla::protocol::messages::MetadataRequest;
+use ottla_wire::protocol::messages::MetadataRequest;
 
 use super::*;
 

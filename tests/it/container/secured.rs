@@ -1,6 +1,6 @@
 //! Tests that the security variables of other Kafka images are enforced or stop the container.
 
-use ottla::security::certificates::{Authority, Validity};
+use ottla_security::certificates::{Authority, Validity};
 
 use super::*;
 

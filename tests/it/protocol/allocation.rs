@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use ottla::common::random::Random;
-use ottla::protocol::messages::registry::MESSAGES;
-use ottla::protocol::registry::Entry;
+use ottla_wire::common::random::Random;
+use ottla_wire::protocol::messages::registry::MESSAGES;
+use ottla_wire::protocol::registry::Entry;
 use serde_json::Value;
 
 /// Each wire byte can become a 24-byte field, and a growing vector briefly holds two copies.

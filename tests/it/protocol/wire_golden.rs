@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
 
 use bytes::Bytes;
-use ottla::protocol::messages::registry::MESSAGES;
-use ottla::protocol::registry::Entry;
+use ottla_wire::protocol::messages::registry::MESSAGES;
+use ottla_wire::protocol::registry::Entry;
 use serde_json::Value;
 
 fn unhex(text: &str) -> Bytes {

@@ -4,8 +4,8 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 use std::sync::{Arc, Mutex};
 
-use ottla::serdes::internal::{Reference, Registry, RegistryConfig};
 use ottla::serdes::{Deserializer, RegistryClient};
+use ottla_serdes_core::{Reference, Registry, RegistryConfig};
 use serde_json::{Value, json};
 
 /// A mock HTTP server for bodiless requests. It responds based on the method and path.

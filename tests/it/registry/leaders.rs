@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::io::Write;
 use std::net::TcpStream;
 
-use ottla::protocol::batch::{BatchBuilder, Batches};
-use ottla::protocol::compression::Compression;
-use ottla::protocol::records::Records;
+use ottla_wire::protocol::batch::{BatchBuilder, Batches};
+use ottla_wire::protocol::compression::Compression;
+use ottla_wire::protocol::records::Records;
 use rustix::process::Signal;
 use serde_json::json;
 use test_support::broker::Broker;

@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use ottla::protocol::messages::DeleteTopicsRequest;
+use ottla_wire::protocol::messages::DeleteTopicsRequest;
 use serde_json::json;
 use test_support::broker::Broker;
 use test_support::http::http;

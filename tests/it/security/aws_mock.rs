@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
-use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::{
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::{
     MetadataRequest, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
     SaslHandshakeResponse,
 };

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, SystemTime};
 
-use ottla::client::{Admin, ClientConfig, ClientKind};
-use ottla::security::allow_commands;
-use ottla::security::sasl::SaslClient;
+use ottla_client_core::{Admin, ClientConfig, ClientKind};
+use ottla_security::allow_commands;
+use ottla_security::sasl::SaslClient;
 use serde_json::json;
 use test_support::call::call;
 
@@ -239,7 +239,7 @@ async fn a_programs_callback_provides_the_token() {
     let builder = |more: &str| {
         let properties = node.properties("SASL_SSL", more);
         ClientConfig::builder(ClientKind::Admin)
-            .file(ottla::common::properties::parse(&properties).expect("properties"))
+            .file(ottla_wire::common::properties::parse(&properties).expect("properties"))
     };
 
     let calls = Arc::new(AtomicUsize::new(0));
@@ -366,7 +366,7 @@ async fn credential_commands_cannot_be_set_remotely() {
     ];
     let settings = properties
         .into_iter()
-        .collect::<ottla::security::settings::Settings>()
+        .collect::<ottla_security::settings::Settings>()
         .of_listener("X");
     assert!(
         SaslClient::of_node(&settings, "X", "PLAIN")
@@ -387,7 +387,7 @@ async fn credential_commands_cannot_be_set_remotely() {
     };
     let properties = node.properties("SASL_SSL", &login(&format!("${{f:{stored}:command}}")));
     let built = ClientConfig::builder(ClientKind::Admin)
-        .file(ottla::common::properties::parse(&properties).expect("properties"))
+        .file(ottla_wire::common::properties::parse(&properties).expect("properties"))
         .build();
     assert!(
         built

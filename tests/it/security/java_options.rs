@@ -2,7 +2,7 @@
 
 use std::process::Output;
 
-use ottla::common::java_options::VARIABLES;
+use ottla_wire::common::java_options::VARIABLES;
 use test_support::programs::program;
 
 use super::*;

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use ottla::security::internal::{
-    AwsCredentials, is_no_proxy_host, parse_aws_profiles, region_of_host, split_command, xml_text,
-};
+use ottla_security::aws::{AwsCredentials, parse_aws_profiles, region_of_host, xml_text};
+use ottla_security::command::split_command;
+use ottla_security::http::is_no_proxy_host;
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
 

@@ -1,11 +1,11 @@
 //! Tests of SASL authentication, its error messages and session expiry.
 
 use bytes::Bytes;
-use ottla::broker::dispatch::SERVED;
-use ottla::client::{Producer, ProducerRecord};
-use ottla::protocol::api_key::Api;
-use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::{
+use ottla_client_core::{Producer, ProducerRecord};
+use ottla_node::dispatch::SERVED;
+use ottla_wire::protocol::api_key::ApiKey;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::{
     MetadataRequest, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
 };
 use test_support::connection::{Connection, produce_request};
@@ -152,7 +152,7 @@ fn no_api_is_served_before_the_login_is_complete() {
     let address = node.address("SASL_PLAINTEXT");
     for api in SERVED
         .iter()
-        .filter(|api| ![Api::ApiVersions, Api::SaslHandshake].contains(&api.api))
+        .filter(|api| ![ApiKey::ApiVersions, ApiKey::SaslHandshake].contains(&api.api))
     {
         let mut connection = Connection::open(address);
         connection.write(&length_prefixed(

@@ -26,8 +26,8 @@ mod web;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use ottla::client::{Admin, ClientConfig, ClientError, ClientKind};
-use ottla::security::certificates::{Authority, Issued, Validity};
+use ottla_client_core::{Admin, ClientConfig, ClientError, ClientKind};
+use ottla_security::certificates::{Authority, Issued, Validity};
 use tempfile::TempDir;
 use test_support::broker::{Broker, command};
 use test_support::call::{Call, call};
@@ -135,8 +135,8 @@ impl SecuredBroker {
     }
 
     fn config(&self, kind: ClientKind, protocol: &str, more: &str) -> ClientConfig {
-        let properties =
-            ottla::common::properties::parse(&self.properties(protocol, more)).expect("properties");
+        let properties = ottla_wire::common::properties::parse(&self.properties(protocol, more))
+            .expect("properties");
         ClientConfig::builder(kind)
             .file(properties)
             .build()

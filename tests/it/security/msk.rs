@@ -1,8 +1,8 @@
 //! Tests that each AWS IAM setup authenticates as the right identity, against mocks.
 
-use ottla::protocol::api_key::ApiKey;
-use ottla::security::internal::{AwsCredentials, SignedRequest, Signer, region_of_host, sts_url};
-use ottla::security::secret::Secret;
+use ottla_security::aws::{AwsCredentials, SignedRequest, Signer, region_of_host, sts_url};
+use ottla_security::secret::Secret;
+use ottla_wire::protocol::api_key::ApiKey;
 use test_support::call::{Call, call};
 
 use super::aws_mock::{self, Msk, SESSION_TOKEN};

@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::{Instant, UNIX_EPOCH};
 
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine};
-use ottla::security::sasl::SaslClient;
-use ottla::security::settings::Settings;
+use ottla_security::sasl::SaslClient;
+use ottla_security::settings::Settings;
 use ring::signature::{Ed25519KeyPair, KeyPair};
 use serde_json::{Value, json};
 use test_support::wait::TIMEOUT;

@@ -1,9 +1,9 @@
 //! Tests client and broker validation of third-party chains (`tests/golden/tls/make-paths`).
 
-use ottla::security::security_protocol::SecurityProtocol;
-use ottla::security::settings::Settings;
-use ottla::security::tls::{ClientTls, ServerTls, handshake_in_memory};
-use ottla::security::transport::TlsStream;
+use ottla_security::security_protocol::SecurityProtocol;
+use ottla_security::settings::Settings;
+use ottla_security::tls::{ClientTls, ServerTls, handshake_in_memory};
+use ottla_security::transport::TlsStream;
 use serde_json::Value;
 use tokio::net::{TcpListener, TcpStream};
 
@@ -21,7 +21,7 @@ async fn connect(client: &ClientTls, server: &ServerTls, host: &str) -> Result<(
         TlsStream::accept(accepted.expect("accepted").0, server)
     );
     connected.map(drop).map_err(|error| {
-        client.explain(ottla::security::transport::tls_error(&error).expect("an error of TLS"))
+        client.explain(ottla_security::transport::tls_error(&error).expect("an error of TLS"))
     })
 }
 

@@ -4,7 +4,7 @@ use std::io::Write;
 use std::net::{Shutdown, TcpStream};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use ottla::security::internal::is_no_proxy_host;
+use ottla_security::http::is_no_proxy_host;
 
 use super::oauth::Issuer;
 use super::web::MockHttpServer;

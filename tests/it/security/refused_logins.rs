@@ -2,10 +2,10 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use ottla::client::{Admin, ClientConfig, ClientError, ClientKind};
-use ottla::protocol::api_key::ApiKey;
-use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::{
+use ottla_client_core::{Admin, ClientConfig, ClientError, ClientKind};
+use ottla_wire::protocol::api_key::ApiKey;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::{
     MetadataRequest, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
     SaslHandshakeResponse,
 };

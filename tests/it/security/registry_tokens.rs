@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use ottla::serdes::internal::{Registry, RegistryConfig, registry_properties};
+use ottla_serdes_core::{Registry, RegistryConfig, registry_properties};
 use serde_json::json;
 use test_support::call::{Call, call};
 
@@ -78,7 +78,7 @@ impl Cloud {
     }
 
     fn client(&self, properties: &str) -> Registry {
-        let properties = ottla::common::properties::parse(&self.with_url(properties));
+        let properties = ottla_wire::common::properties::parse(&self.with_url(properties));
         let properties = registry_properties(properties.expect("properties")).expect("resolved");
         let config = RegistryConfig::new(&properties).expect("valid");
         assert_eq!(config.warnings, [""; 0]);

@@ -4,8 +4,8 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::UNIX_EPOCH;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use ottla::security::sasl::{SaslClient, SaslServer};
-use ottla::security::settings::Settings;
+use ottla_security::sasl::{SaslClient, SaslServer};
+use ottla_security::settings::Settings;
 use serde_json::{Value, json};
 
 use super::oauth::{Issuer, sign_token, token, with_token_file};
@@ -21,7 +21,7 @@ fn client(options: &str) -> String {
 }
 
 fn settings(properties: &str) -> Settings {
-    ottla::common::properties::parse(properties)
+    ottla_wire::common::properties::parse(properties)
         .expect("properties")
         .into_iter()
         .collect()

@@ -1,9 +1,10 @@
 //! Tests of the single user store: changes of passwords, and what they do to open connections.
 
-use ottla::common::scram::Mechanism::{self, ScramSha256, ScramSha512};
-use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::AlterUserScramCredentialsRequest;
-use ottla::protocol::messages::alter_user_scram_credentials_request::{
+use ottla_wire::common::scram::Mechanism;
+use ottla_wire::common::scram::Mechanism::{ScramSha256, ScramSha512};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::AlterUserScramCredentialsRequest;
+use ottla_wire::protocol::messages::alter_user_scram_credentials_request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,
 };
 use test_support::connection::Connection;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla::security::internal::http_client::{HttpClient, Limits};
-use ottla::security::tls::ClientTls;
+use ottla_security::http::{HttpClient, Limits};
+use ottla_security::tls::ClientTls;
 use serde_json::{Value, json};
 use test_support::wait::eventually;
 

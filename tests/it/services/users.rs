@@ -3,8 +3,8 @@
 use std::process::Command;
 use std::sync::Arc;
 
-use ottla::security::internal::http_client::{HttpClient, Limits};
-use ottla::security::tls::ClientTls;
+use ottla_security::http::{HttpClient, Limits};
+use ottla_security::tls::ClientTls;
 use test_support::ports::free_address;
 use test_support::process::Process;
 use test_support::programs;

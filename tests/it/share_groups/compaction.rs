@@ -1,8 +1,8 @@
 //! Tests share groups on compacted topics, where many offsets hold no record.
 
 use bytes::Bytes;
-use ottla::protocol::batch::{BatchBuilder, BatchHeader, ControlRecord, empty_batch};
-use ottla::protocol::compression::Compression;
+use ottla_wire::protocol::batch::{BatchBuilder, BatchHeader, ControlRecord, empty_batch};
+use ottla_wire::protocol::compression::Compression;
 use test_support::records::values;
 use test_support::wait::wait_until;
 

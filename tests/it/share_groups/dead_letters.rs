@@ -1,8 +1,8 @@
 //! Tests of share group dead-letter queues, including queues that are missing or reject records.
 
-use ottla::coordinator::share::batches::delivery_state;
-use ottla::protocol::batch::{BatchBuilder, Batches};
-use ottla::protocol::compression::Compression;
+use ottla_coordinator::share::batches::delivery_state;
+use ottla_wire::protocol::batch::{BatchBuilder, Batches};
+use ottla_wire::protocol::compression::Compression;
 use test_support::broker::command;
 use test_support::ports::free_address;
 use test_support::programs::tool;

@@ -4,7 +4,7 @@
 use std::ops::Range;
 use std::path::PathBuf;
 
-use ottla::protocol::batch::Batches;
+use ottla_wire::protocol::batch::Batches;
 use tempfile::TempDir;
 use test_support::wait::{eventually, wait_until};
 

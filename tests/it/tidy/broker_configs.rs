@@ -3,8 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use ottla::metadata::config::{DefaultValue, Effect, UpdateMode};
-use ottla_log::internal::settings::{self, Setting};
+use ottla_log::metadata::config::{DefaultValue, Effect, UpdateMode};
+use ottla_log::settings;
+use ottla_log::settings::Setting;
 
 use super::root;
 

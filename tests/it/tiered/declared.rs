@@ -1,10 +1,14 @@
 //! Tests that `log.remote.storage.enable` behaves as a default for tools that declare topics.
 
-use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use ottla::protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use ottla::protocol::messages::describe_configs_request::DescribeConfigsResource;
-use ottla::protocol::messages::{AlterConfigsRequest, CreateTopicsRequest, DescribeConfigsRequest};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
+use ottla_wire::protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use ottla_wire::protocol::messages::describe_configs_request::DescribeConfigsResource;
+use ottla_wire::protocol::messages::{
+    AlterConfigsRequest, CreateTopicsRequest, DescribeConfigsRequest,
+};
 use test_support::wait::wait_until;
 
 use super::fixture::{EARLIEST_LOCAL, LATEST_TIERED, TieredCluster};

@@ -1,6 +1,6 @@
 //! Tests of new leaders that lack records, their log start offset or remote segment metadata.
 
-use ottla::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::error_code::ErrorCode;
 use rustix::process::Signal;
 use serde_json::Value;
 use test_support::files::copy_dir;

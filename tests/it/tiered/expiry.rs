@@ -1,6 +1,6 @@
 //! Tests uploads, retention across both tiers, elections, disabling tiering and topic deletion.
 
-use ottla::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::error_code::ErrorCode;
 use rustix::process::Signal;
 use test_support::wait::wait_until;
 

@@ -4,13 +4,15 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::Output;
 
-use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::delete_records_request::{
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsTopic,
 };
-use ottla::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use ottla::protocol::messages::metadata_response::MetadataResponsePartition;
-use ottla::protocol::messages::{DeleteRecordsRequest, ListOffsetsRequest, MetadataRequest};
+use ottla_wire::protocol::messages::list_offsets_request::{
+    ListOffsetsPartition, ListOffsetsTopic,
+};
+use ottla_wire::protocol::messages::metadata_response::MetadataResponsePartition;
+use ottla_wire::protocol::messages::{DeleteRecordsRequest, ListOffsetsRequest, MetadataRequest};
 use tempfile::TempDir;
 use test_support::broker::{Broker, command};
 use test_support::connection::Connection;

@@ -3,10 +3,12 @@
 use std::ops::Range;
 
 use ottla::broker::TemporaryBroker;
-use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::ListOffsetsRequest;
-use ottla::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use ottla_object_storage::{Fault, Memory, Operation};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::ListOffsetsRequest;
+use ottla_wire::protocol::messages::list_offsets_request::{
+    ListOffsetsPartition, ListOffsetsTopic,
+};
 use test_support::connection::Connection;
 use test_support::ports::free_address;
 use test_support::programs::program;

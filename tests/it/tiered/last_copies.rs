@@ -1,6 +1,6 @@
 //! Tests cases where records that should be in both tiers survive in only one.
 
-use ottla::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::error_code::ErrorCode;
 use test_support::wait::wait_until;
 
 use super::fixture::{EARLIEST, LATEST_TIERED, TieredCluster, files};

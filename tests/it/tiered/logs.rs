@@ -3,22 +3,23 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use ottla::common::clock::SystemClock;
-use ottla::common::topic_partition::TopicPartition;
-use ottla::common::uuid::Uuid;
-use ottla::protocol::batch::{BatchBuilder, ControlRecord};
-use ottla::protocol::compression::Compression;
-use ottla::storage::check::{CheckedLog, Checker, Finding, repair, restore};
-use ottla::storage::checkpoint::{
+use ottla_log::storage::accept_loss;
+use ottla_log::storage::check::{CheckedLog, Checker, Finding, repair, restore};
+use ottla_log::storage::checkpoint::{
     LEADER_EPOCH_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT, read_offsets,
 };
-use ottla::storage::config::LogConfig;
-use ottla::storage::errors::ReadError;
-use ottla::storage::log::{AbortedTransaction, AppendOrigin, FetchIsolation, Log};
-use ottla::storage::log_dirs::{LogDirs, LogDirsOptions};
-use ottla::storage::meta_properties::MetaProperties;
-use ottla_log::internal::accept_loss;
-use ottla_log::internal::tier::{RemoteEndState, TierConfig};
+use ottla_log::storage::config::LogConfig;
+use ottla_log::storage::errors::ReadError;
+use ottla_log::storage::log::continuation::RemoteEndState;
+use ottla_log::storage::log::tier::TierConfig;
+use ottla_log::storage::log::{AbortedTransaction, AppendOrigin, FetchIsolation, Log};
+use ottla_log::storage::log_dirs::{LogDirs, LogDirsOptions};
+use ottla_log::storage::meta_properties::MetaProperties;
+use ottla_wire::common::clock::SystemClock;
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::batch::{BatchBuilder, ControlRecord};
+use ottla_wire::protocol::compression::Compression;
 use proptest::prelude::*;
 use test_support::records::{batch, batch_of};
 

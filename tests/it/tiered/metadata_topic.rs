@@ -1,15 +1,15 @@
 //! Tests of `__remote_log_metadata`: write protection, recovery and authentication.
 
-use ottla::client::producer::partition_for_key;
-use ottla::common::uuid::Uuid;
-use ottla::protocol::batch::BatchBuilder;
-use ottla::protocol::compression::Compression;
-use ottla::protocol::error_code::ErrorCode;
+use ottla_client_core::producer::partition_for_key;
 use ottla_tiered_storage::SegmentMetadata;
 use ottla_tiered_storage::list::SegmentList;
 use ottla_tiered_storage::records::{
     Event, METADATA_TOPIC, OWNER_TOPIC, SegmentState, partitioning_key,
 };
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::batch::BatchBuilder;
+use ottla_wire::protocol::compression::Compression;
+use ottla_wire::protocol::error_code::ErrorCode;
 use test_support::ports::free_address;
 use test_support::records::batch;
 use test_support::wait::wait_until;

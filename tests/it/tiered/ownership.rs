@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use ottla::protocol::error_code::ErrorCode;
 use ottla_tiered_storage::{RemoteStorage, marker};
+use ottla_wire::protocol::error_code::ErrorCode;
 use test_support::files::copy_dir;
 use test_support::ports::free_address;
 use test_support::wait::wait_until;

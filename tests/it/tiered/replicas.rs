@@ -1,6 +1,6 @@
 //! Tests tiered replicas: rebuilds, early segment rolls, repairs and brokers without store access.
 
-use ottla::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::error_code::ErrorCode;
 use test_support::programs::program;
 use test_support::wait::wait_until;
 

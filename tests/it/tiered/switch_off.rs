@@ -1,6 +1,6 @@
 //! Tests that disabling tiering keeps the records within local retention.
 
-use ottla::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::error_code::ErrorCode;
 use test_support::wait::wait_until;
 
 use super::elections::{DISABLE_TIERING, break_store, repair_store};

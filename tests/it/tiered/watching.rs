@@ -4,11 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use ottla::client::admin::IsolationLevel;
-use ottla::client::internal::{PeekRequest, peek};
-use ottla::client::{ClientConfig, ClientKind, Cluster};
-use ottla::protocol::error_code::ErrorCode;
+use ottla_client_core::admin::IsolationLevel;
+use ottla_client_core::{ClientConfig, ClientKind, Cluster, PeekRequest, peek};
 use ottla_object_storage::{ErrorKind, Fault, Operation};
+use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::{Value, json};
 use test_support::records::{batch, values};
 use test_support::wait::{eventually, wait_until};

@@ -2,12 +2,14 @@
 
 use std::sync::{Arc, Mutex};
 
-use ottla::protocol::api_key::ApiKey;
-use ottla::protocol::messages::delete_acls_response::{
+use ottla_wire::protocol::api_key::ApiKey;
+use ottla_wire::protocol::messages::delete_acls_response::{
     DeleteAclsFilterResult, DeleteAclsMatchingAcl,
 };
-use ottla::protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
-use ottla::protocol::messages::{
+use ottla_wire::protocol::messages::describe_acls_response::{
+    AclDescription, DescribeAclsResource,
+};
+use ottla_wire::protocol::messages::{
     CreateAclsRequest, CreateAclsResponse, DeleteAclsRequest, DeleteAclsResponse,
     DescribeAclsRequest, DescribeAclsResponse, MetadataRequest, create_acls_response,
 };

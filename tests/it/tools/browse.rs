@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use ottla::client::{ClientConfig, ClientKind, Producer, ProducerRecord};
-use ottla::protocol::api_key::ApiKey;
+use ottla_client_core::{ClientConfig, ClientKind, Producer, ProducerRecord};
+use ottla_wire::protocol::api_key::ApiKey;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use test_support::broker::Broker;

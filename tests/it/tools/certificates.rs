@@ -4,10 +4,10 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-use ottla::common::properties;
-use ottla::security::security_protocol::SecurityProtocol;
-use ottla::security::settings::Settings;
-use ottla::security::tls::{ClientTls, ServerTls, handshake_in_memory};
+use ottla_security::security_protocol::SecurityProtocol;
+use ottla_security::settings::Settings;
+use ottla_security::tls::{ClientTls, ServerTls, handshake_in_memory};
+use ottla_wire::common::properties;
 use serde_json::Value;
 use test_support::broker::{Broker, command};
 use test_support::call::call;

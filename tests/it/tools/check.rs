@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use ottla::protocol::batch::BatchBuilder;
-use ottla::protocol::compression::Compression;
-use ottla::protocol::messages::DeleteRecordsRequest;
-use ottla::protocol::messages::delete_records_request::{
+use ottla_wire::protocol::batch::BatchBuilder;
+use ottla_wire::protocol::compression::Compression;
+use ottla_wire::protocol::messages::DeleteRecordsRequest;
+use ottla_wire::protocol::messages::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsTopic,
 };
 use test_support::broker::Broker;
@@ -445,13 +445,13 @@ async fn a_directory_in_use_is_read_but_not_repaired() {
 
 #[tokio::test]
 async fn committed_records_that_a_follower_has_cut_are_found_and_restored() {
-    use ottla::storage::log::{Log, LogOptions};
+    use ottla_log::storage::log::{Log, LogOptions};
 
     let (_dir, data) = stopped_broker_dir();
     let segment = data.join(format!("t-0/{:020}.log", 0));
     let whole = fs::read(&segment).expect("readable");
-    let name = ottla::common::topic_partition::TopicPartition::new("t", 0);
-    let clock = ottla::common::clock::SystemClock::shared();
+    let name = ottla_wire::common::topic_partition::TopicPartition::new("t", 0);
+    let clock = ottla_wire::common::clock::SystemClock::shared();
     let log = Log::open(LogOptions::new(
         data.join("t-0"),
         name,

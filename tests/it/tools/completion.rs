@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::process::Stdio;
 
-use ottla::common::escape;
-use ottla::tools::internal::words_in_each_shell;
+use ottla_tools::words_in_each_shell;
+use ottla_wire::common::escape;
 use proptest::prelude::*;
 use tempfile::TempDir;
 use test_support::broker::Broker;

@@ -1,6 +1,6 @@
 //! Tests `--connect-to`, and the diagnostics for unreachable advertised addresses.
 
-use ottla::protocol::messages::MetadataRequest;
+use ottla_wire::protocol::messages::MetadataRequest;
 use test_support::broker::{Broker, command};
 use test_support::call::call;
 use test_support::ports::free_address;

@@ -3,15 +3,17 @@
 use std::process::Stdio;
 
 use bytes::Bytes;
-use ottla::protocol::batch::{BatchBuilder, RecordHeader};
-use ottla::protocol::compression::Compression;
-use ottla::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use ottla::protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
-use ottla::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use ottla::protocol::messages::list_offsets_response::{
+use ottla_wire::protocol::batch::{BatchBuilder, RecordHeader};
+use ottla_wire::protocol::compression::Compression;
+use ottla_wire::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use ottla_wire::protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
+use ottla_wire::protocol::messages::list_offsets_request::{
+    ListOffsetsPartition, ListOffsetsTopic,
+};
+use ottla_wire::protocol::messages::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
 };
-use ottla::protocol::messages::{
+use ottla_wire::protocol::messages::{
     FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse, MetadataRequest,
 };
 use rustix::process::Signal;

@@ -2,9 +2,9 @@
 
 use std::process::Stdio;
 
-use ottla::protocol::batch::Batches;
-use ottla::protocol::compression::Compression;
-use ottla::protocol::records::Records;
+use ottla_wire::protocol::batch::Batches;
+use ottla_wire::protocol::compression::Compression;
+use ottla_wire::protocol::records::Records;
 use test_support::broker::Broker;
 use test_support::call::call;
 use tokio::io::AsyncWriteExt;

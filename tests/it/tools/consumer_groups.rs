@@ -1,9 +1,9 @@
 //! Tests `kafka-consumer-groups` against a broker.
 
 use bytes::Bytes;
-use ottla::protocol::messages::join_group_request::JoinGroupRequestProtocol;
-use ottla::protocol::messages::sync_group_request::SyncGroupRequestAssignment;
-use ottla::protocol::messages::{JoinGroupRequest, SyncGroupRequest};
+use ottla_wire::protocol::messages::join_group_request::JoinGroupRequestProtocol;
+use ottla_wire::protocol::messages::sync_group_request::SyncGroupRequestAssignment;
+use ottla_wire::protocol::messages::{JoinGroupRequest, SyncGroupRequest};
 use test_support::broker::Broker;
 use test_support::call::call;
 

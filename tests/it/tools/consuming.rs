@@ -1,7 +1,7 @@
 //! Tests the console consumer's `--verbose` and `--latest` flags, and its notices.
 
-use ottla::client::producer::{Producer, ProducerRecord};
-use ottla::client::{ClientConfig, ClientKind};
+use ottla_client_core::producer::{Producer, ProducerRecord};
+use ottla_client_core::{ClientConfig, ClientKind};
 use test_support::broker::Broker;
 
 use super::terminal::on_terminal;

@@ -1,8 +1,8 @@
 //! Tests of `kafka-delegation-tokens` against a fake broker, and against ours without credentials.
 
 use bytes::Bytes;
-use ottla::protocol::messages::describe_delegation_token_response::DescribedDelegationToken;
-use ottla::protocol::messages::{
+use ottla_wire::protocol::messages::describe_delegation_token_response::DescribedDelegationToken;
+use ottla_wire::protocol::messages::{
     CreateDelegationTokenRequest, CreateDelegationTokenResponse, DescribeDelegationTokenRequest,
     DescribeDelegationTokenResponse, ExpireDelegationTokenRequest, ExpireDelegationTokenResponse,
     MetadataRequest,

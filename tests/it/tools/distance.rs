@@ -5,15 +5,15 @@ use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 use std::time::Duration;
 
-use ottla::protocol::api_key::ApiKey;
-use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::create_topics_response::CreatableTopicResult;
-use ottla::protocol::messages::join_group_request::JoinGroupRequestProtocol;
-use ottla::protocol::messages::list_offsets_response::{
+use ottla_wire::protocol::api_key::ApiKey;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::create_topics_response::CreatableTopicResult;
+use ottla_wire::protocol::messages::join_group_request::JoinGroupRequestProtocol;
+use ottla_wire::protocol::messages::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
 };
-use ottla::protocol::messages::sync_group_request::SyncGroupRequestAssignment;
-use ottla::protocol::messages::{
+use ottla_wire::protocol::messages::sync_group_request::SyncGroupRequestAssignment;
+use ottla_wire::protocol::messages::{
     CreateTopicsRequest, CreateTopicsResponse, JoinGroupRequest, ListOffsetsRequest,
     ListOffsetsResponse, MetadataRequest, MetadataResponse, SyncGroupRequest,
 };

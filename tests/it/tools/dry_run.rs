@@ -1,22 +1,22 @@
 //! Tests that dry runs send no mutating requests, and that changes require confirmation.
 
-use ottla::protocol::api_key::Api;
-use ottla::protocol::codec::Request;
-use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::consumer_group_describe_response::DescribedGroup;
-use ottla::protocol::messages::describe_topic_partitions_response::{
+use ottla_wire::protocol::api_key::ApiKey;
+use ottla_wire::protocol::codec::Request;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::consumer_group_describe_response::DescribedGroup;
+use ottla_wire::protocol::messages::describe_topic_partitions_response::{
     DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
 };
-use ottla::protocol::messages::find_coordinator_response::Coordinator;
-use ottla::protocol::messages::list_groups_response::ListedGroup;
-use ottla::protocol::messages::list_offsets_response::{
+use ottla_wire::protocol::messages::find_coordinator_response::Coordinator;
+use ottla_wire::protocol::messages::list_groups_response::ListedGroup;
+use ottla_wire::protocol::messages::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
 };
-use ottla::protocol::messages::offset_fetch_response::{
+use ottla_wire::protocol::messages::offset_fetch_response::{
     OffsetFetchResponseGroup, OffsetFetchResponsePartitions, OffsetFetchResponseTopics,
 };
-use ottla::protocol::messages::registry::MESSAGES;
-use ottla::protocol::messages::{
+use ottla_wire::protocol::messages::registry::MESSAGES;
+use ottla_wire::protocol::messages::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, CreateTopicsRequest,
     CreateTopicsResponse, DeleteTopicsRequest, DeleteTopicsResponse, DescribeClusterRequest,
     DescribeClusterResponse, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse,
@@ -196,7 +196,7 @@ async fn broker() -> FakeBroker {
         .start()
 }
 
-fn was_requested(broker: &FakeBroker, key: Api) -> bool {
+fn was_requested(broker: &FakeBroker, key: ApiKey) -> bool {
     broker.seen().iter().any(|seen| seen.api == key)
 }
 
@@ -236,12 +236,12 @@ async fn a_pattern_deletes_nothing_without_a_yes() {
         "! These topics match and will be deleted (2):\n!   a.b\n!   axb\n\
          ! kafka-topics: confirmation required; add --yes to proceed\nexit code 1\n"
     );
-    assert!(!was_requested(&broker, DeleteTopicsRequest::API));
+    assert!(!was_requested(&broker, DeleteTopicsRequest::KEY));
     assert_eq!(
         run(&broker, "kafka-topics --delete --topic a.+ --yes").await,
         "! These topics match and will be deleted (2):\n!   a.b\n!   axb\n"
     );
-    assert!(was_requested(&broker, DeleteTopicsRequest::API));
+    assert!(was_requested(&broker, DeleteTopicsRequest::KEY));
 }
 
 #[tokio::test]
@@ -289,7 +289,7 @@ async fn a_dry_run_changes_nothing() {
     }
 
     // Any other mutating request would have made the fake broker panic.
-    assert!(!was_requested(&broker, DeleteTopicsRequest::API));
+    assert!(!was_requested(&broker, DeleteTopicsRequest::KEY));
     assert!(
         broker
             .requests::<CreateTopicsRequest>()
@@ -360,14 +360,18 @@ const MUTATING_COMMANDS: &[&str] = &[
 
 /// Returns whether the request is a mutation. Unknown APIs count as mutations.
 fn is_mutation(request: &RecordedRequest) -> bool {
-    let api = Api::from_code(request.api_key).expect("a known API");
+    let api = ApiKey::from_code(request.api_key).expect("a known API");
     let name = api.name();
     let reads =
         name.starts_with("Describe") || name.starts_with("List") || name.ends_with("Describe");
     if reads
         || matches!(
             api,
-            Api::ApiVersions | Api::Metadata | Api::FindCoordinator | Api::OffsetFetch | Api::Fetch
+            ApiKey::ApiVersions
+                | ApiKey::Metadata
+                | ApiKey::FindCoordinator
+                | ApiKey::OffsetFetch
+                | ApiKey::Fetch
         )
     {
         return false;
@@ -470,7 +474,7 @@ async fn no_tools_dry_run_sends_a_change() {
         let sent: Vec<&str> = requests
             .iter()
             .filter(|request| is_mutation(request))
-            .map(|request| Api::from_code(request.api_key).map_or("", Api::name))
+            .map(|request| ApiKey::from_code(request.api_key).map_or("", ApiKey::name))
             .collect();
         assert!(sent.is_empty(), "{line} sends {sent:?}");
     }

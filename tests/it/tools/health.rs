@@ -2,12 +2,12 @@
 
 use std::net::TcpListener;
 
-use ottla::protocol::api_key::Api;
-use ottla::protocol::batch::BatchBuilder;
-use ottla::protocol::compression::Compression;
-use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::WriteTxnMarkersRequest;
-use ottla::protocol::messages::write_txn_markers_request::{
+use ottla_wire::protocol::api_key::ApiKey;
+use ottla_wire::protocol::batch::BatchBuilder;
+use ottla_wire::protocol::compression::Compression;
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::WriteTxnMarkersRequest;
+use ottla_wire::protocol::messages::write_txn_markers_request::{
     WritableTxnMarker, WritableTxnMarkerTopic,
 };
 use test_support::broker::{Broker, command};
@@ -264,7 +264,7 @@ async fn producers_are_listed_only_where_a_transaction_is_open() {
         proxy
             .take_requests()
             .iter()
-            .filter(|request| request.api_key == Api::DescribeProducers.code())
+            .filter(|request| request.api_key == ApiKey::DescribeProducers.code())
             .count()
     };
 

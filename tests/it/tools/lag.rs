@@ -1,11 +1,11 @@
 //! Tests of `ottla lag`: group statuses, checks, and the output of offset resets.
 
-use ottla::client::{Admin, ClientConfig, ClientKind, TopicPartition};
-use ottla::protocol::api_key::ApiKey;
-use ottla::protocol::messages::describe_groups_response::DescribedGroup;
-use ottla::protocol::messages::join_group_request::JoinGroupRequestProtocol;
-use ottla::protocol::messages::sync_group_request::SyncGroupRequestAssignment;
-use ottla::protocol::messages::{
+use ottla_client_core::{Admin, ClientConfig, ClientKind, TopicPartition};
+use ottla_wire::protocol::api_key::ApiKey;
+use ottla_wire::protocol::messages::describe_groups_response::DescribedGroup;
+use ottla_wire::protocol::messages::join_group_request::JoinGroupRequestProtocol;
+use ottla_wire::protocol::messages::sync_group_request::SyncGroupRequestAssignment;
+use ottla_wire::protocol::messages::{
     DescribeGroupsRequest, DescribeGroupsResponse, FindCoordinatorRequest, FindCoordinatorResponse,
     JoinGroupRequest, ListGroupsRequest, MetadataRequest, SyncGroupRequest,
 };

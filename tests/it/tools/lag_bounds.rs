@@ -3,9 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use ottla::client::{Admin, ClientConfig, ClientKind, Producer, ProducerRecord, TopicPartition};
-use ottla::common::clock::{Clock, SystemClock};
-use ottla::common::random::Random;
+use ottla_client_core::{
+    Admin, ClientConfig, ClientKind, Producer, ProducerRecord, TopicPartition,
+};
+use ottla_wire::common::clock::{Clock, SystemClock};
+use ottla_wire::common::random::Random;
 use serde_json::Value;
 use test_support::broker::Broker;
 use test_support::records::values;

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::path::Path;
 
-use ottla::protocol::messages::{ControllerRegistrationRequest, UnregisterControllerRequest};
+use ottla_wire::protocol::messages::{ControllerRegistrationRequest, UnregisterControllerRequest};
 use test_support::broker::{Broker, command};
 use test_support::call::{Call, call};
 use test_support::connection::Connection;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Stdio;
 
-use ottla::common::escape;
+use ottla_wire::common::escape;
 use test_support::broker::{Broker, command};
 use test_support::call::{Call, call};
 use test_support::records::batch;

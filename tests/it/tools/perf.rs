@@ -1,7 +1,7 @@
 //! Tests of the producer and consumer perf tests and of `kafka-e2e-latency`.
 
-use ottla::protocol::batch::Batches;
-use ottla::protocol::records::Records;
+use ottla_wire::protocol::batch::Batches;
+use ottla_wire::protocol::records::Records;
 use regex::Regex;
 use test_support::broker::Broker;
 use test_support::call::call;

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use ottla::common::escape;
-use ottla::protocol::batch::{RecordHeader, TimestampType};
 use ottla_record_tools::query::{AbortReason, Query};
 use ottla_record_tools::readable::{self, Layout, TokenKind};
 use ottla_record_tools::to_print::{AS_BYTES, PrintableRecord};
+use ottla_wire::common::escape;
+use ottla_wire::protocol::batch::{RecordHeader, TimestampType};
 use proptest::prelude::*;
 use proptest::sample::select;
 

@@ -1,6 +1,6 @@
 //! Tests that all user-supplied regular expressions follow Java's semantics.
 
-use ottla::protocol::messages::GetTelemetrySubscriptionsRequest;
+use ottla_wire::protocol::messages::GetTelemetrySubscriptionsRequest;
 use test_support::broker::Broker;
 use test_support::records::batch;
 use test_support::wait::eventually;

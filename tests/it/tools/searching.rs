@@ -1,9 +1,9 @@
 //! Tests of the console consumer's search by field, key and offset, and of its terminal output.
 
 use bytes::Bytes;
-use ottla::client::producer::partition_for_key;
-use ottla::protocol::batch::{BatchBuilder, RecordHeader};
-use ottla::protocol::compression::Compression;
+use ottla_client_core::producer::partition_for_key;
+use ottla_wire::protocol::batch::{BatchBuilder, RecordHeader};
+use ottla_wire::protocol::compression::Compression;
 use test_support::broker::Broker;
 use test_support::call::{Call, call};
 

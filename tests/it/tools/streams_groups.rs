@@ -1,8 +1,8 @@
 //! Tests `kafka-streams-groups` against a broker with an application.
 
-use ottla::protocol::messages::StreamsGroupTopologyDescriptionUpdateRequest;
-use ottla::protocol::messages::streams_group_heartbeat_request::{Subtopology, TopicInfo};
-use ottla::protocol::messages::streams_group_topology_description_update_request::{
+use ottla_wire::protocol::messages::StreamsGroupTopologyDescriptionUpdateRequest;
+use ottla_wire::protocol::messages::streams_group_heartbeat_request::{Subtopology, TopicInfo};
+use ottla_wire::protocol::messages::streams_group_topology_description_update_request::{
     TopologyDescriptionGlobalStore, TopologyDescriptionNode, TopologyDescriptionSubtopology,
 };
 use test_support::broker::Broker;
@@ -311,7 +311,7 @@ async fn a_groups_configs_are_checked_and_reach_its_members() {
     assert!(!response.topology_description_required);
     assert_eq!(
         connection.call(&description(), 0).error_code,
-        ottla::protocol::error_code::ErrorCode::UnsupportedVersion.code()
+        ottla_wire::protocol::error_code::ErrorCode::UnsupportedVersion.code()
     );
 }
 

@@ -1,8 +1,8 @@
 //! Tests the `topic.policy.*` broker settings through the CLI tools.
 
-use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::IncrementalAlterConfigsRequest;
-use ottla::protocol::messages::incremental_alter_configs_request::{
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::IncrementalAlterConfigsRequest;
+use ottla_wire::protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
 use test_support::broker::{Broker, command};

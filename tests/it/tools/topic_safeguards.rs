@@ -1,9 +1,9 @@
 //! Tests the topic commands on compacted topics, with few permissions, and without an API.
 
-use ottla::protocol::messages::list_offsets_response::{
+use ottla_wire::protocol::messages::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
 };
-use ottla::protocol::messages::{ListOffsetsRequest, ListOffsetsResponse, MetadataRequest};
+use ottla_wire::protocol::messages::{ListOffsetsRequest, ListOffsetsResponse, MetadataRequest};
 use serde_json::Value;
 use test_support::broker::Broker;
 use test_support::call::{Call, call};

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::path::Path;
 
-use ottla::protocol::messages::MetadataRequest;
+use ottla_wire::protocol::messages::MetadataRequest;
 use test_support::broker::{Broker, command};
 use test_support::call::{Call, call};
 use test_support::connection::Connection;

@@ -10,7 +10,7 @@ async fn main() {
         return program::OVERRIDES.iter().for_each(|it| println!("--override={it}"));
     }
     let text = words.get(2).map(|file| std::fs::read_to_string(file).expect("a readable file")).unwrap_or_default();
-    let mut client = ottla::common::properties::parse(&text).expect("properties");
+    let mut client = ottla_wire::common::properties::parse(&text).expect("properties");
     client.insert("bootstrap.servers".to_owned(), words[1].clone());
     match words[0].as_str() {
         "write" => program::write(&client).await,

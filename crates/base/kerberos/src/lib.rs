@@ -27,7 +27,6 @@ mod test_kdc;
 pub use config::Config;
 pub use credential::Credential;
 pub use error::Error;
-#[doc(hidden)]
 pub use fuzz::fuzz;
 pub use gss::acceptor::Acceptor;
 pub use gss::context::Context;
@@ -35,5 +34,4 @@ pub use gss::initiator::Initiator;
 pub use keytab::Keytab;
 pub use login::{Login, RefreshPolicy, Source};
 pub use principal::Principal;
-#[doc(hidden)]
 pub use test_kdc::TestKdc;

@@ -3,10 +3,10 @@
 use std::collections::HashMap;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 
 use ottla_wire::common::clock::{Clock, SystemClock};
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::asn1::{self, Value};
 use crate::binary::with_u32_length;

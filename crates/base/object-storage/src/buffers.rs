@@ -9,7 +9,7 @@ use std::ops::{Deref, DerefMut};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 
 /// Capacities are rounded to multiples of this, so that similar sizes share buffers.
 const CAPACITY_STEP_BYTES: usize = 64 << 10;

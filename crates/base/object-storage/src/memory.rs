@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 
 use crate::bucket::Bucket;
 use crate::error::{Error, ErrorKind, Result, conflict, not_found, too_large, unavailable};

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicU32, AtomicU64};
 use std::sync::{Arc, Weak};
 
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 
 use crate::crash_markers::{CrashMarker, CrashMarkers};
 

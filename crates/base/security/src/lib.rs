@@ -8,39 +8,36 @@
 //! | Where a client's secret comes from | its properties, a `command`, an issuer over `http`, or `aws` |
 //! | What a [`principal`] may do | [`acl`] |
 //!
-//! All modules read Kafka's properties through [`settings`]. Programs use this crate as
-//! `ottla::security`.
+//! All modules read Kafka's properties through [`settings`].
 //!
 //! Invariant: no error, log line or `Debug` output contains a password, a key or a token.
 
 pub mod acl;
-mod aws;
+pub mod aws;
 mod ber;
 pub mod certificates;
-mod command;
+pub mod command;
 pub mod delegation_token;
-mod environment;
-mod http;
-#[doc(hidden)]
-pub mod internal;
+pub mod environment;
+pub mod http;
 pub mod jaas;
 mod java_class;
 mod java_properties;
-mod network;
+pub mod network;
 pub mod oauth;
-mod os_random;
+pub mod os_random;
 mod percent;
 pub mod principal;
 mod provider;
 mod quote;
-mod renewal;
+pub mod renewal;
 pub mod sasl;
 pub mod secret;
 pub mod security_protocol;
 pub mod settings;
 pub mod stores;
-mod stream;
-mod text_file;
+pub mod stream;
+pub mod text_file;
 pub mod tls;
 pub mod transport;
 pub mod x509;

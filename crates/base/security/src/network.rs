@@ -94,3 +94,16 @@ fn ipv4_numbers(address: &str, bits: &str) -> Option<[u16; 5]> {
     let mut part = || number(parts.next()?, 3);
     Some([part()?, part()?, part()?, part()?, number(bits, 2)?])
 }
+
+/// Returns why a CIDR host in an ACL can never match, if so. `supports_cidr_hosts` is whether the
+/// cluster's metadata.version supports CIDR hosts.
+pub fn why_cidr_never_matches(host: &str, supports_cidr_hosts: bool) -> Option<String> {
+    match host.contains('/').then(|| Network::parse(host))? {
+        Err(_) => Some(format!("'{host}' is not a network such as 10.0.0.0/8")),
+        Ok(_) if supports_cidr_hosts => None,
+        Ok(_) => Some(format!(
+            "the network {host} matches no client until 'kafka-features upgrade --feature \
+             metadata.version=32'"
+        )),
+    }
+}

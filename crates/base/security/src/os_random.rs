@@ -14,3 +14,8 @@ pub(crate) fn bytes<const N: usize>() -> Result<[u8; N], String> {
 pub(crate) fn nonce() -> Result<String, String> {
     Ok(format!("{:032x}", u128::from_be_bytes(bytes()?)))
 }
+
+/// Returns a password of 128 random bits.
+pub fn random_password() -> Result<String, String> {
+    nonce()
+}

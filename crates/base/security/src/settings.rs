@@ -44,7 +44,6 @@ impl<K: Into<String>, V: Into<String>> FromIterator<(K, V)> for Settings {
 
 impl Settings {
     /// Enables reloading values from files; see `config_providers::reloadable_ssl_values`.
-    #[doc(hidden)]
     pub fn with_references(self, references: BTreeMap<String, String>) -> Settings {
         Settings {
             references: Arc::new(references),

@@ -10,7 +10,7 @@ use crate::percent;
 
 const MAX_BYTES: u64 = 16 << 20;
 
-pub(crate) fn read(path: &Path) -> Result<String, String> {
+pub fn read_text(path: &Path) -> Result<String, String> {
     let mut bytes = Vec::new();
     match File::open(path).and_then(|file| file.take(MAX_BYTES + 1).read_to_end(&mut bytes)) {
         Ok(len) if len as u64 > MAX_BYTES => Err(format!(

@@ -14,6 +14,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::{LazyConfigAcceptor, TlsConnector};
 
 use crate::principal::Principal;
+use crate::tls::CertificateInfo;
 use crate::tls::{self, ClientTls, ServerTls};
 
 /// The maximum number of encrypted bytes read or written per system call.
@@ -83,7 +84,6 @@ impl TlsStream {
     }
 
     /// Like [`TlsStream::accept`], but returns `TimedOut` if no ClientHello arrives in `limit`.
-    #[doc(hidden)]
     pub async fn accept_within(
         stream: TcpStream,
         tls: &ServerTls,
@@ -270,3 +270,9 @@ macro_rules! write_through {
 
 write_through!(TlsStream.0);
 write_through!(ReadAhead.stream);
+
+/// Returns the certificates that a client connection relies on. `store` is `peer` for the server's
+/// chain, `truststore` for its CA, and `keystore` for the client certificate.
+pub fn certificates(stream: &TlsStream, tls: &ClientTls) -> Vec<CertificateInfo> {
+    tls.certificates(stream.peer_certificates())
+}

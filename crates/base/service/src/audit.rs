@@ -6,7 +6,7 @@
 use std::fmt::Display;
 use std::time::{Duration, Instant};
 
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 use tracing::{info, warn};
 
 const DENIAL_BURST: u32 = 1000;

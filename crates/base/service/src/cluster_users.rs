@@ -8,17 +8,17 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_client::admin::AclBindingFilter;
-use ottla_client::conn::AuthenticationError;
-use ottla_client::{Admin, ClientConfig, ClientError, ClientKind, Cluster, ErrorCode};
+use ottla_client_core::admin::AclBindingFilter;
+use ottla_client_core::conn::AuthenticationError;
+use ottla_client_core::{Admin, ClientConfig, ClientError, ClientKind, Cluster, ErrorCode};
 use ottla_security::acl::{Acl, Authorizer, Resource, host_text};
-use ottla_security::internal::password_entry;
+use ottla_security::jaas::password_entry;
 use ottla_security::principal::Principal;
 use ottla_security::secret::Secret;
 use ottla_wire::common::random::Random;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::acls::AclOperation;
+use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
@@ -248,7 +248,7 @@ impl ClusterUsers {
         });
 
         Ok(Admin::new(match own {
-            Some(broker) => ottla_client::internal::prefer_broker(&cluster, broker.id),
+            Some(broker) => ottla_client_core::prefer_broker(&cluster, broker.id),
             None => cluster,
         }))
     }
@@ -272,9 +272,7 @@ impl ClusterUsers {
             Err(error) if error.is(ErrorCode::SecurityDisabled) => Vec::new(),
             bindings => bindings?,
         };
-        acls.set_matches_networks(
-            ottla_client::internal::matches_networks(admin, &bindings).await?,
-        );
+        acls.set_matches_networks(ottla_client_core::matches_networks(admin, &bindings).await?);
 
         for binding in bindings {
             let pattern = binding.pattern;

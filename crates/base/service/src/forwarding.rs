@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::{Request, Response};
-use ottla_security::internal::http_client::{HttpClient, HttpError, HttpErrorKind};
+use ottla_security::http::{HttpClient, HttpError, HttpErrorKind};
 use tokio::time::{Instant, timeout};
 
 /// How long an unreachable owner is retried. It is replaced well within this time if it is down.
@@ -77,7 +77,7 @@ pub async fn send_to_owner(
 mod tests {
     use std::future::pending;
 
-    use ottla_security::internal::http_client::Limits;
+    use ottla_security::http::Limits;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::{TcpListener, TcpStream};
     use tokio::sync::oneshot;

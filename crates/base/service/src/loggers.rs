@@ -12,9 +12,9 @@ mod warnings;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{IsTerminal, Write};
-use std::sync::{MutexGuard, OnceLock};
+use std::sync::OnceLock;
 
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 use tracing::level_filters::LevelFilter;
 use tracing::subscriber::Interest;
@@ -216,7 +216,7 @@ impl<S: Subscriber> Layer<S> for LoggerDiscovery {
 ///
 /// Text output goes through `stderr`, so that the caller can coordinate it with a progress bar.
 pub fn start<W: Write + 'static>(format: LogFormat, stderr: fn() -> W) -> Result<(), String> {
-    ottla_client::internal::disable_config_logging();
+    ottla_client_core::disable_config_logging();
     let text = std::env::var("KAFKA_LOG").unwrap_or_default();
     let targets = match checked_filter(&text)
         .map_err(|problem| format!("KAFKA_LOG: {problem}"))?

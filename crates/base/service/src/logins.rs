@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use md5::{Digest, Md5};
-use ottla_client::ClientError;
+use ottla_client_core::ClientError;
 use ottla_security::secret::Secret;
 use ottla_wire::common::properties;
 

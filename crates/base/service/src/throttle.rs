@@ -10,8 +10,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_wire::internal::Backoff;
-use ottla_wire::internal::sync::Mutex;
+use ottla_wire::common::backoff::Backoff;
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::shares::{ClientKey, FairSemaphore};

@@ -2,9 +2,7 @@
 //! and text. All other crates of ottla use this one.
 //!
 //! It is a separate crate because it is large and rarely changes, so most edits do not recompile
-//! it. Programs use it as `ottla::common` and `ottla::protocol`.
+//! it.
 
 pub mod common;
-#[doc(hidden)]
-pub mod internal;
 pub mod protocol;

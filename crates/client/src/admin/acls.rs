@@ -261,3 +261,16 @@ fn zip_results<K: Ord + Clone, T>(
         .map(|item| (item.clone(), results.next().unwrap_or_else(missing)))
         .collect()
 }
+
+/// Returns whether one of these ACLs has a CIDR host, and the cluster supports CIDR matching.
+pub async fn matches_networks(admin: &Admin, acls: &[AclBinding]) -> Result<bool, ClientError> {
+    /// The level 4.4-IV1 of metadata.version.
+    const MIN_VERSION_WITH_CIDR: i16 = 32;
+    if !acls.iter().any(|acl| acl.entry.host.contains('/')) {
+        return Ok(false);
+    }
+    let levels = admin.describe_features(None).await?.finalized;
+    Ok(levels
+        .get("metadata.version")
+        .is_some_and(|level| level.max >= MIN_VERSION_WITH_CIDR))
+}

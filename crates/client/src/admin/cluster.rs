@@ -197,3 +197,9 @@ impl Admin {
         results
     }
 }
+
+/// Returns a client whose changes fail once the current cluster has been replaced, for a tool that
+/// plans with one call and applies with another.
+pub fn pin_to_cluster(admin: &Admin) -> Admin {
+    Admin::new(admin.cluster().pinned_to(admin.cluster().incarnation()))
+}

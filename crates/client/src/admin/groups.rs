@@ -5,12 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use ottla_wire::common::topic_partition::{TopicPartition, by_topic};
-use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::api_key::ApiKey;
 use ottla_wire::protocol::codec::{DecodeError, Message, Reader};
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::consumer_group_describe_response::{self, Assignment};
-use ottla_wire::protocol::messages::describe_groups_response;
 use ottla_wire::protocol::messages::leave_group_request::MemberIdentity;
 use ottla_wire::protocol::messages::offset_delete_request::{
     OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
@@ -21,8 +19,9 @@ use ottla_wire::protocol::messages::offset_fetch_request::{
 use ottla_wire::protocol::messages::{
     ConsumerGroupDescribeRequest, ConsumerProtocolAssignment, DeleteGroupsRequest,
     DeleteGroupsResponse, DescribeGroupsRequest, LeaveGroupRequest, ListGroupsRequest,
-    OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest,
+    OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest, describe_groups_response,
 };
+use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
 use super::{

@@ -9,9 +9,9 @@
 //!
 //! Source: `KafkaAdminClient` and the handlers in `admin/internals`.
 
-mod acls;
+pub(crate) mod acls;
 mod api_versions;
-mod cluster;
+pub(crate) mod cluster;
 mod config_resources;
 mod configs;
 mod delegation_tokens;
@@ -25,7 +25,7 @@ mod producers;
 mod quorum;
 mod quotas;
 mod raft_voters;
-mod reassignments;
+pub(crate) mod reassignments;
 mod replicas;
 mod scram;
 mod share_groups;

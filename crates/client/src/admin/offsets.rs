@@ -103,7 +103,7 @@ impl Admin {
 
                         if version < min_version.unwrap_or(0) || (with_isolation && version < 2) {
                             let theirs = connection.served().range(ListOffsetsRequest::KEY);
-                            let mut ours = ListOffsetsRequest::KEY.versions();
+                            let mut ours = ListOffsetsRequest::KEY.default_versions();
                             ours.min = min_version.unwrap_or(0).max(ours.min);
                             return Err(RequestError::UnsupportedVersion {
                                 peer: connection.peer(),

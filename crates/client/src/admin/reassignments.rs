@@ -152,3 +152,44 @@ impl Admin {
         per_item_results(targets.keys().cloned(), outcome)
     }
 }
+
+/// Returns a topic's replication factor, without the replicas that a reassignment is adding.
+pub async fn replication_factor(admin: &Admin, topic: &super::TopicDescription) -> usize {
+    const LIST_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
+
+    // A reassignment ends once all replicas are in sync. Otherwise the smallest partition is the
+    // best estimate for a user who may not list reassignments.
+    let settled = topic
+        .partitions
+        .iter()
+        .find(|partition| partition.isr.len() == partition.replicas.len());
+
+    let Some(partition) = settled.or_else(|| {
+        topic
+            .partitions
+            .iter()
+            .min_by_key(|partition| partition.replicas.len())
+    }) else {
+        return 0;
+    };
+
+    let wanted = [TopicPartition::new(
+        topic.name.as_str(),
+        partition.partition,
+    )];
+    if settled.is_none()
+        && let Ok(Ok(moves)) = tokio::time::timeout(
+            LIST_TIMEOUT,
+            admin.list_partition_reassignments(Some(&wanted)),
+        )
+        .await
+        && let Some(moving) = moves.get(&wanted[0])
+    {
+        return moving
+            .replicas
+            .len()
+            .saturating_sub(moving.adding_replicas.len());
+    }
+
+    partition.replicas.len()
+}

@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use ottla_wire::common::random::Random;
 use ottla_wire::common::scram::{Mechanism, random_salt};
-use ottla_wire::internal::user_store;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::alter_user_scram_credentials_request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,
@@ -16,6 +15,7 @@ use ottla_wire::protocol::messages::{
     AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
     DescribeUserScramCredentialsRequest,
 };
+use ottla_wire::protocol::user_store;
 
 use super::{Admin, Results, per_item_results};
 use crate::error::{ApiError, ClientError};
@@ -87,7 +87,6 @@ impl Admin {
 
     /// Returns whether the broker has the single user store of `ottla serve --secure`. There, a
     /// request replaces all credentials of a user, and may set both mechanisms.
-    #[doc(hidden)]
     pub async fn has_single_user_store(&self) -> Result<bool, ClientError> {
         let call = &self.call();
         let request = DescribeUserScramCredentialsRequest {

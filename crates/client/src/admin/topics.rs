@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use ottla_wire::common::topic_owner::TopicOwner;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::topic_owner::TopicOwner;
 use ottla_wire::protocol::api_key::ApiKey;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::create_partitions_request::{
@@ -93,7 +93,6 @@ const PARTITIONS_PER_PAGE: i32 = 2000;
 
 impl Admin {
     /// Returns the service that owns an internal topic.
-    #[doc(hidden)]
     pub async fn topic_owner(&self, topic: &str) -> Result<Option<TopicOwner>, ClientError> {
         let depends_on_others =
             TopicOwner::from_name(topic, &|_| true) != TopicOwner::from_name(topic, &|_| false);

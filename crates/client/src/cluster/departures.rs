@@ -16,8 +16,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::messages::{MetadataRequest, MetadataResponse};
+use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 
 use super::{AutoCreate, Cluster, Inner, Topics, metadata_request};

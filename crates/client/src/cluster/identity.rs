@@ -14,15 +14,14 @@
 //! accepts another node id at an address that the bootstrap servers confirm, unless the user has
 //! set `metadata.cluster.check.enable`.
 
-use std::sync::MutexGuard;
 use std::time::Duration;
 
-use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::api_key::ApiKey;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::{
     ApiVersionsRequest, DescribeClusterRequest, MetadataRequest, MetadataResponse,
 };
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use super::{AutoCreate, Cluster, Topics, controllers, metadata_request};

@@ -17,6 +17,7 @@ mod connections;
 mod coordinators;
 mod departures;
 pub(crate) mod identity;
+pub(crate) mod probes;
 mod refresh;
 
 use std::collections::{BTreeMap, HashMap};
@@ -24,14 +25,14 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use ottla_wire::common::retries::NOTICES;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::retries::NOTICES;
-use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla_wire::protocol::messages::metadata_response::MetadataResponseBroker;
 use ottla_wire::protocol::messages::{DescribeClusterRequest, MetadataRequest, MetadataResponse};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
@@ -256,7 +257,6 @@ impl Cluster {
 
     /// Returns a handle with its own broker connections for `use_`, made with `config`. It shares
     /// the caches and all other connections, and closing it closes only its own.
-    #[doc(hidden)]
     pub fn with_own_connections(
         &self,
         use_: Use,

@@ -12,9 +12,9 @@ use std::collections::{BTreeSet, HashSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::messages::MetadataResponse;
 use ottla_wire::protocol::messages::metadata_response::MetadataResponseTopic;
+use parking_lot::Mutex;
 use tokio::sync::SetOnce;
 use tokio::time::{Instant, sleep};
 

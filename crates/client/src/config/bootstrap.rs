@@ -5,7 +5,7 @@
 use std::fmt;
 use std::net::Ipv6Addr;
 
-use ottla_wire::internal::address::{BracketMode, has_host_characters, split_host_port};
+use ottla_wire::common::address::{BracketMode, has_host_characters, split_host_port};
 
 use super::ConfigError;
 

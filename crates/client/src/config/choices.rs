@@ -1,6 +1,6 @@
 //! Lists the properties that a user can set, for completions.
 
-use ottla_wire::internal::config_def::Validator;
+use ottla_wire::protocol::config_def::Validator;
 
 use super::ClientKind;
 use super::definitions::{DEFINITIONS, Definition, PropertyHandling, Type};

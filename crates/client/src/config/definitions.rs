@@ -2,7 +2,7 @@
 //!
 //! Source: `AdminClientConfig`, `ConsumerConfig`, `ProducerConfig` of Kafka 4.4.
 
-use ottla_wire::internal::config_def::Validator;
+use ottla_wire::protocol::config_def::Validator;
 
 pub(super) use ottla_wire::protocol::config_type::ConfigType as Type;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 
 /// Begins the warning about keys that no client has.
 pub const UNKNOWN_KEYS_WARNING: &str = "These configurations are not known and have no effect";

@@ -27,9 +27,8 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 pub use bootstrap::BootstrapServer;
-use ottla_security::internal::{
-    COMMAND_REUSE, COMMAND_TIMEOUT, PASSWORD_COMMAND, TOKEN_COMMAND, TokenCallback,
-};
+use ottla_security::command::{COMMAND_REUSE, COMMAND_TIMEOUT, PASSWORD_COMMAND, TOKEN_COMMAND};
+use ottla_security::oauth::TokenCallback;
 use ottla_security::settings::Settings;
 use ottla_wire::common::properties::EXTRA_SECURITY_PROPERTIES;
 use ottla_wire::common::suggest;
@@ -176,7 +175,6 @@ pub struct ClientConfigBuilder {
 
 /// Selects a client's profile, given the bootstrap addresses from the command line and from the
 /// environment. If only the environment has addresses, the profile's replace them.
-#[doc(hidden)]
 pub type ProfileChooser =
     Arc<dyn Fn(Option<&str>, Option<&str>) -> Result<Profile, String> + Send + Sync>;
 
@@ -293,7 +291,6 @@ impl ClientConfigBuilder {
     }
 
     /// Lets a function choose the profile when all addresses are known.
-    #[doc(hidden)]
     pub fn profile_from(mut self, chooser: ProfileChooser) -> ClientConfigBuilder {
         self.chooser = Some(chooser);
         self
@@ -533,7 +530,6 @@ impl ClientConfig {
     }
 
     /// Replaces the credentials with loaded ones, such as a node's.
-    #[doc(hidden)]
     pub fn with_credentials(mut self, credentials: Credentials) -> ClientConfig {
         self.credentials = credentials;
         self
@@ -597,7 +593,6 @@ impl ClientConfig {
     }
 
     /// Like [`ClientConfig::with_call_timeout`], but also overrides a producer's `max.block.ms`.
-    #[doc(hidden)]
     pub fn with_wait_limit(mut self, limit: Duration) -> ClientConfig {
         if self.kind == ClientKind::Producer {
             self.put(
@@ -751,7 +746,6 @@ fn unknown_keys_warning<'a>(keys: impl Iterator<Item = &'a str>) -> Option<Strin
 }
 
 /// Returns whether a key applies to this kind of client, or is a known key common to all kinds.
-#[doc(hidden)]
 pub fn is_property_of(kind: ClientKind, key: &str) -> bool {
     let is_alias = ALIASES.iter().any(|(alias, _)| *alias == key);
     is_alias

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_security::internal::take_commands;
+use ottla_security::command::take_commands;
 use ottla_wire::common::config_providers::{self, ProviderError};
 
 use super::{ConfigError, Source};

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_security::internal::TokenCallback;
+use ottla_security::oauth::TokenCallback;
 use ottla_security::security_protocol::SecurityProtocol;
 use ottla_security::settings::Settings;
 use ottla_security::tls::ClientTls;

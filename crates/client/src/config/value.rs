@@ -5,8 +5,8 @@
 
 use std::collections::BTreeSet;
 
-use ottla_wire::internal::config_def::Validator;
-pub(super) use ottla_wire::internal::config_def::Value;
+use ottla_wire::protocol::config_def::Validator;
+pub(super) use ottla_wire::protocol::config_def::Value;
 
 use super::ConfigError;
 use super::definitions::{Definition, Type};

@@ -56,11 +56,9 @@ pub enum Disconnect {
     #[error(transparent)]
     Authentication(#[from] AuthenticationError),
     /// The broker refused a login for a reason that passes, such as a rate limit.
-    #[doc(hidden)]
     #[error("accepts no login at the moment: {0}")]
     LoginThrottled(String),
     /// Renewing the session failed. A login on a new connection may still succeed.
-    #[doc(hidden)]
     #[error("did not renew the SASL session: {0}")]
     ReauthenticationFailed(String),
     /// The node's cluster id differs from the expected id.
@@ -77,7 +75,6 @@ pub enum Disconnect {
 impl Disconnect {
     /// Returns whether this is a transient socket failure. Not every [`Disconnect::Io`] is: that
     /// variant also reports an unavailable token and a port without TLS.
-    #[doc(hidden)]
     pub fn is_transient(&self) -> bool {
         const SYSTEM_TEXTS: [&str; 2] = ["broken pipe", "connection "];
 
@@ -286,7 +283,7 @@ pub enum RequestError {
         peer: SocketAddr,
         reason: Disconnect,
     },
-    #[error("{peer} did not answer {} within {} ms", name(*api), timeout.as_millis())]
+    #[error("{peer} did not answer {} within {} ms", api.name(), timeout.as_millis())]
     TimedOut {
         peer: SocketAddr,
         api: ApiKey,
@@ -294,7 +291,7 @@ pub enum RequestError {
     },
     #[error(
         "the broker {peer} does not support {} at any version this client speaks ({}){}",
-        name(*api),
+        api.name(),
         Versions(*ours),
         BrokerVersions(*theirs)
     )]
@@ -305,13 +302,13 @@ pub enum RequestError {
         theirs: Option<VersionRange>,
     },
     /// The request uses a field that the negotiated version does not support.
-    #[error("the broker speaks {} version {version}, which {}", name(*api), MissingFeature(error))]
+    #[error("the broker speaks {} version {version}, which {}", api.name(), MissingFeature(error))]
     Encode {
         api: ApiKey,
         version: i16,
         error: EncodeError,
     },
-    #[error("{peer} sent a malformed {} response: {error}", name(*api))]
+    #[error("{peer} sent a malformed {} response: {error}", api.name())]
     Decode {
         peer: SocketAddr,
         api: ApiKey,
@@ -329,14 +326,6 @@ impl RequestError {
             self,
             RequestError::UnsupportedVersion { .. } | RequestError::Encode { .. }
         )
-    }
-}
-
-fn name(api: ApiKey) -> &'static str {
-    if api == ApiKey::LATER {
-        "this request"
-    } else {
-        api.name()
     }
 }
 

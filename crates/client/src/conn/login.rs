@@ -8,8 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_security::internal::{CredentialError, begin_login, on_auth_rejected, prepare_login};
-use ottla_security::sasl::SaslClient;
+use ottla_security::sasl::{CredentialError, SaslClient};
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::random::Random;
 use ottla_wire::protocol::api_key::ApiKey;
@@ -64,7 +63,7 @@ impl Session {
 
         let version = served.highest_common(
             ApiKey::SaslAuthenticate,
-            ApiKey::SaslAuthenticate.versions(),
+            ApiKey::SaslAuthenticate.default_versions(),
         );
         let version = version.ok_or_else(|| {
             AuthenticationError::Mechanism("the broker does not serve SaslAuthenticate".to_owned())
@@ -104,10 +103,11 @@ impl Session {
     }
 
     async fn log_in(&mut self, writer: &mut Writer) -> Result<(), Disconnect> {
-        let (mut exchange, mut message) =
-            begin_login(&self.client, &self.host, SystemClock::new().now_ms())
-                .await
-                .map_err(to_disconnect)?;
+        let (mut exchange, mut message) = self
+            .client
+            .begin_for_host(&self.host, SystemClock::new().now_ms())
+            .await
+            .map_err(to_disconnect)?;
 
         let mechanism = self.client.mechanism();
         let Handshake {
@@ -141,7 +141,7 @@ impl Session {
                     .unwrap_or_else(|| code.message().to_owned());
                 return Err(if is_temporary(code, &reason) {
                     Disconnect::LoginThrottled(reason)
-                } else if on_auth_rejected(&exchange) {
+                } else if exchange.note_refusal() {
                     Disconnect::Io(reason)
                 } else {
                     AuthenticationError::Login(reason).into()
@@ -168,7 +168,8 @@ pub async fn prefetch_credentials(config: &ClientConfig) -> Result<(), ConnectFa
     let Some(Mechanism::Supported(client)) = &config.credentials().mechanism else {
         return Ok(());
     };
-    prepare_login(client, SystemClock::new().now_ms())
+    client
+        .prepare(SystemClock::new().now_ms())
         .await
         .map_err(|reason| {
             let server = config

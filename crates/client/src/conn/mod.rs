@@ -26,14 +26,15 @@ mod writer;
 use std::collections::HashMap;
 use std::marker::PhantomData;
 use std::net::SocketAddr;
-use std::sync::{Arc, MutexGuard, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use std::{fmt, io};
 
 use bytes::{Bytes, BytesMut};
+use ottla_wire::common::backoff::Backoff;
+use ottla_wire::common::lookup_map::LookupMap;
 use ottla_wire::common::random::Random;
-use ottla_wire::internal::sync::Mutex;
-use ottla_wire::internal::{Backoff, LookupMap};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
@@ -45,7 +46,7 @@ pub use errors::{
 };
 use frames::{read_frames, write_frames};
 use login::Session;
-use ottla_wire::protocol::api_key::{Api, ApiKey};
+use ottla_wire::protocol::api_key::ApiKey;
 use ottla_wire::protocol::codec::{
     Chunk, DecodeError, EncodeError, Message, Reader, Request, VersionRange,
 };
@@ -144,12 +145,7 @@ impl ServedApis {
     }
 
     pub fn range(&self, key: ApiKey) -> Option<VersionRange> {
-        self.range_of(key.api())
-    }
-
-    /// Like [`ServedApis::range`], but also supports APIs added after Kafka 4.3.
-    pub fn range_of(&self, api: Api) -> Option<VersionRange> {
-        self.ranges.get(&api.code()).copied()
+        self.ranges.get(&key.code()).copied()
     }
 
     /// Returns the broker's supported version ranges, by API key.
@@ -825,21 +821,21 @@ impl Connection {
     }
 
     /// Like [`Connection::version_of`], but capped at `max`. A `max` above
-    /// [`Api::default_versions`] opts in to that version.
+    /// [`ApiKey::default_versions`] opts in to that version.
     pub fn version_up_to<R: Request>(&self, max: i16) -> Result<i16, RequestError> {
-        self.common_version(R::API, max)
+        self.common_version(R::KEY, max)
     }
 
-    fn common_version(&self, api: Api, max: i16) -> Result<i16, RequestError> {
+    fn common_version(&self, api: ApiKey, max: i16) -> Result<i16, RequestError> {
         let mut ours = api.default_versions();
         if max <= api.versions().max {
             ours.max = max;
         }
-        let theirs = self.handle.served.range_of(api);
+        let theirs = self.handle.served.range(api);
         let common = theirs.and_then(|theirs| highest_common_version(ours, theirs));
         common.ok_or_else(|| RequestError::UnsupportedVersion {
             peer: self.peer(),
-            api: api.key(),
+            api: api,
             ours,
             theirs,
         })

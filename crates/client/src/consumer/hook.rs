@@ -44,6 +44,7 @@ pub enum ConsumerEvent {
 /// up. Its consumer has `enable.auto.commit=false`.
 ///
 /// ```no_run
+/// # use ottla_client_core as ottla_client;
 /// use std::collections::BTreeMap;
 /// use std::time::Duration;
 ///
@@ -118,7 +119,6 @@ pub trait RebalanceHook {
     type Error: From<ConsumerError>;
 
     /// Whether the calls are cancelled on purpose, to defer the rebalance to a later poll.
-    #[doc(hidden)]
     const DEFERS: bool = false;
 
     /// Called before these partitions go to other members. They are still assigned and return no

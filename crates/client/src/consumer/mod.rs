@@ -28,6 +28,7 @@ pub(crate) mod fetched;
 mod group;
 mod hook;
 mod membership;
+pub(crate) mod observer;
 pub(crate) mod offsets;
 pub(crate) mod partition_reader;
 pub(crate) mod peek;
@@ -41,12 +42,12 @@ mod state;
 mod stored;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, MutexGuard, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::Instant;
 

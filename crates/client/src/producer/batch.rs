@@ -11,7 +11,7 @@ use tokio::sync::{Notify, OwnedSemaphorePermit};
 use tokio::time::Instant;
 
 use super::sequences::ProducerSequence;
-use crate::error::{ApiError, BATCH_HAS_INVALID_RECORD, ClientError};
+use crate::error::{ApiError, ClientError};
 use crate::retry::RetryTimer;
 
 /// The metadata of a delivered record.
@@ -133,7 +133,7 @@ impl BatchResult {
                 let message = match own_error {
                     Some((_, Some(message))) => message.clone(),
                     Some((_, None)) => return Err(error.clone()),
-                    None => BATCH_HAS_INVALID_RECORD.to_owned(),
+                    None => return Err(ApiError::batch_has_invalid_record().into()),
                 };
                 Err(ApiError::new(ErrorCode::InvalidRecord, Some(message)).into())
             }

@@ -30,11 +30,11 @@ mod sequences;
 mod transactions;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -280,7 +280,6 @@ impl Producer {
     ///
     /// The function holds the producer's lock, so that many records cost no atomic operation. It
     /// must be dropped before the caller waits or uses the producer in any other way.
-    #[doc(hidden)]
     pub fn tagged_appender(&self) -> impl FnMut(&ProducerRecord<'_>, u64) -> bool {
         let mut accumulator = self.shared.accumulator();
         let max_size = self.max_request_size.min(self.buffer_memory);
@@ -372,7 +371,6 @@ impl Producer {
     }
 
     /// Fails if the record is too large. Unlike a failed `send`, it leaves the transaction usable.
-    #[doc(hidden)]
     pub fn check_size(&self, record: &ProducerRecord<'_>) -> Result<(), ClientError> {
         let size = batch_size_upper_bound(record);
         let message = if size > self.max_request_size {

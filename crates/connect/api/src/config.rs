@@ -5,8 +5,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ottla_wire::internal::config_def::{Validator, Value};
-use ottla_wire::internal::java::trim;
+use ottla_wire::common::java::trim;
+use ottla_wire::protocol::config_def::{Validator, Value};
 use ottla_wire::protocol::config_type::ConfigType;
 
 use crate::near_miss::find_near_miss;
@@ -104,7 +104,6 @@ impl ConfigKey {
         self
     }
 
-    #[doc(hidden)]
     pub fn facts(&self) -> &KeySpec {
         &self.0
     }
@@ -215,7 +214,6 @@ impl ConfigDef {
     }
 
     /// Adds the keys and prefixes of another definition.
-    #[doc(hidden)]
     pub fn with_all(mut self, other: &ConfigDef) -> ConfigDef {
         self.prefixes.extend(&other.prefixes);
         self.with_keys(&other.keys)

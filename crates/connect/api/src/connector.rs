@@ -61,7 +61,6 @@ impl Context {
 }
 
 /// Methods for the built-in connectors only.
-#[doc(hidden)]
 impl Context {
     pub fn with_ledger(self, ledger: Arc<dyn Ledger>) -> Context {
         Context {
@@ -147,7 +146,6 @@ pub trait Connector: Send + Sync {
     }
 
     /// The offline part of `validate`. For built-in connectors only.
-    #[doc(hidden)]
     fn problems(&self, _config: &Config) -> Vec<ConfigProblem> {
         Vec::new()
     }
@@ -170,7 +168,6 @@ pub trait Connector: Send + Sync {
 
     /// Completes only if the connector fails, like Java's `raiseError`. Its tasks keep running.
     /// Cancelled for each call to `task_configs`. For built-in connectors only.
-    #[doc(hidden)]
     async fn raised_error(&self, _config: &Config) -> ConnectError {
         std::future::pending().await
     }

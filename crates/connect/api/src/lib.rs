@@ -42,19 +42,15 @@ pub use sink::{PutProgress, Rejection, SinkConnector, SinkOffsets, SinkRecord, S
 pub use source::{SourceBatch, SourceConnector, SourceTask, Written};
 pub use stages::{Converter, HeaderConverter, Predicate, Transformation};
 
-/// Internals for ottla's other crates. Not part of the API; may change in any release.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::chunks::Chunks;
-    pub use crate::config::{KeySpec, UNKNOWN_KEY};
-    pub use crate::gauges::{Gauge, GaugeSlot, Gauges, SampleCallback};
-    pub use crate::ledger::{Discrepancy, Ledger};
-    pub use crate::near_miss::find_near_miss;
-    pub use crate::nulls::{
-        extract_row, has_both_null_and_default, is_envelope, null_discrepancy, nulls_with_defaults,
-        table_or_topic_name,
-    };
-    pub use crate::plugin::{Factory, PluginSpec};
-    pub use crate::sink::SinkResponse;
-    pub use crate::snapshots::{SnapshotProgress, SnapshotRequest, Snapshots};
-}
+pub use crate::chunks::Chunks;
+pub use crate::config::{KeySpec, UNKNOWN_KEY};
+pub use crate::gauges::{Gauge, GaugeSlot, Gauges, SampleCallback};
+pub use crate::ledger::{Discrepancy, Ledger};
+pub use crate::near_miss::find_near_miss;
+pub use crate::nulls::{
+    extract_row, has_both_null_and_default, is_envelope, null_discrepancy, nulls_with_defaults,
+    table_or_topic_name,
+};
+pub use crate::plugin::{Factory, PluginSpec};
+pub use crate::sink::SinkResponse;
+pub use crate::snapshots::{SnapshotProgress, SnapshotRequest, Snapshots};

@@ -101,7 +101,6 @@ impl Plugin {
         self
     }
 
-    #[doc(hidden)]
     pub fn facts(&self) -> &PluginSpec {
         &self.0
     }

@@ -44,7 +44,6 @@ pub struct PutProgress {
     pub done: Vec<bool>,
     pub rejections: Vec<Rejection>,
     /// Replaces the worker's backoff and warning after a `Retriable` error.
-    #[doc(hidden)]
     pub resume_after: Option<Duration>,
 }
 
@@ -88,7 +87,6 @@ pub trait SinkTask: Send {
     }
 
     /// Returns the responses since the last call, or `None` if the config names no topic for them.
-    #[doc(hidden)]
     fn take_responses(&mut self) -> Option<Vec<SinkResponse>> {
         None
     }
@@ -109,7 +107,6 @@ pub trait SinkTask: Send {
 
     /// Returns whether earlier `put`s survive a fatal error in a later one. If so, the worker
     /// commits them as on a clean stop, so that the next task does not repeat them.
-    #[doc(hidden)]
     fn keeps_earlier_puts(&self) -> bool {
         false
     }

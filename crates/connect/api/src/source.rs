@@ -35,7 +35,6 @@ pub trait SourceConnector: Connector {
     }
 
     /// Returns whether its tasks serve [`Context::snapshot_requests`].
-    #[doc(hidden)]
     fn reads_tables_again(&self) -> bool {
         false
     }
@@ -91,13 +90,11 @@ pub trait SourceTask: Send {
     /// `written`. A task that can rewind seeks to the first of them in each source partition,
     /// resumes after `pause`, and returns those partitions. Otherwise it returns none, and is not
     /// polled until the worker has delivered the records.
-    #[doc(hidden)]
     fn hold_back(&mut self, _refused: &[usize], _pause: Duration) -> Vec<JsonMap> {
         Vec::new()
     }
 
     /// Returns whether the task has no more records. If so, it is not restarted after a failure.
-    #[doc(hidden)]
     fn is_finished(&self) -> bool {
         false
     }

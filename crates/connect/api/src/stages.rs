@@ -29,13 +29,11 @@ pub trait Converter: Send {
     ) -> Result<Data>;
 
     /// Returns the warnings raised since the last call.
-    #[doc(hidden)]
     fn take_warnings(&mut self) -> Vec<String> {
         Vec::new()
     }
 
     /// Returns ledger entries for the data altered or dropped since the last call.
-    #[doc(hidden)]
     fn take_discrepancies(&mut self) -> Vec<Discrepancy> {
         Vec::new()
     }
@@ -53,7 +51,6 @@ pub trait Transformation: Send {
     fn apply(&mut self, record: Record, origin: Option<&Origin>) -> Result<Option<Record>>;
 
     /// Returns ledger entries for the data altered or dropped since the last call.
-    #[doc(hidden)]
     fn take_discrepancies(&mut self) -> Vec<Discrepancy> {
         Vec::new()
     }

@@ -15,9 +15,7 @@ use ottla_cli::session::Session;
 use ottla_cli::{profile, secret};
 use ottla_connect_api::Properties;
 use ottla_connect_rest::{DEFAULT_PORT, encode_segment};
-use ottla_security::internal::http_client::{
-    HttpClient, HttpErrorKind, Instances, Limits, split_urls,
-};
+use ottla_security::http::{HttpClient, HttpErrorKind, Instances, Limits, split_urls};
 use ottla_security::tls::ClientTls;
 use ottla_wire::common::suggest::closest;
 use serde_json::Value;

@@ -7,9 +7,9 @@ use anyhow::anyhow;
 use ottla_cli::args::Options;
 use ottla_cli::connect::admin_config;
 use ottla_cli::session::Session;
-use ottla_client::admin::{IsolationLevel, OffsetSpec};
-use ottla_client::cluster::AutoCreate;
-use ottla_client::{Admin, ClientError, TopicPartition};
+use ottla_client_core::admin::{IsolationLevel, OffsetSpec};
+use ottla_client_core::cluster::AutoCreate;
+use ottla_client_core::{Admin, ClientError, TopicPartition};
 use serde_json::Value;
 
 use crate::client::{Client, json_str};
@@ -33,7 +33,7 @@ pub(crate) async fn measure_sink_lags(
     sinks: &[&Value],
     lags: &mut BTreeMap<String, SinkLag>,
 ) -> anyhow::Result<()> {
-    let config = admin_config(session, options, None)?;
+    let config = admin_config(session, options.connection(), None)?;
     let limit = session.wait_limit().unwrap_or(TIMEOUT);
     let timed_out = |_| {
         anyhow!(

@@ -34,23 +34,19 @@ pub use self::check::CompatCheck;
 use self::client::Client;
 pub use self::options::command;
 
-/// Shared with the web console, so that it behaves like the command.
-#[doc(hidden)]
-pub mod internal {
-    pub use ottla_connect_rest::encode_segment;
-    pub use ottla_connect_rest::secrets::{
-        has_only_references, is_connection_key, is_named_as_secret, mask_url_passwords,
-    };
-    pub use ottla_connect_rest::stored_secrets::without_stored_secrets;
+pub use ottla_connect_rest::encode_segment;
+pub use ottla_connect_rest::secrets::{
+    has_only_references, is_connection_key, is_named_as_secret, mask_url_passwords,
+};
+pub use ottla_connect_rest::stored_secrets::without_stored_secrets;
 
-    pub use crate::dead_letters::{
-        CONSUMER_PROPERTIES, Cause, Queue, ResendJob, count_by_cause, dead_letter_topic,
-    };
-    pub use crate::ledger::ledger_entries;
-    pub use crate::snapshots::snapshots_of;
-    pub use crate::status::{root_cause, state_of};
-    pub use crate::subscription::{Subscription, sink_group_id, subscribes_to};
-}
+pub use crate::dead_letters::{
+    CONSUMER_PROPERTIES, Cause, Queue, ResendJob, count_by_cause, dead_letter_topic,
+};
+pub use crate::ledger::ledger_entries;
+pub use crate::snapshots::snapshots_of;
+pub use crate::status::{root_cause, state_of};
+pub use crate::subscription::{Subscription, sink_group_id, subscribes_to};
 
 /// Runs a worker. The `bool` argument enables strict Kafka compatibility.
 pub type RunWorkerFn = Box<dyn FnOnce(&mut Session, &Options, bool) -> anyhow::Result<Exit>>;

@@ -4,12 +4,10 @@ use std::collections::HashMap;
 use std::fmt::Display;
 use std::sync::Arc;
 
-use ottla_connect_api::internal::{Chunks, Discrepancy};
 use ottla_connect_api::{
-    Bytes, Config, ConfigKey, ConfigType, ConnectError, Converter, Data, HeaderConverter,
-    Importance,
+    Bytes, Chunks, Config, ConfigKey, ConfigType, ConnectError, Converter, Data, Discrepancy,
+    HeaderConverter, Importance, RecordHeader, Result, SchemaRef, Value, async_trait,
 };
-use ottla_connect_api::{RecordHeader, Result, SchemaRef, Value, async_trait};
 use ottla_data::json::{DIALECT, Decimals, Reader, Style, Times, decode_leading_text, schemas};
 use ottla_java::json::{Json, Parser};
 

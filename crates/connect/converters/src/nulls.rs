@@ -1,8 +1,7 @@
 //! Records in the ledger the nulls that a converter replaces with their field's default.
 
-use ottla_connect_api::Value;
-use ottla_connect_api::internal::{
-    Discrepancy, extract_row, has_both_null_and_default, is_envelope, null_discrepancy,
+use ottla_connect_api::{
+    Discrepancy, Value, extract_row, has_both_null_and_default, is_envelope, null_discrepancy,
     nulls_with_defaults, table_or_topic_name,
 };
 use ottla_data::json::DIALECT;

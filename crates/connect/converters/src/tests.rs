@@ -1,8 +1,7 @@
 use std::sync::Arc;
 
-use ottla_connect_api::internal::Factory;
 use ottla_connect_api::{
-    Bytes, Data, ErrorKind, Field, HeaderConverter, Result, Schema, Struct, Type, Value,
+    Bytes, Data, ErrorKind, Factory, Field, HeaderConverter, Result, Schema, Struct, Type, Value,
 };
 use ottla_data::json::{Decimals, MAX_DEPTH, Style, Times, read_plain, write_plain};
 use ottla_java::decimal;

@@ -8,16 +8,16 @@
 use std::sync::LazyLock;
 
 use bigdecimal::ToPrimitive;
-use ottla_connect_api::internal::Chunks;
 use ottla_connect_api::{
-    BigDecimal, Bytes, Data, HeaderConverter, Logical, Result, Schema, SchemaRef, Type, Value,
+    BigDecimal, Bytes, Chunks, Data, HeaderConverter, Logical, Result, Schema, SchemaRef, Type,
+    Value,
 };
 use ottla_data::json::MAX_DEPTH;
 use ottla_data::maps;
 use ottla_java::decimal;
 use ottla_java::time::SimpleDateFormat;
 use ottla_java::time::calendar::DAY_MS;
-use ottla_wire::internal::java::trim;
+use ottla_wire::common::java::trim;
 
 static FORMATS: LazyLock<[SimpleDateFormat; 3]> = LazyLock::new(|| {
     [

@@ -1,7 +1,6 @@
 //! Records in the ledger the negative zeros that `JsonConverter` reads as 0, as Java's does.
 
-use ottla_connect_api::Value;
-use ottla_connect_api::internal::{Discrepancy, extract_row, table_or_topic_name};
+use ottla_connect_api::{Discrepancy, Value, extract_row, table_or_topic_name};
 use ottla_java::json::Json;
 
 use crate::nulls::extract_json_row;

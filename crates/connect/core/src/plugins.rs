@@ -5,8 +5,7 @@
 use std::panic::AssertUnwindSafe;
 
 use futures_util::FutureExt;
-use ottla_connect_api::internal::{Factory, PluginSpec};
-use ottla_connect_api::{ConnectError, Plugin, Properties, Result};
+use ottla_connect_api::{ConnectError, Factory, Plugin, PluginSpec, Properties, Result};
 use ottla_wire::common::suggest::closest;
 
 pub const PLUGIN_VERSION: &str = env!("CARGO_PKG_VERSION");

@@ -7,8 +7,8 @@
 use std::collections::BTreeMap;
 
 use ottla_connect_api::{JsonMap, Properties};
+use ottla_wire::common::java::trim;
 use ottla_wire::common::{properties, text};
-use ottla_wire::internal::java::trim;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 

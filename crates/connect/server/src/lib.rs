@@ -33,9 +33,7 @@ mod worker_topics;
 
 pub use checker::check_configs;
 pub use flows::{FlowSettings, Flows};
-#[doc(hidden)]
 pub use herder::fuzz;
-#[doc(hidden)]
 pub use ottla_connect_core::config::samples_of_original_keys;
 pub use ottla_connect_core::config::{drop_reporting_classes, is_source_key, renamed_keys};
 pub use ottla_connect_core::storage::InternalTopic;
@@ -44,7 +42,6 @@ pub use server::{Server, Settings};
 pub use worker_topics::WorkerTopics;
 
 /// Fuzzes the parsers for offsets files, connector files and config values.
-#[doc(hidden)]
 pub fn fuzz_worker(bytes: &[u8]) {
     ottla_connect_worker::fuzz(bytes);
     let _ = ottla_connect_rest::bodies::NewConnector::from_file(bytes);

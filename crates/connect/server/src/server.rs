@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{anyhow, bail};
 use hyper::StatusCode;
-use ottla_client::{ClientKind, Cluster};
+use ottla_client_core::{ClientKind, Cluster};
 use ottla_connect_api::{Plugin, Properties};
 use ottla_connect_core::config::{Mode, WorkerConfig, client_config};
 use ottla_connect_core::plugins::Plugins;
@@ -17,7 +17,7 @@ use ottla_connect_rest::next_attempt;
 use ottla_service::colocated::child::FAILED_CONNECTORS;
 use ottla_service::endpoint::Pending;
 use ottla_service::logins::Users;
-use ottla_wire::internal::service_report::NEXT_ATTEMPT;
+use ottla_wire::protocol::service_report::NEXT_ATTEMPT;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
@@ -194,7 +194,6 @@ impl Server {
     }
 
     /// Keeps the node's list of failed connectors current. It never ends.
-    #[doc(hidden)]
     pub fn report_failures(&self) -> Pending<'static, ()> {
         let backend = Arc::clone(&self.backend);
         Box::pin(async move {

@@ -1,6 +1,6 @@
 //! Lists the topics that a distributed worker needs, for a tool that creates them before it starts.
 
-use ottla_client::ClientKind;
+use ottla_client_core::ClientKind;
 use ottla_connect_api::{Properties, Result};
 use ottla_connect_core::config::{Mode, WorkerConfig};
 use ottla_connect_core::storage::InternalTopic;

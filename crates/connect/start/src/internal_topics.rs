@@ -15,7 +15,7 @@ use ottla_cli::exit::Exit;
 use ottla_cli::outcome::Outcome;
 use ottla_cli::output::Format;
 use ottla_cli::session::Session;
-use ottla_client::{Admin, ClientConfig, ClientKind};
+use ottla_client_core::{Admin, ClientConfig, ClientKind};
 use ottla_connect::{InternalTopic, WorkerTopics};
 use serde_json::json;
 

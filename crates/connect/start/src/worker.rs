@@ -176,7 +176,7 @@ fn properties(
     }
 
     all.extend(defaults::apply_to_all_clients(
-        &options.client_properties()?,
+        &options.connection().properties()?,
     ));
     options.conflict("port", &["listeners"])?;
 

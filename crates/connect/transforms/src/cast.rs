@@ -8,8 +8,8 @@ use ottla_connect_converters::schema_cache::SchemaCache;
 use ottla_connect_converters::values;
 use ottla_data::validation::java_class;
 use ottla_java::decimal;
-use ottla_wire::internal::java::number::parse_double;
-use ottla_wire::internal::java::trim;
+use ottla_wire::common::java::number::parse_double;
+use ottla_wire::common::java::trim;
 
 use crate::common::{self, NullHandling, REPLACE_NULL, SideTransform};
 

@@ -1,8 +1,8 @@
 //! Matches and rewrites topic names with Java-style regular expressions.
 
 use ottla_connect_api::{ConnectError, Result};
-pub use ottla_wire::internal::java::regex::Replacement;
-use ottla_wire::internal::java::regex::{MissingGroup, Regex};
+pub use ottla_wire::common::java::regex::Replacement;
+use ottla_wire::common::java::regex::{MissingGroup, Regex};
 
 pub struct Pattern(Regex);
 

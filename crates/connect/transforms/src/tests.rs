@@ -1,9 +1,8 @@
 use std::sync::Arc;
 
-use ottla_connect_api::internal::{Factory, PluginSpec};
 use ottla_connect_api::{
-    Bytes, Config, Data, ErrorKind, Header, HeaderConverter, Origin, Record, Result,
-    TopicPartition, Transformation, Value,
+    Bytes, Config, Data, ErrorKind, Factory, Header, HeaderConverter, Origin, PluginSpec, Record,
+    Result, TopicPartition, Transformation, Value,
 };
 use serde_json::json;
 

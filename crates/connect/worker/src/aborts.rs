@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use ottla_client::{Admin, ClientError, ErrorCode, Producer};
+use ottla_client_core::{Admin, ClientError, ErrorCode, Producer};
 use ottla_connect_api::{ConnectError, Result};
 use ottla_wire::protocol::acls::AclOperation;
 
@@ -89,7 +89,7 @@ fn lacks_write_permission(operations: i32) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use ottla_client::TransactionError;
+    use ottla_client_core::TransactionError;
     use ottla_connect_api::ErrorKind;
 
     use super::*;

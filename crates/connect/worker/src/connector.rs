@@ -4,8 +4,7 @@
 
 use std::time::Duration;
 
-use ottla_connect_api::internal::Factory;
-use ottla_connect_api::{ConnectError, Connector, Properties, Result};
+use ottla_connect_api::{ConnectError, Connector, Factory, Properties, Result};
 use ottla_connect_core::config::ConnectorConfig;
 use ottla_connect_rest::bodies::TargetState;
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use ottla_connect_api::internal::GaugeSlot;
+use ottla_connect_api::GaugeSlot;
 
 use super::progress::Progress;
 

@@ -11,15 +11,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_client::admin::{ConfigResource, NewTopic};
-use ottla_client::cluster::AutoCreate;
-use ottla_client::internal::service_replicas;
-use ottla_client::producer::Delivery;
-use ottla_client::{
+use ottla_client_core::admin::{ConfigResource, NewTopic};
+use ottla_client_core::cluster::AutoCreate;
+use ottla_client_core::producer::Delivery;
+use ottla_client_core::{
     Admin, ClientError, ClientKind, ConsumerRecord, ErrorCode, Producer, ProducerRecord,
+    service_replicas,
 };
-use ottla_connect_api::internal::Discrepancy;
-use ottla_connect_api::{ConnectError, ErrorKind, Origin, RecordHeader, Result, TopicPartition};
+use ottla_connect_api::{
+    ConnectError, Discrepancy, ErrorKind, Origin, RecordHeader, Result, TopicPartition,
+};
 use ottla_connect_core::config::ConnectorConfig;
 use ottla_connect_core::storage::client_failure;
 use ottla_wire::common::clock::{Clock, SystemClock};

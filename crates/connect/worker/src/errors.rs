@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_connect_api::{Config, ConnectError, ErrorKind, Result};
-use ottla_wire::internal::Backoff;
+use ottla_wire::common::backoff::Backoff;
 use tokio::time::Instant;
 
 use super::counts::Count;

@@ -6,8 +6,8 @@ use std::collections::VecDeque;
 use std::pin::Pin;
 use std::time::{Duration, Instant};
 
-use ottla_client::ClientError;
-use ottla_client::producer::Delivery;
+use ottla_client_core::ClientError;
+use ottla_client_core::producer::Delivery;
 use ottla_connect_api::{Offsets, Written};
 
 use super::stages::EncodedRecord;

@@ -10,16 +10,15 @@ use std::fmt::Display;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use ottla_connect_api::ErrorKind;
-use ottla_connect_api::internal::{
-    Discrepancy, Ledger, SnapshotProgress, SnapshotRequest, Snapshots,
+use ottla_connect_api::{
+    Discrepancy, ErrorKind, Ledger, SnapshotProgress, SnapshotRequest, Snapshots,
 };
 use ottla_connect_core::storage::{
     Entry, EntryKey, Occurrence, Snapshot, SnapshotState, StatusRecord, StatusStore,
 };
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::escape;
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_client::admin::{IsolationLevel, OffsetSpec};
-use ottla_client::{Admin, Consumer};
+use ottla_client_core::admin::{IsolationLevel, OffsetSpec};
+use ottla_client_core::{Admin, Consumer};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 

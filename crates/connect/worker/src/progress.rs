@@ -1,11 +1,10 @@
 //! Task progress figures that reveal a stall. Updated once per batch, never per record.
 
 use std::collections::BTreeMap;
-use std::sync::MutexGuard;
 
 use ottla_connect_api::{SinkOffsets, TopicPartition};
 use ottla_wire::common::clock::{Clock, SystemClock};
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 /// A sink's committed offset and the log end offset of a partition, if known.
 #[derive(Clone, Copy, Default)]

@@ -12,7 +12,7 @@ use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_client::{ClientError, ErrorCode};
+use ottla_client_core::{ClientError, ErrorCode};
 use ottla_connect_api::{JsonMap, Offsets, Result, SourceTask};
 use ottla_connect_rest::bodies::TargetState;
 use tokio::time::timeout;

@@ -8,7 +8,7 @@ use ottla_connect_api::ConnectError;
 use ottla_connect_core::config::Redactor;
 use ottla_connect_core::storage::LastError;
 use ottla_wire::common::clock::{Clock, SystemClock};
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
 use super::counts::{Count, Counts};

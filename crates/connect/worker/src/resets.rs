@@ -10,10 +10,9 @@ use std::ops::Range;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use ottla_client::admin::OffsetSpec;
-use ottla_client::{Consumer, ConsumerError};
-use ottla_connect_api::TopicPartition;
-use ottla_connect_api::internal::Discrepancy;
+use ottla_client_core::admin::OffsetSpec;
+use ottla_client_core::{Consumer, ConsumerError};
+use ottla_connect_api::{Discrepancy, TopicPartition};
 use ottla_wire::common::clock::{Clock, SystemClock};
 
 use super::run::JobContext;

@@ -5,10 +5,9 @@
 
 use std::time::Duration;
 
-use ottla_client::admin::NewTopic;
-use ottla_client::{ClientError, ClientKind, Producer, ProducerRecord};
-use ottla_connect_api::internal::{Discrepancy, SinkResponse};
-use ottla_connect_api::{Config, Origin, RecordHeader, Result};
+use ottla_client_core::admin::NewTopic;
+use ottla_client_core::{ClientError, ClientKind, Producer, ProducerRecord};
+use ottla_connect_api::{Config, Discrepancy, Origin, RecordHeader, Result, SinkResponse};
 use ottla_connect_core::config::ConnectorConfig;
 use ottla_connect_core::storage::client_failure;
 use tokio::time::{Instant, timeout_at};

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use ottla_connect_api::{ConnectError, ErrorKind, Properties};
 use ottla_connect_core::config::{ResolvedConfig, WorkerConfig};
-use ottla_wire::internal::Backoff;
+use ottla_wire::common::backoff::Backoff;
 
 use super::run::{JobContext, RunHistory};
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_client::ClientKind;
+use ottla_client_core::ClientKind;
 use ottla_connect_api::{Context, Origin, Properties, Result, async_trait};
 use ottla_connect_core::config::{ConnectorConfig, ResolvedConfig, WorkerConfig, check};
 use ottla_connect_core::plugins::Plugins;

@@ -7,9 +7,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_client::{Admin, ClientKind};
-use ottla_connect_api::internal::{Factory, Gauges};
-use ottla_connect_api::{ConnectError, ErrorKind, JsonMap, Properties, Result};
+use ottla_client_core::{Admin, ClientKind};
+use ottla_connect_api::{ConnectError, ErrorKind, Factory, Gauges, JsonMap, Properties, Result};
 use ottla_connect_core::config::{
     Clients, ConnectorConfig, ResolvedConfig, WorkerConfig, client_config,
 };
@@ -17,7 +16,7 @@ use ottla_connect_core::plugins::{Plugins, catch_panic};
 use ottla_connect_core::storage::{StatusStore, client_failure};
 use ottla_connect_rest::bodies::TargetState;
 use ottla_resource_limits::{Job, Jobs};
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};

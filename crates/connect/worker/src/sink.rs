@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use ottla_client::{ClientKind, Consumer, ConsumerError, ConsumerRecord};
+use ottla_client_core::{ClientKind, Consumer, ConsumerError, ConsumerRecord};
 use ottla_connect_api::{
     Config, ConnectError, ErrorKind, Origin, PutProgress, Rejection, Result, SinkConnector,
     SinkOffsets, SinkRecord, TopicPartition,

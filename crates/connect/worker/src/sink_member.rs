@@ -14,8 +14,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use ottla_client::consumer::{OffsetAndMetadata, RebalanceHook};
-use ottla_client::{Consumer, ConsumerError, ConsumerRecord, ErrorCode};
+use ottla_client_core::consumer::{OffsetAndMetadata, RebalanceHook};
+use ottla_client_core::{Consumer, ConsumerError, ConsumerRecord, ErrorCode};
 use ottla_connect_api::{
     ConnectError, ErrorKind, PutProgress, Rejection, Result, SinkOffsets, SinkRecord, SinkTask,
     TopicPartition,

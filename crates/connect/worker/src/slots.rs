@@ -1,11 +1,10 @@
 //! Limits the connectors and tasks per process, as MirrorMaker's workers share file descriptors.
 
 use std::collections::BTreeMap;
-use std::sync::MutexGuard;
 
 use ottla_connect_core::config::WorkerConfig;
 use ottla_resource_limits::max_job_fds;
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use super::reporter::JobId;

@@ -6,11 +6,10 @@
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use ottla_client::{ClientError, ErrorCode, Producer};
-use ottla_connect_api::internal::is_envelope;
+use ottla_client_core::{ClientError, ErrorCode, Producer};
 use ottla_connect_api::{
     Config, ConnectError, ErrorKind, Offsets, Record, Result, SourceBatch, SourceConnector,
-    SourceTask, Value,
+    SourceTask, Value, is_envelope,
 };
 use ottla_connect_core::config::{ConnectorConfig, WorkerConfig};
 use ottla_connect_core::plugins::catch_panic;

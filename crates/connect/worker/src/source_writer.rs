@@ -6,7 +6,9 @@ use std::collections::HashMap;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use ottla_client::{ClientConfig, ClientError, ClientKind, ErrorCode, Producer, ProducerRecord};
+use ottla_client_core::{
+    ClientConfig, ClientError, ClientKind, ErrorCode, Producer, ProducerRecord,
+};
 use ottla_connect_api::{ConnectError, ErrorKind, Offsets, Record, Result};
 use ottla_connect_core::config::ConnectorConfig;
 use ottla_connect_core::storage::client_failure;

@@ -5,13 +5,11 @@
 
 use std::sync::Arc;
 
-use ottla_client::ConsumerRecord;
-use ottla_connect_api::internal::{
-    Chunks, Discrepancy, extract_row, null_discrepancy, nulls_with_defaults, table_or_topic_name,
-};
+use ottla_client_core::ConsumerRecord;
 use ottla_connect_api::{
-    Bytes, ConnectError, Converter, ErrorKind, Field, Header, HeaderConverter, Origin, Record,
-    RecordHeader, Result, SinkRecord, TopicPartition,
+    Bytes, Chunks, ConnectError, Converter, Discrepancy, ErrorKind, Field, Header, HeaderConverter,
+    Origin, Record, RecordHeader, Result, SinkRecord, TopicPartition, extract_row,
+    null_discrepancy, nulls_with_defaults, table_or_topic_name,
 };
 use ottla_connect_core::config::{ConnectorConfig, NamedPlugin, Transform};
 

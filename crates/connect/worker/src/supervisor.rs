@@ -6,8 +6,7 @@ use std::future::pending;
 use std::time::Duration;
 
 use jiff::Timestamp;
-use ottla_connect_api::Result;
-use ottla_connect_api::internal::Factory;
+use ottla_connect_api::{Factory, Result};
 use ottla_connect_core::config::ResolvedConfig;
 use ottla_connect_core::plugins::catch_panic;
 use ottla_connect_rest::bodies::TargetState;

@@ -5,9 +5,9 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use ottla_client::admin::NewTopic;
-use ottla_client::cluster::AutoCreate;
-use ottla_client::{Admin, ClientKind, ErrorCode};
+use ottla_client_core::admin::NewTopic;
+use ottla_client_core::cluster::AutoCreate;
+use ottla_client_core::{Admin, ClientKind, ErrorCode};
 use ottla_connect_api::Result;
 use ottla_connect_core::config::{ConnectorConfig, TopicCreation};
 use ottla_connect_core::storage::client_failure;

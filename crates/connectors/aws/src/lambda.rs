@@ -3,9 +3,8 @@
 use async_trait::async_trait;
 use ottla_connect_api::{
     Bytes, Config, ConfigDef, ConfigKey, ConfigProblem, ConnectError, Connector, Context,
-    Properties, Result,
+    Properties, Result, SinkConnector, SinkRecord, SinkTask,
 };
-use ottla_connect_api::{SinkConnector, SinkRecord, SinkTask};
 use ottla_connector_kit::bad_records::{OnBadRecord, has_dead_letter_queue};
 use ottla_connector_kit::batches::{
     BatchDestination, BatchItem, BatchSettings, BatchTask, Cause, SendError, reports_responses,
@@ -18,7 +17,7 @@ use ottla_connector_kit::proxy::ProxyKeys;
 use ottla_connector_kit::retries::Retries;
 use ottla_connector_kit::url::escape;
 use ottla_connector_kit::{json, tls_keys};
-use ottla_security::internal::ServerCredentials;
+use ottla_security::aws::ServerCredentials;
 use serde_json::Value;
 
 use crate::service::{self, AwsRequest, CREDENTIALS_HINT, ProviderKeys, Service};

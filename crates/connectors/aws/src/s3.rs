@@ -12,7 +12,7 @@ use ottla_connector_kit::proxy::ProxyKeys;
 use ottla_connector_kit::tls::client_tls;
 use ottla_connector_kit::{tls_keys, url};
 use ottla_object_storage::{Bucket, ConnectionSettings, Error, ErrorKind, S3Options};
-use ottla_security::internal::http_client::ProxyMode;
+use ottla_security::http::ProxyMode;
 
 use crate::objects::{self, Content, Store, run_blocking};
 use crate::service::{self, CREDENTIALS_HINT, ProviderKeys};

@@ -17,7 +17,7 @@ use ottla_connector_kit::proxy::ProxyKeys;
 use ottla_connector_kit::tls::client_tls;
 use ottla_connector_kit::url;
 use ottla_object_storage::AwsLogin;
-use ottla_security::internal::{AwsCredentials, AwsRole, SignedRequest, Signer, sts_url};
+use ottla_security::aws::{AwsCredentials, AwsRole, SignedRequest, Signer, sts_url};
 use ottla_security::secret::Secret;
 
 pub(crate) const CREDENTIALS_HINT: &str =

@@ -7,10 +7,9 @@ use std::fmt::{self, Display};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use ottla_connect_api::internal::Discrepancy;
 use ottla_connect_api::{
-    Config, ConnectError, Context, Data, Field, Header, Record, Result, Schema, SchemaRef, Struct,
-    Type, Value,
+    Config, ConnectError, Context, Data, Discrepancy, Field, Header, Record, Result, Schema,
+    SchemaRef, Struct, Type, Value,
 };
 use ottla_connector_datum::SHARED_TOPIC_HEADER;
 use ottla_wire::common::escape;

@@ -5,11 +5,10 @@
 //! Differs: Debezium's two removed delete-handling keys still work, unless the new one is set.
 
 use ottla_connect_api::ConfigType::{Boolean, List, String as Text};
-use ottla_connect_api::internal::{Discrepancy, is_envelope, table_or_topic_name};
 use ottla_connect_api::{
-    Config, ConfigKey, ConnectError, Data, Field, Header, Origin, Record, Result,
+    Config, ConfigKey, ConnectError, Data, Discrepancy, Field, Header, Origin, Record, Result,
+    Schema, SchemaRef, Struct, Transformation, Type, Value, is_envelope, table_or_topic_name,
 };
-use ottla_connect_api::{Schema, SchemaRef, Struct, Transformation, Type, Value};
 use ottla_connect_converters::schema_cache::SchemaCache;
 
 const DELETE_MODE_KEY: &str = "delete.tombstone.handling.mode";

@@ -6,9 +6,10 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use ottla_connect_api::ConfigType::{Boolean, Int, String as Text};
-use ottla_connect_api::internal::is_envelope;
-use ottla_connect_api::{Config, ConfigKey, ConnectError, Data, Field, Origin, Record, Result};
-use ottla_connect_api::{Schema, SchemaRef, Struct, Transformation, Type, Value};
+use ottla_connect_api::{
+    Config, ConfigKey, ConnectError, Data, Field, Origin, Record, Result, Schema, SchemaRef,
+    Struct, Transformation, Type, Value, is_envelope,
+};
 use ottla_connect_converters::schema_cache::SchemaCache;
 use ottla_connect_transforms::regex::{self, Pattern, Replacement};
 

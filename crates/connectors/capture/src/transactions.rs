@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use indexmap::IndexMap;
 use ottla_connect_api::{Data, Field, Record, Schema, SchemaRef, Struct, Type, Value};
-use ottla_wire::internal::java::hash::sort_in_java_hash_map_order;
+use ottla_wire::common::java::hash::sort_in_java_hash_map_order;
 
 pub(crate) fn field(name: &str, ty: Type, optional: bool) -> Field {
     Field::new(name, Schema::shared(ty, optional))

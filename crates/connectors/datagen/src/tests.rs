@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ottla_connect_api::{Config, Connector, Context, Offsets, Record, SourceConnector, Value};
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 
 use crate::Datagen;
 use crate::config::config_def;

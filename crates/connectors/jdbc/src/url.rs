@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ottla_wire::internal::address::has_host_characters;
+use ottla_wire::common::address::has_host_characters;
 use percent_encoding::percent_decode_str;
 
 use crate::dialect::Dialect;

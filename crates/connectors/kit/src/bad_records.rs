@@ -1,8 +1,8 @@
 //! How a sink handles records that the external system rejects permanently.
 
-use ottla_connect_api::internal::Discrepancy;
 use ottla_connect_api::{
-    Config, ConfigProblem, ConnectError, Context, Data, Rejection, Schema, SinkRecord, Type,
+    Config, ConfigProblem, ConnectError, Context, Data, Discrepancy, Rejection, Schema, SinkRecord,
+    Type,
 };
 
 use crate::keys::problem;

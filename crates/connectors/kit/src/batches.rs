@@ -6,10 +6,9 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use ottla_connect_api::internal::SinkResponse;
 use ottla_connect_api::{
     Bytes, Config, ConnectError, Context, ErrorKind, PutProgress, Rejection, Result, SinkRecord,
-    SinkTask,
+    SinkResponse, SinkTask,
 };
 use tokio::time::Instant;
 

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use hyper::header::{HeaderValue, RETRY_AFTER, USER_AGENT};
 use hyper::{HeaderMap, Method, Request, StatusCode};
 use ottla_connect_api::{ConnectError, Result};
-use ottla_security::internal::http_client::{HttpClient, Limits, Proxy, parse_date};
+use ottla_security::http::{HttpClient, Limits, Proxy, parse_date};
 use ottla_security::tls::ClientTls;
 use ottla_wire::common::escape;
 use serde_json::Value;

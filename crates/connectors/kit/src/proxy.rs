@@ -1,7 +1,7 @@
 //! A connector's HTTP proxy settings. Each Java connector uses different key names.
 
 use ottla_connect_api::{Config, ConfigKey};
-use ottla_security::internal::http_client::Proxy;
+use ottla_security::http::Proxy;
 
 use crate::keys::{ConfigResult, problem, secret, text};
 

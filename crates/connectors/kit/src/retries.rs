@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use ottla_connect_api::{ConnectError, Context, ErrorKind, Result};
+use ottla_wire::common::backoff::Backoff;
 use ottla_wire::common::random::Random;
-use ottla_wire::internal::Backoff;
 
 /// The maximum backoff, unless the initial one is longer.
 const MAX_BACKOFF: Duration = Duration::from_secs(20);

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use ottla_client::admin::{IsolationLevel, OffsetSpec};
-use ottla_client::{Admin, ClientError, ErrorCode};
+use ottla_client_core::admin::{IsolationLevel, OffsetSpec};
+use ottla_client_core::{Admin, ClientError, ErrorCode};
 use ottla_connect_api::TopicPartition;
 
 pub(crate) type OffsetRanges = BTreeMap<TopicPartition, Result<Range<i64>, ClientError>>;

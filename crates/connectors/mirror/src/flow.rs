@@ -5,7 +5,7 @@
 use std::fmt::Display;
 use std::time::Duration;
 
-use ottla_client::{Admin, ClientConfig, ClientKind, Consumer};
+use ottla_client_core::{Admin, ClientConfig, ClientKind, Consumer};
 use ottla_connect_api::{Config, ConfigProblem, ConnectError, Properties, Result, TopicPartition};
 use ottla_wire::common::pattern::Pattern;
 use ottla_wire::common::topic_name;
@@ -413,7 +413,7 @@ pub fn why_unused(key: &str) -> Option<String> {
             .ok()
     };
 
-    let is_applied = ottla_client::internal::properties(kind)
+    let is_applied = ottla_client_core::properties(kind)
         .iter()
         .any(|(name, _)| *name == rest);
     if is_applied {

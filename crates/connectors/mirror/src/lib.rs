@@ -39,7 +39,6 @@ pub fn plugins() -> Vec<Plugin> {
 }
 
 /// The fuzz target for parsing offset syncs and checkpoints, and translating with them.
-#[doc(hidden)]
 pub fn fuzz(bytes: &[u8]) {
     let mut table = runs::OffsetRuns::default();
     for run in formats::read_runs(bytes).unwrap_or_default() {

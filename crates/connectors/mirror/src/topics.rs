@@ -2,10 +2,9 @@
 //!
 //! Source: `MirrorUtils.createSinglePartitionCompactedTopic`.
 
-use ottla_client::admin::NewTopic;
-use ottla_client::cluster::AutoCreate;
-use ottla_client::internal::service_replicas;
-use ottla_client::{Admin, ClientError, ErrorCode};
+use ottla_client_core::admin::NewTopic;
+use ottla_client_core::cluster::AutoCreate;
+use ottla_client_core::{Admin, ClientError, ErrorCode, service_replicas};
 use ottla_connect_api::{ConnectError, Result};
 
 use crate::flow::{Flow, Side};

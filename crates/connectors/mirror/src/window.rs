@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use ottla_connect_api::internal::{Gauge, SampleCallback};
+use ottla_connect_api::{Gauge, SampleCallback};
 use tokio::time::Instant;
 
 const SAMPLE_DURATION: Duration = Duration::from_secs(30);

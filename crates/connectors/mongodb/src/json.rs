@@ -10,7 +10,7 @@ use std::sync::LazyLock;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use mongodb::bson::{Bson, Document};
-use ottla_wire::internal::java::number::double;
+use ottla_wire::common::java::number::double;
 use regex::Regex;
 
 use crate::documents::is_wrapper;

@@ -1,8 +1,7 @@
 //! Records in the ledger the data that the MongoDB sources miss or alter.
 
 use mongodb::bson::Document;
-use ottla_connect_api::Context;
-use ottla_connect_api::internal::Discrepancy;
+use ottla_connect_api::{Context, Discrepancy};
 use ottla_wire::common::escape;
 
 use crate::scope::{Namespace, Scope};

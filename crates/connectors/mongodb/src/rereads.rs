@@ -5,8 +5,7 @@
 
 use std::collections::VecDeque;
 
-use ottla_connect_api::Context;
-use ottla_connect_api::internal::{SnapshotProgress, SnapshotRequest};
+use ottla_connect_api::{Context, SnapshotProgress, SnapshotRequest};
 
 type RequestWithCount = (SnapshotRequest, u64);
 

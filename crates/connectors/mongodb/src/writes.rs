@@ -5,8 +5,7 @@
 
 use mongodb::bson::oid::ObjectId;
 use mongodb::bson::{Bson, DateTime, Document, Timestamp, doc};
-use ottla_connect_api::internal::Discrepancy;
-use ottla_connect_api::{Config, ConnectError, Data, Result, SinkRecord, Value};
+use ottla_connect_api::{Config, ConnectError, Data, Discrepancy, Result, SinkRecord, Value};
 
 use crate::connection::simple_name;
 use crate::documents::{document, has_long_integer};

@@ -7,8 +7,8 @@ use std::time::Duration;
 use mysql_async::{ClientIdentity, Conn, DriverError, Error, IoError, OptsBuilder, SslOpts};
 use ottla_connect_api::{ConnectError, Result};
 use ottla_connector_jdbc::mysql_code;
-use ottla_security::internal::read_text;
 use ottla_security::secret::Secret;
+use ottla_security::text_file::read_text;
 
 /// The largest packet of the protocol. A row in the binlog may exceed `max_allowed_packet`.
 pub(crate) const MAX_PACKET_BYTES: usize = 1 << 30;

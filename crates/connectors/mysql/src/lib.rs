@@ -6,7 +6,6 @@ mod capture;
 mod connection;
 mod jdbc;
 
-#[doc(hidden)]
 pub use capture::fuzz;
 use ottla_connect_api::Plugin;
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use ottla_connect_api::ConfigType::{Boolean, Int, List, Long, Password, String as Text};
 use ottla_connect_api::{Config, ConfigDef, ConfigKey, ConfigProblem};
 use ottla_security::settings::Settings;
-use ottla_wire::internal::address::{BracketMode, split_host_port};
+use ottla_wire::common::address::{BracketMode, split_host_port};
 use percent_encoding::percent_decode_str;
 
 const PORT: u16 = 6379;

@@ -3,9 +3,9 @@
 use jiff::Timestamp;
 use jiff::civil::{Date, Time};
 use jiff::tz::TimeZone;
-use ottla_connect_api::internal::Discrepancy;
 use ottla_connect_api::{
-    ConnectError, Context, Field, Logical, Result, Schema, SchemaRef, Struct, Type, Value,
+    ConnectError, Context, Discrepancy, Field, Logical, Result, Schema, SchemaRef, Struct, Type,
+    Value,
 };
 use ottla_connector_kit::client::excerpt;
 use ottla_connector_kit::url::escape;

@@ -10,7 +10,7 @@ use ottla_connector_kit::client::{Client, Reply, bearer};
 use ottla_connector_kit::keys::{ConfigResult, problem};
 use ottla_connector_kit::tls::client_tls;
 use ottla_connector_kit::url;
-use ottla_security::internal::sign_jwt;
+use ottla_security::oauth::sign_jwt;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 

@@ -2,8 +2,7 @@
 
 use std::collections::HashMap;
 
-use ottla_connect_api::internal::Discrepancy;
-use ottla_connect_api::{ConnectError, Record, Result, Schema, Type, Value};
+use ottla_connect_api::{ConnectError, Discrepancy, Record, Result, Schema, Type, Value};
 use ottla_connector_datum::time::{EPOCH, Moment, format_time, parse_extended_year, to_units};
 use ottla_connector_datum::{Datum, Placeholder, bit_text, debezium_name};
 use ottla_connector_kit::bad_records::shape_error;

@@ -16,10 +16,9 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use hyper::Method;
-use ottla_connect_api::internal::Discrepancy;
 use ottla_connect_api::{
-    ConnectError, ErrorKind, PutProgress, Rejection, Result, SchemaRef, SinkOffsets, SinkRecord,
-    SinkTask, TopicPartition,
+    ConnectError, Discrepancy, ErrorKind, PutProgress, Rejection, Result, SchemaRef, SinkOffsets,
+    SinkRecord, SinkTask, TopicPartition,
 };
 use ottla_connector_kit::bad_records::record_skipped_tombstone;
 use ottla_connector_kit::client::excerpt;

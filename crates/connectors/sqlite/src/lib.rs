@@ -14,7 +14,7 @@ use ottla_connector_jdbc::{
     TableId,
 };
 use ottla_sys::files::FileId;
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 use percent_encoding::percent_decode_str;
 use rusqlite::types::{Value, ValueRef};
 use rusqlite::{Connection, ErrorCode, InterruptHandle, OpenFlags};

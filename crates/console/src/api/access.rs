@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use ottla_client::admin::{
+use ottla_client_core::admin::{
     AccessControlEntry, AclBinding, AclBindingFilter, ClientQuotaAlteration, ClientQuotaFilter,
     ResourcePattern, UserScramCredentialAlteration,
 };
-use ottla_client::internal::matches_networks;
+use ottla_client_core::matches_networks;
 use ottla_security::acl::host_text;
-use ottla_security::internal::why_cidr_never_matches;
+use ottla_security::network::why_cidr_never_matches;
 use ottla_security::principal::Principal;
-use ottla_tools::internal::{acl_arguments, acl_is_about_topic, explain_access};
+use ottla_tools::{acl_arguments, acl_is_about_topic, explain_access};
 use ottla_wire::common::scram::Mechanism;
 use ottla_wire::protocol::acls::{AclOperation, AclPermissionType, PatternType, ResourceType};
 use serde_json::{Value, json};

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use ottla_cli::brokers::RegisteredBrokers;
-use ottla_client::admin::{ElectionType, QuorumInfo, QuorumReplica, TopicPartitionInfo};
-use ottla_client::{ErrorCode, TopicPartition};
-use ottla_tools::internal::{
+use ottla_client_core::admin::{ElectionType, QuorumInfo, QuorumReplica, TopicPartitionInfo};
+use ottla_client_core::{ErrorCode, TopicPartition};
+use ottla_tools::{
     METADATA_VERSION, MetadataVersion, balancer_status, check_moves, complete_advice,
     predict_election,
 };
@@ -103,7 +103,7 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
             balancer_status(admin)
         );
 
-        let mut note = |error: ottla_client::ClientError, what: &str| {
+        let mut note = |error: ottla_client_core::ClientError, what: &str| {
             gaps.push(Problem::from(error).of(&format!("{what} cannot be shown")))
         };
         registered = cluster.map_err(|error| note(error, "racks")).ok();

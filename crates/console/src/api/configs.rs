@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use ottla_cli::secret_text::{HIDDEN, is_secret, redacted_value};
-use ottla_client::admin::{
+use ottla_client_core::admin::{
     AlterConfigOp, AlterConfigOpType, ConfigEntry, ConfigResource, ConfigResourceType, ConfigSource,
 };
-use ottla_tools::internal::{data_loss_warning, resolve_unit};
+use ottla_tools::{data_loss_warning, resolve_unit};
 use serde_json::{Value, json};
 
 use super::dependents;

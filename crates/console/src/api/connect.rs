@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use hyper::Method;
 use ottla_cli::secret_text::HIDDEN;
-use ottla_client::{ClientKind, Consumer};
-use ottla_connect_cli::internal::{
+use ottla_client_core::{ClientKind, Consumer};
+use ottla_connect_cli::{
     CONSUMER_PROPERTIES, Queue, ResendJob, Subscription, count_by_cause, dead_letter_topic,
     encode_segment, has_only_references, is_connection_key, is_named_as_secret, ledger_entries,
     mask_url_passwords, sink_group_id, snapshots_of, state_of,
 };
-use ottla_tools::internal::group_status::Lag;
+use ottla_tools::group_status::Lag;
 use ottla_wire::common::escape::shell_word;
 use serde_json::{Map, Value, json};
 use tokio::time::timeout;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use hyper::Method;
 use ottla_cli::args::join_names;
-use ottla_connect_cli::internal::{dead_letter_topic, encode_segment, subscribes_to};
+use ottla_connect_cli::{dead_letter_topic, encode_segment, subscribes_to};
 use serde_json::{Value, json};
 use tokio::time::timeout;
 

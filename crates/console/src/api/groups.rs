@@ -3,10 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use ottla_client::TopicPartition;
-use ottla_client::admin::{GroupState, GroupType, IsolationLevel, ListGroupsFilter, OffsetSpec};
-use ottla_tools::internal::group_status::{GroupStatus, LookupLimits, PartitionStatus};
-use ottla_tools::internal::{OffsetResetPlan, ResetTo, committed_offsets, plan_reset};
+use ottla_client_core::TopicPartition;
+use ottla_client_core::admin::{
+    GroupState, GroupType, IsolationLevel, ListGroupsFilter, OffsetSpec,
+};
+use ottla_tools::group_status::{GroupStatus, LookupLimits, PartitionStatus};
+use ottla_tools::{OffsetResetPlan, ResetTo, committed_offsets, plan_reset};
 use ottla_wire::common::topic_partition::by_topic;
 use serde_json::{Value, json};
 

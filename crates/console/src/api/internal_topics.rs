@@ -1,6 +1,6 @@
 //! Protects the internal topics of brokers and services from direct changes.
 
-use ottla_wire::internal::topic_owner::TopicOwner;
+use ottla_wire::common::topic_owner::TopicOwner;
 
 use crate::call::ApiCall;
 use crate::problem::{Cause, Result};

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use hyper::Method;
-use ottla_connect_cli::internal::{ledger_entries, state_of};
-use ottla_tools::internal::group_status::Status;
+use ottla_connect_cli::{ledger_entries, state_of};
+use ottla_tools::group_status::Status;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 

@@ -4,8 +4,8 @@
 
 use std::time::Duration;
 
-use ottla_client::cluster::CoordinatorKind;
-use ottla_client::pool::Use;
+use ottla_client_core::cluster::CoordinatorKind;
+use ottla_client_core::pool::Use;
 use ottla_wire::protocol::acls::AclOperation::{self, Alter, Delete, Read, Write};
 use ottla_wire::protocol::messages::describe_groups_request::DescribeGroupsRequest;
 use ottla_wire::protocol::messages::metadata_request::{MetadataRequest, MetadataRequestTopic};

@@ -4,12 +4,12 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use ottla_cli::exit::Failure;
-use ottla_client::{ProducerRecord, RecordHeader};
+use ottla_client_core::{ProducerRecord, RecordHeader};
 use ottla_record_tools::console_producer::read_all;
 use ottla_record_tools::readable::{self, Layout};
 use ottla_record_tools::record_json::{ParsedRecord, WAS_DECODED};
 use ottla_schema::CodecOptions;
-use ottla_serdes::internal::{Encoder, Version};
+use ottla_serdes_core::{Encoder, Version};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
-use ottla_client::admin::{IsolationLevel, OffsetSpec};
-use ottla_client::cluster::AutoCreate;
-use ottla_client::metadata::TopicMetadata;
-use ottla_client::{ConsumerRecord, TopicPartition};
+use ottla_client_core::admin::{IsolationLevel, OffsetSpec};
+use ottla_client_core::cluster::AutoCreate;
+use ottla_client_core::metadata::TopicMetadata;
+use ottla_client_core::{ConsumerRecord, TopicPartition};
 use serde_json::{Value, json};
 
 use crate::call::{ApiCall, Download, EventStream};

@@ -3,8 +3,8 @@
 use futures_util::future::join_all;
 use ottla_schema::SchemaType;
 use ottla_schema::compatibility::Level;
-use ottla_serdes::internal::{LocalSchema, PublishMode, Reference, Version};
-use ottla_tools::internal::{
+use ottla_serdes_core::{LocalSchema, PublishMode, Reference, Version};
+use ottla_tools::{
     SchemaVerdict, assess_schema, level_of_subject, preview_schema_deletion, schema_diff,
 };
 use ottla_wire::common::escape::shell_word;

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use ottla_client::TopicPartition;
-use ottla_client::admin::{NewPartitions, NewTopic};
-use ottla_tools::internal::{PartitionIncrease, repartition_warnings};
+use ottla_client_core::TopicPartition;
+use ottla_client_core::admin::{NewPartitions, NewTopic};
+use ottla_tools::{PartitionIncrease, repartition_warnings};
 use serde_json::{Value, json};
 
 use super::internal_topics::{self, TopicAction};
@@ -303,7 +303,7 @@ pub(crate) async fn truncate(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let owner = internal_topics::check_action(call, name, TopicAction::Alter).await?;
 
     let mut to_delete = Vec::new();
-    for (partition, offsets) in ottla_tools::internal::plan_deletion(admin, wanted).await? {
+    for (partition, offsets) in ottla_tools::plan_deletion(admin, wanted).await? {
         to_delete.extend(
             call.pinned(&partition, offsets.end)?
                 .map(|end| (partition, offsets.start..end)),

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use ottla_client::admin::{
+use ottla_client_core::admin::{
     AbortTransactionSpec, IsolationLevel, ListTransactionsFilter, OffsetSpec, ProducerState,
     TransactionState,
 };
-use ottla_client::{Admin, TopicPartition};
-use ottla_tools::internal::{HANGING_TXN_AGE_MS, filter_hanging};
+use ottla_client_core::{Admin, TopicPartition};
+use ottla_tools::{HANGING_TXN_AGE_MS, filter_hanging};
 use serde_json::{Value, json};
 
 use crate::call::ApiCall;

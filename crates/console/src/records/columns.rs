@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use ottla_client::ConsumerRecord;
+use ottla_client_core::ConsumerRecord;
 use ottla_record_tools::lens::{RecordInspector, Search};
 use ottla_record_tools::query::Query;
 use serde_json::Value;

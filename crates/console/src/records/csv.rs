@@ -63,7 +63,7 @@ pub(crate) fn line(
             (Some(json), DataFormat::Json(_)) => json_cell(json),
         });
 
-    let header = |header: &ottla_client::RecordHeader| {
+    let header = |header: &ottla_client_core::RecordHeader| {
         json!({
             "key": text(&header.key, Format::AUTO),
             "value": header.value.as_ref().map(|value| text(value, formats.headers)),

@@ -10,9 +10,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use ottla_client::admin::{IsolationLevel, OffsetSpec};
-use ottla_client::metadata::TopicMetadata;
-use ottla_client::{
+use ottla_client_core::admin::{IsolationLevel, OffsetSpec};
+use ottla_client_core::metadata::TopicMetadata;
+use ottla_client_core::{
     Admin, ApiError, ClientError, Cluster, ConsumerRecord, ErrorCode, TopicPartition,
 };
 use ottla_wire::protocol::batch::{
@@ -230,9 +230,9 @@ async fn send(
     };
 
     let connection = cluster
-        .connection(broker, ottla_client::pool::Use::Fetch)
+        .connection(broker, ottla_client_core::pool::Use::Fetch)
         .await?;
-    let response = ottla_client::internal::fetch_existing(cluster, &connection, &request).await?;
+    let response = ottla_client_core::fetch_existing(cluster, &connection, &request).await?;
     ApiError::check(response.error_code, None)?;
 
     let mut sent: HashMap<_, _> = response

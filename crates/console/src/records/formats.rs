@@ -1,6 +1,6 @@
 //! The key and value formats of a request, named like the CLI's deserializers.
 
-use ottla_client::ConsumerRecord;
+use ottla_client_core::ConsumerRecord;
 use ottla_record_tools::console_consumer::deserializer::Deserializer;
 use ottla_record_tools::formats::{ChosenSchema, PartFormat};
 use ottla_record_tools::lens::RecordInspector;

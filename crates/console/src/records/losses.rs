@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_record_tools::record_json::ParsedRecord;
 use ottla_schema::{BYTES_MARK, FIELD_NAME_SEPARATOR};
-use ottla_serdes::internal::Decoder;
+use ottla_serdes_core::Decoder;
 use serde_json::value::RawValue;
 
 use super::typed::{PartSchema, key_or_value};

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use ottla_client::ConsumerRecord;
+use ottla_client_core::ConsumerRecord;
 use ottla_record_tools::lens::{RecordInspector, Search};
 use ottla_record_tools::record_json::write_line;
 use ottla_record_tools::to_print::{DataFormat, PrintableRecord};
-use ottla_wire::internal::topic_owner::TopicOwner;
+use ottla_wire::common::topic_owner::TopicOwner;
 use serde_json::Value;
 
 use super::columns::{Columns, as_object};

@@ -8,12 +8,11 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_client::ConsumerRecord;
-use ottla_client::internal::KeyHash;
-use ottla_client::metadata::TopicMetadata;
-use ottla_client::producer::partition_for_key;
+use ottla_client_core::metadata::TopicMetadata;
+use ottla_client_core::producer::partition_for_key;
+use ottla_client_core::{ConsumerRecord, KeyHash};
 use ottla_record_tools::record_json::ParsedRecord;
-use ottla_wire::internal::topic_owner::TopicOwner;
+use ottla_wire::common::topic_owner::TopicOwner;
 use tokio::time::timeout;
 
 use super::fetch::{self, TxnOutcome};

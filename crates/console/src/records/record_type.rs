@@ -4,7 +4,7 @@ use ottla_generator::{Generator, UnionEncoding};
 use ottla_record_tools::readable::{self, Layout};
 use ottla_schema::protobuf::{codec, outline};
 use ottla_schema::{CodecOptions, SchemaType, limits};
-use ottla_serdes::internal::{Framed, RegisteredSchema, Registry, ResolvedSchema, SchemaId};
+use ottla_serdes_core::{Framed, RegisteredSchema, Registry, ResolvedSchema, SchemaId};
 use ottla_wire::common::random::Random;
 
 use crate::problem::Result;

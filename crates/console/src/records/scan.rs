@@ -9,9 +9,9 @@ use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_client::admin::{IsolationLevel, OffsetSpec};
-use ottla_client::metadata::TopicMetadata;
-use ottla_client::{Admin, ClientError, ConsumerRecord, ErrorCode, TopicPartition};
+use ottla_client_core::admin::{IsolationLevel, OffsetSpec};
+use ottla_client_core::metadata::TopicMetadata;
+use ottla_client_core::{Admin, ClientError, ConsumerRecord, ErrorCode, TopicPartition};
 use serde_json::{Value, json};
 
 use super::cursor::Cursor;
@@ -590,7 +590,7 @@ impl<'a> Scan<'a> {
 
 #[cfg(test)]
 mod tests {
-    use ottla_client::RecordHeader;
+    use ottla_client_core::RecordHeader;
     use ottla_wire::protocol::batch::TimestampType;
 
     use super::*;

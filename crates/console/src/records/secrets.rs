@@ -4,10 +4,10 @@
 
 use bytes::Bytes;
 use ottla_cli::secret_text::HIDDEN;
-use ottla_client::ConsumerRecord;
-use ottla_connect_cli::internal::{mask_url_passwords, without_stored_secrets};
+use ottla_client_core::ConsumerRecord;
+use ottla_connect_cli::{mask_url_passwords, without_stored_secrets};
 use ottla_sql_language::{is_secret_name, mask_secrets};
-use ottla_wire::internal::topic_owner::TopicOwner;
+use ottla_wire::common::topic_owner::TopicOwner;
 use serde_json::Value;
 
 use crate::problem::{Cause, Problem};

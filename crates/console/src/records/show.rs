@@ -1,6 +1,6 @@
 //! Renders records as text on the server, so that the browser cannot round numbers.
 
-use ottla_client::{ConsumerRecord, RecordHeader};
+use ottla_client_core::{ConsumerRecord, RecordHeader};
 use ottla_record_tools::console_consumer::deserializer::Deserializer;
 use ottla_record_tools::lens::RecordInspector;
 use ottla_record_tools::readable::{self, Layout, TokenKind};

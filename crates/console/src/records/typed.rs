@@ -5,13 +5,12 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_client::RecordHeader;
+use ottla_client_core::RecordHeader;
 use ottla_record_tools::record_json::ParsedRecord;
 use ottla_schema::{CodecOptions, SchemaType};
-use ottla_serdes::SerdesError;
-use ottla_serdes::internal::{
+use ottla_serdes_core::{
     DISABLE_RULES_HINT, Decoded, Decoder, Encoder, Framed, IdLocation, NoWriteRules, Part,
-    RegisteredSchema, Registry, SchemaId,
+    RegisteredSchema, Registry, SchemaId, SerdesError,
 };
 use serde_json::{Value, json};
 use tokio::time::timeout;

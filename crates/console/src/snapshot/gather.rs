@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ottla_client::admin::{ConfigResource, IsolationLevel, OffsetSpec};
-use ottla_client::internal::lag::LogOffsets;
-use ottla_client::{Admin, ErrorCode, TopicPartition};
-use ottla_tools::internal::group_status::{self, GroupStatus, LookupLimits, load};
-use ottla_wire::internal::topic_owner::TopicOwner;
+use ottla_client_core::admin::{ConfigResource, IsolationLevel, OffsetSpec};
+use ottla_client_core::lag::LogOffsets;
+use ottla_client_core::{Admin, ErrorCode, TopicPartition};
+use ottla_tools::group_status;
+use ottla_tools::group_status::{GroupStatus, LookupLimits, load};
+use ottla_wire::common::topic_owner::TopicOwner;
 
 use super::denials::Denials;
 use super::model::{self, Disk, Group, Partition, Series, Snapshot, Topic, sum};
@@ -387,7 +388,7 @@ async fn add_tiered_state(admin: &Admin, new: &mut Snapshot) {
     } else {
         Vec::new()
     };
-    let sizes = ottla_tools::internal::tier_sizes(admin, &names).await;
+    let sizes = ottla_tools::tier_sizes(admin, &names).await;
 
     for (name, highest) in admin
         .list_offsets(&specs, IsolationLevel::ReadUncommitted)

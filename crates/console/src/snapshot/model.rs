@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 
-use ottla_client::admin::GroupType;
-use ottla_client::metadata::TopicMetadata;
-use ottla_tools::internal::group_status::{GroupStatus, Status};
-use ottla_wire::internal::topic_owner::{self, TopicOwner};
+use ottla_client_core::admin::GroupType;
+use ottla_client_core::metadata::TopicMetadata;
+use ottla_tools::group_status::{GroupStatus, Status};
+use ottla_wire::common::topic_owner;
+use ottla_wire::common::topic_owner::TopicOwner;
 use serde_json::{Value, json};
 
 use super::denials::Denials;

@@ -4,8 +4,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use ottla_client::ClientKind;
-use ottla_wire::internal::sync::Mutex;
+use ottla_client_core::ClientKind;
+use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
@@ -242,7 +242,7 @@ impl Sampler {
     async fn check_health(&self) {
         let began = Instant::now();
         let found: Result<Value> = async {
-            Ok(ottla_tools::internal::health(
+            Ok(ottla_tools::health(
                 &self.clients.config(ClientKind::Admin, &[])?,
                 &self.clients.cli_flags(),
             )
@@ -251,10 +251,7 @@ impl Sampler {
         .await;
 
         // Back off after an authorization failure, because the brokers log each one.
-        let pause = if found
-            .as_ref()
-            .is_ok_and(ottla_tools::internal::health_was_denied)
-        {
+        let pause = if found.as_ref().is_ok_and(ottla_tools::health_was_denied) {
             MAX_REFRESH_DELAY
         } else {
             next_refresh_delay(began)

@@ -83,7 +83,6 @@ impl ConnectError {
         }
     }
 
-    #[doc(hidden)]
     pub fn restarts_slowly(&self) -> bool {
         self.restarts_slowly
     }

@@ -9,7 +9,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ottla_java::time::SimpleDateFormat;
 use ottla_java::time::calendar::DAY_MS;
-use ottla_wire::internal::java::number::{double, float};
+use ottla_wire::common::java::number::{double, float};
 
 use crate::value::Value;
 

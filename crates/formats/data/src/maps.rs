@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
 
 use ottla_java::time::calendar::DAY_MS;
-use ottla_wire::internal::java::hash::hash_code;
+use ottla_wire::common::java::hash::hash_code;
 
 use crate::Value;
 

@@ -4,7 +4,7 @@
 use std::cmp::Ordering;
 
 use bigdecimal::num_bigint::BigUint;
-use ottla_wire::internal::java::number::double;
+use ottla_wire::common::java::number::double;
 
 const FRACTION_BITS: i32 = 52;
 

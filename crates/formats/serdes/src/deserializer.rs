@@ -6,8 +6,8 @@ use std::sync::Arc;
 use ottla_schema::avro::{ExtraFields, Resolver};
 use ottla_schema::protobuf::outline::has_message;
 use ottla_schema::{Codec, CodecOptions, SchemaType, limits};
-use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::batch::RecordHeader;
+use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 
 use crate::avro::{self, RustTypeSchema};

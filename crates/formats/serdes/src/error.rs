@@ -33,7 +33,6 @@ pub enum SerdesError {
 
 impl SerdesError {
     /// Names a tool's flag in the advice about a missing import.
-    #[doc(hidden)]
     pub fn with_include_flag(self, flag: &str) -> SerdesError {
         match self {
             SerdesError::Schema(text) => {

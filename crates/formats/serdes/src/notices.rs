@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 
 use crate::error::excerpt;
 

@@ -6,8 +6,8 @@
 //! author of a connector's config cannot send a worker's files or login to another server.
 
 use hyper::header::HeaderValue;
-use ottla_security::internal::OAuthLogin;
 use ottla_security::jaas::LoginModule;
+use ottla_security::sasl::OAuthLogin;
 use ottla_security::secret::Secret;
 use ottla_security::settings::{SettingError, Settings};
 use ottla_wire::common::clock::{Clock, SystemClock};

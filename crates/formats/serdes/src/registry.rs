@@ -9,7 +9,7 @@ use hyper::Method;
 use ottla_schema::compatibility::Level;
 use ottla_schema::names::{has_context, is_in_other_context, qualify_reference};
 use ottla_schema::{Dependency, limits};
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 

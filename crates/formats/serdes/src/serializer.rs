@@ -8,8 +8,8 @@ use ottla_schema::avro::binary::strip_length_prefix;
 use ottla_schema::avro::{ExtraFields, Resolver};
 use ottla_schema::compatibility::Policy;
 use ottla_schema::{Codec, CodecOptions, SchemaType};
-use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::batch::RecordHeader;
+use parking_lot::Mutex;
 use serde::Serialize;
 
 use crate::avro::{self, RustTypeSchema};

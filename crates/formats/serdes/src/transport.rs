@@ -6,10 +6,10 @@
 use bytes::Bytes;
 use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderMap, LOCATION, USER_AGENT};
 use hyper::{Method, Request, Response};
-use ottla_security::internal::http_client::{HttpClient, HttpError, Instances};
+use ottla_security::http::{HttpClient, HttpError, Instances};
+use ottla_wire::common::backoff::Backoff;
 use ottla_wire::common::random::Random;
-use ottla_wire::internal::Backoff;
-use ottla_wire::internal::retries::{RetryKind, report_retry};
+use ottla_wire::common::retries::{RetryKind, report_retry};
 use serde_json::Value;
 
 use crate::config::{RegistryConfig, prefix_property_names};

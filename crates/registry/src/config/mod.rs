@@ -7,11 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use ottla_client::admin::NewTopic;
-use ottla_client::internal::GroupSettings;
-use ottla_client::{ClientConfig, ClientKind};
+use ottla_client_core::admin::NewTopic;
+use ottla_client_core::{ClientConfig, ClientKind, GroupSettings};
 use ottla_schema::compatibility::Level;
-use ottla_security::internal::http_client;
+use ottla_security::http as http_client;
 use ottla_security::tls::ClientTls;
 use ottla_service::advertised::advertised_host;
 use ottla_service::browsers::AllowedHosts;

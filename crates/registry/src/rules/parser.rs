@@ -1,11 +1,11 @@
 //! Resolves a schema's references and parses it, through a cache of bounded size.
 
 use std::collections::HashMap;
-use std::sync::{Arc, RwLockReadGuard};
+use std::sync::Arc;
 
 use ottla_schema::identity::Reference;
 use ottla_schema::{Dependency, Schema, SchemaError, SchemaType, Strictness, limits, names};
-use ottla_wire::internal::sync::{Mutex, RwLock};
+use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 
 use super::error::{ApiError, Result};
 use super::strict;

@@ -5,7 +5,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use ottla_schema::identity::Guid;
-use ottla_wire::internal::java::hash;
+use ottla_wire::common::java::hash;
 
 use super::version::{SchemaContent, Version};
 

@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use ottla_security::acl::Resource;
 use ottla_security::principal::Principal;
-use ottla_wire::internal::LookupMap;
-use ottla_wire::internal::sync::Mutex;
+use ottla_wire::common::lookup_map::LookupMap;
 use ottla_wire::protocol::acls::{AclOperation, ResourceType};
 use ottla_wire::protocol::error_code::ErrorCode;
+use parking_lot::Mutex;
 
 /// The maximum cache size per connection. Further topics are authorized on every request.
 const MAX_BYTES: usize = 256 << 10;

@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 use ottla_log::storage::dir_health::DirHealth;
 use ottla_replication::partition::leader_wait::LeaderWaitBudget;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::sync::Mutex;
-use ottla_wire::protocol::api_key::{Api, ApiKey};
+use ottla_wire::protocol::api_key::ApiKey;
 use ottla_wire::protocol::messages::api_versions_response::ApiVersion;
+use parking_lot::Mutex;
 use tokio::sync::SemaphorePermit;
 use tokio::task::AbortHandle;
 
@@ -23,10 +23,7 @@ use ottla_security::security_protocol::SecurityProtocol;
 /// connection are shared.
 #[derive(Clone, Debug)]
 pub struct RequestContext {
-    #[doc(hidden)]
-    pub api: Api,
-    /// The request's API key, or [`ApiKey::LATER`] for APIs newer than Kafka 4.3.
-    pub api_key: ApiKey,
+    pub api: ApiKey,
     pub api_version: i16,
     pub correlation_id: i32,
     /// The client id from the request header. Some clients send null.
@@ -34,34 +31,27 @@ pub struct RequestContext {
     pub client_address: SocketAddr,
     /// The name of the listener that accepted the connection, such as `PLAINTEXT`.
     pub listener_name: Arc<str>,
-    #[doc(hidden)]
     pub listener_kind: ListenerKind,
     /// The APIs that the listener serves, sorted by key.
-    #[doc(hidden)]
     pub served_apis: &'static [ApiVersion],
     pub principal: Arc<Principal>,
-    #[doc(hidden)]
     pub security_protocol: SecurityProtocol,
     /// Whether the client authenticated with a delegation token.
-    #[doc(hidden)]
     pub token_authenticated: bool,
     pub connection: Arc<ConnectionFacts>,
     /// The size of the request without its length field.
     pub request_bytes: usize,
     /// The request's quota usage, or `None` if no quotas are configured.
-    #[doc(hidden)]
     pub account: Option<Arc<QuotaUsage>>,
     /// How long the request has waited for other replicas or for data so far.
     pub waited: Waited,
     /// Set for a request forwarded to this controller. The flag becomes true if this node is not
     /// the active controller, which the Envelope must then report.
-    #[doc(hidden)]
     pub forwarded: Option<Arc<AtomicBool>>,
 }
 
 /// The client and listener details shared by all requests on a connection.
 #[derive(Clone, Debug)]
-#[doc(hidden)]
 pub struct Peer {
     pub address: SocketAddr,
     pub listener_name: Arc<str>,
@@ -77,7 +67,6 @@ pub struct Peer {
 
 /// Whether a listener is a broker listener or is listed in `controller.listener.names`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum ListenerKind {
     Broker,
     Controller,
@@ -107,7 +96,6 @@ impl Clone for Waited {
 }
 
 impl RequestContext {
-    #[doc(hidden)]
     pub fn exempt_from_quotas(&self) {
         self.account.iter().for_each(|account| account.exempt());
     }
@@ -129,78 +117,63 @@ pub struct ConnectionFacts {
     software: OnceLock<(String, String)>,
     /// The client instance id for telemetry (KIP-714).
     telemetry_instance: Mutex<Option<Uuid>>,
-    #[doc(hidden)]
     pub rights: PermissionCache,
-    #[doc(hidden)]
     pub leader_wait_budget: LeaderWaitBudget,
     /// Whether the latest request is an appended Produce that awaits fsync or replication.
     produce_waits: AtomicBool,
     /// Whether a Produce has timed out on a stalled disk before its append.
-    #[doc(hidden)]
     pub has_skipped_append: AtomicBool,
     /// The first disk that had no space for a Produce. It takes no more records of this connection.
-    #[doc(hidden)]
     pub full_disk: OnceLock<Arc<DirHealth>>,
     /// The share of the broker's budget for cold reads that a Fetch holds until it is sent.
-    #[doc(hidden)]
     pub loaded_bytes: Mutex<Vec<SemaphorePermit<'static>>>,
     /// Whether the newest Fetch came from a follower.
     fetches_as_follower: AtomicBool,
     /// Set during a request that may remove the connection's own user: whether to close the
     /// connection after the response.
-    #[doc(hidden)]
     pub postponed_close: Mutex<Option<bool>>,
 }
 
 impl ConnectionFacts {
     /// Registers the task that serves the connection.
-    #[doc(hidden)]
     pub fn begin(&self, now: Instant, task: AbortHandle) {
         self.last_used.lock().get_or_insert(now);
         let _ = self.task.set(task);
     }
 
     /// Updates the connection's last-used time.
-    #[doc(hidden)]
     pub fn used(&self, at: Instant) {
         *self.last_used.lock() = Some(at);
     }
 
-    #[doc(hidden)]
     pub fn set_produce_waits(&self, waits: bool) {
         self.produce_waits.store(waits, Ordering::Relaxed);
     }
 
-    #[doc(hidden)]
     pub fn produce_waits(&self) -> bool {
         self.produce_waits.load(Ordering::Relaxed)
     }
 
-    #[doc(hidden)]
     pub fn set_fetches_as_follower(&self, is_follower: bool) {
         self.fetches_as_follower
             .store(is_follower, Ordering::Relaxed);
     }
 
-    #[doc(hidden)]
     pub fn fetches_as_follower(&self) -> bool {
         self.fetches_as_follower.load(Ordering::Relaxed)
     }
 
-    #[doc(hidden)]
     pub fn last_used(&self) -> Option<Instant> {
         *self.last_used.lock()
     }
 
     /// Ends the connection, even during a request. Returns false if it has already ended.
-    #[doc(hidden)]
     pub fn close(&self) -> bool {
         let open = self.task.get().filter(|task| !task.is_finished());
         open.inspect(|task| task.abort()).is_some()
     }
 
     /// Like [`ConnectionFacts::close`], but lets a request that changes users send its response.
-    #[doc(hidden)]
     pub fn close_unless_postponed(&self) -> bool {
         match &mut *self.postponed_close.lock() {
             Some(is_due) => {
@@ -212,7 +185,6 @@ impl ConnectionFacts {
     }
 
     /// Sets the client's name and version. Only the first call has an effect, as in Kafka.
-    #[doc(hidden)]
     pub fn set_software(&self, name: &str, version: &str) {
         let _ = self.software.set((name.to_owned(), version.to_owned()));
     }
@@ -224,12 +196,10 @@ impl ConnectionFacts {
             .map_or(("unknown", "unknown"), |(name, version)| (name, version))
     }
 
-    #[doc(hidden)]
     pub fn set_telemetry_instance(&self, id: Uuid) {
         *self.telemetry_instance.lock() = Some(id);
     }
 
-    #[doc(hidden)]
     pub fn telemetry_instance(&self) -> Option<Uuid> {
         *self.telemetry_instance.lock()
     }

@@ -3,7 +3,7 @@
 //! Tokio monomorphizes its task code for each spawned type. Boxing costs two allocations, so
 //! per-request tasks that access no partition are spawned directly.
 
-use ottla_log::internal::Task;
+use ottla_log::workers::Task;
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 

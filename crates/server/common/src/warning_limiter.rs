@@ -1,6 +1,6 @@
 //! Rate-limits client-triggered warnings, so that no client can flood the log.
 
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 
 const MAX_PER_PERIOD: u32 = 10;
 const PERIOD_MS: u64 = 10_000;

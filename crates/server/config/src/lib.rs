@@ -14,16 +14,13 @@ mod broker;
 mod client_metrics;
 pub mod documentation;
 mod effect;
-#[doc(hidden)]
 pub mod formatting;
 mod group;
 pub mod rules;
 mod setting;
-#[doc(hidden)]
 pub mod settings;
 pub mod synonyms;
 mod topic;
-#[doc(hidden)]
 pub mod unapplied;
 mod validator;
 mod value;
@@ -119,7 +116,6 @@ impl Definition {
     }
 
     /// Returns the default as it is written in the table, if there is one.
-    #[doc(hidden)]
     pub fn default_text(&self) -> Option<&'static str> {
         match self.default {
             DefaultValue::Text(text) => Some(text),

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_wire::internal::java::regex::Regex;
+use ottla_wire::common::java::regex::Regex;
 
 use super::value::TypedValues;
 use super::{ConfigError, ConfigValues, client_metrics, group, topic};
@@ -74,7 +74,6 @@ pub fn compaction_lags(values: &ConfigValues) -> Result<(), ConfigError> {
 ///
 /// `prefix` is `log.` for a broker's configs. `retentions` has the units `ms` and `bytes`, each
 /// with its whole retention.
-#[doc(hidden)]
 pub fn validate_local_retention(
     values: &ConfigValues,
     prefix: &str,

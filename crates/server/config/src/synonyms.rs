@@ -59,7 +59,6 @@ pub fn without_listener_prefix(name: &str) -> Option<&str> {
 }
 
 /// Returns `sasl.jaas.config` for `listener.name.client.scram-sha-256.sasl.jaas.config`.
-#[doc(hidden)]
 pub fn strip_prefixes(property: &str) -> &str {
     let Some(name) = without_listener_prefix(property) else {
         return property;

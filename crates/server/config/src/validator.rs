@@ -1,8 +1,8 @@
 //! The validators of config values, with the error texts of Kafka's validators. Those for numbers
 //! and strings are shared with the client; those for lists and addresses are here.
 
-use ottla_wire::internal::address::{BracketMode, has_host_characters, split_host_port};
-use ottla_wire::internal::config_def::{Scalar, Validator as Shared};
+use ottla_wire::common::address::{BracketMode, has_host_characters, split_host_port};
+use ottla_wire::protocol::config_def::{Scalar, Validator as Shared};
 
 use super::{ConfigError, ConfigValue};
 

@@ -3,9 +3,9 @@
 
 use std::fmt;
 
-use ottla_wire::internal::config_def::{Scalar, Value};
-use ottla_wire::internal::java;
-pub use ottla_wire::internal::java::number::double as double_text;
+use ottla_wire::common::java;
+pub use ottla_wire::common::java::number::double as double_text;
+use ottla_wire::protocol::config_def::{Scalar, Value};
 
 use super::{ConfigError, ConfigType, ConfigValues};
 
@@ -100,7 +100,6 @@ impl ConfigValue {
     }
 
     /// Returns the value of any integer type, unless it is negative.
-    #[doc(hidden)]
     pub fn as_u64(&self) -> Option<u64> {
         self.as_i64()?.try_into().ok()
     }

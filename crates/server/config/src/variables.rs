@@ -5,7 +5,6 @@
 //! Source: Kafka's `KafkaDockerWrapper`.
 
 use super::settings;
-#[doc(hidden)]
 pub use super::synonyms::strip_prefixes;
 
 /// `KAFKA_` variables that are not properties. They belong to Apache's scripts or to ottla.

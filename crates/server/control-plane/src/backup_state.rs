@@ -1,7 +1,6 @@
 //! The state shared by the backup tasks and the request handlers.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::MutexGuard;
 use std::time::Duration;
 
 use ottla_tiered_storage::backup::tails::LogTails;
@@ -9,7 +8,7 @@ use ottla_tiered_storage::backup::topic::{PrepareLogsRequest, PrepareLogsRespons
 use ottla_tiered_storage::report::BackupReport;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::{info, warn};

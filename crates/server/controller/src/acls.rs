@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use ottla_log::metadata::image::{AccessControlEntry, AclsImage};
 use ottla_log::metadata::record::VersionedRecord;
 use ottla_security::acl::{Acl, Resource, WILDCARD};
-use ottla_security::internal::Network;
+use ottla_security::network::Network;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::acls::{AclOperation, AclPermissionType, PatternType, ResourceType};
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -202,7 +202,6 @@ pub fn describe_acls(acls: &AclsImage, request: DescribeAclsRequest) -> Describe
 }
 
 /// Converts a metadata ACL entry to the authorizer's type.
-#[doc(hidden)]
 pub fn to_acl(entry: &AccessControlEntry) -> Acl {
     Acl {
         resource_type: ResourceType::from_code(entry.resource_type),
@@ -362,12 +361,10 @@ fn filter_error_result(error: ApiError) -> DeleteAclsFilterResult {
 }
 
 /// Returns the error for ACL requests when no authorizer is configured.
-#[doc(hidden)]
 pub fn security_disabled_error() -> ApiError {
     ApiError::new(ErrorCode::SecurityDisabled, "No Authorizer is configured.")
 }
 
-#[doc(hidden)]
 pub fn reject_create_acls(request: &CreateAclsRequest, error: ApiError) -> CreateAclsResponse {
     CreateAclsResponse {
         results: vec![creation_error_result(error); request.creations.len()],
@@ -375,7 +372,6 @@ pub fn reject_create_acls(request: &CreateAclsRequest, error: ApiError) -> Creat
     }
 }
 
-#[doc(hidden)]
 pub fn reject_delete_acls(request: &DeleteAclsRequest, error: ApiError) -> DeleteAclsResponse {
     DeleteAclsResponse {
         filter_results: vec![filter_error_result(error); request.filters.len()],

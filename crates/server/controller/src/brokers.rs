@@ -24,7 +24,7 @@ use ottla_log::metadata::image::{
 use ottla_log::metadata::record::VersionedRecord;
 use ottla_tiered_storage::backup::plan::awaits_restore;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::protocol::error_code::{ErrorCode, LaterErrorCode};
+use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::*;
 
 use super::api_error::ApiError;
@@ -63,7 +63,6 @@ impl BrokerTransition {
 }
 
 /// Returns whether the broker is the partition's leader or in its ISR.
-#[doc(hidden)]
 pub fn serves(partition: &PartitionRegistration, id: i32) -> bool {
     partition.leader == id || (partition.has_leader() && partition.isr.contains(&id))
 }
@@ -384,7 +383,7 @@ impl Controller {
         }
         if !self.image.cluster.controllers.contains_key(&controller_id) {
             let text = format!("Controller ID {controller_id} is not currently registered.");
-            return refuse(LaterErrorCode::ControllerIdNotRegistered.code(), &text);
+            return refuse(ErrorCode::ControllerIdNotRegistered.code(), &text);
         }
 
         let record = UnregisterControllerRecord {
@@ -645,7 +644,6 @@ impl Controller {
     /// Returns the elections missed if the previous controller failed during an unfencing.
     ///
     /// Differs: Kafka leaves these partitions without a leader until the next broker is unfenced.
-    #[doc(hidden)]
     pub fn missed_election_records(&self) -> Vec<VersionedRecord> {
         let mut records = Vec::new();
         self.move_leaders(BrokerTransition::default(), &mut records, |partition| {

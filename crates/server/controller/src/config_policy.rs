@@ -4,12 +4,12 @@
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_log::internal::unapplied::target_broker_id;
 use ottla_log::metadata::image::{ConfigResource, ConfigResourceType};
 use ottla_log::metadata::record::{MetadataRecord, VersionedRecord};
 use ottla_log::metadata::schema::EffectiveConfig;
+use ottla_log::unapplied::target_broker_id;
 use ottla_tiered_storage::records::is_tiering_topic;
-use ottla_wire::internal::java::trim;
+use ottla_wire::common::java::trim;
 use ottla_wire::protocol::messages::ConfigRecord;
 
 use super::Controller;

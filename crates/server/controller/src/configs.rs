@@ -5,11 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_log::internal::unapplied::is_provider_reference;
 use ottla_log::metadata::image::{ConfigResource, ConfigResourceType};
 use ottla_log::metadata::record::{MetadataRecord, VersionedRecord};
-use ottla_wire::common::topic_name;
-use ottla_wire::internal::validation_configs;
+use ottla_log::unapplied::is_provider_reference;
+use ottla_wire::common::{topic_name, validation_configs};
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::*;
 

@@ -96,7 +96,6 @@ impl Decision {
     }
 
     /// Describes the configs that [tier existing topics](Controller::tier_existing_topics).
-    #[doc(hidden)]
     pub fn from_tiered_topics(
         controller: &Controller,
         records: &[VersionedRecord],
@@ -107,7 +106,6 @@ impl Decision {
     }
 
     /// Names the client in the cause, unless the request is one of the nodes' routine ones.
-    #[doc(hidden)]
     pub fn set_requester(&mut self, requester: &str) {
         if self.cause.starts_with(REQUEST_CAUSE) {
             self.cause = format!("{} by {requester}", self.cause);

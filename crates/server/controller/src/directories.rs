@@ -20,7 +20,6 @@ use super::replica_reports::{
 use super::{Controller, ControllerResult, MAX_RECORDS_PER_OPERATION};
 
 /// Returns whether all of a broker's log directories are cordoned.
-#[doc(hidden)]
 pub fn is_cordoned(broker: &BrokerRegistration) -> bool {
     let cordoned = broker.cordoned_directories.as_deref().unwrap_or_default();
     !broker.directories.is_empty() && broker.directories.iter().all(|id| cordoned.contains(id))

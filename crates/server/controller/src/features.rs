@@ -73,7 +73,6 @@ impl Controller {
 
     /// Records whether the Raft layer can upgrade kraft.version now. Returns whether the caller
     /// must perform that upgrade before executing `request`.
-    #[doc(hidden)]
     pub fn prepare_kraft_upgrade(
         &mut self,
         request: &UpdateFeaturesRequest,

@@ -15,16 +15,12 @@ pub mod acls;
 pub mod activation;
 pub mod alter_partition;
 pub mod api_error;
-#[doc(hidden)]
 pub mod balancer;
 pub mod brokers;
-#[doc(hidden)]
 pub mod config_names;
 mod config_policy;
-#[doc(hidden)]
 pub mod config_source;
 pub mod configs;
-#[doc(hidden)]
 pub mod decision;
 pub mod directories;
 pub mod elections;
@@ -36,21 +32,16 @@ pub mod producer_ids;
 pub mod quotas;
 pub mod reassignments;
 pub mod refusal;
-#[doc(hidden)]
 pub mod replica_reports;
 mod restored_topic;
-#[doc(hidden)]
 pub mod schema_validation;
 pub mod scram;
 pub mod sessions;
-#[doc(hidden)]
 pub mod tiering_default;
 pub mod tokens;
-#[doc(hidden)]
 pub mod topic_policy;
 pub mod topics;
 mod user_store;
-#[doc(hidden)]
 pub mod validation_backup;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -147,7 +138,7 @@ pub struct Controller {
     /// Whether topics cannot have the names of Windows' devices.
     reserves_device_names: bool,
     topic_policy: Arc<topic_policy::TopicPolicy>,
-    user_store: Option<Arc<ottla_security::internal::UserStore>>,
+    user_store: Option<Arc<ottla_security::sasl::UserStore>>,
     /// The offset of each broker's last registration.
     registration_offsets: BTreeMap<i32, i64>,
     sessions: sessions::Sessions,
@@ -215,12 +206,10 @@ impl Controller {
 
     /// Rejects new topic names that differ from an existing name only in case. Enabled if this
     /// node's file system is case-insensitive, since the brokers' file systems probably are too.
-    #[doc(hidden)]
     pub fn set_ignores_case(&mut self, ignores_case: bool) {
         self.ignores_case = ignores_case;
     }
 
-    #[doc(hidden)]
     pub fn set_topic_policy(&mut self, policy: Arc<topic_policy::TopicPolicy>) {
         self.topic_policy = policy;
     }
@@ -444,7 +433,7 @@ impl Controller {
         let value = self
             .schema
             .effective_topic_value(name, topic, broker, cluster)?;
-        Some(ottla_wire::internal::java::trim(&value).to_owned())
+        Some(ottla_wire::common::java::trim(&value).to_owned())
     }
 }
 

@@ -98,7 +98,6 @@ operations! {
     AlterUserScramCredentials(AlterUserScramCredentialsRequest)
         -> AlterUserScramCredentialsResponse,
     AssignReplicasToDirs(AssignReplicasToDirsRequest) -> AssignReplicasToDirsResponse,
-    #[doc(hidden)]
     Balance(BalancerStep) -> BalancerOutcome,
     BrokerHeartbeat(BrokerHeartbeatRequest) -> BrokerHeartbeatResponse,
     BrokerRegistration(BrokerRegistrationRequest) -> BrokerRegistrationResponse,

@@ -19,7 +19,6 @@ pub trait Refuse: Request {
     fn refuse(&self, code: ErrorCode) -> Self::Response;
 }
 
-#[doc(hidden)]
 pub fn text(code: ErrorCode) -> Option<String> {
     Some(code.message().to_owned())
 }

@@ -287,7 +287,6 @@ impl Controller {
     }
 
     /// Returns when [`Controller::elect_unclean_leaders`] must run for the elections that wait.
-    #[doc(hidden)]
     pub fn next_report_deadline_ms(&self) -> Option<u64> {
         self.report_deadlines.values().min().copied()
     }

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use ottla_wire::common::topic_name;
-use ottla_wire::internal::validation_configs::{KEY_CONFIGS, VALUE_CONFIGS};
+use ottla_wire::common::validation_configs::{KEY_CONFIGS, VALUE_CONFIGS};
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::Controller;
@@ -117,7 +117,6 @@ pub fn is_exempt(topic: &str) -> bool {
 
 impl Controller {
     /// Sets the other current voters, since the metadata also lists former controllers.
-    #[doc(hidden)]
     pub fn set_other_voters(&mut self, ids: Vec<i32>) {
         self.other_voters = ids;
     }

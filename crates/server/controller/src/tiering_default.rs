@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_log::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage, TopicImage};
 use ottla_log::metadata::record::VersionedRecord;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::validation_configs;
+use ottla_wire::common::validation_configs;
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::Controller;
@@ -135,7 +135,6 @@ impl Controller {
 
     /// Returns the records that apply the default to topics from before it, so that the backup
     /// covers them. A topic waits until all its replicas have the bucket, or they would go offline.
-    #[doc(hidden)]
     pub fn tier_existing_topics(&self) -> Vec<VersionedRecord> {
         let mut records = Vec::new();
         for topic in self.image.topics.iter() {

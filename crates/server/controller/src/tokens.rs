@@ -21,21 +21,15 @@ const MAX_REMOVALS_PER_SWEEP: usize = 1000;
 /// A delegation token request, with the principal, time and configs needed to handle it.
 #[derive(Clone, PartialEq)]
 pub struct TokenOperation<Q> {
-    #[doc(hidden)]
     pub request: Q,
-    #[doc(hidden)]
     pub requester: Principal,
     /// The current wall-clock time.
-    #[doc(hidden)]
     pub now_ms: i64,
     /// `None` if tokens are turned off.
-    #[doc(hidden)]
     pub key: Option<TokenKey>,
     /// `delegation.token.max.lifetime.ms`.
-    #[doc(hidden)]
     pub max_lifetime_ms: i64,
     /// `delegation.token.expiry.time.ms`.
-    #[doc(hidden)]
     pub renew_period_ms: i64,
 }
 
@@ -51,7 +45,6 @@ impl<Q> fmt::Debug for TokenOperation<Q> {
 /// An operation that removes the tokens that have expired at a given wall-clock time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TokenSweep {
-    #[doc(hidden)]
     pub now_ms: i64,
 }
 
@@ -238,7 +231,6 @@ impl Controller {
 }
 
 /// Returns the owner of the requested token.
-#[doc(hidden)]
 pub fn owner(request: &CreateDelegationTokenRequest, requester: &Principal) -> Principal {
     match request.owner_principal_name.as_deref() {
         None | Some("") => requester.clone(),

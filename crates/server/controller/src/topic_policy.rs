@@ -8,9 +8,9 @@
 
 use std::collections::BTreeMap;
 
-use ottla_log::internal::settings;
 use ottla_log::metadata::config::{ConfigError, ConfigValue};
 use ottla_log::metadata::image::MetadataImage;
+use ottla_log::settings;
 use ottla_tiered_storage::records::is_tiering_topic;
 use ottla_wire::common::pattern::Pattern;
 use ottla_wire::common::topic_name;

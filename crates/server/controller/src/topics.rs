@@ -826,7 +826,6 @@ fn name_collision_error(name: &str, existing: &str) -> ApiError {
     )
 }
 
-#[doc(hidden)]
 pub fn failed(name: &str, error: ApiError) -> CreatableTopicResult {
     CreatableTopicResult {
         name: name.to_owned(),
@@ -856,7 +855,6 @@ fn split_duplicates<T: Copy + Ord>(items: &[T]) -> (Vec<T>, BTreeSet<T>) {
 }
 
 /// Returns the items that occur more than once. The controller rejects duplicate topics.
-#[doc(hidden)]
 pub fn find_duplicates<T: Clone + Ord>(items: impl Iterator<Item = T>) -> BTreeSet<T> {
     let mut seen = BTreeSet::new();
     items.filter(|item| !seen.insert(item.clone())).collect()

@@ -4,26 +4,23 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_log::metadata::record::VersionedRecord;
-use ottla_security::internal::{NODE_USER, UserStore};
-use ottla_security::sasl::ScramUser;
+use ottla_security::sasl::{NODE_USER, ScramUser, UserStore};
 use ottla_wire::common::scram::Mechanism;
-use ottla_wire::internal::user_store::{is_marker, marker_name};
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::{AlterUserScramCredentialsRequest, UserScramCredentialRecord};
+use ottla_wire::protocol::user_store::{is_marker, marker_name};
 
 use super::Controller;
 use super::api_error::ApiError;
 use super::scram::credential_removal;
 
 impl Controller {
-    #[doc(hidden)]
     pub fn set_user_store(&mut self, store: Option<Arc<UserStore>>) {
         self.user_store = store;
     }
 
     /// Returns the records that apply new revocations, and that remove imported passwords which the
     /// certificate directory no longer has. Replay them before [`Controller::user_import_records`].
-    #[doc(hidden)]
     pub fn user_revocation_records(&self) -> Vec<VersionedRecord> {
         let Some(store) = self
             .user_store
@@ -61,7 +58,6 @@ impl Controller {
 
     /// Returns the records that import new generated passwords. A user who already has a SCRAM
     /// password keeps both until the next change, because clients may use either.
-    #[doc(hidden)]
     pub fn user_import_records(&self) -> Vec<VersionedRecord> {
         let Some(store) = self
             .user_store

@@ -19,7 +19,7 @@ use ottla_log::metadata::delta::MetadataDelta;
 use ottla_log::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage, TopicImage};
 use ottla_log::metadata::record::{MetadataRecord, VersionedRecord};
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::validation_configs;
+use ottla_wire::common::validation_configs;
 use ottla_wire::protocol::messages::ConfigRecord;
 
 use super::Controller;
@@ -197,7 +197,6 @@ impl Controller {
 
     /// Returns the records that resynchronize configs and backups after a Kafka or older ottla
     /// controller. The records are independent, and do not change the result of [`topic_configs`].
-    #[doc(hidden)]
     pub fn reconcile_backups(&self) -> Vec<VersionedRecord> {
         let mut records = Vec::new();
         for (resource, configs) in self.image.configs.iter() {

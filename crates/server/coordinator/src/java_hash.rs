@@ -1,7 +1,7 @@
 //! Java's string hash, with which Kafka maps groups to partitions and breaks assignor ties.
 
-use ottla_wire::internal::java::hash;
-pub use ottla_wire::internal::java::hash::hash_code;
+use ottla_wire::common::java::hash;
+pub use ottla_wire::common::java::hash::hash_code;
 
 /// Returns the key's bucket in a default-sized Java `HashMap`, and so its iteration order.
 pub fn bucket(text: &str) -> u32 {

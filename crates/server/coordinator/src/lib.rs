@@ -34,10 +34,16 @@
 //! coordinator histories without a disk.
 
 pub mod group;
-#[doc(hidden)]
-pub mod internal;
 pub mod java_hash;
 pub mod runtime;
 pub mod share;
 pub mod timers;
 pub mod transaction;
+
+pub use self::group::committed::{describe_group, list_groups};
+pub use self::group::expiry::TopicRetention;
+pub use self::group::streams::describe::{describe_streams_group, update_topology_description};
+pub use self::group::streams::settings::StreamsSettings;
+pub use self::runtime::reads::View;
+pub use self::transaction::confirmation::confirm_leadership_on_error;
+pub use self::transaction::lost_state::{LossCheck, PartitionProducer};

@@ -21,17 +21,17 @@ mod tests;
 
 use std::collections::HashMap;
 use std::future::Future;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
-use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_log::internal::Task;
+use ottla_log::workers::Task;
+use ottla_wire::common::backoff::Backoff;
 use ottla_wire::common::clock::Clock;
-use ottla_wire::internal::Backoff;
-use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::codec::EncodeError;
 use ottla_wire::protocol::error_code::ErrorCode;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use super::timers::Now;
@@ -124,7 +124,6 @@ pub trait Shard: Send + 'static {
 
     /// Whether brokers call this shard for many clients in one request. A delay would hold up all
     /// of them, so a call fails at once while the partition is below its minimum ISR.
-    #[doc(hidden)]
     const SERVES_BROKERS: bool = false;
 
     /// Returns a record's key and value for the log.
@@ -159,7 +158,6 @@ pub trait Shard: Send + 'static {
 
     /// Copies state that is not in the log, such as cluster metadata, from the live shard `latest`
     /// into this committed copy.
-    #[doc(hidden)]
     fn copy_context(&mut self, latest: &Self)
     where
         Self: Sized,
@@ -255,14 +253,12 @@ pub trait PartitionWriter: Send + Sync + 'static {
     ) -> impl Future<Output = Result<(), ErrorCode>> + Send;
 
     /// Returns whether too few replicas are in sync for a commit.
-    #[doc(hidden)]
     fn is_below_min_isr(&self, partition: i32) -> bool {
         let _ = partition;
         false
     }
 
     /// Returns whether another broker has taken over, even if the metadata does not show it yet.
-    #[doc(hidden)]
     fn is_deposed(&self, partition: i32) -> bool {
         let _ = partition;
         false
@@ -277,7 +273,6 @@ pub trait PartitionLoader: Send + Sync + 'static {
 
     /// Like [`PartitionLoader::load`], but reads from `offset` (0 for the log start) to the high
     /// watermark. Returns the high watermark.
-    #[doc(hidden)]
     fn load_committed(
         &self,
         partition: i32,
@@ -289,7 +284,6 @@ pub trait PartitionLoader: Send + Sync + 'static {
     }
 
     /// Returns whether this broker hosts the partition but its log is missing or damaged.
-    #[doc(hidden)]
     fn lacks_log(&self, partition: i32) -> bool {
         let _ = partition;
         false
@@ -642,7 +636,6 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> Runtime<S, W> {
     }
 
     /// Reads at the high watermark, falling back to [`Runtime::read`] on a `None` result.
-    #[doc(hidden)]
     pub async fn read_committed<T: Send + 'static>(
         &self,
         partition: i32,

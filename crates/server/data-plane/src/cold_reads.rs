@@ -10,7 +10,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_log::internal::cold_reads::{Load, ReadScope, defer_cold_read};
+use ottla_log::storage::log::cold_reads::{Load, ReadScope, defer_cold_read};
 use ottla_replication::partition::Partition;
 use tokio::sync::{Semaphore, SemaphorePermit};
 

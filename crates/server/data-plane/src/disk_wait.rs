@@ -3,7 +3,7 @@
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use ottla_log::internal::is_any_stalled;
+use ottla_log::storage::is_any_stalled;
 use ottla_replication::partition::Partition;
 use ottla_wire::protocol::error_code::ErrorCode;
 use tokio::time::{Instant, timeout_at};

@@ -16,7 +16,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use ottla_server_common::quota_usage::TimedFuture;
 use ottla_server_common::request_context::{ListenerKind, Peer, RequestContext, Waited};
-use ottla_wire::protocol::api_key::{Api, ApiKey};
+use ottla_wire::protocol::api_key::ApiKey;
 use ottla_wire::protocol::codec::{DecodeError, Reader};
 use ottla_wire::protocol::frame;
 use ottla_wire::protocol::messages::api_versions_response::ApiVersion;
@@ -43,15 +43,12 @@ impl ThrottledReply {
 
 /// An entry in the table of supported APIs.
 pub struct ServedApi {
-    pub api: Api,
-    /// The same as `api.key()`.
-    pub key: ApiKey,
+    pub api: ApiKey,
     /// The range of supported versions.
     pub min: i16,
     pub max: i16,
     /// Decodes a body and drops the result. The fuzz targets use this.
     pub check: fn(Bytes, i16) -> Result<(), DecodeError>,
-    #[doc(hidden)]
     pub handler: Handler,
 }
 
@@ -102,7 +99,7 @@ impl ListenerApis {
     }
 
     /// A linear search is fastest, because Produce and Fetch have the first two keys.
-    fn find(&self, api: Api) -> Option<&'static ServedApi> {
+    fn find(&self, api: ApiKey) -> Option<&'static ServedApi> {
         self.apis.iter().copied().find(|served| served.api == api)
     }
 }
@@ -165,7 +162,7 @@ fn reject_version(
     api: &ServedApi,
     ctx: &mut RequestContext,
 ) -> Result<ThrottledReply, DispatchError> {
-    if ctx.api != Api::ApiVersions {
+    if ctx.api != ApiKey::ApiVersions {
         node.metrics
             .requests
             .unsupported_versions
@@ -184,7 +181,7 @@ fn reject_version(
 
 fn unsupported(ctx: &RequestContext) -> DispatchError {
     DispatchError::UnsupportedVersion {
-        key: ctx.api_key,
+        key: ctx.api,
         version: ctx.api_version,
     }
 }
@@ -228,7 +225,7 @@ fn read_header(
             bytes: request_bytes,
         });
     };
-    let api = Api::from_code(key).ok_or(DispatchError::UnknownKey {
+    let api = ApiKey::from_code(key).ok_or(DispatchError::UnknownKey {
         key,
         version: api_version,
     })?;
@@ -237,7 +234,6 @@ fn read_header(
 
     let ctx = RequestContext {
         api,
-        api_key: api.key(),
         api_version,
         correlation_id: header.correlation_id,
         client_id: header.client_id,

@@ -55,19 +55,19 @@
 
 use std::collections::hash_map::Entry;
 use std::net::IpAddr;
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 
 use ottla_log::storage::log::FetchIsolation;
 use ottla_replication::leader_session::INTERRUPT_FETCH_EPOCH;
 use ottla_replication::waiters::Waiter;
 use ottla_replication::waiters::dirty_partitions::{DirtyPartitions, Watch, WatchGuard};
 use ottla_security::principal::Principal;
+use ottla_wire::common::lookup_map::LookupMap;
 use ottla_wire::common::random::Random;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::LookupMap;
-use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::fetch_response::PartitionData;
+use parking_lot::{Mutex, MutexGuard};
 
 const NO_SESSION: i32 = 0;
 /// The session epoch that requests a new session.

@@ -10,9 +10,9 @@ pub mod mock;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_client::conn::{ConnectionOptions, RequestError};
-use ottla_client::nodes::{NodeConnections, NodeCredentials, NodeError, Purpose};
-use ottla_client::outage_log::OutageLog;
+use ottla_client_core::conn::{ConnectionOptions, RequestError};
+use ottla_client_core::nodes::{NodeConnections, NodeCredentials, NodeError, Purpose};
+use ottla_client_core::outage_log::OutageLog;
 use ottla_control_plane::config::BrokerConfig;
 use ottla_log::metadata::cache::MetadataCache;
 use ottla_log::metadata::image::MetadataImage;
@@ -168,7 +168,6 @@ impl InterBrokerClient {
     }
 
     /// Sends a slow request, which would delay others on a shared connection.
-    #[doc(hidden)]
     pub async fn call_on_new_connection<R: Request>(
         &self,
         broker: i32,

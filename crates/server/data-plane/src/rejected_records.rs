@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 
 use ottla_server_common::request_context::RequestContext;
 use ottla_wire::common::escape;
-use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::error_code::ErrorCode;
+use parking_lot::Mutex;
 
 const WARNING_WINDOW_MS: u64 = 60_000;
 /// The maximum number of warnings per period.

@@ -22,9 +22,9 @@ pub enum DispatchError {
     Short { bytes: usize },
     #[error("unknown API key {key} (version {version})")]
     UnknownKey { key: i16, version: i16 },
-    #[error("{} version {version} is not served", api_name(*key))]
+    #[error("{} version {version} is not served", key.name())]
     UnsupportedVersion { key: ApiKey, version: i16 },
-    #[error("malformed {} request, version {version}: {source}", api_name(*key))]
+    #[error("malformed {} request, version {version}: {source}", key.name())]
     Malformed {
         key: ApiKey,
         version: i16,
@@ -32,20 +32,12 @@ pub enum DispatchError {
     },
     #[error("malformed request header: {0}")]
     MalformedHeader(DecodeError),
-    #[error("a response to {} version {version} could not be encoded: {source}", api_name(*key))]
+    #[error("a response to {} version {version} could not be encoded: {source}", key.name())]
     Unencodable {
         key: ApiKey,
         version: i16,
         source: EncodeError,
     },
-}
-
-fn api_name(key: ApiKey) -> &'static str {
-    if key == ApiKey::LATER {
-        "Envelope (or an API newer than Kafka 4.3)"
-    } else {
-        key.name()
-    }
 }
 
 /// Converts a handler's return value into a reply.
@@ -61,10 +53,10 @@ pub trait IntoReply {
 
 impl<M: Message> IntoReply for M {
     fn into_reply(self, ctx: &RequestContext) -> Result<Reply, DispatchError> {
-        frame::encode_response(ctx.correlation_id, ctx.api_key, &self, ctx.api_version)
+        frame::encode_response(ctx.correlation_id, ctx.api, &self, ctx.api_version)
             .map(Reply::Frame)
             .map_err(|source| DispatchError::Unencodable {
-                key: ctx.api_key,
+                key: ctx.api,
                 version: ctx.api_version,
                 source,
             })

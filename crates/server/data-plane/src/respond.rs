@@ -52,7 +52,7 @@ pub fn respond<'a, S: HandlerState, R: Message, F: Future<Output: IntoReply> + S
 /// few after a Metadata request for all topics.
 pub fn decode_request<R: Message>(ctx: &RequestContext, body: Bytes) -> Result<R, DispatchError> {
     R::decode(&mut Reader::new(body), ctx.api_version).map_err(|source| DispatchError::Malformed {
-        key: ctx.api_key,
+        key: ctx.api,
         version: ctx.api_version,
         source,
     })

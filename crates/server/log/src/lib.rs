@@ -2,11 +2,11 @@
 //! metadata log (KRaft), and [`metadata`] builds the cluster's metadata from its records.
 //!
 //! A crate of its own because the tools that read a data directory need it without the broker.
-//! Programs use it as `ottla::storage`, `ottla::raft` and `ottla::metadata`.
 
-#[doc(hidden)]
-pub mod internal;
 pub mod metadata;
 pub mod raft;
+pub mod start_check;
 pub mod storage;
-mod workers;
+pub mod workers;
+
+pub use ottla_config::{settings, unapplied};

@@ -7,10 +7,10 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use ottla_client::{ClientConfig, ClientKind};
+use ottla_client_core::{ClientConfig, ClientKind};
 use ottla_data_plane::context::Node;
 use ottla_service::endpoint::Pending;
-use ottla_wire::internal::notices::{ABOUT_TO_STOP, Notice};
+use ottla_wire::protocol::notices::{ABOUT_TO_STOP, Notice};
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};

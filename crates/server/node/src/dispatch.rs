@@ -245,8 +245,7 @@ pub static SERVED: &[ServedApi] = &[
 /// Returns the row for the API whose request is `R`.
 const fn api<R: Request>(versions: RangeInclusive<i16>, handler: Handler) -> ServedApi {
     ServedApi {
-        api: R::API,
-        key: R::API.key(),
+        api: R::KEY,
         min: *versions.start(),
         max: *versions.end(),
         check: |body, version| R::decode(&mut Reader::new(body), version).map(drop),
@@ -309,26 +308,26 @@ pub(crate) fn apis_on(kind: ListenerKind) -> &'static ListenerApis {
 
 #[cfg(test)]
 mod tests {
-    use ottla_wire::protocol::api_key::Api;
+    use ottla_wire::protocol::api_key::ApiKey;
 
     use super::*;
 
     #[test]
     fn only_brokers_serve_records() {
-        let serves = |kind, key: Api| {
+        let serves = |kind, key: ApiKey| {
             apis_on(kind)
                 .versions
                 .iter()
                 .any(|api| api.api_key == key.code())
         };
-        for key in [Api::Produce, Api::Metadata] {
+        for key in [ApiKey::Produce, ApiKey::Metadata] {
             assert!(
                 serves(ListenerKind::Broker, key) && !serves(ListenerKind::Controller, key),
                 "{key:?}"
             );
         }
         for kind in [ListenerKind::Broker, ListenerKind::Controller] {
-            assert!(serves(kind, Api::CreateTopics), "{kind:?}");
+            assert!(serves(kind, ApiKey::CreateTopics), "{kind:?}");
         }
     }
 }

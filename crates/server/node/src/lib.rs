@@ -23,51 +23,26 @@ mod quorum_parts;
 mod service_states;
 mod tier_report;
 
-#[doc(hidden)]
 pub use node::container;
 pub use node::temporary::TemporaryBroker;
 pub use node::{serve, server};
 
-/// Internal items for the `ottla` executable. Not public API: they may change in any release.
-#[doc(hidden)]
-pub mod internal {
-    use std::ffi::OsString;
-    use std::process::ExitCode;
+pub use ottla_service::colocated::{ColocatedService, child};
 
-    pub use ottla_service::colocated::{ColocatedService, child};
+pub use crate::can_stop::set_stop_check;
+pub use crate::node::serve::check::check_start;
 
-    pub use crate::can_stop::set_stop_check;
-    use crate::node::serve;
-    use crate::node::serve::ReadTopics;
-    pub use crate::node::serve::check::check_start;
+/// The interfaces through which the executable supplies schema validation to a node.
+pub mod schema_validation {
+    pub use ottla_control_plane::schema_validation::validator::{
+        SchemaCheck, TopicValidator, ValidationAttempt, Validator, ValidatorFactory,
+    };
+    pub use ottla_controller::schema_validation::{Rule, Strategy, ValidationRules};
+}
 
-    /// The interfaces through which the executable supplies schema validation to a node.
-    pub mod schema_validation {
-        pub use ottla_control_plane::schema_validation::validator::{
-            SchemaCheck, TopicValidator, ValidationAttempt, Validator, ValidatorFactory,
-        };
-        pub use ottla_controller::schema_validation::{Rule, Strategy, ValidationRules};
-    }
-
-    /// Returns the hidden subcommand with which a node runs a co-located service.
-    pub fn service_command() -> clap::Command {
-        clap::Command::new(child::COMMAND)
-            .about("Run a service for the node that has started this process")
-            .hide(true)
-    }
-
-    /// Returns the [`serve::command`] definition, with a `--with` option for `services`.
-    pub fn serve_command(services: &[ColocatedService]) -> clap::Command {
-        serve::command_with(services)
-    }
-
-    /// Runs [`serve::main`] with support for `--with` services, schema validation and topics files.
-    pub fn serve_main(
-        args: Vec<OsString>,
-        services: &[ColocatedService],
-        open_validator: schema_validation::ValidatorFactory,
-        read_topics: ReadTopics,
-    ) -> ExitCode {
-        serve::main_with(args, services, open_validator, read_topics)
-    }
+/// Returns the hidden subcommand with which a node runs a co-located service.
+pub fn service_command() -> clap::Command {
+    clap::Command::new(child::COMMAND)
+        .about("Run a service for the node that has started this process")
+        .hide(true)
 }

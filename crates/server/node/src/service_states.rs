@@ -4,7 +4,8 @@
 use std::sync::LazyLock;
 
 use ottla_service::exposition::{Exposition, Labels};
-use ottla_wire::internal::service_report::{self, QueryFinding, ServiceReport, State};
+use ottla_wire::protocol::service_report;
+use ottla_wire::protocol::service_report::{QueryFinding, ServiceReport, State};
 use tokio::sync::watch;
 
 /// The environment variable that tells a node to read service states from standard input.

@@ -7,8 +7,9 @@
 
 use std::sync::Arc;
 
-use ottla_log::internal::{is_any_stalled, run_unless_stalled, validation};
 use ottla_log::storage::inflate::{BatchInspection, InflaterPool};
+use ottla_log::storage::is_any_stalled;
+use ottla_log::workers::run_unless_stalled;
 use ottla_wire::common::clock::Clock;
 use ottla_wire::protocol::batch::BatchView;
 use ottla_wire::protocol::compression::Compression;
@@ -48,7 +49,6 @@ impl AppendQueue {
     }
 
     /// Sets whether to trust a compressed batch's header without decompressing its records.
-    #[doc(hidden)]
     pub fn with_trusted_headers(self, trusts_compressed_batches: bool) -> AppendQueue {
         AppendQueue {
             trusts_compressed_batches,
@@ -57,7 +57,6 @@ impl AppendQueue {
     }
 
     /// Frees the decoders that are not in use. Called about once a second.
-    #[doc(hidden)]
     pub fn release_decoders(&self) {
         self.inflaters.release();
     }
@@ -74,18 +73,16 @@ impl AppendQueue {
     }
 
     /// Decompresses a batch up to a limit, and passes it to `read` if it fit.
-    #[doc(hidden)]
     pub fn inflate(
         &self,
         batch: &BatchView<'_>,
         read: &mut dyn FnMut(&BatchView<'_>),
     ) -> BatchInspection {
-        validation::inspect_and_read(&self.inflaters, batch, read)
+        self.inflaters.inspect_and_read(batch, Some(read))
     }
 
     /// Like [`AppendQueue::run`], but passes the batch inspection to `append`. `known` is an
     /// earlier result of [`AppendQueue::inflate`], if any.
-    #[doc(hidden)]
     pub async fn run_inspected<T>(
         &self,
         partition: &Partition,
@@ -155,7 +152,6 @@ impl AppendQueue {
     }
 
     /// Waits for a permit, and runs `append` while other threads take over this thread's tasks.
-    #[doc(hidden)]
     pub async fn run_heavy<T>(&self, append: impl FnOnce() -> T) -> T {
         // Appends to a hung disk may hold all permits, so stop waiting if a disk stalls.
         let _permit = Box::pin(run_unless_stalled(is_any_stalled, self.permits.acquire())).await;

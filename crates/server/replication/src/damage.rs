@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use ottla_log::internal::damage::report::{DamageReport, DamagedRange};
-use ottla_log::internal::damage::{DamageStats, subscribe_to_damage};
+use ottla_log::storage::damage::report::{DamageReport, DamagedRange};
+use ottla_log::storage::damage::{DamageStats, subscribe_to_damage};
 use ottla_log::storage::log_dirs::LogDirs;
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
 /// How long repaired corruption is still reported, because it hints at a failing disk.
@@ -24,13 +24,10 @@ struct RepairStatus {
 pub struct Repairs {
     statuses: Mutex<BTreeMap<TopicPartition, RepairStatus>>,
     /// The partitions that were loaded with unexplained gaps, until the node takes them to check.
-    #[doc(hidden)]
     pub logs_with_gaps: Mutex<Vec<TopicPartition>>,
     /// Whether a task takes `logs_with_gaps`, so that followers can wait for it.
-    #[doc(hidden)]
     pub fills_holes: AtomicBool,
     /// Notified when a follower begins to fill an empty compacted log.
-    #[doc(hidden)]
     pub first_copy_began: Notify,
     pub repaired: AtomicU64,
     pub scrubbed_bytes: AtomicU64,

@@ -7,9 +7,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ottla_log::internal::Task;
 use ottla_log::storage::errors::AppendError;
-use ottla_wire::internal::LookupMap;
+use ottla_log::workers::Task;
+use ottla_wire::common::lookup_map::LookupMap;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::fetch_response::PartitionData;
 use ottla_wire::protocol::records::Records;

@@ -30,18 +30,17 @@
 //!   later.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, MutexGuard, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use ottla_client::conn::Connection;
-use ottla_client::nodes::{NodeConnections, Purpose};
-use ottla_client::outage_log::OutageLog;
-use ottla_log::internal::Task;
+use ottla_client_core::conn::Connection;
+use ottla_client_core::nodes::{NodeConnections, Purpose};
+use ottla_client_core::outage_log::OutageLog;
 use ottla_log::metadata::image::BrokerRegistration;
 use ottla_log::storage::dir_health::DirHealth;
 use ottla_log::storage::log::{EARLIEST_TIMESTAMP, LATEST_TIMESTAMP};
+use ottla_log::workers::Task;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::codec::Request;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::fetch_request::ReplicaState;
@@ -49,6 +48,7 @@ use ottla_wire::protocol::messages::list_offsets_request::{
     ListOffsetsPartition, ListOffsetsTopic,
 };
 use ottla_wire::protocol::messages::{FetchRequest, FetchResponse, ListOffsetsRequest};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
@@ -339,7 +339,6 @@ impl Fetchers {
         self.context.connection(broker_id, SPARE_CONNECTION).await
     }
 
-    #[doc(hidden)]
     pub async fn fetch_once(
         &self,
         broker_id: i32,
@@ -666,7 +665,7 @@ impl Fetcher {
         for topic in response.responses {
             for data in topic.partitions {
                 let key = (topic.topic_id, data.partition_index);
-                if ottla_log::internal::is_any_stalled()
+                if ottla_log::storage::is_any_stalled()
                     && let Some((partition, _)) = self.states.followed(key)
                 {
                     partition.await_end_of_stall().await;

@@ -16,10 +16,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use ottla_log::internal::Task;
 use ottla_log::storage::log::{Log, Syncer};
+use ottla_log::workers::Task;
 use ottla_wire::common::clock::Clock;
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
 use super::partition::Partition;

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
-use std::sync::{Arc, MutexGuard, OnceLock};
+use std::sync::{Arc, OnceLock};
 
 use ottla_log::metadata::image::MetadataImage;
 use ottla_wire::common::clock::Clock;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::sync::{Mutex, RwLock};
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use tokio::sync::Notify;
 
 use super::counters::Counters;
@@ -25,12 +25,9 @@ pub struct Host {
     pub leader_throttle: Throttle,
     /// The replication quota for data fetched from leaders.
     pub follower_throttle: Throttle,
-    #[doc(hidden)]
     pub counters: Counters,
-    #[doc(hidden)]
     pub repairs: Repairs,
     /// Set while this broker cannot store new metadata, and others have taken over.
-    #[doc(hidden)]
     pub has_stale_metadata: AtomicBool,
     image: RwLock<Arc<MetadataImage>>,
     /// The incarnation id that the broker registration must have. Unset if none is required.
@@ -103,7 +100,6 @@ impl Host {
     }
 
     /// Returns whether this process is the registered one, and so may lead and follow partitions.
-    #[doc(hidden)]
     pub fn is_registered(&self) -> bool {
         self.is_registered.load(Ordering::Acquire)
     }

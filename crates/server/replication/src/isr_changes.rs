@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use ottla_log::internal::stall_ended;
 use ottla_log::metadata::image::LeaderRecoveryState;
+use ottla_log::storage::stall_ended;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::alter_partition_request::{
     BrokerState, PartitionData, TopicData,

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use ottla_client::internal::FetchOrder;
+use ottla_client_core::FetchOrder;
+use ottla_wire::common::lookup_map::LookupMap;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::LookupMap;
 use ottla_wire::protocol::messages::FetchRequest;
 use ottla_wire::protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
 
@@ -19,13 +19,11 @@ const NO_SESSION: i32 = 0;
 const INITIAL_EPOCH: i32 = 0;
 /// An invalid session epoch, which every leader rejects without changing the session. An ottla
 /// leader also completes the session's waiting fetch at once.
-#[doc(hidden)]
 pub const INTERRUPT_FETCH_EPOCH: i32 = -2;
 /// Sessions with at most this many partitions are considered cheap to recreate.
 const SMALL_SESSION_PARTITIONS: usize = 100;
 
 /// Kafka's debugging replica id, which may fetch from followers in any version.
-#[doc(hidden)]
 pub const DEBUGGING_REPLICA: i32 = -2;
 
 /// A follower's fetch session with one leader, and the partitions to fetch.

@@ -64,7 +64,6 @@ pub mod isr_changes;
 pub mod leader;
 pub mod leader_session;
 pub mod partition;
-#[doc(hidden)]
 pub mod peer_offsets;
 pub mod replica_log;
 pub mod replicas;
@@ -72,7 +71,6 @@ pub mod replicas;
 mod sim;
 mod stall_bypass;
 pub mod throttle;
-#[doc(hidden)]
 pub mod tier;
 mod tier_rebuild;
 pub mod waiters;

@@ -20,7 +20,6 @@
 mod following;
 mod isr;
 mod last_copy;
-#[doc(hidden)]
 pub mod leader_wait;
 mod loss;
 mod outdated;
@@ -32,8 +31,8 @@ mod tiering;
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, Ordering};
-use std::sync::{Arc, MutexGuard, RwLockReadGuard, RwLockWriteGuard};
 
 use ottla_log::metadata::image::{ClusterImage, PartitionRegistration};
 use ottla_log::storage::errors::{AppendError, StorageError};
@@ -43,8 +42,8 @@ use ottla_log::storage::log::{
 };
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::error_code::ErrorCode;
+use parking_lot::{Mutex, MutexGuard, RwLockReadGuard, RwLockWriteGuard};
 
 use super::absence::Absence;
 use super::counters::CopyState;
@@ -60,7 +59,6 @@ use loss::LossTracker;
 pub use reads::{FetchOutcome, FetchParams};
 use state_lock::StateLock;
 use syncs::SyncState;
-#[doc(hidden)]
 pub use tiering::RemoteLogState;
 use tiering::TierStatus;
 
@@ -117,7 +115,6 @@ pub struct Partition<L = Log> {
     /// Set if another broker leads although `state` does not say so yet.
     is_deposed: AtomicBool,
     /// Set while the replica must stay out of the ISR, because its disk is full or unresponsive.
-    #[doc(hidden)]
     pub is_withdrawn: AtomicBool,
     /// The offset after the last record whose producer did not wait for the followers.
     unawaited_end_offset: AtomicI64,
@@ -130,7 +127,6 @@ pub struct Partition<L = Log> {
     /// Never held while another lock of the partition is taken.
     absence: Mutex<Absence>,
     pub(super) last_copy: LastCopyTracker,
-    #[doc(hidden)]
     pub copy_state: CopyState,
 }
 
@@ -392,7 +388,6 @@ impl<L: ReplicaLog> Partition<L> {
     }
 
     /// Like [`Partition::committed`], but fails once too few replicas are in sync for a commit.
-    #[doc(hidden)]
     pub async fn committed_unless_degraded(
         &self,
         offset: i64,
@@ -423,7 +418,6 @@ impl<L: ReplicaLog> Partition<L> {
     }
 
     /// Returns whether this broker leads with too few replicas in sync for a commit.
-    #[doc(hidden)]
     pub fn is_below_min_isr(&self) -> bool {
         let state = self.state();
         state.leader_log(self.host.broker_id).is_ok_and(|log| {
@@ -590,7 +584,6 @@ impl<L: ReplicaLog> Partition<L> {
 
 impl Partition {
     /// Appends an already inspected client batch; see [`Partition::append_as_leader`].
-    #[doc(hidden)]
     pub fn append_inspected(
         &self,
         records: &[u8],
@@ -624,7 +617,6 @@ impl Partition {
             .store(limit.map_or(0, NonZeroU32::get), Ordering::Relaxed);
     }
 
-    #[doc(hidden)]
     #[deprecated(note = "use append_as_leader with a LeaderAppend")]
     pub fn append_in_transaction(
         &self,

@@ -1,7 +1,7 @@
 //! Queries another replica's offsets. Errors, except those of `end_of_epoch`, are sentence
 //! fragments to which the caller prepends the broker.
 
-use ottla_client::conn::Connection;
+use ottla_client_core::conn::Connection;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::list_offsets_request::{

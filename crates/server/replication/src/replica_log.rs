@@ -38,7 +38,6 @@ pub trait ReplicaLog {
         min_one_message: bool,
         isolation: FetchIsolation,
     ) -> Result<ReadInfo, ReadError>;
-    #[doc(hidden)]
     fn read_for_consumer(
         &self,
         fetch_offset: i64,
@@ -49,54 +48,41 @@ pub trait ReplicaLog {
         self.read(fetch_offset, max_bytes, min_one_message, isolation)
     }
     fn maybe_increment_high_watermark(&self, offset: i64) -> bool;
-    #[doc(hidden)]
     fn maybe_commit(&self, offset: i64) -> bool {
         self.maybe_increment_high_watermark(offset)
     }
-    #[doc(hidden)]
     fn set_sole_replica(&self, _is_sole: bool) {}
     fn maybe_increment_log_start_offset(&self, offset: i64) -> Result<bool, StorageError>;
     /// Truncates the log, and quarantines the removed records if any were committed.
     fn truncate_to(&self, offset: i64) -> Result<bool, StorageError>;
     fn truncate_fully_and_start_at(&self, offset: i64) -> Result<(), StorageError>;
-    #[doc(hidden)]
     fn unexplained_gaps(&self) -> Result<Vec<Range<i64>>, StorageError> {
         Ok(Vec::new())
     }
-    #[doc(hidden)]
     fn is_in_unchecked_gap(&self, _offset: i64) -> bool {
         false
     }
     /// Checks the batches starting at `offset` for corruption, which the log then reports itself.
-    #[doc(hidden)]
     fn look_for_damage(&self, _offset: i64, _max_bytes: usize) {}
-    #[doc(hidden)]
     fn last_write(&self) -> Option<LastWrite> {
         None
     }
-    #[doc(hidden)]
     fn clear_for_refill(&self, offset: i64) -> Result<bool, StorageError> {
         self.truncate_fully_and_start_at(offset).map(|()| true)
     }
-    #[doc(hidden)]
     fn keep_deletions_for(&self, _follower: i32, _position: Option<(i64, u64)>) {}
-    #[doc(hidden)]
     fn has_lost_end(&self) -> bool {
         false
     }
-    #[doc(hidden)]
     fn set_lost_end(&self, _has_lost_end: bool) -> Result<(), StorageError> {
         Ok(())
     }
-    #[doc(hidden)]
     fn is_tiered(&self) -> bool {
         false
     }
-    #[doc(hidden)]
     fn local_log_start_offset(&self) -> i64 {
         self.log_start_offset()
     }
-    #[doc(hidden)]
     fn disk(&self) -> Option<Arc<DirHealth>> {
         None
     }

@@ -12,7 +12,6 @@
 
 mod changes;
 mod disk_reserve;
-#[doc(hidden)]
 pub mod peers;
 mod strays;
 mod switch_off;
@@ -24,16 +23,13 @@ use std::num::NonZeroU32;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
-use ottla_wire::internal::LookupMap;
-use ottla_wire::internal::sync::{Mutex, RwLock};
+use ottla_wire::common::lookup_map::LookupMap;
+use parking_lot::{Mutex, RwLock};
 use tracing::{debug, error, info, warn};
 
 use self::changes::{Backlog, PartitionAction};
-#[doc(hidden)]
 pub use self::switch_off::Drain;
-#[doc(hidden)]
 pub use self::tiers::TierConfigs;
-use ottla_log::internal::{maybe_unclean_elections, replayed_deletions};
 use ottla_log::metadata::delta::MetadataDelta;
 use ottla_log::metadata::image::{
     ConfigResource, MetadataImage, PartitionRegistration, TopicImage, directory,
@@ -62,7 +58,6 @@ const MAX_LAG_MS: u64 = 30_000;
 pub type LogConfigs = Box<dyn Fn(&MetadataImage, &str) -> Arc<LogConfig> + Send + Sync>;
 
 /// Returns a topic's `max.decompressed.message.bytes`, or `None` if unlimited.
-#[doc(hidden)]
 pub type RecordLimits = Box<dyn Fn(&MetadataImage, &str) -> Option<NonZeroU32> + Send + Sync>;
 
 /// Every partition with a replica on this broker.
@@ -132,7 +127,6 @@ impl Replicas {
         }
     }
 
-    #[doc(hidden)]
     pub fn with_record_limits(self, record_limits: RecordLimits) -> Replicas {
         Replicas {
             record_limits,
@@ -145,7 +139,6 @@ impl Replicas {
         let _ = self.fetchers.set(fetchers);
     }
 
-    #[doc(hidden)]
     pub fn fetchers(&self) -> Option<&Fetchers> {
         self.fetchers.get()
     }
@@ -159,7 +152,6 @@ impl Replicas {
 
     /// Stores until when each compacted replica has kept up, so that a restart is not taken for an
     /// absence. Unless `is_final`, the times are rounded down, so that the file rarely changes.
-    #[doc(hidden)]
     pub fn checkpoint_fetch_times(&self, is_final: bool) {
         let image = self.image();
         let mut times = BTreeMap::new();
@@ -203,7 +195,6 @@ impl Replicas {
     }
 
     /// Registers a partition for group commit. Called whenever it gets a new log.
-    #[doc(hidden)]
     pub fn register_group_commit(&self, partition: &Arc<Partition>) {
         self.group_commit.serve(partition);
     }
@@ -266,7 +257,6 @@ impl Replicas {
     }
 
     /// Returns the replica's log directory id to report to the controller, if any.
-    #[doc(hidden)]
     pub fn directory_to_report(&self, partition: &Partition) -> Option<Uuid> {
         let key = partition_key(partition);
         if self.lost.lock().contains(&key) || self.tiers.is_refused(key) {
@@ -388,7 +378,6 @@ impl Replicas {
     }
 
     /// Wakes idle fetch sessions after retention moved a log start. Called about once a second.
-    #[doc(hidden)]
     pub fn wake_after_retention(&self) {
         for shortened in self.log_dirs.take_shortened() {
             if let Ok(partition) = self.partition(&shortened.topic, shortened.partition) {
@@ -439,7 +428,7 @@ impl Replicas {
 
     fn apply_delta(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>) {
         // This comes first, because it decides whether a replica that is removed keeps its log.
-        for (&(topic_id, index), &leader_epoch) in maybe_unclean_elections(delta) {
+        for (&(topic_id, index), &leader_epoch) in delta.maybe_unclean_elections() {
             if let Some(topic) = image.topics.topic_by_id(topic_id)
                 && let Ok(partition) = self.partition(&topic.name, index)
             {
@@ -569,7 +558,6 @@ impl Replicas {
 
     /// Returns whether a sole replica of this topic syncs what it acknowledges with `acks=all`, if
     /// its broker has the configs of this one.
-    #[doc(hidden)]
     pub fn syncs_sole_replicas(&self, image: &MetadataImage, topic: &str) -> bool {
         let config = (self.log_configs)(image, topic);
         config.syncs_sole_replica || config.flush_messages == 1
@@ -799,7 +787,9 @@ impl Publisher for Replicas {
             .lock()
             .update(delta, self.host.broker_id);
         let registration_changed = self.host.set_image(image);
-        self.deleted_topics.lock().extend(replayed_deletions(delta));
+        self.deleted_topics
+            .lock()
+            .extend(delta.replayed_deletions());
 
         if self.loaded.load(Ordering::SeqCst) {
             if self.host.is_registered() {

@@ -5,11 +5,11 @@
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::sync::{Arc, Condvar, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_log::internal::{is_any_stalled, step};
-use ottla_wire::internal::sync::Mutex;
+use ottla_log::storage::{is_any_stalled, step};
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 /// How long one item may take while a disk is stalled.
 const STALL_TIMEOUT: Duration = Duration::from_millis(250);
@@ -62,11 +62,9 @@ pub(super) fn run_all<W: BypassableWork>(work: W, items: Vec<W::Item>) -> Vec<W:
     let mut state = queue.state();
     while state.is_running() {
         let due_before = state.due.len();
-        state = queue
+        queue
             .ended
-            .wait_timeout_while(state, STALL_TIMEOUT, |state| state.is_running())
-            .unwrap_or_else(PoisonError::into_inner)
-            .0;
+            .wait_while_for(&mut state, |state| state.is_running(), STALL_TIMEOUT);
 
         // If the helper has taken no item since, leave it behind and start another.
         let is_stuck = state.due.len() == due_before && is_any_stalled();

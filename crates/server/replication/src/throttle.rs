@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use ottla_log::metadata::image::{ConfigResource, MetadataImage};
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 
 /// The rate window in seconds, as with Kafka's default `replication.quota.window.num`.
 const WINDOW_SECS: u64 = 11;
@@ -71,7 +71,6 @@ impl Throttle {
     }
 
     /// Returns whether there is a rate limit.
-    #[doc(hidden)]
     #[inline]
     pub fn is_set(&self) -> bool {
         self.bytes_per_second.load(Ordering::Relaxed) != NO_LIMIT
@@ -117,7 +116,6 @@ impl Throttle {
     }
 
     /// Like [`Throttle::is_exceeded`], but also counts `unrecorded_bytes`.
-    #[doc(hidden)]
     pub fn is_exceeded_with(&self, unrecorded_bytes: usize, now_ms: u64) -> bool {
         let limit = self.bytes_per_second.load(Ordering::Relaxed);
         if limit == NO_LIMIT {

@@ -2,8 +2,8 @@
 
 use std::pin::Pin;
 
-use ottla_log::internal::tier::RemoteEndState;
 use ottla_log::metadata::image::{ConfigResource, MetadataImage};
+use ottla_log::storage::log::continuation::RemoteEndState;
 use ottla_wire::common::topic_name;
 use ottla_wire::common::topic_partition::TopicPartition;
 

@@ -8,8 +8,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_client::conn::Connection;
-use ottla_log::internal::tier::RemoteEndState;
+use ottla_client_core::conn::Connection;
+use ottla_log::storage::log::continuation::RemoteEndState;
 use ottla_log::storage::log::{
     EARLIEST_LOCAL_TIMESTAMP, EARLIEST_TIMESTAMP, LATEST_TIERED_TIMESTAMP,
 };

@@ -13,14 +13,13 @@
 //!
 //! Lock order: the waiters of a partition, then the dirty partitions of a fetch session.
 
-#[doc(hidden)]
 pub mod dirty_partitions;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, MutexGuard};
 
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use dirty_partitions::Watch;
@@ -64,7 +63,6 @@ impl Waiter {
     }
 
     /// Returns a waiter for a request that is the only one of its connection.
-    #[doc(hidden)]
     pub fn for_fetch() -> Arc<Waiter> {
         Arc::new(Waiter {
             may_be_head: true,
@@ -144,7 +142,6 @@ impl WaiterSet {
     }
 
     /// Fires `watch` once [`WaiterSet::wake_ups`] differs from `seen`, possibly at once.
-    #[doc(hidden)]
     pub fn watch(&self, watch: Arc<Watch>, seen: u64) {
         let mut waiters = self.lock();
         if self.wake_ups() != seen {

@@ -1,10 +1,10 @@
 //! Parses remote segment indexes in memory. Unlike local indexes, malformed ones are rejected.
 
 use bytes::Bytes;
-use ottla_log::internal::tier::parse_remote_epochs;
 use ottla_log::storage::inspect::{
     IndexEntry, OffsetPosition, TimestampOffset, snapshot_producers,
 };
+use ottla_log::storage::log::continuation::parse_remote_epochs;
 
 use crate::segment::{AbortedTxn, IndexType};
 

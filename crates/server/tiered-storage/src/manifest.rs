@@ -11,7 +11,7 @@ use std::ops::Range;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use ottla_log::internal::tier::epochs_ascend;
+use ottla_log::storage::log::continuation::epochs_ascend;
 
 use crate::chunks::{self, ChunkIndex, MAX_CHUNKS, StoredChunkSizes};
 use crate::segment::{AbortedTxn, SegmentMetadata};

@@ -18,7 +18,6 @@ use std::time::Duration;
 
 use ottla_object_storage::{Bucket, ErrorKind};
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::sync;
 use tokio::sync::{Mutex, Semaphore};
 use tokio::time::Instant;
 
@@ -44,7 +43,7 @@ struct Shared {
     config: Config,
     cache: Arc<Cache>,
     /// The segments that have a running prefetch task.
-    prefetching: sync::Mutex<BTreeSet<Uuid>>,
+    prefetching: parking_lot::Mutex<BTreeSet<Uuid>>,
     /// Limits concurrent decoding, so that remote reads do not take all CPU cores.
     decoders: Arc<Semaphore>,
     /// Unusually large manifests and batches are read one at a time, which limits their memory.
@@ -206,7 +205,7 @@ impl RemoteStorage {
             cache: Cache::new(config.budget, config.limits),
             config,
             decoders: Arc::new(Semaphore::new((cores / 2).max(2))),
-            prefetching: sync::Mutex::default(),
+            prefetching: parking_lot::Mutex::default(),
             large_manifest: Mutex::new(()),
             large_batch: Mutex::new(()),
             next_write: Mutex::new(None),

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_client::conn::{ConnectionOptions, Credentials};
-use ottla_client::nodes::{NodeConnections, NodeCredentials, Purpose};
+use ottla_client_core::conn::{ConnectionOptions, Credentials};
+use ottla_client_core::nodes::{NodeConnections, NodeCredentials, Purpose};
 use ottla_control_plane::config::tiering::TieringConfig;
 use ottla_control_plane::quorum::ControllerHandle;
 use ottla_log::metadata::image::TopicImage;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use ottla_control_plane::config::BrokerConfig;
 use ottla_server_common::rate::{SampleWindows, TokenBucket};
 use ottla_server_common::tasks::spawn_blocking;
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::TieringError;

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use ottla_replication::partition::Partition;
 use ottla_tiered_storage::{LogStartBatches, LogStarts};
-use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::error_code::ErrorCode;
+use parking_lot::Mutex;
 use tokio::time::timeout;
 
 use super::{Key, Tiering, TieringError, partition_key};

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use ottla_log::storage::log::Log;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 
 const SEGMENTS_KEPT: usize = 4096;
 

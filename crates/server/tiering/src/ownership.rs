@@ -14,15 +14,14 @@ use ottla_log::storage::log::{EARLIEST_TIMESTAMP, LATEST_TIMESTAMP};
 use ottla_object_storage::Condition;
 use ottla_tiered_storage::backup::Store;
 use ottla_tiered_storage::backup::ends::RestoredEnd;
-use ottla_tiered_storage::backup::plan::RestorePlan;
-use ottla_tiered_storage::backup::plan::{check_encryption_keys, is_restored};
+use ottla_tiered_storage::backup::plan::{RestorePlan, check_encryption_keys, is_restored};
 use ottla_tiered_storage::marker::{
     self, DeletedTopic, MarkerState, OwnerLog, OwnerMarker, OwnerRecord, OwnerStatus,
 };
 use ottla_tiered_storage::records::OWNER_TOPIC;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::batch::Record;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use self::takeover::TAKEOVER_CONFIG;

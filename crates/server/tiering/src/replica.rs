@@ -13,15 +13,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use ottla_log::internal::tier::{LocalSegment, ReplicaHistory};
 use ottla_log::storage::log::Log;
+use ottla_log::storage::log::tier::ReplicaHistory;
+use ottla_log::storage::log::upload::LocalSegment;
 use ottla_replication::partition::Partition;
 use ottla_replication::tier::is_tiered;
 use ottla_replication::waiters::Waiter;
 use ottla_tiered_storage::SegmentMetadata;
 use ottla_tiered_storage::list::ReplicaView;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 

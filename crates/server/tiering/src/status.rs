@@ -5,7 +5,7 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// The consecutive failures tolerated without a warning, as a leader change causes a few.

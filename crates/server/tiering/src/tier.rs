@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock, Weak};
 
 use ottla_control_plane::config::tiering::TieringConfig;
-use ottla_log::internal::tier::RemoteEndState;
 use ottla_log::metadata::delta::MetadataDelta;
 use ottla_log::metadata::image::{ConfigResourceType, MetadataImage, TopicImage};
 use ottla_log::metadata::publisher::Publisher;
+use ottla_log::storage::log::continuation::RemoteEndState;
 use ottla_replication::partition::Partition;
 use ottla_replication::tier::{
     Confirmation, RemoteTier, SegmentEnd, is_tiered, may_be_switched_off,
@@ -18,7 +18,7 @@ use ottla_tiered_storage::{IndexType, RemoteError, SegmentMetadata};
 use ottla_wire::common::random::Random;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::lists::SegmentLists;

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::Result;
-use ottla_client::consumer::{Consumer, ConsumerRecord, OffsetAndMetadata};
-use ottla_client::{ClientError, ClientKind, Producer, ProducerRecord, TransactionError};
+use ottla_client_core::consumer::{Consumer, ConsumerRecord, OffsetAndMetadata};
+use ottla_client_core::{ClientError, ClientKind, Producer, ProducerRecord, TransactionError};
 use ottla_wire::common::random::Random;
 use ottla_wire::common::topic_partition::TopicPartition;
 

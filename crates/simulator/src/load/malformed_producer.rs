@@ -1,9 +1,9 @@
 //! A broken client. It sends batches whose checksum is right, but whose offsets may be wrong.
 
 use anyhow::Result;
-use ottla_client::ClientKind;
-use ottla_client::cluster::Cluster;
-use ottla_client::pool::Use;
+use ottla_client_core::ClientKind;
+use ottla_client_core::cluster::Cluster;
+use ottla_client_core::pool::Use;
 use ottla_wire::common::random::Random;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::batch::BatchBuilder;

@@ -16,8 +16,8 @@ use std::io::Write;
 use std::time::Duration;
 
 use anyhow::Result;
-use ottla_client::consumer::{ConsumerGroupMetadata, OffsetAndMetadata};
-use ottla_client::{
+use ottla_client_core::consumer::{ConsumerGroupMetadata, OffsetAndMetadata};
+use ottla_client_core::{
     ClientConfig, ClientError, ClientKind, Consumer, ConsumerRecord, Producer, TopicPartition,
 };
 use ottla_wire::common::random::Random;

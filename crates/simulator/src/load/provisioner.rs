@@ -2,9 +2,9 @@
 //! controller, it creates a long uncommitted tail in the metadata log.
 
 use anyhow::Result;
-use ottla_client::ClientKind;
-use ottla_client::cluster::Cluster;
-use ottla_client::pool::Use;
+use ottla_client_core::ClientKind;
+use ottla_client_core::cluster::Cluster;
+use ottla_client_core::pool::Use;
 use ottla_wire::common::random::Random;
 use ottla_wire::protocol::messages::AlterClientQuotasRequest;
 use ottla_wire::protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};

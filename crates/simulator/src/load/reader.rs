@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use ottla_client::consumer::{Consumer, ConsumerRecord};
+use ottla_client_core::consumer::{Consumer, ConsumerRecord};
 use ottla_wire::common::random::Random;
 use ottla_wire::common::topic_partition::TopicPartition;
 

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use ottla_client::admin::{IsolationLevel, OffsetSpec};
-use ottla_client::consumer::{Consumer, ConsumerRecord};
-use ottla_client::share_consumer::{AcknowledgeType, ShareConsumer};
-use ottla_client::{Admin, ClientKind, Producer, ProducerRecord};
+use ottla_client_core::admin::{IsolationLevel, OffsetSpec};
+use ottla_client_core::consumer::{Consumer, ConsumerRecord};
+use ottla_client_core::share_consumer::{AcknowledgeType, ShareConsumer};
+use ottla_client_core::{Admin, ClientKind, Producer, ProducerRecord};
 use ottla_wire::common::random::Random;
 use ottla_wire::common::topic_partition::TopicPartition;
 

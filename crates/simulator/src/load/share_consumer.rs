@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use ottla_client::ClientKind;
-use ottla_client::share_consumer::{AcknowledgeType, ShareConsumer, ShareRecord};
+use ottla_client_core::ClientKind;
+use ottla_client_core::share_consumer::{AcknowledgeType, ShareConsumer, ShareRecord};
 use ottla_wire::common::random::Random;
 use ottla_wire::common::topic_partition::TopicPartition;
 

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::Result;
-use ottla_client::consumer::{ConsumerGroupMetadata, OffsetAndMetadata};
-use ottla_client::{ClientKind, Producer, ProducerRecord, RecordHeader, TopicPartition};
-use ottla_wire::internal::java::hash::hash_code;
+use ottla_client_core::consumer::{ConsumerGroupMetadata, OffsetAndMetadata};
+use ottla_client_core::{ClientKind, Producer, ProducerRecord, RecordHeader, TopicPartition};
+use ottla_wire::common::java::hash::hash_code;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::ConsumerGroupHeartbeatRequest;
 use tokio::signal::unix::{SignalKind, signal};

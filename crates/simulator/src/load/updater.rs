@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use anyhow::Result;
-use ottla_client::{Admin, ClientKind, Producer, ProducerRecord, RecordHeader};
+use ottla_client_core::{Admin, ClientKind, Producer, ProducerRecord, RecordHeader};
 use ottla_wire::common::random::Random;
 
 use super::{ClientTask, TABLE_TOPIC, offset_groups, pause, send_offsets, updater_ids};

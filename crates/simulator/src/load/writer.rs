@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use ottla_client::producer::RecordMetadata;
-use ottla_client::{ClientKind, Producer, ProducerRecord, RecordHeader};
+use ottla_client_core::producer::RecordMetadata;
+use ottla_client_core::{ClientKind, Producer, ProducerRecord, RecordHeader};
 use ottla_wire::common::random::Random;
 use tokio::task::JoinSet;
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddrV4;
 
 use anyhow::{Context, Result};
-use ottla_wire::internal::java::hash::hash_code;
+use ottla_wire::common::java::hash::hash_code;
 use ottla_wire::protocol::batch::{BatchBuilder, Batches};
 use ottla_wire::protocol::codec::{Message, Reader, Request};
 use ottla_wire::protocol::compression::Compression;

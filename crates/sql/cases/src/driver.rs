@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 
 use ottla_sql::{Incident, PersistentQuery, ProcessingLog};
-use ottla_streams::{RawRecord, TestDriver};
+use ottla_streams_core::{RawRecord, TestDriver};
 use ottla_wire::common::clock::SystemClock;
 
 use crate::records::TopicRecord;

@@ -7,7 +7,7 @@ use indexmap::{IndexMap, IndexSet};
 use ottla_sql::PersistentQuery;
 use ottla_sql_language::ast::Statement;
 use ottla_sql_language::{Grammar, SqlResult, split};
-use ottla_wire::internal::java::hash::sort_in_java_hash_map_order;
+use ottla_wire::common::java::hash::sort_in_java_hash_map_order;
 
 use crate::case::Case;
 use crate::compare::{Checks, check_topic};

@@ -6,7 +6,7 @@ use std::fmt::Debug;
 use ottla_sql::{Engine, QueryTopic, Source};
 use ottla_sql_formats::{Format, FormatSpec, Part, SchemaRegistry, SchemaType, subject};
 use ottla_sql_language::{NoTypes, parse_schema};
-use ottla_wire::internal::java::regex::Regex;
+use ottla_wire::common::java::regex::Regex;
 
 use crate::case::CaseTopic;
 use crate::json::{Getters, Json};

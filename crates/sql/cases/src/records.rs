@@ -9,16 +9,14 @@ use base64::engine::general_purpose::STANDARD;
 use ottla_data::registry::Options;
 use ottla_data::{BigDecimal, Logical, SchemaRef, Struct, Type, Value};
 use ottla_java::decimal;
-use ottla_serdes::internal::Framed;
+use ottla_serdes_core::Framed;
 use ottla_sql::{Engine, QueryTopic, Source, WindowType};
-use ottla_sql_formats::internal::{
-    SchemaCodec, message_name, options_of, rescale_exact, unregistered_schema,
-};
 use ottla_sql_formats::{
-    Format, FormatSpec, Part, SchemaRegistry, SchemaType, StoredSchema, subject,
+    Format, FormatSpec, Part, SchemaCodec, SchemaRegistry, SchemaType, StoredSchema, message_name,
+    options_of, rescale_exact, subject, unregistered_schema,
 };
 use ottla_sql_language::{Column, SqlType, double_text};
-use ottla_wire::internal::java::number::parse_double;
+use ottla_wire::common::java::number::parse_double;
 use ottla_wire::protocol::batch::RecordHeader;
 
 use crate::case::{Record, Window};

@@ -9,7 +9,7 @@ use ottla_sql::{AppliedCommand, Engine, MemoryTopics, Properties, Source, Topics
 use ottla_sql_formats::{MemoryRegistry, Part, SchemaRegistry, SchemaText, subject};
 use ottla_sql_language::ast::{CreateSource, Statement};
 use ottla_sql_language::{Grammar, SqlResult, Value, split};
-use ottla_wire::internal::java::hash::{bucket, capacity};
+use ottla_wire::common::java::hash::{bucket, capacity};
 
 use crate::case::Case;
 

@@ -61,7 +61,7 @@ fn run(session: &mut Session, words: Vec<OsString>) -> anyhow::Result<Exit> {
     session.redact_secrets_in(&words);
     let options = Options::parse(command(), &words, false)?;
     session.choose(&options);
-    let names_brokers = ottla_cli::connect::has_servers(session, &options);
+    let names_brokers = ottla_cli::connect::has_servers(session, options.connection());
     session.default_to_local_broker();
     session.choose(&options);
     if options.has("help") {

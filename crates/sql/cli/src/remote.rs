@@ -15,9 +15,7 @@ use ottla_cli::connect::properties_file;
 use ottla_cli::exit::{Failure, Usage};
 use ottla_cli::session::Session;
 use ottla_cli::{profile, secret};
-use ottla_security::internal::http_client::{
-    HttpClient, HttpError, HttpErrorKind, Instances, Limits, split_urls,
-};
+use ottla_security::http::{HttpClient, HttpError, HttpErrorKind, Instances, Limits, split_urls};
 use ottla_security::tls::ClientTls;
 use ottla_sql::{Properties, session_property};
 use ottla_sql_language::ast::Statement;

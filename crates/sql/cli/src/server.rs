@@ -19,7 +19,7 @@ pub(crate) fn run(
     options: &Options,
     file: Option<&str>,
 ) -> anyhow::Result<Exit> {
-    ottla_wire::internal::adopt_java_options(JAVA_OPTIONS);
+    ottla_wire::common::java_options::add_service_variable(JAVA_OPTIONS);
     let format = if options.last("log-format") == Some("json") {
         LogFormat::Json
     } else {
@@ -59,7 +59,7 @@ fn properties(
         overlay(&mut all, properties_file(session, path)?)?;
     }
 
-    overlay(&mut all, options.client_properties()?)?;
+    overlay(&mut all, options.connection().properties()?)?;
     options.conflict("port", &["listeners"])?;
 
     if let Some(port) = options.parsed::<u16>("port")? {

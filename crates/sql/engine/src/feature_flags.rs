@@ -3,7 +3,7 @@
 
 use ottla_sql_language::ast::{Constraint, Expr, ExprKind, Query, SelectItem, Statement};
 use ottla_sql_language::{SqlError, SqlResult};
-use ottla_wire::internal::java::regex::Regex;
+use ottla_wire::common::java::regex::Regex;
 
 use crate::catalog::Catalog;
 use crate::properties::{

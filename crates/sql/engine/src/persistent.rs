@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ottla_sql_language::{SqlError, SqlResult};
-use ottla_streams::{Store, Topology};
+use ottla_streams_core::{Store, Topology};
 use ottla_wire::common::topic_name;
 
 use crate::command::QueryStartParams;

@@ -2,7 +2,7 @@
 
 use ottla_sql_formats::{RecordError, Serde};
 use ottla_sql_language::{Row, SqlType, Value};
-use ottla_streams::{BoxError, Format, Unavailable};
+use ottla_streams_core::{BoxError, Format, Unavailable};
 
 use crate::properties::{LAMBDAS, Settings, THROW_ON_TIMESTAMP};
 use crate::run::data::Key;

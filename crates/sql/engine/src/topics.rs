@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use ottla_sql_language::{SqlError, SqlResult};
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 
 /// Topic administration. Calls may block, and error strings are complete sentences.
 pub trait Topics {

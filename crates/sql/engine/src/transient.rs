@@ -7,7 +7,7 @@ use indexmap::IndexMap;
 use ottla_sql_functions::bytes_of;
 use ottla_sql_language::ast::{Emit, Query, SourceKind};
 use ottla_sql_language::{LogicalSchema, ROWOFFSET, ROWPARTITION, Row, SqlResult, Value};
-use ottla_streams::Topology;
+use ottla_streams_core::Topology;
 
 use crate::analysis::scope::column_name;
 use crate::analysis::{Analysis, QueryKind};

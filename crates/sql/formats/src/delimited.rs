@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ottla_sql_language::{Column, Row, SqlError, SqlResult, SqlType, Value, double_text};
-use ottla_wire::internal::java::number::parse_double;
+use ottla_wire::common::java::number::parse_double;
 
 use crate::decimals;
 use crate::error::RecordError;

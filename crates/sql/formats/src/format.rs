@@ -5,7 +5,7 @@ use std::fmt;
 
 use ottla_schema::SchemaType;
 use ottla_sql_language::{SqlError, SqlResult, SqlType};
-use ottla_wire::internal::java;
+use ottla_wire::common::java;
 
 /// [`FormatSpec`](super::FormatSpec) property names, as used in ksqlDB's query plans.
 pub mod property {

@@ -8,7 +8,7 @@ use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use ottla_java::time::calendar::DAY_MS;
 use ottla_sql_language::times::{DAY_US, parse_instant, time_of_day, time_value, timestamp_value};
 use ottla_sql_language::{Column, Entries, Row, SqlType, Value};
-use ottla_wire::internal::java::hash::{bucket, capacity};
+use ottla_wire::common::java::hash::{bucket, capacity};
 
 use crate::error::RecordError;
 

@@ -26,7 +26,7 @@ mod tests;
 mod widening;
 
 pub use ottla_schema::SchemaType;
-pub use ottla_serdes::internal::{Part, Reference, SchemaId, SchemaText};
+pub use ottla_serdes_core::{Part, Reference, SchemaId, SchemaText};
 
 pub use self::error::{ErrorCause, RecordError, RegistryError, SchemaMismatch};
 pub use self::format::{
@@ -40,8 +40,5 @@ pub use self::schemas::{InferredColumns, infer, schema_of};
 pub use self::serde::{Serde, validate};
 pub use self::widening::widens;
 
-/// Internals for the test case runner (schema-based I/O) and the server (decimal rescaling).
-pub mod internal {
-    pub use crate::decimals::rescale_exact;
-    pub use crate::registered::{SchemaCodec, message_name, options_of, unregistered_schema};
-}
+pub use crate::decimals::rescale_exact;
+pub use crate::registered::{SchemaCodec, message_name, options_of, unregistered_schema};

@@ -2,7 +2,7 @@
 
 use ottla_schema::SchemaType;
 use ottla_schema::protobuf::outline::top_level_names;
-use ottla_serdes::internal::{Part, SchemaId, SchemaText};
+use ottla_serdes_core::{Part, SchemaId, SchemaText};
 use ottla_sql_language::{Column, Field, Namespace, SqlError, SqlResult, SqlType};
 
 use crate::format::{Format, FormatSpec, property};

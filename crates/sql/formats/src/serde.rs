@@ -3,7 +3,7 @@
 use std::any::Any;
 use std::sync::Arc;
 
-use ottla_serdes::internal::Part;
+use ottla_serdes_core::Part;
 use ottla_sql_language::{Column, Row, SqlError, SqlResult, SqlType, Value};
 
 use crate::delimited::Delimited;

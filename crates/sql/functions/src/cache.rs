@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 
 use crate::failure::Outcome;
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bigdecimal::{BigDecimal, RoundingMode};
 use ottla_java::time::calendar::{DAY_MS, format_date};
 use ottla_sql_language::{Field, SqlError, SqlResult, SqlType, Value};
-use ottla_wire::internal::java::{number, trim};
+use ottla_wire::common::java::{number, trim};
 
 use crate::arguments::{double, items};
 use crate::failure::{Failure, Outcome, fail};

@@ -8,7 +8,7 @@ use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use bytes::Bytes;
 pub(crate) use ottla_java::string::{compare_text, from_utf16, substring, utf16_len};
 use ottla_sql_language::{Entries, SqlType, Value};
-use ottla_wire::internal::java::hash;
+use ottla_wire::common::java::hash;
 
 use crate::decimal;
 use crate::failure::{Failure, Outcome, fail};

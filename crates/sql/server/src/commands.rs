@@ -3,21 +3,20 @@
 //! Invariant: a server reads the whole topic before writing, so it never appends to a topic with
 //! records that it cannot parse.
 
-use std::sync::MutexGuard;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail};
-use ottla_client::admin::NewTopic;
-use ottla_client::internal::{
-    CompactedTopic, ReadError, ReadPosition, create_synced_topic, service_replicas,
+use ottla_client_core::admin::NewTopic;
+use ottla_client_core::{
+    CompactedTopic, ErrorCode, Producer, ProducerRecord, ReadError, ReadPosition,
+    create_synced_topic, service_replicas,
 };
-use ottla_client::{ErrorCode, Producer, ProducerRecord};
 use ottla_resource_limits::run_blocking;
 use ottla_sql::Engine;
 use ottla_wire::common::random::Random;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::batch::{BatchHeader, Record};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tracing::{error, info, warn};
@@ -463,7 +462,7 @@ async fn create(kafka: &Kafka, config: &Config) -> anyhow::Result<()> {
 
 /// Rejects an existing command topic whose config would lose statements.
 async fn check_retention(kafka: &Kafka, name: &str) -> anyhow::Result<()> {
-    let resources = [ottla_client::admin::ConfigResource::topic(name)];
+    let resources = [ottla_client_core::admin::ConfigResource::topic(name)];
     let entries: Vec<_> = kafka
         .admin
         .describe_configs(&resources, None, false, false)

@@ -10,7 +10,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use hyper::Uri;
 use hyper::header::HeaderValue;
-use ottla_security::internal::read_text;
+use ottla_security::text_file::read_text;
 use ottla_security::tls::ClientTls;
 use ottla_service::browsers::AllowedHosts;
 use ottla_service::http_server::{Limits, Options};
@@ -20,7 +20,7 @@ use ottla_service::rest_config::listeners::{self, Endpoint};
 use ottla_service::rest_config::{access, securing};
 use ottla_service::variables;
 use ottla_sql::{Properties, SYSTEM_TOPICS, default_properties};
-use ottla_streams::StreamsPool;
+use ottla_streams_core::StreamsPool;
 use ottla_wire::common::pattern::Pattern;
 use ottla_wire::common::{config_providers, escape, properties, suggest, topic_name};
 

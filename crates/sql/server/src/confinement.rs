@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use ottla_resource_limits::{Job, run_blocking};
 use ottla_sql::Source;
 use ottla_sql_language::ast::SourceKind;
-use ottla_streams::internal::Host;
+use ottla_streams_core::Host;
 use ottla_wire::common::uuid::Uuid;
 
 use crate::budgets::QUERY_BYTES_KEY;

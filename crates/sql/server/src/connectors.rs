@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
 use hyper::{Method, Request, StatusCode};
-use ottla_security::internal::http_client::{HttpClient, Limits};
+use ottla_security::http::{HttpClient, Limits};
 use ottla_service::caller::Caller;
 use ottla_sql_language::ast::{ConnectorKind, Properties};
 use ottla_sql_language::literal_text;

@@ -3,14 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ottla_client::admin::{ListGroupsFilter, OffsetSpec};
+use ottla_client_core::admin::{ListGroupsFilter, OffsetSpec};
 use ottla_service::caller::Caller;
 use ottla_sql::{Engine, Explanation, PersistentQuery, Properties, Source, default_properties};
 use ottla_sql_functions::{Function, FunctionKind, format_timestamp, function, functions};
 use ottla_sql_language::ast::{Identifier, Listing, SourceKind};
 use ottla_sql_language::{SqlError, is_secret_name};
-use ottla_streams::StreamsError;
-use ottla_streams::internal::dropped_by_reason;
+use ottla_streams_core::{StreamsError, dropped_by_reason};
 use serde_json::{Map, Value, json};
 
 use crate::api_error::{ApiError, Result, SERVER_ERROR, blocking};
@@ -224,7 +223,7 @@ async fn topics(node: &Node, caller: &Caller, all: bool, extended: bool) -> Resu
     } else {
         BTreeMap::new()
     };
-    let info = |topic: ottla_client::admin::TopicDescription| {
+    let info = |topic: ottla_client_core::admin::TopicDescription| {
         let mut info = json!({
             "name": topic.name,
             "replicaInfo": topic

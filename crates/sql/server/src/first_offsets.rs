@@ -8,8 +8,8 @@
 
 use std::collections::BTreeMap;
 
-use ottla_client::ClientError;
-use ottla_client::admin::{IsolationLevel, OffsetSpec};
+use ottla_client_core::ClientError;
+use ottla_client_core::admin::{IsolationLevel, OffsetSpec};
 use ottla_sql::PersistentQuery;
 
 use crate::kafka::{Kafka, partitions_of};

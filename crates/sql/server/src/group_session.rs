@@ -3,8 +3,8 @@
 //! Kafka's defaults forbid a session below 45 s. So this is only an attempt, and the query starts
 //! whether or not the brokers accept it. A value that somebody has chosen is never replaced.
 
-use ottla_client::Admin;
-use ottla_client::admin::{
+use ottla_client_core::Admin;
+use ottla_client_core::admin::{
     AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType, ConfigSource,
 };
 use ottla_sql::PersistentQuery;

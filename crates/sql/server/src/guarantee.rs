@@ -3,8 +3,8 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use ottla_client::admin::{ConfigResource, ConfigResourceType};
-use ottla_client::{ClientKind, ErrorCode};
+use ottla_client_core::admin::{ConfigResource, ConfigResourceType};
+use ottla_client_core::{ClientKind, ErrorCode};
 use ottla_sql::{PersistentQuery, Properties};
 use tokio::time::timeout;
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use anyhow::{Context, anyhow, bail};
-use ottla_security::internal::read_text;
+use ottla_security::text_file::read_text;
 use ottla_sql::{DryRunTopics, Engine, Properties};
 use ottla_sql_language::ast::Statement;
 use ottla_sql_language::{SqlResult, StatementText};

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use hyper::{Request, Response};
-use ottla_client::ProducerRecord;
+use ottla_client_core::ProducerRecord;
 use ottla_resource_limits::run_blocking;
 use ottla_service::caller::{AclOperation, Caller};
 use ottla_service::streamed::{Upload, continue_body};

@@ -7,7 +7,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ottla_sql_functions::{coerce, format_date, format_timestamp, time_text};
 use ottla_sql_language::{BigDecimal, Column, Namespace, Row, SqlType, Value, parse_expression};
-use ottla_wire::internal::java::number;
+use ottla_wire::common::java::number;
 use serde_json::json;
 use serde_json::value::RawValue;
 
@@ -229,7 +229,7 @@ fn read_decimal(text: &str, precision: u32, scale: u32) -> Option<Value> {
         .filter(|text| text.len() <= precision as usize + 32)?
         .parse()
         .ok()?;
-    ottla_sql_formats::internal::rescale_exact(number, precision, scale)
+    ottla_sql_formats::rescale_exact(number, precision, scale)
         .ok()
         .map(Value::from)
 }

@@ -5,19 +5,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use ottla_client::admin::{
+use ottla_client_core::admin::{
     self, ConfigResource, IsolationLevel, ListGroupsFilter, OffsetSpec, TopicDescription,
 };
-use ottla_client::cluster::AutoCreate;
-use ottla_client::internal::is_property_of;
-use ottla_client::internal::replication_factor;
-use ottla_client::{
+use ottla_client_core::cluster::AutoCreate;
+use ottla_client_core::{
     Admin, ClientConfig, ClientError, ClientKind, Cluster, ErrorCode, Producer, TopicPartition,
+    is_property_of, replication_factor,
 };
 use ottla_sql::{NewTopic, Properties, TopicInfo, Topics};
+use ottla_wire::common::backoff::Backoff;
 use ottla_wire::common::clock::{Clock, SystemClock};
-use ottla_wire::internal::Backoff;
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::time::sleep;
 

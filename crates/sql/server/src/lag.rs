@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use ottla_client::admin::OffsetSpec;
+use ottla_client_core::admin::OffsetSpec;
 use ottla_sql::PersistentQuery;
-use ottla_streams::StreamsState;
+use ottla_streams_core::StreamsState;
 use tokio::time::timeout;
 
 use crate::kafka::{Kafka, partitions_of};

@@ -7,12 +7,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_client::ErrorCode;
-use ottla_client::admin::{
+use ottla_client_core::ErrorCode;
+use ottla_client_core::admin::{
     AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType, ConfigSource,
 };
 use ottla_sql_formats::{Part, SchemaRegistry, subject};
-use ottla_wire::internal::Backoff;
+use ottla_wire::common::backoff::Backoff;
 use tokio::time::sleep;
 use tracing::{info, warn};
 

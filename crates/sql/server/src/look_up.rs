@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use ottla_sql::{PullError, PullRows};
 use ottla_sql_functions::{OverBudget, row_bytes};
 use ottla_sql_language::{LogicalSchema, Row};
-use ottla_streams::StreamsError;
+use ottla_streams_core::StreamsError;
 use tokio::runtime::Handle;
 use tokio::sync::SemaphorePermit;
 use tokio::time::timeout_at;

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use ottla_client::Producer;
-use ottla_security::internal::http_client::HttpClient;
+use ottla_client_core::Producer;
+use ottla_security::http::HttpClient;
 use ottla_service::caller::Caller;
 use ottla_service::shares::FairQuota;
 use ottla_sql::Engine;
 use ottla_sql_formats::SchemaRegistry;
-use ottla_wire::internal::sync::RwLock;
+use parking_lot::RwLock;
 use tokio::sync::watch;
 
 use crate::api_error::{ApiError, BAD_STATEMENT, Result};

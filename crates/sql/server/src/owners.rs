@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use ottla_client::ClientError;
+use ottla_client_core::ClientError;
 use ottla_security::acl::{Resource, host_text};
 use ottla_security::principal::Principal;
 use ottla_service::caller::AclOperation::{Read, Write};

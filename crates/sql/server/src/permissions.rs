@@ -12,7 +12,7 @@ use ottla_service::caller::AclOperation::{
 use ottla_service::caller::{Caller, Resource};
 use ottla_sql::{Engine, PersistentQuery, Plan, Source};
 use ottla_sql_language::ast::{Listing, Statement};
-use ottla_wire::internal::topic_owner::TopicOwner;
+use ottla_wire::common::topic_owner::TopicOwner;
 
 use crate::api_error::{ApiError, BAD_STATEMENT, NOT_READY, Result};
 use crate::kafka::Kafka;

@@ -9,13 +9,13 @@ use ottla_resource_limits::{Jobs, Quarantine, run_blocking};
 use ottla_service::cluster_users::ClusterUsers;
 use ottla_sql::{Engine, PersistentQuery, ProcessingLog, Properties, SCHEMA_MISMATCH_KEY, Source};
 use ottla_sql_formats::SchemaRegistry;
-use ottla_streams::internal::{hosted, recent_drops_of, stall_of};
-use ottla_streams::{
+use ottla_streams_core::{
     Counters, OffsetReset, RunningStreams, Streams, StreamsError, StreamsPool, StreamsState,
+    hosted, recent_drops_of, stall_of,
 };
+use ottla_wire::common::backoff::Backoff;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::Backoff;
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use ottla_sql::{Properties, PullQuery};
 use ottla_sql_language::Value;
 use ottla_sql_language::ast::{ExprKind, Query};
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 
 const MAX_PLANS: usize = 4_096;
 const MAX_TEXT_BYTES: usize = 1_024;

@@ -4,18 +4,18 @@ use std::fmt::Write;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_client::{Consumer, ConsumerRecord};
+use ottla_client_core::{Consumer, ConsumerRecord};
 use ottla_resource_limits::poll_blocking;
 use ottla_schema::CodecOptions;
-use ottla_serdes::internal::{Decoded, Decoder, Part, unknown_fields_notice};
+use ottla_serdes_core::{Decoded, Decoder, Part, unknown_fields_notice};
 use ottla_service::caller::AclOperation;
 use ottla_sql::WindowInfo;
 use ottla_sql_formats::{SchemaRegistry, SchemaType};
 use ottla_sql_functions::{format_date, format_time};
 use ottla_sql_language::ast::Print;
 use ottla_wire::common::escape;
-use ottla_wire::internal::java::number;
-use ottla_wire::internal::topic_owner::TopicOwner;
+use ottla_wire::common::java::number;
+use ottla_wire::common::topic_owner::TopicOwner;
 use tokio::time::sleep;
 
 use crate::api_error::{ApiError, BAD_STATEMENT, Result, SERVER_ERROR, blocking};

@@ -4,9 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use ottla_client::admin::NewTopic;
-use ottla_client::internal::service_replicas;
-use ottla_client::{ErrorCode, Producer, ProducerRecord};
+use ottla_client_core::admin::NewTopic;
+use ottla_client_core::{ErrorCode, Producer, ProducerRecord, service_replicas};
 use ottla_sql::{Incident, IncidentKind, ProcessingLog};
 use ottla_wire::common::escape;
 use serde_json::{Value, json};

@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use ottla_service::caller::{AclOperation, Caller};
 use ottla_sql::{Incident, OutputRow, ProcessingLog, Properties, Source, TransientQuery};
-use ottla_streams::internal::hosted;
-use ottla_streams::{Streams, StreamsError};
+use ottla_streams_core::{Streams, StreamsError, hosted};
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 

@@ -9,7 +9,7 @@ use anyhow::Context;
 use ottla_service::caller::Caller;
 use ottla_sql::Properties;
 use ottla_sql_formats::HttpRegistry;
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 
 use crate::api_error::{ApiError, Result, SERVER_ERROR};
 use crate::config::{REGISTRY, REGISTRY_USER};

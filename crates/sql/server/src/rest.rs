@@ -250,7 +250,7 @@ impl MonitoredServer for Rest {
                 .persistent
                 .seen(id)
                 .streams
-                .is_some_and(|streams| streams.state() == ottla_streams::StreamsState::Running)
+                .is_some_and(|streams| streams.state() == ottla_streams_core::StreamsState::Running)
         };
         let idle = || {
             self.node

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use ottla_sql::SCHEMA_MISMATCH_KEY;
 use ottla_sql_functions::{LARGE_ROWS_BYTES, ROW_BYTES, ROW_TIMEOUT};
-use ottla_streams::StreamsError;
+use ottla_streams_core::StreamsError;
 
 use crate::budgets::QUERY_BYTES_KEY;
 

@@ -1,12 +1,12 @@
 //! The push queries and PRINT statements that run on this server.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 
 use ottla_service::shares::ClientKey;
 use ottla_sql::TransientQuery;
 use ottla_wire::common::random::Random;
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
 use crate::api_error::{ApiError, Result, TOO_MANY_PUSH_QUERIES};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use ottla_sql::PersistentQuery;
 use ottla_sql_functions::format_timestamp;
-use ottla_streams::{RunningStreams, StreamsError};
+use ottla_streams_core::{RunningStreams, StreamsError};
 
 const MAX_SCANNED_WINDOWS: usize = 200_000;
 

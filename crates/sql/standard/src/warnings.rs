@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use ottla_sql_language::{Row, Value};
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 
 use crate::expression::{Expr, Kind};
 use crate::tables::{Entry, Host, Scan};

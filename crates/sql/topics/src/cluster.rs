@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-use ottla_client::admin::{IsolationLevel, OffsetSpec};
-use ottla_client::cluster::AutoCreate;
-use ottla_client::internal::with_latency_allowance;
-use ottla_client::{Admin, Consumer, ConsumerRecord, TopicPartition};
+use ottla_client_core::admin::{IsolationLevel, OffsetSpec};
+use ottla_client_core::cluster::AutoCreate;
+use ottla_client_core::{Admin, Consumer, ConsumerRecord, TopicPartition, with_latency_allowance};
 
 use crate::confinement::Confinement;
 

@@ -9,7 +9,7 @@ use std::sync::{Arc, mpsc};
 use std::time::Instant;
 
 use anyhow::bail;
-use ottla_client::ConsumerRecord;
+use ottla_client_core::ConsumerRecord;
 use ottla_sql::{
     FinalRows, Incident, IncidentKind, MemoryTopics, OutputRow, ProcessingLog, TransientQuery,
 };
@@ -19,7 +19,7 @@ use ottla_sql_language::ast::{
     Emit, Identifier, Interval, Query, SelectItem, SourceKind, Statement, TimeUnit, Within,
 };
 use ottla_sql_language::standard::parse_query;
-use ottla_streams::Batch;
+use ottla_streams_core::Batch;
 
 use crate::attempt::RestartQuery;
 use crate::cluster::{OffsetRanges, PARTITION_CHECK_INTERVAL};

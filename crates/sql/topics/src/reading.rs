@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use anyhow::bail;
 use bytes::Bytes;
-use ottla_client::consumer::LentRecord;
-use ottla_client::protocol::batch::TimestampType;
-use ottla_client::{ConsumerRecord, RecordHeader, TopicPartition};
+use ottla_client_core::consumer::LentRecord;
+use ottla_client_core::{ConsumerRecord, RecordHeader, TopicPartition};
 use ottla_sql_formats::Part;
+use ottla_wire::protocol::batch::TimestampType;
 
 use crate::cluster::{Cluster, OffsetRanges, POLL_TIMEOUT, count_offsets};
 use crate::worker::{Progress, Worker};

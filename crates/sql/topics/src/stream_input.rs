@@ -2,7 +2,7 @@
 //! the columns by name. Keys and values with schemas are decoded here, and passed on as JSON.
 
 use bytes::Bytes;
-use ottla_client::ConsumerRecord;
+use ottla_client_core::ConsumerRecord;
 use ottla_sql::Source;
 use ottla_sql_formats::{Format, FormatSpec, Serde, UsedFields};
 use ottla_sql_language::{Row, Value};

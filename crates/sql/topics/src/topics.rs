@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use ottla_client::consumer::CLOSE_TIMEOUT;
-use ottla_client::internal::replication_factor;
-use ottla_client::{
+use ottla_client_core::consumer::CLOSE_TIMEOUT;
+use ottla_client_core::{
     Admin, ClientConfig, ClientConfigBuilder, ConfigError, Consumer, ConsumerRecord,
+    replication_factor,
 };
 use ottla_sql::{Engine, MemoryTopics, Properties, Source};
 use ottla_sql_formats::SchemaRegistry;

@@ -15,7 +15,7 @@ use std::time::Duration;
 use anyhow::{Context, anyhow};
 use ottla_sql::OutputRow;
 use ottla_sql_language::{LogicalSchema, Value};
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, MissedTickBehavior, interval_at};

@@ -1,6 +1,6 @@
 //! Generates a random topology and input records from a seed.
 
-use ottla_streams::Topology;
+use ottla_streams_core::Topology;
 use ottla_wire::common::random::Random;
 use serde::{Deserialize, Serialize};
 

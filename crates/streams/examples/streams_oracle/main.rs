@@ -9,7 +9,7 @@ mod operators;
 
 use std::io::{BufRead, BufWriter, Write};
 
-use ottla_streams::{BoxError, Bytes, RawRecord, RecordHeader, TestDriver};
+use ottla_streams_core::{BoxError, Bytes, RawRecord, RecordHeader, TestDriver};
 
 use crate::cases::Case;
 

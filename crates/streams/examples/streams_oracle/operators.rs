@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use ottla_streams::prelude::*;
+use ottla_streams_core::prelude::*;
 use serde::{Deserialize, Serialize};
 
 pub(crate) const KEYS: [&str; 3] = ["a", "ab", "c"];
@@ -66,14 +66,14 @@ fn outer_joiner(a: Option<&Text>, b: Option<&Text>) -> Text {
     ))
 }
 
-fn text<K: ottla_streams::Data, V: ottla_streams::Data + ToString>(
+fn text<K: ottla_streams_core::Data, V: ottla_streams_core::Data + ToString>(
     table: &Table<K, V>,
 ) -> Table<K, Text> {
     table.map(|value| Some(value.to_string()))
 }
 
-fn finished<V: ottla_streams::Data>(
-    table: ottla_streams::WindowedTable<Text, V>,
+fn finished<V: ottla_streams_core::Data>(
+    table: ottla_streams_core::WindowedTable<Text, V>,
     when_closed: bool,
 ) -> Table<Windowed<Text>, V> {
     if when_closed {
@@ -84,7 +84,7 @@ fn finished<V: ottla_streams::Data>(
 }
 
 fn regroup(
-    groups: &ottla_streams::GroupedTable<Text, Text>,
+    groups: &ottla_streams_core::GroupedTable<Text, Text>,
     name: &str,
     variant: u64,
 ) -> Table<Text, Text> {

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_client::producer::partition_for_key;
+use ottla_client_core::producer::partition_for_key;
 use ottla_wire::common::random::Random;
 use ottla_wire::protocol::batch::Record;
 

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 
 use crate::context::{Cx, Flow};
 use crate::description::TopicDescription;

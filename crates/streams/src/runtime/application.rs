@@ -1,18 +1,18 @@
 //! The state shared by a running application's threads and its handle.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
-use ottla_client::admin::{IsolationLevel, OffsetSpec};
-use ottla_client::protocol::messages::streams_group_heartbeat_request::Topology;
-use ottla_client::protocol::messages::streams_group_heartbeat_response::{
+use ottla_client_core::admin::{IsolationLevel, OffsetSpec};
+use ottla_client_core::{Admin, Cluster};
+use ottla_wire::common::clock::Clock;
+use ottla_wire::protocol::messages::streams_group_heartbeat_request::Topology;
+use ottla_wire::protocol::messages::streams_group_heartbeat_response::{
     EndpointToPartitions, TopicPartition,
 };
-use ottla_client::{Admin, Cluster};
-use ottla_wire::common::clock::Clock;
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
@@ -77,7 +77,7 @@ pub(super) struct Status {
     /// The active and the standby tasks at each `application.server`.
     pub(super) endpoints: Vec<(Endpoint, BTreeSet<TaskId>, BTreeSet<TaskId>)>,
     /// The inputs' latest known end offsets. A task knows only those of its last fetch.
-    pub(super) ends: BTreeMap<ottla_client::TopicPartition, i64>,
+    pub(super) ends: BTreeMap<ottla_client_core::TopicPartition, i64>,
     pub(super) stalls: Stalls,
     /// The number of times that a thread has restarted from its last commit.
     #[cfg_attr(
@@ -110,7 +110,7 @@ impl Status {
             .filter(|task| matches!(task.role, TaskRole::Active | TaskRole::Global))
         {
             for input in &mut task.inputs {
-                let end = self.ends.get(&ottla_client::TopicPartition::new(
+                let end = self.ends.get(&ottla_client_core::TopicPartition::new(
                     &input.topic,
                     task.id.partition,
                 ));
@@ -196,9 +196,9 @@ impl Application {
 
     pub(super) async fn list_offsets(
         &self,
-        partitions: impl IntoIterator<Item = (ottla_client::TopicPartition, OffsetSpec)>,
+        partitions: impl IntoIterator<Item = (ottla_client_core::TopicPartition, OffsetSpec)>,
         isolation: IsolationLevel,
-    ) -> Result<BTreeMap<ottla_client::TopicPartition, i64>, StreamsError> {
+    ) -> Result<BTreeMap<ottla_client_core::TopicPartition, i64>, StreamsError> {
         let specs: BTreeMap<_, _> = partitions.into_iter().collect();
         if specs.is_empty() {
             return Ok(BTreeMap::new());

@@ -7,13 +7,14 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use ottla_client::admin::{AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType};
-use ottla_client::internal::is_property_of;
-use ottla_client::{Admin, ClientKind};
+use ottla_client_core::admin::{
+    AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType,
+};
+use ottla_client_core::{Admin, ClientKind, is_property_of};
 use ottla_sys::signals::{Listener, Stop};
 use ottla_wire::common::clock::SystemClock;
 use ottla_wire::common::{properties, topic_name};
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tracing_subscriber::EnvFilter;
@@ -169,7 +170,7 @@ impl Streams {
     /// If no `tracing` subscriber is installed, logs to stderr, filtered by `RUST_LOG`.
     pub async fn run(self) -> Result<(), StreamsError> {
         let filter = EnvFilter::try_from_default_env()
-            .unwrap_or_else(|_| EnvFilter::new("warn,ottla_streams=info"));
+            .unwrap_or_else(|_| EnvFilter::new("warn,ottla_streams_core=info"));
         let log = tracing_subscriber::fmt()
             .with_env_filter(filter)
             .with_target(false)

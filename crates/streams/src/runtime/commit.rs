@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_client::consumer::OffsetAndMetadata;
+use ottla_client_core::consumer::OffsetAndMetadata;
 use ottla_wire::protocol::batch::Record;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};

@@ -8,14 +8,15 @@ use std::str::FromStr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use ottla_client::admin::IsolationLevel;
-use ottla_client::internal::{IGNORED_KEYS_WARNING, UNKNOWN_KEYS_WARNING};
-use ottla_client::internal::{is_property_of, log_config_warnings, properties};
-use ottla_client::{ClientConfig, ClientKind};
+use ottla_client_core::admin::IsolationLevel;
+use ottla_client_core::{
+    ClientConfig, ClientKind, IGNORED_KEYS_WARNING, UNKNOWN_KEYS_WARNING, is_property_of,
+    log_config_warnings, properties,
+};
+use ottla_wire::common::address::{BracketMode, split_host_port};
 use ottla_wire::common::escape::line;
 use ottla_wire::common::suggest;
-use ottla_wire::internal::address::{BracketMode, split_host_port};
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 
 use super::directory::default_root;
 use super::status::Endpoint;

@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use ottla_client::{ClientError, ConsumerError, ErrorCode, TopicPartition, TransactionError};
+use ottla_client_core::{ClientError, ConsumerError, ErrorCode, TopicPartition, TransactionError};
 use ottla_wire::common::escape::line;
 
 use crate::error::StreamsError;

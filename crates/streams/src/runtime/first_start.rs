@@ -7,9 +7,9 @@
 
 use std::collections::BTreeMap;
 
-use ottla_client::TopicPartition;
-use ottla_client::consumer::OffsetAndMetadata;
-use ottla_client::producer::murmur2;
+use ottla_client_core::TopicPartition;
+use ottla_client_core::consumer::OffsetAndMetadata;
+use ottla_client_core::producer::murmur2;
 use ottla_wire::common::uuid::Uuid;
 
 use super::offset_file::OffsetFile;

@@ -5,7 +5,7 @@
 //!
 //! Source: `StreamThread.initBrokerTopology`, `StreamsGroupHeartbeatRequestManager`.
 
-use ottla_client::protocol::messages::streams_group_heartbeat_request::{
+use ottla_wire::protocol::messages::streams_group_heartbeat_request::{
     CopartitionGroup, KeyValue, Subtopology, TopicInfo, Topology,
 };
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use ottla_client::producer::partition_for_key;
+use ottla_client_core::producer::partition_for_key;
 use tokio::time::Instant;
 
 use super::application::Application;

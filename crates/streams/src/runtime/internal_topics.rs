@@ -9,8 +9,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ottla_client::ErrorCode;
-use ottla_client::admin::{AlterConfigOp, AlterConfigOpType, ConfigResource};
+use ottla_client_core::ErrorCode;
+use ottla_client_core::admin::{AlterConfigOp, AlterConfigOpType, ConfigResource};
 
 use super::application::Application;
 use super::config::Properties;

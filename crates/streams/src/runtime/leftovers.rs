@@ -6,10 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use ottla_client::admin::{IsolationLevel, OffsetSpec};
-use ottla_client::cluster::{AutoCreate, Topics};
-use ottla_client::internal::{PartitionPoll, PartitionReader};
-use ottla_client::{ErrorCode, TopicPartition};
+use ottla_client_core::admin::{IsolationLevel, OffsetSpec};
+use ottla_client_core::cluster::{AutoCreate, Topics};
+use ottla_client_core::{ErrorCode, PartitionPoll, PartitionReader, TopicPartition};
 use ottla_wire::common::uuid::Uuid;
 
 use super::application::Application;

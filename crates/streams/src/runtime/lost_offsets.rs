@@ -3,9 +3,9 @@
 //! Brokers keep no trace of expired offsets. Only the local offset backup, changelogs and output
 //! topics reveal that the application has run before.
 
-use ottla_client::TopicPartition;
-use ottla_client::admin::{IsolationLevel, OffsetSpec};
-use ottla_client::cluster::AutoCreate;
+use ottla_client_core::TopicPartition;
+use ottla_client_core::admin::{IsolationLevel, OffsetSpec};
+use ottla_client_core::cluster::AutoCreate;
 
 use super::application::Application;
 use super::topology_change::Offsets;

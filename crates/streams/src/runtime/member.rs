@@ -10,8 +10,7 @@ use std::sync::atomic::Ordering;
 use std::task::Wake;
 use std::time::Duration;
 
-use ottla_client::internal::PartitionReader;
-use ottla_client::{ClientConfig, ConsumerError, TopicPartition};
+use ottla_client_core::{ClientConfig, ConsumerError, PartitionReader, TopicPartition};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep, sleep_until};
 

@@ -17,24 +17,23 @@
 //! Source: `StreamsGroupHeartbeatRequestManager`, `StreamsMembershipManager`; KIP-1071.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
-use ottla_client::consumer::ConsumerGroupMetadata;
-use ottla_client::internal::{
-    HeartbeatOutcome, HeartbeatProtocol, Heartbeats, MemberAction, WakeReason,
-    classify_heartbeat_error,
+use ottla_client_core::consumer::ConsumerGroupMetadata;
+use ottla_client_core::{
+    ApiError, ClientError, ErrorCode, HeartbeatOutcome, HeartbeatProtocol, Heartbeats,
+    MemberAction, WakeReason, classify_heartbeat_error,
 };
-use ottla_client::protocol::messages::streams_group_heartbeat_request::{
+use ottla_wire::common::random::Random;
+use ottla_wire::protocol::messages::streams_group_heartbeat_request::{
     Endpoint, KeyValue, TaskIds,
 };
-use ottla_client::protocol::messages::{
+use ottla_wire::protocol::messages::{
     StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, streams_group_heartbeat_response,
 };
-use ottla_client::{ApiError, ClientError, ErrorCode};
-use ottla_wire::common::random::Random;
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 

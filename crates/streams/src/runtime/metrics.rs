@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ottla_service::endpoint::{Failure, MonitoredServer, Pending};
 use ottla_service::exposition::{Exposition, Format, Labels};
 use ottla_service::metrics_port::{self, MetricsSecurity};
-use ottla_wire::internal::address::{BracketMode, split_host_port};
+use ottla_wire::common::address::{BracketMode, split_host_port};
 use tokio::net::TcpListener;
 
 use super::application::Application;

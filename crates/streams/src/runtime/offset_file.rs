@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use ottla_client::TopicPartition;
-use ottla_client::consumer::OffsetAndMetadata;
+use ottla_client_core::TopicPartition;
+use ottla_client_core::consumer::OffsetAndMetadata;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 #[derive(Default, Serialize, Deserialize)]
@@ -199,7 +199,7 @@ fn read(path: &Path) -> io::Result<Contents> {
 fn write(path: &Path, contents: &Contents) -> io::Result<()> {
     let draft = path.with_extension("new");
     fs::write(&draft, serde_json::to_vec(contents)?)?;
-    ottla_wire::internal::ownership::inherit_owner(&draft);
+    ottla_sys::files::inherit_owner(&draft);
     fs::rename(draft, path)
 }
 

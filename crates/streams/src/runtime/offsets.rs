@@ -2,18 +2,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_client::cluster::CoordinatorKind;
-use ottla_client::internal::{fetch_committed, offset_commit_topics_by_id};
-use ottla_client::pool::Use;
-use ottla_client::protocol::messages::metadata_request::MetadataRequestTopic;
-use ottla_client::protocol::messages::offset_for_leader_epoch_request::{
+use ottla_client_core::cluster::CoordinatorKind;
+use ottla_client_core::pool::Use;
+use ottla_client_core::{
+    ApiError, ClientError, ErrorCode, TopicPartition, fetch_committed, offset_commit_topics_by_id,
+};
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::messages::metadata_request::MetadataRequestTopic;
+use ottla_wire::protocol::messages::offset_for_leader_epoch_request::{
     OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
-use ottla_client::protocol::messages::{
+use ottla_wire::protocol::messages::{
     MetadataRequest, MetadataResponse, OffsetCommitRequest, OffsetForLeaderEpochRequest,
 };
-use ottla_client::{ApiError, ClientError, ErrorCode, TopicPartition};
-use ottla_wire::common::uuid::Uuid;
 
 use super::application::Application;
 use super::fault::client_error;
@@ -285,7 +286,7 @@ async fn request_epoch_end(
 
 #[cfg(test)]
 mod tests {
-    use ottla_client::protocol::messages::metadata_response::{
+    use ottla_wire::protocol::messages::metadata_response::{
         MetadataResponsePartition, MetadataResponseTopic,
     };
 

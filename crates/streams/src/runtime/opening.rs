@@ -11,11 +11,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_client::admin::{IsolationLevel, OffsetSpec};
-use ottla_client::cluster::{AutoCreate, Topics};
-use ottla_client::consumer::OffsetAndMetadata;
-use ottla_client::metadata::TopicMetadata;
-use ottla_client::{ErrorCode, TopicPartition};
+use ottla_client_core::admin::{IsolationLevel, OffsetSpec};
+use ottla_client_core::cluster::{AutoCreate, Topics};
+use ottla_client_core::consumer::OffsetAndMetadata;
+use ottla_client_core::metadata::TopicMetadata;
+use ottla_client_core::{ErrorCode, TopicPartition};
 
 use super::application::{Application, Mode};
 use super::config::{OffsetReset, isolation_of};

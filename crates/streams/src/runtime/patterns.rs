@@ -10,8 +10,8 @@ use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use ottla_client::cluster::{AutoCreate, Topics};
-use ottla_client::protocol::messages::streams_group_heartbeat_request::Topology;
+use ottla_client_core::cluster::{AutoCreate, Topics};
+use ottla_wire::protocol::messages::streams_group_heartbeat_request::Topology;
 use tokio::time::{sleep, timeout};
 
 use super::application::{Application, Mode};

@@ -6,7 +6,7 @@ use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::Poll;
 
-use ottla_client::{ClientKind, Cluster};
+use ottla_client_core::{ClientKind, Cluster};
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::task::JoinHandle;
 
@@ -77,7 +77,6 @@ impl StreamsPool {
     }
 
     /// Rejects the properties that [`StreamsPool::connect`] would reject, without connecting.
-    #[doc(hidden)]
     pub fn check(properties: &Properties) -> Result<(), StreamsError> {
         config::check_names(properties, &mut Settings::default())?;
         ClientConfigs::default()

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_client::TopicPartition;
-use ottla_client::admin::{IsolationLevel, OffsetSpec};
+use ottla_client_core::TopicPartition;
+use ottla_client_core::admin::{IsolationLevel, OffsetSpec};
 use tokio::time::{Instant, timeout};
 
 use super::application::{Application, Mode};

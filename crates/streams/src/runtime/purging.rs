@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use ottla_client::TopicPartition;
-use ottla_client::admin::ConfigResource;
+use ottla_client_core::TopicPartition;
+use ottla_client_core::admin::ConfigResource;
 use tokio::time::Instant;
 
 use super::application::Application;

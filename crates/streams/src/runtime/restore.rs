@@ -8,8 +8,7 @@
 
 use std::time::Duration;
 
-use ottla_client::internal::{Batches, PartitionPoll, PartitionReader};
-use ottla_client::{ConsumerRecord, TopicPartition};
+use ottla_client_core::{Batches, ConsumerRecord, PartitionPoll, PartitionReader, TopicPartition};
 use ottla_wire::common::uuid::Uuid;
 
 use super::config::Config;

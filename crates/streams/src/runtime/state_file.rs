@@ -65,7 +65,7 @@ impl StateFile {
         let database = Database::builder()
             .set_cache_size(cache_bytes)
             .create(path)?;
-        ottla_wire::internal::ownership::inherit_owner(path);
+        ottla_sys::files::inherit_owner(path);
         Ok(StateFile(database))
     }
 

@@ -4,7 +4,7 @@
 //!
 //! Source: `LogValidator`; KIP-467, KIP-937.
 
-use ottla_client::{ApiError, ClientError, ErrorCode, ProducerRecord};
+use ottla_client_core::{ApiError, ClientError, ErrorCode, ProducerRecord};
 use ottla_wire::protocol::batch::{BATCH_OVERHEAD, record_size};
 
 use super::config::Properties;

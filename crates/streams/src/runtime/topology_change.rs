@@ -10,9 +10,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ottla_client::consumer::OffsetAndMetadata;
-use ottla_client::protocol::messages::StreamsGroupHeartbeatRequest;
-use ottla_client::{Admin, ClientError, ErrorCode, TopicPartition};
+use ottla_client_core::consumer::OffsetAndMetadata;
+use ottla_client_core::{Admin, ClientError, ErrorCode, TopicPartition};
+use ottla_wire::protocol::messages::StreamsGroupHeartbeatRequest;
 
 use super::application::Application;
 use super::{fault, leftovers, patterns};

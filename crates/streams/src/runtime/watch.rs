@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_client::admin::OffsetSpec;
-use ottla_client::cluster::{AutoCreate, Topics};
-use ottla_client::protocol::messages::metadata_response::MetadataResponseTopic;
-use ottla_client::{Admin, ClientError, ErrorCode, TopicPartition};
+use ottla_client_core::admin::OffsetSpec;
+use ottla_client_core::cluster::{AutoCreate, Topics};
+use ottla_client_core::{Admin, ClientError, ErrorCode, TopicPartition};
+use ottla_wire::protocol::messages::metadata_response::MetadataResponseTopic;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::application::{Application, Mode};

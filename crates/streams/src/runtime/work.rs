@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use ottla_client::TopicPartition;
-use ottla_client::consumer::OffsetAndMetadata;
-use ottla_client::internal::{Batches, PartitionPoll, PartitionReader};
-use ottla_client::producer::Delivery;
+use ottla_client_core::consumer::OffsetAndMetadata;
+use ottla_client_core::producer::Delivery;
+use ottla_client_core::{Batches, PartitionPoll, PartitionReader, TopicPartition};
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::batch::{RecordHeader, RecordRef};
 

@@ -13,15 +13,15 @@ mod recovery;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_client::cluster::AutoCreate;
-use ottla_client::pool::Use;
-use ottla_client::{ClientConfig, ClientError, ErrorCode, Producer};
+use ottla_client_core::cluster::AutoCreate;
+use ottla_client_core::pool::Use;
+use ottla_client_core::{ClientConfig, ClientError, ErrorCode, Producer};
 use ottla_wire::common::escape;
-use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::batch::{BATCH_OVERHEAD, record_size};
+use parking_lot::{Mutex, MutexGuard};
 
 use self::journal::{Entry, Journal, SendState};
 use super::application::Application;

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ottla_client::TopicPartition;
+use ottla_client_core::TopicPartition;
 
 use super::Task;
 use crate::barriers::{Barriers, Progress};

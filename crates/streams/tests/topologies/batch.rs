@@ -53,7 +53,7 @@ fn mix(left: Option<&i64>, right: Option<&i64>) -> i64 {
 }
 
 /// Outputs a table and the sum of its rows, which exposes any incorrect old value.
-fn publish<K: ottla_streams::Data>(name: &str, table: &Table<K, i64>, key: fn(&K) -> String) {
+fn publish<K: ottla_streams_core::Data>(name: &str, table: &Table<K, i64>, key: fn(&K) -> String) {
     table
         .changes()
         .key_by_with_key(move |old, _| key(&old))

@@ -1,6 +1,6 @@
 //! Tests of record failures and invalid topologies.
 
-use ottla_streams::{RawRecord, Unavailable};
+use ottla_streams_core::{RawRecord, Unavailable};
 
 use super::*;
 
@@ -315,7 +315,7 @@ fn the_largest_timestamps_and_durations_overflow_nowhere() {
 fn a_topology_that_cannot_run_is_refused_with_the_reason() {
     #[derive(Clone)]
     struct Row;
-    impl ottla_streams::Data for Row {}
+    impl ottla_streams_core::Data for Row {}
 
     type Case = (fn(&Topology), &'static str);
 
@@ -389,7 +389,7 @@ fn a_topology_that_cannot_run_is_refused_with_the_reason() {
 
 #[test]
 fn no_handler_skips_a_record_for_an_unreadable_row() {
-    fn totals<A: ottla_streams::Data>(app: &Topology, store: Store<String, A>, initial: A) {
+    fn totals<A: ottla_streams_core::Data>(app: &Topology, store: Store<String, A>, initial: A) {
         app.stream(IN)
             .group_by_key()
             .fold(store, initial, |_, _| {});

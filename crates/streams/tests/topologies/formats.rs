@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::ops::RangeBounds;
 
-use ottla_streams::{Data, RawRecord};
+use ottla_streams_core::{Data, RawRecord};
 
 use super::*;
 

@@ -1,6 +1,6 @@
 //! Tests of null keys and key-preserving processors.
 
-use ottla_streams::RawRecord;
+use ottla_streams_core::RawRecord;
 
 use super::*;
 

@@ -11,7 +11,7 @@ mod registry;
 mod reports;
 mod routing;
 
-use ottla_streams::prelude::*;
+use ottla_streams_core::prelude::*;
 
 const IN: Topic<String, i64> = Topic::new("in");
 const OTHER: Topic<String, i64> = Topic::new("other");
@@ -52,7 +52,7 @@ fn windows(test: &mut TestDriver) -> String {
 }
 
 /// The new records of a topic, as `key=value`.
-fn rows<V: ottla_streams::Data + ToString>(
+fn rows<V: ottla_streams_core::Data + ToString>(
     test: &mut TestDriver,
     topic: Topic<String, V>,
 ) -> String {
@@ -82,7 +82,7 @@ fn format_pair(left: Option<&i64>, right: Option<&i64>) -> String {
 }
 
 /// Windows of 10 ms with 5 ms of grace.
-fn ten_ms_windows() -> ottla_streams::TimeWindows {
+fn ten_ms_windows() -> ottla_streams_core::TimeWindows {
     Tumbling::of(10.millis()).grace(5.millis())
 }
 

@@ -130,7 +130,7 @@ fn a_source_topic_serves_as_the_changelog() {
     test.send(IN, "a", 1);
     test.pipe(
         "in",
-        ottla_streams::RawRecord::new(Some("a".into()), Some("bad".into()), 0),
+        ottla_streams_core::RawRecord::new(Some("a".into()), Some("bad".into()), 0),
     )
     .unwrap();
 
@@ -147,7 +147,7 @@ fn timers_skip_missed_intervals_and_keep_their_schedule_after_a_crash() {
     let mut test = TestDriver::new(|app| {
         let timed = app.stream(IN).process("timed", &(), |_, (), _, _| Ok(()));
         let tick = |name: &'static str| {
-            move |cx: &mut ottla_streams::ProcessorContext<'_, String, i64>, _: &(), time| {
+            move |cx: &mut ottla_streams_core::ProcessorContext<'_, String, i64>, _: &(), time| {
                 cx.forward(name.to_owned(), time);
                 Ok(())
             }
@@ -175,7 +175,7 @@ fn timers_skip_missed_intervals_and_keep_their_schedule_after_a_crash() {
 fn the_timer_that_was_due_first_fires_first() {
     let mut test = TestDriver::new(|app| {
         let tick = |interval: u64| {
-            move |cx: &mut ottla_streams::ProcessorContext<'_, String, i64>, _: &(), time| {
+            move |cx: &mut ottla_streams_core::ProcessorContext<'_, String, i64>, _: &(), time| {
                 cx.forward(interval.to_string(), time);
                 Ok(())
             }

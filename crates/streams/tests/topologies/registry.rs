@@ -3,8 +3,8 @@
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
 
-use ottla_streams::RawRecord;
-use ottla_streams::serdes::{Deserializer, RegistryClient, Schema, Serializer};
+use ottla_serdes_core::{Deserializer, RegistryClient, Schema, Serializer};
+use ottla_streams_core::RawRecord;
 
 use super::*;
 

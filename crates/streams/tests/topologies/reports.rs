@@ -1,6 +1,6 @@
 //! Tests of behavior that Kafka Streams and ksqlDB users have reported as surprising.
 
-use ottla_streams::RawRecord;
+use ottla_streams_core::RawRecord;
 
 use super::*;
 

@@ -1,6 +1,6 @@
 //! Tests of pattern subscriptions, dynamic routing and custom partitioners.
 
-use ottla_streams::RawRecord;
+use ottla_streams_core::RawRecord;
 
 use super::*;
 

@@ -12,13 +12,14 @@ use clap::Command;
 use ottla_cli::args::{self, Options, connection_args};
 use ottla_cli::brokers::RegisteredBrokers;
 use ottla_cli::exit::{Exit, Failure};
+use ottla_cli::java_exception::CausedBy;
 use ottla_cli::output::{Format, Table, TableCell, Tone, number, paint, print_json, text};
 use ottla_cli::session::Session;
 use ottla_cli::tool::{Parser, Tool};
 use ottla_cli::{connect, java_exception};
-use ottla_client::admin::Admin;
-use ottla_client::metadata::Broker;
-use ottla_wire::protocol::api_key::{self, ApiKey};
+use ottla_client_core::admin::Admin;
+use ottla_client_core::metadata::Broker;
+use ottla_wire::protocol::api_key::ApiKey;
 use ottla_wire::protocol::codec::VersionRange;
 use serde::Serialize;
 
@@ -43,8 +44,8 @@ fn command() -> Command {
 }
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
-    connect::require_servers(session, options)?;
-    let result = connect::admin_config(session, options, None).and_then(|config| {
+    connect::require_servers(session, options.connection())?;
+    let result = connect::admin_config(session, options.connection(), None).and_then(|config| {
         let has_limits = ["request.timeout.ms", "socket.connection.setup.timeout.ms"]
             .iter()
             .any(|key| config.is_set(key));
@@ -78,7 +79,7 @@ struct ApiSupport {
 
 /// Returns an API's name and the versions these tools support, or Kafka 4.3's with `compat`.
 fn lookup_api(key: i16, compat: bool) -> Option<(&'static str, VersionRange)> {
-    let api = api_key::Api::from_code(key)?;
+    let api = ApiKey::from_code(key)?;
     let mut versions = api.all_versions();
     if compat {
         versions.max = match ApiKey::from_code(key)? {
@@ -141,7 +142,7 @@ impl std::fmt::Display for ApiSupport {
 
 /// Returns the APIs that a broker supports, plus the client APIs that it lacks, ordered by key.
 fn list_apis(served: BTreeMap<i16, VersionRange>, compat: bool) -> Vec<ApiSupport> {
-    let for_clients = api_key::Api::all()
+    let for_clients = ApiKey::all()
         .filter(|api| api.on_broker_listener() && lookup_api(api.code(), compat).is_some())
         .map(|api| (api.code(), None));
     let mut all: BTreeMap<i16, Option<VersionRange>> = for_clients.collect();

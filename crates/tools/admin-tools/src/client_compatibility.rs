@@ -16,10 +16,10 @@ use ottla_cli::exit::{Exit, Failure, Usage};
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::{Session, runtime};
 use ottla_cli::tool::{Parser, Tool};
-use ottla_client::admin::{Admin, ConfigResource, ConfigResourceType, NewTopic, OffsetSpec};
-use ottla_client::consumer::Consumer;
-use ottla_client::producer::{Producer, ProducerRecord};
-use ottla_client::{ClientConfig, ClientError, ClientKind};
+use ottla_client_core::admin::{Admin, ConfigResource, ConfigResourceType, NewTopic, OffsetSpec};
+use ottla_client_core::consumer::Consumer;
+use ottla_client_core::producer::{Producer, ProducerRecord};
+use ottla_client_core::{ClientConfig, ClientError, ClientKind};
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -117,7 +117,7 @@ impl CompatibilityTest {
         }
 
         options.require("topic")?;
-        if !connect::has_servers(session, options) {
+        if !connect::has_servers(session, options.connection()) {
             options.require("bootstrap-server")?;
         }
 
@@ -136,7 +136,7 @@ impl CompatibilityTest {
         }
 
         let mut config = |kind, settings: &[(&str, &str)]| -> anyhow::Result<ClientConfig> {
-            let mut builder = connect::client_builder(session, options, kind, ["command-config"])?;
+            let mut builder = connect::client_builder(session, options.connection(), kind)?;
             for (name, value) in settings {
                 builder = builder.flag(*name, *value);
             }

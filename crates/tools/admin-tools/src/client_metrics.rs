@@ -16,8 +16,8 @@ use ottla_cli::output::{Elide, Format, Table, TableCell, number, print_json, tex
 use ottla_cli::session::Session;
 use ottla_cli::tool::{Parser, Tool};
 use ottla_cli::{connect, time};
-use ottla_client::ClientError;
-use ottla_client::admin::{
+use ottla_client_core::ClientError;
+use ottla_client_core::admin::{
     Admin, AlterConfigOp, AlterConfigOpType, ConfigEntry, ConfigResource, ConfigResourceType,
     Results,
 };
@@ -122,7 +122,7 @@ fn parse_action(session: &Session, options: &Options) -> anyhow::Result<Action> 
         .into());
     };
 
-    if !connect::has_servers(session, options) {
+    if !connect::has_servers(session, options.connection()) {
         let ours = "--bootstrap-server is missing (or KAFKA_BOOTSTRAP_SERVERS, or \
                     bootstrap.servers in the --command-config file)";
         return Err(arg_error(
@@ -215,7 +215,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let action = parse_action(session, options)?;
     let changes = parse_changes(session, options)?;
 
-    let config = match connect::admin_config(session, options, None) {
+    let config = match connect::admin_config(session, options.connection(), None) {
         // Kafka's tool prints only this message if it cannot read a file.
         Err(error)
             if session.compat()

@@ -27,11 +27,12 @@ use ottla_cli::args::{
 };
 use ottla_cli::connect;
 use ottla_cli::exit::{Exit, Failure, Usage};
+use ottla_cli::java_exception::CausedBy;
 use ottla_cli::output::{Elide, Format, Table, TableCell, Tone, number, print_json, text};
 use ottla_cli::session::Session;
 use ottla_cli::tool::{Parser, Tool};
-use ottla_client::ClientError;
-use ottla_client::admin::{Admin, DescribedBroker};
+use ottla_client_core::ClientError;
+use ottla_client_core::admin::{Admin, DescribedBroker};
 use ottla_wire::protocol::api_key::ApiKey;
 use ottla_wire::protocol::error_code::ErrorCode;
 use serde::Serialize;
@@ -326,7 +327,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     };
     connect::require_servers_or(
         session,
-        options,
+        options.connection(),
         "one of the arguments --bootstrap-server/-b --bootstrap-controller/-C is required",
     )?;
 
@@ -344,8 +345,11 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         .into());
     }
 
-    connect::with_admin(session, options, call, async |session, admin| {
-        match (command, node, &rebalancing, &resizing) {
+    connect::with_admin(
+        session,
+        options.connection(),
+        call,
+        async |session, admin| match (command, node, &rebalancing, &resizing) {
             ("cluster-id", ..) => cluster_id(session, admin).await,
             ("unregister", Some(broker), ..) => {
                 unregister(
@@ -369,8 +373,8 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
                 Box::pin(quarantine::run(session, admin, options, &brokers, is_purge)).await
             }
             _ => list_endpoints(session, admin, includes_fenced).await,
-        }
-    })
+        },
+    )
 }
 
 fn node_id(options: &Options) -> Result<i32, Usage> {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_client::admin::{ConfigEntry, ConfigSource};
+use ottla_client_core::admin::{ConfigEntry, ConfigSource};
 
 pub type Configs = BTreeMap<String, String>;
 

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use ottla_cli::args::Options;
 use ottla_cli::session::Session;
-use ottla_client::admin::{
+use ottla_client_core::admin::{
     Admin, AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType,
 };
 use ottla_wire::protocol::error_code::ErrorCode;

@@ -21,8 +21,8 @@ use ottla_cli::session::Session;
 use ottla_cli::time::local_minute;
 use ottla_cli::tool::{Parser, Tool};
 use ottla_cli::{connect, secret};
-use ottla_client::ClientError;
-use ottla_client::admin::{Admin, DelegationToken, KafkaPrincipal};
+use ottla_client_core::ClientError;
+use ottla_client_core::admin::{Admin, DelegationToken, KafkaPrincipal};
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::json;
@@ -119,7 +119,7 @@ fn check(session: &Session, options: &Options) -> Result<(), Usage> {
         ));
     }
 
-    connect::require_servers(session, options)?;
+    connect::require_servers(session, options.connection())?;
     if session.compat() {
         options.require("command-config")?;
         for (action, needed) in [
@@ -302,12 +302,17 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         .is_some_and(|text| text.starts_with('@'));
     let opening_line = request.opening_line(!is_from_file);
     let mut is_announced = session.format() != Format::Plain;
-    let result = connect::with_admin(session, options, request.call(), async |session, admin| {
-        if !std::mem::replace(&mut is_announced, true) {
-            writeln!(session.out, "{opening_line}")?;
-        }
-        execute(session, admin, &request).await
-    });
+    let result = connect::with_admin(
+        session,
+        options.connection(),
+        request.call(),
+        async |session, admin| {
+            if !std::mem::replace(&mut is_announced, true) {
+                writeln!(session.out, "{opening_line}")?;
+            }
+            execute(session, admin, &request).await
+        },
+    );
 
     // Kafka's tool prints this line after creating the client, even if the connection then fails.
     if let Err(error) = &result

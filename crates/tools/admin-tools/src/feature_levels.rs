@@ -5,7 +5,7 @@ use std::io::Write;
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
-use ottla_client::admin::Admin;
+use ottla_client_core::admin::Admin;
 use ottla_log::metadata::features::{
     FEATURES, Feature, LATEST_METADATA_VERSION, METADATA_VERSION, MetadataVersion, NEW_CLUSTER,
 };

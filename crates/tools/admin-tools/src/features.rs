@@ -15,10 +15,11 @@ use ottla_cli::args::{
 };
 use ottla_cli::connect;
 use ottla_cli::exit::{Exit, Failure, Usage};
+use ottla_cli::java_exception::CausedBy;
 use ottla_cli::output::{Format, Table, TableCell, Tone, number, print_json, text};
 use ottla_cli::session::Session;
 use ottla_cli::tool::{Parser, Tool};
-use ottla_client::admin::{Admin, FeatureMetadata, FeatureUpdate, UpgradeType};
+use ottla_client_core::admin::{Admin, FeatureMetadata, FeatureUpdate, UpgradeType};
 use ottla_log::metadata::features::{FEATURES, METADATA_VERSION};
 use ottla_wire::common::suggest;
 use serde::Serialize;
@@ -127,7 +128,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         if !matches!(command, "version-mapping" | "feature-dependencies") {
             connect::require_servers_or(
                 session,
-                options,
+                options.connection(),
                 "You must specify either --bootstrap-controller or --bootstrap-server.",
             )?;
         }
@@ -153,7 +154,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         }
         "describe" => connect::with_admin(
             session,
-            options,
+            options.connection(),
             "describeFeatures",
             async |session, admin| describe(session, admin, node).await,
         ),
@@ -162,7 +163,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             let change = Change::read(session, command, options)?;
             let result = connect::with_admin(
                 session,
-                options,
+                options.connection(),
                 "updateFeatures",
                 async |session, admin| change.make(session, admin).await,
             );

@@ -10,12 +10,13 @@ use std::io::Write;
 use clap::Command;
 use ottla_cli::args::{self, Options, connection_args, flag, join_names, value};
 use ottla_cli::exit::{Exit, Failure, Usage, is_broken_pipe};
+use ottla_cli::java_exception::CausedBy;
 use ottla_cli::output::{Elide, Format, Table, TableCell, number, print_json, text};
 use ottla_cli::select::{self, Candidate};
 use ottla_cli::session::{Session, runtime};
 use ottla_cli::tool::{Parser, Tool};
 use ottla_cli::{connect, java_exception, time};
-use ottla_client::admin::{Admin, IsolationLevel, ListedOffset, OffsetSpec};
+use ottla_client_core::admin::{Admin, IsolationLevel, ListedOffset, OffsetSpec};
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::topic_partition::TopicPartition;
 use serde_json::{Value, json};
@@ -98,8 +99,8 @@ struct Filter {
 }
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
-    connect::require_servers(session, options)?;
-    connect::check_addresses(session, options, "bootstrap-server")?;
+    connect::require_servers(session, options.connection())?;
+    connect::check_addresses(session, options.value("bootstrap-server")?)?;
     match execute(session, options) {
         Err(error) if session.compat() && !is_broken_pipe(&error) => {
             let words = java_exception::message(&error);
@@ -120,7 +121,7 @@ fn execute(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 
     let spec = offset_spec(session, options)?;
     let filters = parse_filters(options)?;
-    let config = connect::admin_config(session, options, None)?;
+    let config = connect::admin_config(session, options.connection(), None)?;
     runtime()?.block_on(async {
         let admin = connect::admin(session, &config, "listTopics").await?;
         let _printing = session.report_lost_brokers(admin.cluster());

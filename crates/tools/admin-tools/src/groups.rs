@@ -9,11 +9,12 @@ use clap::Command;
 use ottla_cli::args::{self, Options, connection_args, flag, value};
 use ottla_cli::connect::{self, ConnectError};
 use ottla_cli::exit::{Exit, Failure, Usage, is_broken_pipe, one_line};
+use ottla_cli::java_exception::CausedBy;
 use ottla_cli::output::{Elide, Format, Table, TableCell, max_width, pad, print_json, text};
 use ottla_cli::session::{Session, runtime};
 use ottla_cli::tool::{Parser, Tool};
-use ottla_client::ClientError;
-use ottla_client::admin::{Admin, GroupListing, GroupState, GroupType, ListGroupsFilter};
+use ottla_client_core::ClientError;
+use ottla_client_core::admin::{Admin, GroupListing, GroupState, GroupType, ListGroupsFilter};
 use serde::Serialize;
 
 use super::group_tools::list::state_tone;
@@ -72,7 +73,7 @@ struct Filter {
 
 impl Filter {
     fn read(session: &Session, options: &Options) -> Result<Filter, Usage> {
-        if !connect::has_servers(session, options) {
+        if !connect::has_servers(session, options.connection()) {
             let alternatives = if session.compat() {
                 ""
             } else {
@@ -195,7 +196,7 @@ fn kafka_message(error: &anyhow::Error) -> String {
 /// Prints the groups that pass `filter`. A broker that cannot be queried is reported and sets the
 /// exit code, or is fatal in compatibility mode.
 fn list(session: &mut Session, options: &Options, filter: &Filter) -> anyhow::Result<Exit> {
-    let config = connect::admin_config(session, options, Some(TIMEOUT_MS))?;
+    let config = connect::admin_config(session, options.connection(), Some(TIMEOUT_MS))?;
     let runtime = runtime()?;
     let listed = runtime.block_on(async {
         let admin = connect::connect_with_retry::<Admin>(session, &config).await?;

@@ -11,12 +11,13 @@ use std::io::Write;
 use clap::Command;
 use ottla_cli::args::{self, Options, connection_args, deprecated_config_arg, file, flag, value};
 use ottla_cli::exit::{Exit, Failure, Usage, is_broken_pipe};
+use ottla_cli::java_exception::CausedBy;
 use ottla_cli::output::{Format, Table, TableCell, number, print_json, text};
 use ottla_cli::session::Session;
 use ottla_cli::tool::{Parser, Tool};
 use ottla_cli::{connect, java_exception};
-use ottla_client::ClientError;
-use ottla_client::admin::{Admin, ElectionType, TopicPartitionInfo};
+use ottla_client_core::ClientError;
+use ottla_client_core::admin::{Admin, ElectionType, TopicPartitionInfo};
 use ottla_wire::common::suggest;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -91,10 +92,12 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let election_type = election_type(options)?;
     let scope = scope(session, options)?;
     let config =
-        connect::admin_config(session, options, None).map_err(|error| match session.compat() {
-            true => connect::to_kafka_error(error),
-            false => error,
-        })?;
+        connect::admin_config(session, options.connection(), None).map_err(
+            |error| match session.compat() {
+                true => connect::to_kafka_error(error),
+                false => error,
+            },
+        )?;
     let config = config
         .or_default("default.api.timeout.ms", TIMEOUT_MS)?
         .or_default("request.timeout.ms", "15000")?;
@@ -168,7 +171,7 @@ fn kafka_error(session: &mut Session, error: anyhow::Error) -> anyhow::Result<an
 /// Checks the combination of flags in the same order as Kafka's tool.
 fn check(session: &Session, options: &Options) -> Result<(), Usage> {
     let mut missing = Vec::new();
-    if !connect::has_servers(session, options) {
+    if !connect::has_servers(session, options.connection()) {
         missing.push("bootstrap-server");
     }
 

@@ -14,11 +14,12 @@ use indicatif::HumanBytes;
 use ottla_cli::args::{self, Options, connection_args, flag, value};
 use ottla_cli::brokers::RegisteredBrokers;
 use ottla_cli::exit::{Exit, Failure, Usage, is_broken_pipe};
+use ottla_cli::java_exception::CausedBy;
 use ottla_cli::output::{Elide, Format, Table, TableCell, Tone, number, print_json, text};
 use ottla_cli::session::{Session, runtime};
 use ottla_cli::tool::{Parser, Tool};
 use ottla_cli::{connect, java_exception, java_json};
-use ottla_client::admin::{LogDirDescription, Results};
+use ottla_client_core::admin::{LogDirDescription, Results};
 use serde_json::{Value, json};
 
 pub const TOOL: Tool = Tool {
@@ -51,7 +52,7 @@ fn command() -> Command {
 }
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
-    connect::require_servers(session, options)?;
+    connect::require_servers(session, options.connection())?;
     if session.compat() {
         options.require("describe")?;
     }
@@ -85,7 +86,7 @@ fn execute(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let wanted: BTreeSet<i32> = split_commas(options.value("broker-list")?)
         .map(parse_id)
         .collect::<Result<_, Usage>>()?;
-    let config = connect::admin_config(session, options, None)?;
+    let config = connect::admin_config(session, options.connection(), None)?;
     runtime()?.block_on(async {
         let admin = connect::admin(session, &config, "listNodes").await?;
         let _printing = session.report_lost_brokers(admin.cluster());

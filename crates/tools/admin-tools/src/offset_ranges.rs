@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use ottla_client::TopicPartition;
-use ottla_client::admin::{Admin, IsolationLevel, ListedOffset, OffsetSpec, Results};
+use ottla_client_core::TopicPartition;
+use ottla_client_core::admin::{Admin, IsolationLevel, ListedOffset, OffsetSpec, Results};
 
 /// A partition with its leader. Callers leave out leaderless partitions, which the client would
 /// retry until it times out.

@@ -11,9 +11,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use ottla_cli::args::join_names;
-use ottla_client::TopicPartition;
-use ottla_client::admin::{Admin, ConfigResource, GroupType, ListGroupsFilter, TopicDescription};
-use ottla_client::internal::with_latency_allowance;
+use ottla_client_core::admin::{
+    Admin, ConfigResource, GroupType, ListGroupsFilter, TopicDescription,
+};
+use ottla_client_core::{TopicPartition, with_latency_allowance};
 use tokio::time::Instant;
 
 use crate::config_values::values;

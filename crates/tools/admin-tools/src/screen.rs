@@ -5,8 +5,8 @@
 //! must handle termination signals, so that it drops the screen then too.
 
 use std::io::{self, IsTerminal, Write};
+use std::sync::Once;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{MutexGuard, Once};
 use std::time::Duration;
 
 use crossterm::event::{self, KeyEvent, KeyModifiers};
@@ -14,7 +14,7 @@ use crossterm::{cursor, execute, style, terminal};
 use ottla_cli::exit::Exit;
 use ottla_cli::signals::EXIT_SIGHUP;
 use ottla_sys::terminal::{self as tty, InputMode, JobEvent, JobEvents, Settings};
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, mpsc};
 use tokio::time::{Interval, MissedTickBehavior};
 
@@ -63,7 +63,7 @@ impl Screen {
         static PANIC_HOOK: Once = Once::new();
 
         PANIC_HOOK.call_once(|| {
-            ottla_security::internal::wrap_commands(yield_terminal);
+            ottla_security::command::wrap_commands(yield_terminal);
             let report = std::panic::take_hook();
             std::panic::set_hook(Box::new(move |panic| {
                 restore();

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_client::TopicPartition;
-use ottla_client::admin::{Admin, IsolationLevel, OffsetSpec};
+use ottla_client_core::TopicPartition;
+use ottla_client_core::admin::{Admin, IsolationLevel, OffsetSpec};
 use ottla_tiered_storage::report::{self, TierReport, TierSizes};
 use ottla_wire::common::topic_partition::by_topic;
 use ottla_wire::protocol::messages::DescribeLogDirsRequest;

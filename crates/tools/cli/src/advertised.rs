@@ -1,6 +1,6 @@
 //! Explains an advertised address that the client cannot reach, and how to work around it.
 
-use ottla_client::internal::UnreachableListeners;
+use ottla_client_core::UnreachableListeners;
 use ottla_wire::common::escape::shell_word;
 
 /// The flag that maps advertised broker addresses to reachable addresses.

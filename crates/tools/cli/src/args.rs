@@ -32,6 +32,7 @@ mod unquoted;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::str::FromStr;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use clap::parser::ValueSource;
@@ -42,7 +43,7 @@ use super::secret_text::is_secret;
 use rewrite::{RewrittenArgs, rewrite};
 
 pub use commands::{Commands, ToolCommand};
-pub use connection::{CLIENT_PROPERTY, called_through_ottla};
+pub use connection::{CLIENT_PROPERTY, Connection, called_through_ottla};
 pub use misplaced::suggest_option;
 pub use rewrite::resolve_flag;
 
@@ -271,6 +272,7 @@ pub struct Options {
     /// The flags as `--name` and `--name=value`, in the order in which they were given.
     given: Vec<String>,
     is_short: bool,
+    connection: OnceLock<Connection>,
 }
 
 impl Options {
@@ -364,12 +366,14 @@ impl Options {
             typed: args.to_vec(),
             given,
             is_short: false,
+            connection: OnceLock::new(),
         })
     }
 
     /// Selects Kafka's error messages or ours.
     pub fn with_kafka_errors(mut self, in_kafkas_words: bool) -> Options {
         self.in_kafkas_words = in_kafkas_words;
+        self.connection = OnceLock::new();
         self
     }
 

@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_client::ClientError;
-use ottla_client::admin::{Admin, DescribedBroker};
+use ottla_client_core::ClientError;
+use ottla_client_core::admin::{Admin, DescribedBroker};
 
 use crate::exit::Failure;
 use crate::session::Session;

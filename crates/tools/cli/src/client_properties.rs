@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use ottla_security::internal::http_client::split_urls;
+use ottla_security::http::split_urls;
 use ottla_wire::common::properties::{self, PropertiesFile};
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 
 use crate::connect_error::ConnectError;
 

@@ -9,19 +9,19 @@ mod waiting;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ottla_client::admin::Admin;
-use ottla_client::{
+use ottla_client_core::admin::Admin;
+use ottla_client_core::{
     ApiError, ClientConfig, ClientConfigBuilder, ClientError, ClientKind, Profile, ProfileChooser,
 };
 use ottla_wire::protocol::error_code::ErrorCode;
 
-use super::args::{FORMER_COMMAND_CONFIG, Options};
 use super::client_properties::{BOOTSTRAP_PROPERTIES, read_file};
 use super::connect_error::has_no_address;
 use super::exit::{Exit, Failure, Usage, is_broken_pipe};
 use super::session::{Session, runtime};
 use super::{java_exception, profile};
 
+pub use super::args::Connection;
 pub use super::client_properties::read_properties;
 pub use super::connect_error::{
     ADMIN_CREATION_ERROR, ConnectError, advice, is_unresolvable, to_kafka_error,
@@ -73,15 +73,15 @@ pub fn profile(session: &Session) -> anyhow::Result<ProfileChooser> {
 }
 
 /// Returns the profile with the properties of all sources, in the tools' order of precedence.
-pub fn resolve_profile(session: &mut Session, options: &Options) -> anyhow::Result<Profile> {
+pub fn resolve_profile(session: &mut Session, connection: &Connection) -> anyhow::Result<Profile> {
     const SERVERS: &str = "bootstrap.servers";
 
-    let mut given = match options.value("command-config")? {
+    let mut given = match connection.config_file()? {
         Some(path) => properties_file(session, path)?,
         None => BTreeMap::new(),
     };
-    given.extend(options.client_properties()?);
-    if let Some(servers) = options.value("bootstrap-server")? {
+    given.extend(connection.properties()?);
+    if let Some(servers) = connection.servers()? {
         given.insert(SERVERS.to_owned(), servers.to_owned());
     }
 
@@ -93,7 +93,7 @@ pub fn resolve_profile(session: &mut Session, options: &Options) -> anyhow::Resu
         choose_profile(given_servers, env_servers.as_deref()).map_err(Failure::new)?;
 
     // Only a profile that `--profile` names takes precedence over the environment.
-    let keeps_address = options.profile().is_some() && profile.properties.contains_key(SERVERS);
+    let keeps_address = connection.has_profile && profile.properties.contains_key(SERVERS);
     if let Some(servers) = env_servers
         && !keeps_address
     {
@@ -107,13 +107,11 @@ pub fn resolve_profile(session: &mut Session, options: &Options) -> anyhow::Resu
     Ok(profile)
 }
 
-/// Builds a client config from the environment, `--bootstrap-server`, and the config files given by
-/// the flags in `files`.
+/// Builds a client config from the environment, the connection flags and the files that they name.
 pub fn client_builder(
     session: &mut Session,
-    options: &Options,
+    connection: &Connection,
     kind: ClientKind,
-    files: impl IntoIterator<Item = &'static str>,
 ) -> anyhow::Result<ClientConfigBuilder> {
     let mut builder = ClientConfig::builder(kind)
         .profile_from(profile(session)?)
@@ -121,16 +119,19 @@ pub fn client_builder(
         // A file that is shared with a librdkafka program must not stop a tool's commits.
         .flag("enable.auto.offset.store", "true");
 
-    for name in files {
-        if let Some(path) = options.value(name)? {
-            builder = builder.file(properties_file(session, path)?);
+    for file in [&connection.config_file]
+        .into_iter()
+        .chain(&connection.client_files)
+    {
+        if let Some(path) = file.clone()? {
+            builder = builder.file(properties_file(session, &path)?);
         }
     }
 
-    if let Some(servers) = options.value("bootstrap-server")? {
+    if let Some(servers) = connection.servers()? {
         builder = builder.flag("bootstrap.servers", servers);
     }
-    Ok(with_properties(builder, &options.client_properties()?))
+    Ok(with_properties(builder, &connection.properties()?))
 }
 
 /// Adds the properties of `-X`, which take precedence over those of a file.
@@ -144,11 +145,8 @@ pub fn with_properties(
 }
 
 /// Returns whether bootstrap servers are configured by any source.
-pub fn has_servers(session: &Session, options: &Options) -> bool {
-    let controller = options.value_if_defined("bootstrap-controller");
-    if !options.values_if_defined("bootstrap-server").is_empty()
-        || matches!(controller, Ok(Some(_)))
-    {
+pub fn has_servers(session: &Session, connection: &Connection) -> bool {
+    if connection.servers != Ok(None) || matches!(connection.controllers, Ok(Some(_))) {
         return true;
     }
 
@@ -157,24 +155,13 @@ pub fn has_servers(session: &Session, options: &Options) -> bool {
         return false;
     }
 
-    // Some tools define these flags themselves, or have former names for them.
-    let former = options.long_name(FORMER_COMMAND_CONFIG);
-    let files = options.occurrences(&[
-        "command-config",
-        "consumer.config",
-        "consumer-config",
-        former,
-    ]);
-    let properties = options.occurrences(&["command-property", "consumer-property"]);
-    let typed_keys = properties
-        .iter()
-        .filter_map(|(_, pair)| Some(pair.split_once('=')?.0.trim().to_owned()));
     // Skip unreadable files.
-    let mut config_keys = files
+    let mut config_keys = connection
+        .address_files
         .iter()
-        .flat_map(|(_, path)| read_properties(path))
+        .flat_map(|path| read_properties(path))
         .flat_map(BTreeMap::into_keys)
-        .chain(typed_keys);
+        .chain(connection.typed_keys.iter().cloned());
 
     // Treat an invalid profile as having an address, so that its own error is reported later.
     session.local_broker().is_some()
@@ -185,29 +172,33 @@ pub fn has_servers(session: &Session, options: &Options) -> bool {
 }
 
 /// Returns an error if no bootstrap servers are configured.
-pub fn require_servers(session: &Session, options: &Options) -> Result<(), Usage> {
+pub fn require_servers(session: &Session, connection: &Connection) -> Result<(), Usage> {
     require_servers_or(
         session,
-        options,
+        connection,
         "Missing required argument \"[bootstrap-server]\"",
     )
 }
 
 /// Like [`require_servers`], but with a tool-specific Kafka error message.
-pub fn require_servers_or(session: &Session, options: &Options, kafkas: &str) -> Result<(), Usage> {
-    if has_servers(session, options) {
+pub fn require_servers_or(
+    session: &Session,
+    connection: &Connection,
+    kafkas: &str,
+) -> Result<(), Usage> {
+    if has_servers(session, connection) {
         return Ok(());
     }
 
     let ours = "--bootstrap-server must be specified (or KAFKA_BOOTSTRAP_SERVERS, or \
                 bootstrap.servers in the --command-config file)";
-    Err(options.mistake(kafkas, ours))
+    Err(Usage::new(if session.compat() { kafkas } else { ours }))
 }
 
 /// Validates bootstrap addresses like Kafka's `ToolsUtils.validateBootstrapServer`, in
 /// compatibility mode only.
-pub fn check_addresses(session: &Session, options: &Options, flag: &str) -> Result<(), Usage> {
-    let servers = options.value(flag)?.unwrap_or_default();
+pub fn check_addresses(session: &Session, servers: Option<&str>) -> Result<(), Usage> {
+    let servers = servers.unwrap_or_default();
     if !session.compat() {
         return Ok(());
     }
@@ -227,15 +218,15 @@ pub fn check_addresses(session: &Session, options: &Options, flag: &str) -> Resu
 /// `--command-config` and the environment, and prints its warnings. `timeout_ms` limits each call.
 pub fn admin_config(
     session: &mut Session,
-    options: &Options,
+    connection: &Connection,
     timeout_ms: Option<u64>,
 ) -> anyhow::Result<ClientConfig> {
-    let properties = match command_config(session, options)? {
+    let properties = match command_config(session, connection)? {
         Some(path) => properties_file(session, path)?,
         None => BTreeMap::new(),
     };
 
-    let mut config = admin_builder(session, options, properties)?
+    let mut config = admin_builder(session, connection, properties)?
         .build()
         .map_err(ConnectError::from)?;
     session.set_cluster(config.profile());
@@ -250,14 +241,14 @@ pub fn admin_config(
 /// Returns the path given by `--command-config` or its deprecated alias.
 fn command_config<'a>(
     session: &mut Session,
-    options: &'a Options,
+    connection: &'a Connection,
 ) -> anyhow::Result<Option<&'a str>> {
-    let current = options.value("command-config")?;
-    let Some(path) = options.value_if_defined(FORMER_COMMAND_CONFIG)? else {
+    let current = connection.config_file()?;
+    let (former, path) = &connection.former_config_file;
+    let Some(path) = path.as_ref().map_err(Usage::clone)? else {
         return Ok(current);
     };
 
-    let former = options.long_name(FORMER_COMMAND_CONFIG);
     if current.is_some() {
         return Err(Usage(format!(
             "--{former} and --command-config cannot be specified together."
@@ -275,13 +266,13 @@ fn command_config<'a>(
 /// Builds an admin client config from `properties`, plus addresses from flags and the environment.
 pub fn admin_builder(
     session: &Session,
-    options: &Options,
+    connection: &Connection,
     mut properties: BTreeMap<String, String>,
 ) -> anyhow::Result<ClientConfigBuilder> {
-    let servers = options.value("bootstrap-server")?;
-    let controllers = options.value_if_defined("bootstrap-controller")?;
+    let servers = connection.servers()?;
+    let controllers = connection.controllers()?;
 
-    let mut cli_properties = options.client_properties()?;
+    let mut cli_properties = connection.properties()?;
 
     // An address overrides both `bootstrap.servers` and `bootstrap.controllers` of the sources
     // below it, because the two are exclusive.
@@ -353,12 +344,12 @@ fn node_assignment_timeout(call: &str) -> ClientError {
 /// message of Kafka's exception; `call` is the first admin call that Kafka's tool makes.
 pub fn with_admin(
     session: &mut Session,
-    options: &Options,
+    connection: &Connection,
     call: &str,
     work: impl AsyncFnOnce(&mut Session, &Admin) -> anyhow::Result<Exit>,
 ) -> anyhow::Result<Exit> {
-    let result =
-        admin_config(session, options, None).and_then(|config| with_client(session, &config, work));
+    let result = admin_config(session, connection, None)
+        .and_then(|config| with_client(session, &config, work));
     result.map_err(|error| as_java_exception(session, error, call))
 }
 

@@ -2,9 +2,9 @@
 
 use std::io;
 
-use ottla_client::conn::{self, ConnectFailures, RequestError};
-use ottla_client::consumer::ConsumerError;
-use ottla_client::{ClientError, ConfigError};
+use ottla_client_core::conn::{self, ConnectFailures, RequestError};
+use ottla_client_core::consumer::ConsumerError;
+use ottla_client_core::{ClientError, ConfigError};
 use ottla_wire::common::properties;
 use ottla_wire::protocol::api_key::ApiKey;
 use ottla_wire::protocol::error_code::ErrorCode;

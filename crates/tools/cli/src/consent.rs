@@ -3,7 +3,7 @@
 use std::io::{self, BufRead, Write};
 
 use ottla_wire::common::escape;
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum State {

@@ -9,7 +9,7 @@
 use std::process::ExitCode;
 use std::{fmt, io};
 
-pub use ottla_wire::common::errors::one_line;
+pub use ottla_wire::common::errors::{Failure, excerpt, one_line};
 
 /// A process's exit code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,59 +47,6 @@ impl fmt::Display for Usage {
 }
 
 impl std::error::Error for Usage {}
-
-/// A runtime error of a tool: a message with optional advice.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Failure {
-    pub message: String,
-    /// A short suggestion for how to fix the problem.
-    pub advice: Option<String>,
-    /// The equivalent Java exception in Kafka's tool, as `class: message`.
-    pub exception: Option<String>,
-}
-
-impl Failure {
-    pub fn new(message: impl Into<String>) -> Failure {
-        Failure {
-            message: message.into(),
-            advice: None,
-            exception: None,
-        }
-    }
-
-    pub fn with_java_exception(mut self, exception: impl Into<Option<String>>) -> Failure {
-        self.exception = exception.into();
-        self
-    }
-
-    pub fn advise(mut self, advice: impl Into<String>) -> Failure {
-        self.advice = Some(advice.into());
-        self
-    }
-}
-
-impl fmt::Display for Failure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.advice {
-            // Many of Kafka's messages end with a period, which must not precede the semicolon.
-            Some(advice) => write!(f, "{}; {advice}", self.message.trim_end_matches('.')),
-            None => f.write_str(&self.message),
-        }
-    }
-}
-
-impl std::error::Error for Failure {}
-
-/// Truncates input text for use in an error message.
-pub fn excerpt(text: impl AsRef<[u8]>) -> String {
-    const CHARACTERS: usize = 200;
-    let bytes = text.as_ref();
-    let text = String::from_utf8_lossy(&bytes[..bytes.len().min(4 * (CHARACTERS + 1))]);
-    match text.char_indices().nth(CHARACTERS) {
-        Some((end, _)) => format!("{}…", &text[..end]),
-        None => text.into_owned(),
-    }
-}
 
 pub fn is_broken_pipe(error: &anyhow::Error) -> bool {
     error.chain().any(|cause| {

@@ -1,10 +1,10 @@
 //! Reproduces the Java exception messages that Kafka's tools print for failed calls. The text
 //! depends on how many exceptions wrap the error.
 
-use ottla_client::ClientError;
-use ottla_client::admin::Results;
-use ottla_client::conn::{AuthenticationError, RequestError};
-use ottla_client::consumer::ConsumerError;
+use ottla_client_core::ClientError;
+use ottla_client_core::admin::Results;
+use ottla_client_core::conn::{AuthenticationError, RequestError};
+use ottla_client_core::consumer::ConsumerError;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;
 
@@ -13,24 +13,18 @@ use crate::connect_error::{
 };
 use crate::exit::{Failure, one_line};
 
-const ERRORS_PACKAGE: &str = "org.apache.kafka.common.errors";
 /// Separates an exception from its cause, which Java prints further down in the trace.
 pub(crate) const CAUSED_BY: &str = "; Caused by: ";
 
-impl Failure {
+/// Adds [`CausedBy::caused_by`] to [`Failure`], whose crate does not know the client.
+pub trait CausedBy {
     /// Attaches the Java exception of the client error that this failure rewords.
-    pub fn caused_by(self, error: &ClientError) -> Failure {
+    fn caused_by(self, error: &ClientError) -> Self;
+}
+
+impl CausedBy for Failure {
+    fn caused_by(self, error: &ClientError) -> Failure {
         self.with_java_exception(from_client_error(error))
-    }
-
-    /// Attaches the Java exception of an error code, for an error that the tool detects itself.
-    pub fn with_code(self, code: ErrorCode) -> Failure {
-        self.with_java_exception(class_name(code))
-    }
-
-    /// Attaches `IllegalArgumentException`, which Kafka's tools throw from their own checks.
-    pub fn illegal_argument(self) -> Failure {
-        self.with_java_exception("java.lang.IllegalArgumentException".to_owned())
     }
 }
 
@@ -84,7 +78,10 @@ pub fn exception(error: &ClientError) -> String {
             error.message()
         ),
         _ if error.is_unsupported_version() => {
-            format!("{}: {error}", class_name(ErrorCode::UnsupportedVersion))
+            format!(
+                "{}: {error}",
+                ErrorCode::UnsupportedVersion.exception_class()
+            )
         }
         ClientError::Request(RequestError::Guarded { .. } | RequestError::Decode { .. }) => {
             format!("org.apache.kafka.common.KafkaException: {error}")
@@ -128,7 +125,9 @@ pub fn from_client_error(error: &ClientError) -> Option<String> {
             exception(error)
         )),
         _ if error.authentication().is_some() => Some(exception(error)),
-        _ if error.is_unsupported_version() => Some(class_name(ErrorCode::UnsupportedVersion)),
+        _ if error.is_unsupported_version() => {
+            Some(ErrorCode::UnsupportedVersion.exception_class())
+        }
         ClientError::Request(RequestError::Guarded { .. } | RequestError::Decode { .. }) => None,
         ClientError::Config(_) => Some(CONFIG_EXCEPTION.to_owned()),
         ClientError::Connect(failures) if has_no_address(failures) => {
@@ -138,10 +137,10 @@ pub fn from_client_error(error: &ClientError) -> Option<String> {
             let cause = error
                 .code()
                 .filter(|code| *code != ErrorCode::RequestTimedOut)
-                .map(|code| format!(": {}", class_name(code)));
-            Some(class_name(ErrorCode::RequestTimedOut) + &cause.unwrap_or_default())
+                .map(|code| format!(": {}", code.exception_class()));
+            Some(ErrorCode::RequestTimedOut.exception_class() + &cause.unwrap_or_default())
         }
-        _ => error.code().map(class_name),
+        _ => error.code().map(ErrorCode::exception_class),
     }
 }
 
@@ -155,17 +154,6 @@ fn from_consumer_error(error: &ConsumerError) -> Option<String> {
         _ => return None,
     };
     Some(format!("org.apache.kafka.clients.consumer.{name}"))
-}
-
-/// Returns the Java exception class for an error code.
-pub fn class_name(code: ErrorCode) -> String {
-    // `InvalidRecordException` is not in Kafka's `errors` package.
-    let package = if code == ErrorCode::InvalidRecord {
-        "org.apache.kafka.common"
-    } else {
-        ERRORS_PACKAGE
-    };
-    format!("{package}.{}", code.exception())
 }
 
 /// Wraps an error as Kafka's tool does when it rethrows a future's exception inside another one.

@@ -1,8 +1,7 @@
 //! The command-line framework of `ottla`. This crate is internal: any release may change it.
 //!
 //! A command defines and parses its flags with [`args`], runs in a [`session`], reaches a cluster
-//! with [`connect`], prints its result with [`output`], and ends with an [`exit`] code. Only
-//! [`exit::Exit`] and [`help::KAFKA_VERSION`] are stable, because `ottla::tools` exports them.
+//! with [`connect`], prints its result with [`report`], and ends with an [`exit`] code.
 //!
 //! Invariant: this crate implements no command, and reaches a cluster only as a client. Each
 //! group of modules below uses only itself and the groups after it.
@@ -18,6 +17,7 @@ pub mod outcome;
 pub mod output;
 pub mod profile;
 pub mod propagation;
+pub mod report;
 pub mod schema_registry;
 pub mod secret;
 pub mod signals;

@@ -5,8 +5,8 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use ottla_client::ClientError;
-use ottla_client::conn::ConnectError;
+use ottla_client_core::ClientError;
+use ottla_client_core::conn::ConnectError;
 
 use crate::client_properties::BOOTSTRAP_PROPERTIES;
 
@@ -60,7 +60,7 @@ impl LocalBroker {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_client::conn::{ConnectFailure, ConnectFailures};
+    use ottla_client_core::conn::{ConnectFailure, ConnectFailures};
 
     fn connection_refused(server: &str) -> ClientError {
         let error = ConnectError::Io("connection refused".to_owned());

@@ -7,9 +7,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hyper::Request;
-use ottla_client::{ClientConfig, ClientKind, Cluster};
-use ottla_security::internal::http_client::{HttpClient, Limits};
-use ottla_serdes::internal::{self as serdes, Registry};
+use ottla_client_core::{ClientConfig, ClientKind, Cluster};
+use ottla_security::http::{HttpClient, Limits};
+use ottla_serdes_core as serdes;
+use ottla_serdes_core::Registry;
 use serde_json::Value;
 
 use crate::args::Options;

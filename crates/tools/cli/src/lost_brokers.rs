@@ -5,9 +5,8 @@ use std::io::{self, Write};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_client::Cluster;
-use ottla_client::internal::{Reachability, reachability};
-use ottla_client::lost_brokers::LostBrokers;
+use ottla_client_core::lost_brokers::LostBrokers;
+use ottla_client_core::{Cluster, Reachability, reachability};
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 

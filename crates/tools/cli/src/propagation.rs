@@ -9,13 +9,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_client::admin::{
+use ottla_client_core::admin::{
     AclBindingFilter, Admin, AlterConfigOp, AlterConfigOpType, ConfigEntry, ConfigResource,
     ConfigResourceType, ConfigSource, Results,
 };
-use ottla_client::internal::{prefer_broker, with_latency_allowance};
-use ottla_client::pool::Use;
-use ottla_client::{ClientError, ErrorCode};
+use ottla_client_core::pool::Use;
+use ottla_client_core::{ClientError, ErrorCode, prefer_broker, with_latency_allowance};
 use ottla_wire::common::uuid::Uuid;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};

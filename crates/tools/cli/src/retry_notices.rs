@@ -4,9 +4,9 @@
 use std::fmt::Debug;
 use std::io::{self, Write};
 
-use ottla_wire::internal::retries;
-pub use ottla_wire::internal::retries::{NOTICE_DELAY, RetryKind};
-use ottla_wire::internal::sync::Mutex;
+use ottla_wire::common::retries;
+pub use ottla_wire::common::retries::{NOTICE_DELAY, RetryKind};
+use parking_lot::Mutex;
 use tracing::field::Field;
 use tracing::{Event, Subscriber};
 use tracing_subscriber::layer::{Context, Layer};

@@ -11,9 +11,8 @@
 use std::collections::BTreeMap;
 
 use clap::{Arg, ValueHint};
-use ottla_serdes::internal::{
-    self as serdes, Registry, RegistryConfig, RegistryUrl, URL, USER_INFO,
-};
+use ottla_serdes_core as serdes;
+use ottla_serdes_core::{Registry, RegistryConfig, RegistryUrl, URL, USER_INFO};
 
 use crate::args::{Options, file, value};
 use crate::client_properties::{BOOTSTRAP_PROPERTIES, read_properties};
@@ -23,7 +22,7 @@ use crate::secret;
 use crate::session::Session;
 use crate::suggestion::repeat;
 
-pub use ottla_serdes::internal::is_registry_property;
+pub use ottla_serdes_core::is_registry_property;
 
 type Properties = BTreeMap<String, String>;
 
@@ -308,7 +307,7 @@ fn client_properties(options: &Options) -> anyhow::Result<Vec<Properties>> {
         typed.insert(key.to_owned(), value.to_owned());
     }
 
-    typed.extend(options.client_properties()?);
+    typed.extend(options.connection().properties()?);
     layers.push(typed);
     Ok(layers)
 }

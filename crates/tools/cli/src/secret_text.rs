@@ -1,6 +1,6 @@
 //! Recognizes secrets in `NAME=VALUE` strings by their names, and keeps them out of messages.
 
-use ottla_client::security::internal::{is_command, split_command};
+use ottla_security::command::{is_command, split_command};
 
 /// The placeholder for a redacted secret.
 pub const HIDDEN: &str = "[hidden]";

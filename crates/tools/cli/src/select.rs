@@ -6,7 +6,7 @@
 //! ([`select_for_change`]). `KAFKA_CLI_COMPAT` restores Kafka's rule. Source:
 //! `TopicFilter.IncludeList`, `Topic.isInternal`.
 
-use ottla_client::Admin;
+use ottla_client_core::Admin;
 use ottla_wire::common::pattern::Pattern;
 use ottla_wire::common::{suggest, topic_name};
 use ottla_wire::protocol::error_code::ErrorCode;

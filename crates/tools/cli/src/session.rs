@@ -17,15 +17,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use ottla_client::internal::{
-    ADVERTISED_LISTENERS_ADVICE, Reachability, UNKNOWN_KEYS_WARNING, UnreachableListeners,
-    reachability,
+use ottla_client_core::{
+    ADVERTISED_LISTENERS_ADVICE, ClientError, Cluster, Reachability, UNKNOWN_KEYS_WARNING,
+    UnreachableListeners, reachability,
 };
-use ottla_client::{ClientError, Cluster};
-use ottla_security::internal::READABLE_KEY_WARNING;
-use ottla_wire::common::{escape, loggers};
-use ottla_wire::internal::retries;
-use ottla_wire::internal::sync::Mutex;
+use ottla_security::tls::READABLE_KEY_WARNING;
+use ottla_wire::common::{escape, loggers, retries};
+use parking_lot::Mutex;
 use tracing_subscriber::filter::{EnvFilter, Targets};
 use tracing_subscriber::layer::{Layer, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
@@ -326,7 +324,7 @@ impl Session {
     /// Installs the subscriber that prints the clients' notices. It also writes their logs to
     /// standard error if `KAFKA_LOG` is set, for example to `debug`.
     pub fn log_to_stderr(&mut self) {
-        ottla_client::internal::disable_config_logging();
+        ottla_client_core::disable_config_logging();
 
         let parse = |filter: String| {
             EnvFilter::try_new(loggers::with_module_paths(&filter))
@@ -387,6 +385,11 @@ impl Session {
             self.program = program;
         }
         self.wording = wording;
+    }
+
+    /// Returns whether the user has typed a short command, such as `ottla consume orders`.
+    pub fn is_short(&self) -> bool {
+        !self.wording.is_empty()
     }
 
     pub fn program(&self) -> &str {

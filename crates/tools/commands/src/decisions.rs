@@ -21,10 +21,10 @@ use ottla_admin_tools::streams_groups::offsets::committed_in_inputs;
 use ottla_cli::brokers::RegisteredBrokers;
 use ottla_cli::exit::Failure;
 use ottla_cli::session::Session;
-use ottla_client::admin::{
+use ottla_client_core::admin::{
     AclBinding, Admin, ElectionType, GroupType, ProducerState, TopicPartitionInfo,
 };
-use ottla_client::{ClientConfig, TopicPartition};
+use ottla_client_core::{ClientConfig, TopicPartition};
 use ottla_security::acl::Resource;
 use ottla_wire::protocol::acls::ResourceType;
 use serde_json::Value;

@@ -64,8 +64,6 @@ use ottla_record_tools::{
     consumer_perf_test, dump_log, e2e_latency, producer_perf_test, share_consumer_perf_test,
 };
 
-use dispatch::{dispatch, run_tool};
-
 pub use ottla_cli::exit::Exit;
 pub use ottla_cli::help::KAFKA_VERSION;
 
@@ -137,22 +135,6 @@ pub struct OwnCommand {
     pub run: fn(Vec<OsString>) -> ExitCode,
 }
 
-/// Runs `ottla NOUN …`, which also accepts the full names of the tools. `others` are commands that
-/// are implemented elsewhere, such as the broker.
-pub fn ottla(args: impl IntoIterator<Item = OsString>, others: &[OwnCommand]) -> ExitCode {
-    dispatch(args.into_iter().collect(), others, None, "")
-}
-
-/// Runs the named tool, regardless of the executable's name.
-pub fn main_of(name: &str, args: impl IntoIterator<Item = OsString>) -> ExitCode {
-    let Some(tool) = tool_named(name) else {
-        return ottla(args, &[]);
-    };
-
-    let args = args.into_iter().skip(1).collect();
-    run_tool(tool, name, Exit::FAILURE, false, args).into()
-}
-
 /// Returns the tool with exactly this name, such as `kafka-topics`.
 fn tool_named(name: &str) -> Option<&'static Tool> {
     TOOLS.iter().find(|tool| tool.name == name)
@@ -195,31 +177,24 @@ fn other_tools(name: &str) -> Vec<Command> {
         .collect()
 }
 
-/// Internal items for the executable and the console. Any release may change them.
-#[doc(hidden)]
-pub mod internal {
-    use std::collections::BTreeMap;
+use std::collections::BTreeMap;
 
-    pub use crate::decisions::*;
-    pub use crate::dispatch::dispatch;
-    pub use crate::health::before_stop::wait_until_can_stop;
-    pub use ottla_admin_tools::data_loss::data_loss_warning;
-    pub use ottla_admin_tools::moves::balancer_status::balancer_status;
-    pub use ottla_admin_tools::repartitioning::{PartitionIncrease, repartition_warnings};
-    pub use ottla_admin_tools::tiered::tier_sizes;
-    pub use ottla_admin_tools::topics::declarative::startup::read_topics_file;
-    pub use ottla_admin_tools::units::resolve as resolve_unit;
-    pub use ottla_log::metadata::features::{METADATA_VERSION, MetadataVersion};
+pub use crate::decisions::*;
+pub use crate::dispatch::dispatch;
+pub use crate::health::before_stop::wait_until_can_stop;
+pub use ottla_admin_tools::data_loss::data_loss_warning;
+pub use ottla_admin_tools::moves::balancer_status::balancer_status;
+pub use ottla_admin_tools::repartitioning::{PartitionIncrease, repartition_warnings};
+pub use ottla_admin_tools::tiered::tier_sizes;
+pub use ottla_admin_tools::topics::declarative::startup::read_topics_file;
+pub use ottla_admin_tools::units::resolve as resolve_unit;
+pub use ottla_log::metadata::features::{METADATA_VERSION, MetadataVersion};
 
-    pub mod group_status {
-        pub use ottla_admin_tools::group_status::*;
-    }
+pub mod group_status {
+    pub use ottla_admin_tools::group_status::*;
+}
 
-    /// Splits a partial command line as bash, zsh, fish and PowerShell do, for tests and fuzzers.
-    pub fn words_in_each_shell(
-        line: &str,
-        variables: &BTreeMap<String, String>,
-    ) -> Vec<Vec<String>> {
-        crate::completion::words_in_each_shell(line, variables)
-    }
+/// Splits a partial command line as bash, zsh, fish and PowerShell do, for tests and fuzzers.
+pub fn words_in_each_shell(line: &str, variables: &BTreeMap<String, String>) -> Vec<Vec<String>> {
+    completion::words_in_each_shell(line, variables)
 }

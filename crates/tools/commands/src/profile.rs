@@ -15,11 +15,11 @@ use ottla_cli::profile::{Entry, Profiles, active};
 use ottla_cli::secret_text::redacted_value;
 use ottla_cli::session::{Session, runtime};
 use ottla_cli::{connect, schema_registry};
-use ottla_client::internal::{CONNECT_TO, prepare_login};
-use ottla_client::{Admin, ClientConfig, ClientKind};
-use ottla_security::internal::{
-    PASSWORD_COMMAND, TOKEN_COMMAND, service_url_property, split_command,
+use ottla_client_core::{
+    Admin, CONNECT_TO, ClientConfig, ClientKind, prefetch_credentials as prepare_login,
 };
+use ottla_security::certificates::service_url_property;
+use ottla_security::command::{PASSWORD_COMMAND, TOKEN_COMMAND, split_command};
 use serde_json::json;
 
 /// How long `create` and `use` wait for the cluster of a read-only or confirm-first profile.

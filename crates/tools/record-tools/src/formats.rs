@@ -6,12 +6,11 @@ use std::sync::Arc;
 use clap::Arg;
 use ottla_cli::args::{Options, value};
 use ottla_cli::exit::Usage;
-use ottla_client::consumer::ConsumerRecord;
+use ottla_client_core::consumer::ConsumerRecord;
 use ottla_java::text::exact_text;
 use ottla_schema::{CodecOptions, Schema, SchemaType};
-use ottla_serdes::SerdesError;
-use ottla_serdes::internal::{Decoder, Framed, Notices, Part, References, Registry};
-use ottla_wire::internal::sync::Mutex;
+use ottla_serdes_core::{Decoder, Framed, Notices, Part, References, Registry, SerdesError};
+use parking_lot::Mutex;
 
 use crate::console_consumer::decoding::{ErrorPolicy, RecordDecoder};
 use crate::console_consumer::deserializer::{self, Deserializer};

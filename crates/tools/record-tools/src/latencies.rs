@@ -1,7 +1,7 @@
 //! A histogram of all latencies, whereas Kafka's tools keep at most 500,000 samples.
 
 use hdrhistogram::Histogram;
-use ottla_wire::internal::java::number::fixed;
+use ottla_wire::common::java::number::fixed;
 use serde_json::{Value, json};
 
 /// The histogram's upper bound (one day). Larger latencies are clamped.

@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use ottla_client::consumer::ConsumerRecord;
-use ottla_serdes::internal::{Registry, SchemaId};
+use ottla_client_core::consumer::ConsumerRecord;
+use ottla_serdes_core::{Registry, SchemaId};
 
 use crate::console_consumer::decoding::RecordDecoder;
 use crate::console_consumer::deserializer::Deserializer;

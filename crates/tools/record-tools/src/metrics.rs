@@ -5,7 +5,7 @@
 
 use std::io::{self, Write};
 
-use ottla_wire::internal::java::number::fixed;
+use ottla_wire::common::java::number::fixed;
 
 /// A metric's value and its name, which contains the group and the tags as Kafka prints them.
 pub(crate) struct Metric {

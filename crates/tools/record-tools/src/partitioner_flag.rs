@@ -2,7 +2,7 @@
 
 use clap::Arg;
 use ottla_cli::args::{Options, value};
-use ottla_client::internal::KeyHash;
+use ottla_client_core::KeyHash;
 
 /// A value of the flag, the same value of the client's `partitioner` property, and their hash.
 pub(crate) type Partitioner = (&'static str, &'static str, KeyHash);

@@ -9,7 +9,7 @@ use ottla_cli::exit::Usage;
 use ottla_cli::schema_registry::{self, is_registry_property};
 use ottla_cli::session::Session;
 use ottla_schema::SchemaType;
-use ottla_serdes::internal::{LocalSchema, Part, References, Registry, URL, load_schema};
+use ottla_serdes_core::{LocalSchema, Part, References, Registry, URL, load_schema};
 
 pub(crate) type Properties = BTreeMap<String, String>;
 

@@ -1,8 +1,8 @@
 //! A borrowed record for formatters and queries, with decoded keys and values replaced by JSON.
 
 use bytes::Bytes;
-use ottla_client::consumer::{ConsumerRecord, RecordHeader, TimestampType};
-use ottla_serdes::internal::SchemaId;
+use ottla_client_core::consumer::{ConsumerRecord, RecordHeader, TimestampType};
+use ottla_serdes_core::SchemaId;
 
 /// Whether a key or value holds raw bytes or decoded JSON.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -42,7 +42,7 @@ use std::time::{Duration, Instant};
 
 use compare::{AllowedDifferences, Difference, IdMapping, differences, show};
 use message::Messages;
-use ottla::protocol::api_key::Api;
+use ottla_wire::protocol::api_key::ApiKey;
 use scenario::{Action, Request, Step, VersionChoice};
 use serde_json::Value;
 use side::{BrokerUnderTest, api_key};
@@ -113,7 +113,7 @@ fn run(arguments: impl Iterator<Item = String>) -> Result<bool, String> {
     let release = folder.join(
         if apache
             .served
-            .contains_key(&Api::UnregisterController.code())
+            .contains_key(&ApiKey::UnregisterController.code())
         {
             "4.4"
         } else {
@@ -269,7 +269,7 @@ impl Test<'_> {
     }
 
     /// Returns the versions that both brokers serve.
-    fn common(&self, key: Api) -> Option<(i16, i16)> {
+    fn common(&self, key: ApiKey) -> Option<(i16, i16)> {
         let ours = self.ours.served.get(&key.code())?;
         let apache = self.apache.served.get(&key.code())?;
         Some((ours.0.max(apache.0), ours.1.min(apache.1)))
@@ -477,7 +477,7 @@ impl Test<'_> {
         unseen.iter().for_each(|line| println!("{line}"));
 
         let name = |key: i16| {
-            Api::from_code(key).map_or_else(|| format!("API {key}"), |key| key.name().to_owned())
+            ApiKey::from_code(key).map_or_else(|| format!("API {key}"), |key| key.name().to_owned())
         };
         for (key, (min, max)) in &self.ours.served {
             let asked = self.asked.get(key);

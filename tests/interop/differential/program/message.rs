@@ -9,9 +9,9 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use ottla::common::uuid::Uuid;
-use ottla::protocol::batch::{Batches, Record};
-use ottla::protocol::codec::{Reader, Writer};
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::batch::{Batches, Record};
+use ottla_wire::protocol::codec::{Reader, Writer};
 use serde_json::{Map, Value, json};
 
 use crate::definition::{self, Field, Message, Type, Versions};
@@ -440,7 +440,7 @@ fn show_bytes(bytes: &[u8]) -> Value {
 }
 
 fn show_records(bytes: &Bytes) -> Value {
-    let show_batch = |batch: &ottla::protocol::batch::BatchView<'_>| {
+    let show_batch = |batch: &ottla_wire::protocol::batch::BatchView<'_>| {
         let header = batch.header();
         let show = |record: std::result::Result<Record, _>| match record {
             Ok(record) => json!([

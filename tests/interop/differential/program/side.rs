@@ -6,10 +6,10 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla::protocol::api_key::Api;
-use ottla::protocol::codec::{Message, Reader, Writer};
-use ottla::protocol::frame;
-use ottla::protocol::messages::RequestHeader;
+use ottla_wire::protocol::api_key::ApiKey;
+use ottla_wire::protocol::codec::{Message, Reader, Writer};
+use ottla_wire::protocol::frame;
+use ottla_wire::protocol::messages::RequestHeader;
 use serde_json::{Value, json};
 
 use crate::compare::BrokerNormalizer;
@@ -33,7 +33,7 @@ pub(crate) struct BrokerUnderTest<'a> {
 struct Connection {
     stream: TcpStream,
     /// The API and the version of the request that has no response yet.
-    waiting: Option<(Api, i16)>,
+    waiting: Option<(ApiKey, i16)>,
 }
 
 impl<'a> BrokerUnderTest<'a> {
@@ -193,14 +193,14 @@ impl<'a> BrokerUnderTest<'a> {
         };
 
         let mut reader = Reader::new(frame);
-        frame::decode_response_header(&mut reader, key.key(), version)
+        frame::decode_response_header(&mut reader, key, version)
             .map_err(|error| error.to_string())?;
         let name = format!("{}Response", key.name());
         let body = reader.into_rest();
 
         // A broker responds to an unsupported ApiVersions version in version 0.
         let known = self.messages.message(&name)?.versions;
-        let version = if key == Api::ApiVersions && version > known.max {
+        let version = if key == ApiKey::ApiVersions && version > known.max {
             0
         } else {
             version
@@ -222,8 +222,8 @@ impl<'a> BrokerUnderTest<'a> {
     }
 }
 
-pub(crate) fn api_key(name: &str) -> Option<Api> {
-    Api::all().find(|key| key.name() == name)
+pub(crate) fn api_key(name: &str) -> Option<ApiKey> {
+    ApiKey::all().find(|key| key.name() == name)
 }
 
 fn read_frame(stream: &mut TcpStream) -> std::io::Result<Bytes> {

@@ -10,10 +10,10 @@
 //! | `@ConsumerProtocolSubscription {version: 1, topics: […]}` | its version as an int16, then the message |
 
 use bytes::Bytes;
-use ottla::protocol::batch::{
+use ottla_wire::protocol::batch::{
     BATCH_OVERHEAD, BatchBuilder, BatchViewMut, ControlRecord, RecordHeader,
 };
-use ottla::protocol::compression::Compression;
+use ottla_wire::protocol::compression::Compression;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 

@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
-use ottla::common::uuid::Uuid;
-use ottla::storage::meta_properties::MetaProperties;
+use ottla_log::storage::meta_properties::MetaProperties;
+use ottla_wire::common::uuid::Uuid;
 use tempfile::TempDir;
 use test_support::broker::NO_SYNCS;
 use test_support::files::{SyncedLogs, page_cache_file, reboot};

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla::protocol::error_code::ErrorCode;
-use ottla::protocol::messages::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 use ottla_kerberos::{Config, Initiator, Login, Principal, RefreshPolicy, Source};
+use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 use test_support::connection::Connection;
 
 use super::super::logins::{handshake, is_served, length_prefixed};

@@ -1,7 +1,7 @@
 //! Tests that `sasl.kerberos.principal.to.local.rules` maps names like Apache Kafka.
 
-use ottla::security::internal::ShortNamer;
 use ottla_kerberos::Principal;
+use ottla_security::sasl::ShortNamer;
 use proptest::prelude::*;
 
 fn short_name(namer: &ShortNamer, principal: &str) -> Result<String, String> {

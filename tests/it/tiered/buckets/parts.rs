@@ -5,15 +5,15 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla::security::certificates::{Authority, Validity};
-use ottla::security::secret::Secret;
-use ottla::security::security_protocol::SecurityProtocol;
-use ottla::security::settings::Settings;
-use ottla::security::tls::{ClientTls, ServerTls};
-use ottla::security::transport::TlsStream;
 use ottla_object_storage::{AwsLogin, Bucket, ConnectionSettings, Error, S3Options};
-use ottla_security::internal::AwsCredentials;
-use ottla_security::internal::http_client::ProxyMode;
+use ottla_security::aws::AwsCredentials;
+use ottla_security::certificates::{Authority, Validity};
+use ottla_security::http::ProxyMode;
+use ottla_security::secret::Secret;
+use ottla_security::security_protocol::SecurityProtocol;
+use ottla_security::settings::Settings;
+use ottla_security::tls::{ClientTls, ServerTls};
+use ottla_security::transport::TlsStream;
 use test_support::wait::wait_until;
 use tokio::net::{TcpListener, TcpStream};
 

@@ -10,12 +10,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::{BufMut, Bytes};
-use ottla::common::file_slice::FileSlice;
-use ottla::common::uuid::Uuid;
-use ottla::protocol::batch::{BatchBuilder, ControlRecord};
-use ottla::protocol::compression::Compression;
 use ottla_log::storage::checkpoint::epochs_text;
 use ottla_tiered_storage::{AbortedTxn, RemoteStorage, SegmentData, SegmentMetadata};
+use ottla_wire::common::file_slice::FileSlice;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::protocol::batch::{BatchBuilder, ControlRecord};
+use ottla_wire::protocol::compression::Compression;
 
 /// Golden objects written by Aiven's plug-in: the values `record 0` to `record 19` of `orders`, in
 /// 512-byte chunks. The keys in that directory are for these tests only.

@@ -3,9 +3,9 @@
 use std::ops::Range;
 use std::path::Path;
 
-use ottla::common::uuid::Uuid;
 use ottla_object_storage::Bucket;
 use ottla_tiered_storage::{Layout, RemoteStorage};
+use ottla_wire::common::uuid::Uuid;
 use tempfile::TempDir;
 use test_support::programs::program;
 

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use ottla::common::topic_partition::TopicPartition;
-use ottla::protocol::batch::BatchBuilder;
-use ottla::protocol::compression::Compression;
 use ottla_object_storage::Operation;
 use ottla_tiered_storage::backup::{Store, topic};
 use ottla_tiered_storage::{Layout, RemoteStorage};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::batch::BatchBuilder;
+use ottla_wire::protocol::compression::Compression;
 use test_support::wait::wait_until;
 
 use super::fixture::{

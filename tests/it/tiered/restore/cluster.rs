@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
-use ottla::client::{ClientError, Producer};
+use ottla_client_core::{ClientError, Producer};
 use serde_json::json;
 use test_support::broker::{Broker, command};
 use test_support::files::copy_dir;

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use ottla::client::Producer;
-use ottla::client::consumer::{ConsumerGroupMetadata, OffsetAndMetadata};
-use ottla::common::topic_partition::TopicPartition;
-use ottla::protocol::messages::DeleteTopicsRequest;
+use ottla_client_core::Producer;
+use ottla_client_core::consumer::{ConsumerGroupMetadata, OffsetAndMetadata};
+use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::messages::DeleteTopicsRequest;
 use serde_json::{Value, json};
 use test_support::programs::tool;
 use test_support::wait::wait_until;

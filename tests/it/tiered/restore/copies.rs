@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::time::{Duration, SystemTime};
 
-use ottla::common::random::Random;
+use ottla_wire::common::random::Random;
 use serde_json::json;
 use test_support::files::copy_dir;
 

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use ottla::client::admin::NewTopic;
-use ottla::protocol::messages::MetadataRequest;
+use ottla_client_core::admin::NewTopic;
+use ottla_wire::protocol::messages::MetadataRequest;
 use test_support::wait::wait_until;
 
 use super::fixture::{

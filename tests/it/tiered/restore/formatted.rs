@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla::common::uuid::Uuid;
+use ottla_wire::common::uuid::Uuid;
 use test_support::broker::{Broker, command};
 use test_support::wait::wait_until;
 

@@ -153,7 +153,7 @@ fn neither_the_old_cluster_nor_an_empty_one_changes_the_bucket() {
     restore(&tiered, &format!("--data {data} --nodes 2"));
     assert_eq!(
         tiered.delete_records("t", 25),
-        ottla::protocol::error_code::ErrorCode::KafkaStorageError
+        ottla_wire::protocol::error_code::ErrorCode::KafkaStorageError
     );
     wait_until("the old cluster is refused", || is_refused(&tiered));
     let nodes = serve(&tiered, &["--data", &data, "--nodes", "2"]);
@@ -214,7 +214,7 @@ fn a_restored_cluster_takes_its_bucket_back_and_deletes_what_had_expired_before(
     tiered.fill("t", "1");
     assert_eq!(
         tiered.delete_records("t", 35),
-        ottla::protocol::error_code::ErrorCode::None
+        ottla_wire::protocol::error_code::ErrorCode::None
     );
     await_backup(&tiered, "", |report| {
         partition_row(report, "t", 0)["startOffset"] == 35

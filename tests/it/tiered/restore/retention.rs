@@ -4,8 +4,8 @@
 use std::path::Path;
 use std::process::Output;
 
-use ottla::client::ProducerRecord;
-use ottla::common::clock::{Clock, SystemClock};
+use ottla_client_core::ProducerRecord;
+use ottla_wire::common::clock::{Clock, SystemClock};
 use serde_json::{Value, json};
 use test_support::broker::{Broker, command};
 use test_support::files::copy_dir;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use ottla::client::config::ClientKind;
-use ottla::client::{Producer, ProducerRecord};
+use ottla_client_core::config::ClientKind;
+use ottla_client_core::{Producer, ProducerRecord};
 use serde_json::{Value, json};
 use test_support::wait::wait_until;
 

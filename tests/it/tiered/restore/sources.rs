@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use ottla::client::config::ClientKind;
-use ottla::client::{Producer, ProducerRecord};
+use ottla_client_core::config::ClientKind;
+use ottla_client_core::{Producer, ProducerRecord};
 use serde_json::{Value, json};
 
 use super::fixture::{BACKUP, COMPACTED, Clients, restore_and_start};

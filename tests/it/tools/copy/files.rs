@@ -3,7 +3,7 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
-use ottla::protocol::compression::Compression;
+use ottla_wire::protocol::compression::Compression;
 use test_support::broker::Broker;
 
 use super::{UNLIMITED_RETENTION, assert_has, copy, json, read, trim, write};

@@ -3,7 +3,7 @@
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use ottla::protocol::compression::Compression;
+use ottla_wire::protocol::compression::Compression;
 use test_support::broker::Broker;
 
 use super::{UNLIMITED_RETENTION, commit, committed, copy, json, write};

@@ -3,8 +3,8 @@
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use ottla::common::random::Random;
-use ottla::protocol::compression::Compression;
+use ottla_wire::common::random::Random;
+use ottla_wire::protocol::compression::Compression;
 use rustix::process::{Pid, Signal, kill_process};
 use test_support::call::Call;
 use test_support::records::batch;

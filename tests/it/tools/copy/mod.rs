@@ -11,9 +11,9 @@ use std::ops::Range;
 use std::path::Path;
 
 use bytes::Bytes;
-use ottla::protocol::batch::{BatchBuilder, BatchError, Batches, Record, RecordHeader};
-use ottla::protocol::compression::Compression;
-use ottla::protocol::records::Records;
+use ottla_wire::protocol::batch::{BatchBuilder, BatchError, Batches, Record, RecordHeader};
+use ottla_wire::protocol::compression::Compression;
+use ottla_wire::protocol::records::Records;
 use serde_json::Value;
 use test_support::broker::Broker;
 use test_support::call::{Call, call};

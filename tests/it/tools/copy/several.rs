@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use ottla::protocol::compression::Compression;
+use ottla_wire::protocol::compression::Compression;
 use test_support::broker::Broker;
 use test_support::call::Call;
 

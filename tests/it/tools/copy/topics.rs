@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use ottla::protocol::batch::Record;
-use ottla::protocol::compression::Compression;
+use ottla_wire::protocol::batch::Record;
+use ottla_wire::protocol::compression::Compression;
 use serde_json::json;
 use test_support::broker::Broker;
 use test_support::call::call;

@@ -7,7 +7,7 @@ use std::fmt;
 use std::sync::{Arc, LazyLock};
 
 use ottla_wire::common::clock::{Clock, SystemClock};
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 
 use super::context::Context;
 use super::replay::ReplayCache;

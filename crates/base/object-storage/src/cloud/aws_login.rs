@@ -1,9 +1,9 @@
 //! AWS credential sources. Only the first configured one is used, so a failure never falls back to
 //! another identity.
 
-use ottla_security::internal::{
-    AwsCredentials, AwsRole, AwsSource, HostRole, Lease, RenewingCache, ServerCredentials, variable,
-};
+use ottla_security::aws::{AwsCredentials, AwsRole, AwsSource, HostRole, ServerCredentials};
+use ottla_security::environment::variable;
+use ottla_security::renewal::{Lease, RenewingCache};
 use ottla_security::secret::Secret;
 use ottla_wire::common::properties;
 

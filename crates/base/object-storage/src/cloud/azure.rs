@@ -10,8 +10,9 @@ use object_store::azure::{
     AzureAccessKey, AzureAuthorizer, AzureCredential, MicrosoftAzureBuilder, split_sas,
 };
 use object_store::client::HttpRequest;
-use ottla_security::internal::http_client::ProxyMode;
-use ottla_security::internal::{Lease, RenewingCache, variable};
+use ottla_security::environment::variable;
+use ottla_security::http::ProxyMode;
+use ottla_security::renewal::{Lease, RenewingCache};
 
 use super::hashes::add_md5;
 use super::tokens::{

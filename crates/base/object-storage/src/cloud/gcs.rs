@@ -9,8 +9,10 @@ use hyper::header::AUTHORIZATION;
 use object_store::StaticCredentialProvider;
 use object_store::client::HttpRequest;
 use object_store::gcp::{GcpCredential, GcpSigningCredential, GoogleCloudStorageBuilder};
-use ottla_security::internal::http_client::ProxyMode;
-use ottla_security::internal::{Lease, RenewingCache, sign_jwt, variable};
+use ottla_security::environment::variable;
+use ottla_security::http::ProxyMode;
+use ottla_security::oauth::sign_jwt;
+use ottla_security::renewal::{Lease, RenewingCache};
 use serde_json::Value;
 
 use super::hashes::add_md5;

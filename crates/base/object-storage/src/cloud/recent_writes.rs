@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::store::{MAX_LAG, Version};

@@ -9,7 +9,8 @@ use hyper::{Method, Response};
 use object_store::StaticCredentialProvider;
 use object_store::aws::{AmazonS3Builder, AwsAuthorizer, AwsCredential};
 use object_store::client::HttpRequest;
-use ottla_security::internal::{ServerCredentials, region_of_host, sts_url, variable, xml_text};
+use ottla_security::aws::{ServerCredentials, region_of_host, sts_url, xml_text};
+use ottla_security::environment::variable;
 use ottla_security::tls::ClientTls;
 use ring::digest::{SHA256, digest};
 

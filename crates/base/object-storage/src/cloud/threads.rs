@@ -2,7 +2,7 @@
 //!
 //! Encrypting and sending a part takes milliseconds, which would stall the broker's requests.
 
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::task::JoinSet;
 

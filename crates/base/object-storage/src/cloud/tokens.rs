@@ -3,9 +3,10 @@
 use std::path::Path;
 
 use hyper::Request;
-pub(super) use ottla_security::internal::http_client::{METADATA_SERVICE, send_without_proxy};
-use ottla_security::internal::http_client::{ProxyMode, request_credentials};
-use ottla_security::internal::{Lease, read_text};
+pub(super) use ottla_security::http::{METADATA_SERVICE, send_without_proxy};
+use ottla_security::http::{ProxyMode, request_credentials};
+use ottla_security::renewal::Lease;
+use ottla_security::text_file::read_text;
 use serde_json::Value;
 use url::form_urlencoded::Serializer;
 

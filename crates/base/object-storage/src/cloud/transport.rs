@@ -15,12 +15,12 @@ use hyper::http::request::Builder;
 use hyper::{Method, Request, Response};
 use object_store::client::{self, HttpConnector, HttpRequest, HttpResponse, HttpService};
 use object_store::{ClientOptions, RetryConfig};
-use ottla_security::internal::http_client::{HttpClient, HttpErrorKind, Limits, ProxyMode, Socks};
-use ottla_security::internal::xml_text;
+use ottla_security::aws::xml_text;
+use ottla_security::http::{HttpClient, HttpErrorKind, Limits, ProxyMode, Socks};
 use ottla_security::secret::Secret;
 use ottla_security::tls::ClientTls;
+use ottla_wire::common::backoff::Backoff;
 use ottla_wire::common::random::Random;
-use ottla_wire::internal::Backoff;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use tokio::time::{Instant, sleep, timeout};
 

@@ -65,7 +65,7 @@ async fn fetch_container_credentials() -> Result<AwsCredentials, String> {
     }
 
     let file_token = variable("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE")
-        .map(|path| text_file::read(Path::new(&path)))
+        .map(|path| text_file::read_text(Path::new(&path)))
         .transpose()?;
     let mut request = Request::get(url);
     if let Some(token) = file_token.or(variable("AWS_CONTAINER_AUTHORIZATION_TOKEN")) {

@@ -37,7 +37,7 @@ impl Profiles {
                 continue;
             }
 
-            let parsed = parse_aws_profiles(&text_file::read(&path)?, is_config);
+            let parsed = parse_aws_profiles(&text_file::read_text(&path)?, is_config);
             for (name, profile) in
                 parsed.map_err(|problem| format!("{}: {problem}", path.display()))?
             {

@@ -173,7 +173,7 @@ impl Provider {
             BaseSource::Fallback => return Err(NO_CREDENTIALS.to_owned()),
             BaseSource::WebIdentity { role, token_file } => {
                 sts()?
-                    .assume_role_with_web_identity(role, text_file::read(token_file)?.trim())
+                    .assume_role_with_web_identity(role, text_file::read_text(token_file)?.trim())
                     .await?
             }
         };

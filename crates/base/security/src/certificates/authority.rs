@@ -104,7 +104,6 @@ impl Authority {
     }
 
     /// Returns a PEM CRL for `ssl.crl.location` that revokes the given PEM certificates.
-    #[doc(hidden)]
     pub fn revoke(
         &self,
         certificates: &[&str],

@@ -83,7 +83,6 @@ impl Directory {
 
     /// Like [`Directory::update`], but renews a certificate at most once a day. The ledger keeps
     /// each one for years, and systemd may restart a failing node every few seconds.
-    #[doc(hidden)]
     pub fn update_daily(
         path: &Path,
         request: &Request<'_>,
@@ -94,7 +93,6 @@ impl Directory {
     /// Like [`Directory::update`], but first revokes all certificates of the users in `revoked`,
     /// and removes those users. `admin` and the users of `request` get a new password and
     /// certificate.
-    #[doc(hidden)]
     pub fn revoke_and_update(
         path: &Path,
         revoked: &[&str],
@@ -179,7 +177,6 @@ impl Directory {
 
     /// Writes the URLs of a node's services to each user's `client.properties`, beside those of the
     /// other nodes that use the directory.
-    #[doc(hidden)]
     pub fn set_services(
         &self,
         node_id: &str,
@@ -216,7 +213,6 @@ impl Directory {
     }
 
     /// Returns the generated password of a user or of the nodes.
-    #[doc(hidden)]
     pub fn password(&self, user: &str) -> Option<&Secret> {
         if user == NODE_USER {
             Some(&self.state.node_password)
@@ -226,7 +222,6 @@ impl Directory {
     }
 
     /// Returns the client properties with the generated password of a user or of the nodes.
-    #[doc(hidden)]
     pub fn client_properties(&self, user: &str) -> Option<String> {
         let password = self.password(user)?;
         Some(files::client_properties(&self.state, user, password))
@@ -273,7 +268,6 @@ impl Directory {
     }
 
     /// Returns warnings about ways in which these revoked users could still connect.
-    #[doc(hidden)]
     pub fn revocation_warnings(&self, revoked: &[&str]) -> Vec<String> {
         let incomplete = &self.state.ledger.incomplete;
         let unrecorded = revoked

@@ -6,6 +6,9 @@
 pub(crate) mod runner;
 pub(crate) mod words;
 
+pub use self::runner::wrap_commands;
+pub use self::words::split_command;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -106,7 +109,7 @@ impl SecretCommand {
         runner::check_allowed().map_err(|problem| settings.error(key, problem))?;
         Ok(Some(SecretCommand {
             key,
-            words: words::split_command(line).map_err(|problem| settings.error(key, problem))?,
+            words: split_command(line).map_err(|problem| settings.error(key, problem))?,
             runner: Runner::new(time_limit(settings)?),
             reuse_ms: settings.number(COMMAND_REUSE, 180_000u32)?.into(),
         }))

@@ -18,7 +18,7 @@ use hyper::{Method, Request, Response, Version};
 use hyper_util::client::legacy::connect::capture_connection;
 use hyper_util::client::legacy::{self, Client};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::connector::{Connector, PoolConnector, ProxyMode};

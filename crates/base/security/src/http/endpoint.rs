@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::{Method, Request, StatusCode, Uri, header};
+use ottla_wire::common::backoff::Backoff;
 use ottla_wire::common::text;
-use ottla_wire::internal::Backoff;
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use super::client::{HttpClient, Limits};

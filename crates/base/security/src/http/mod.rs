@@ -15,5 +15,18 @@ pub(crate) mod proxy;
 mod socks;
 mod url;
 
+pub use self::client::{HttpClient, Limits, ResponseFuture};
+pub use self::connector::ProxyMode;
+pub use self::credentials::{METADATA_SERVICE, request_credentials, send_without_proxy};
+pub use self::error::{HttpError, HttpErrorKind};
+pub use self::instances::{Instances, split_urls};
+pub use self::proxy::{Proxy, Socks, is_no_proxy_host};
+
 pub(crate) use self::endpoint::{Endpoint, FORM_TYPE, Form, RetryPolicy, is_rejection};
 pub(crate) use self::url::{authority, is_secure, parse_url};
+
+/// Parses the date of a header such as `Retry-After`.
+pub fn parse_date(text: &str) -> Option<std::time::SystemTime> {
+    let date = jiff::fmt::rfc2822::parse(text).ok()?;
+    date.timestamp().try_into().ok()
+}

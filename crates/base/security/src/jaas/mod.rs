@@ -31,7 +31,7 @@ fn read_file(
     // Accept Java's `==path` syntax, which means to use only this file.
     let path = option.value.trim_start_matches('=');
     let path = text_file::path_of_url(path).unwrap_or_else(|| path.into());
-    let text = text_file::read(&path).map_err(|problem| {
+    let text = text_file::read_text(&path).map_err(|problem| {
         SettingError(format!("cannot load the JAAS file of {option}: {problem}"))
     })?;
     Ok(Some((path, text)))
@@ -50,7 +50,7 @@ fn expand_module_options(
 }
 
 /// Returns the modules of one section of the JAAS file, whatever their classes are.
-pub(crate) fn read_section(name: &str) -> Result<Vec<LoginModule>, SettingError> {
+pub fn read_section(name: &str) -> Result<Vec<LoginModule>, SettingError> {
     let java_options = java_properties::all()?;
     let Some((path, text)) = read_file(java_options)? else {
         return Ok(Vec::new());
@@ -179,4 +179,26 @@ fn expand(mut value: &str, java_options: &JavaOptions) -> Option<Secret> {
         value = after;
     }
     Some(Secret::new(expanded + value))
+}
+
+/// Returns a client's `sasl.jaas.config` for PLAIN or a SCRAM mechanism.
+pub fn password_entry(mechanism: &str, user: &str, password: &str) -> String {
+    let quoted = |text: &str| {
+        text.replace('\\', "\\\\")
+            .replace('"', "\\\"")
+            .replace('\n', "\\n")
+            .replace('\r', "\\r")
+    };
+    let module = if mechanism == "PLAIN" {
+        PLAIN_MODULE
+    } else {
+        SCRAM_MODULE
+    };
+    // The octal escape keeps config providers from resolving user input as a file reference.
+    format!(
+        "{module} required username=\"{}\" password=\"{}\";",
+        quoted(user),
+        quoted(password)
+    )
+    .replace('$', "\\044")
 }

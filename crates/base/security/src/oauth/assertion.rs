@@ -45,7 +45,7 @@ impl Assertion {
     pub(super) fn create(&self, now_ms: i64) -> Result<Secret, String> {
         match self {
             Assertion::File(path) => Ok(Secret::new(
-                text_file::read(path)
+                text_file::read_text(path)
                     .map_err(error_prefixer("file"))?
                     .trim(),
             )),
@@ -126,7 +126,7 @@ impl Signer {
 
 /// Reads the JWT header and claims from an assertion template file.
 fn read_template(path: &Path) -> Result<(Object, Object), String> {
-    let json: Option<Object> = serde_json::from_str(&text_file::read(path)?).ok();
+    let json: Option<Object> = serde_json::from_str(&text_file::read_text(path)?).ok();
     let part = |name| {
         json.as_ref()?
             .get(name)
@@ -163,7 +163,7 @@ impl SigningKey {
         passphrase: Option<&Secret>,
         algorithm: &str,
     ) -> Result<SigningKey, String> {
-        let text = text_file::read(path)?;
+        let text = text_file::read_text(path)?;
 
         // Kafka also accepts bare base64 without the PEM header and footer.
         let label = if passphrase.is_some() {

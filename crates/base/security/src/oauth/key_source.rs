@@ -163,7 +163,7 @@ impl JwksLocation {
 
     async fn load(&self) -> Result<Jwks, String> {
         let (name, text) = match self {
-            JwksLocation::File(path) => (path.display().to_string(), text_file::read(path)?),
+            JwksLocation::File(path) => (path.display().to_string(), text_file::read_text(path)?),
             JwksLocation::Http(endpoint, token) => {
                 let mut form = Form::default();
                 if let Some(token) = token {

@@ -13,4 +13,7 @@ pub(crate) mod token_source;
 mod unsecured;
 pub(crate) mod validator;
 
+pub use self::assertion::sign_jwt;
+pub use self::token_source::TokenCallback;
+
 pub(crate) const TOKEN_URL: &str = "sasl.oauthbearer.token.endpoint.url";

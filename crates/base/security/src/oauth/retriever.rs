@@ -116,7 +116,7 @@ impl Retriever {
 
         if let Some((field, path)) = &self.file {
             form.fields
-                .push((field, form_encode(text_file::read(path)?.trim())));
+                .push((field, form_encode(text_file::read_text(path)?.trim())));
         }
 
         let body = self

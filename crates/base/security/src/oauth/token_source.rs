@@ -118,7 +118,8 @@ impl TokenSource {
         })?;
         Ok(TokenSource(match text_file::path_of_url(url) {
             Some(path) => {
-                text_file::read(&path).map_err(|problem| settings.error(TOKEN_URL, problem))?;
+                text_file::read_text(&path)
+                    .map_err(|problem| settings.error(TOKEN_URL, problem))?;
                 Source::File(path)
             }
             None => Cache::source(Origin::Issuer(Box::new(retriever()?)), settings)?,
@@ -139,7 +140,7 @@ impl TokenSource {
     pub(crate) async fn token(&self, now_ms: i64) -> Result<Secret, String> {
         match &self.0 {
             Source::Unsecured(login) => Ok(login.token(now_ms)),
-            Source::File(path) => Ok(Secret::new(text_file::read(path)?.trim())),
+            Source::File(path) => Ok(Secret::new(text_file::read_text(path)?.trim())),
             Source::Fixed(token) => Ok(token.clone()),
             Source::Renewed(cache) => cache.held.get(now_ms, Box::pin(cache.fetch(now_ms))).await,
         }

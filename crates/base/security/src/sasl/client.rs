@@ -94,7 +94,6 @@ impl SaslClient {
 
     /// Creates an OAUTHBEARER client whose tokens come from `callback`, whatever other source the
     /// properties name.
-    #[doc(hidden)]
     pub fn with_token_callback(
         settings: &Settings,
         callback: TokenCallback,
@@ -110,7 +109,7 @@ impl SaslClient {
     }
 
     /// Returns whether neither `sasl.mechanism` nor credentials for the default, GSSAPI, are set.
-    pub(crate) fn lacks_mechanism(settings: &Settings) -> Result<bool, SettingError> {
+    pub fn lacks_mechanism(settings: &Settings) -> Result<bool, SettingError> {
         Ok(settings
             .text("sasl.mechanism")
             .or(settings.text("sasl.mechanisms"))
@@ -145,7 +144,6 @@ impl SaslClient {
     }
 
     /// Returns the user and password with which a node logs in to `listener` by PLAIN or SCRAM.
-    #[doc(hidden)]
     pub fn password_of_node(
         settings: &Settings,
         listener: &str,
@@ -206,7 +204,6 @@ impl SaslClient {
     }
 
     /// Returns the user of a fixed PLAIN or SCRAM password. A token does not name its owner.
-    #[doc(hidden)]
     pub fn user(&self) -> Option<&str> {
         match &self.credentials {
             Credentials::Plain { user, .. } => Some(user.as_str()),
@@ -216,7 +213,7 @@ impl SaslClient {
     }
 
     /// Prefetches credentials, since a passphrase prompt could exceed the connection timeout.
-    pub(crate) fn prepare(&self, now_ms: i64) -> FetchFuture<'_, ()> {
+    pub fn prepare(&self, now_ms: i64) -> FetchFuture<'_, ()> {
         Box::pin(async move {
             match &self.credentials {
                 Credentials::PasswordCommand(command) => command.password(now_ms).await.map(drop),
@@ -238,7 +235,7 @@ impl SaslClient {
     }
 
     /// Starts a SASL exchange. `host` is the broker's unresolved host name, or empty if unknown.
-    pub(crate) async fn begin_for_host(
+    pub async fn begin_for_host(
         &self,
         host: &str,
         now_ms: i64,
@@ -413,7 +410,7 @@ impl ClientExchange {
     }
 
     /// Records an authentication failure and returns whether a retry may succeed.
-    pub(crate) fn note_refusal(&self) -> bool {
+    pub fn note_refusal(&self) -> bool {
         matches!(&self.0, State::Gssapi(exchange) if exchange.note_refusal())
     }
 }
@@ -422,4 +419,26 @@ impl fmt::Debug for ClientExchange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ClientExchange").finish_non_exhaustive()
     }
+}
+
+/// Returns the user and password of a PLAIN or SCRAM client. Runs its password command, if any.
+pub async fn user_and_password(mut settings: Settings) -> Result<Option<(String, String)>, String> {
+    let mechanism = settings
+        .text("sasl.mechanism")
+        .or(settings.text("sasl.mechanisms"))
+        .unwrap_or_default();
+    if mechanism != "PLAIN" && !mechanism.starts_with("SCRAM-") {
+        return Ok(None);
+    }
+    // PLAIN's only message consists of the two, wherever they are configured.
+    settings.set("sasl.mechanism", "PLAIN");
+    let (_, message) = SaslClient::new(&settings)
+        .map_err(|error| error.0)?
+        .begin(0)
+        .await?;
+    let message = String::from_utf8_lossy(&message);
+    Ok(message
+        .trim_start_matches('\0')
+        .split_once('\0')
+        .map(|(user, password)| (user.to_owned(), password.to_owned())))
 }

@@ -309,7 +309,6 @@ impl ServerExchange {
     }
 
     /// Returns whether the completed login used a password or a token from the metadata.
-    #[doc(hidden)]
     pub fn uses_metadata(&self) -> bool {
         self.uses_metadata
     }

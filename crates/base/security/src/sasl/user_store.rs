@@ -10,8 +10,8 @@ use std::path::Path;
 use bytes::Bytes;
 use ottla_wire::common::properties;
 use ottla_wire::common::scram::Mechanism;
-use ottla_wire::internal::sync::Mutex;
-use ottla_wire::internal::user_store;
+use ottla_wire::protocol::user_store;
+use parking_lot::Mutex;
 use subtle::ConstantTimeEq;
 
 use super::scram::keys::{Keys, derive_salt};
@@ -82,7 +82,7 @@ impl UserStore {
             return Ok(Some(store));
         };
 
-        let text = text_file::read(Path::new(path))
+        let text = text_file::read_text(Path::new(path))
             .map_err(|problem| settings.error(INITIAL_USERS_FILE, problem))?;
         let invalid = || {
             settings.error(

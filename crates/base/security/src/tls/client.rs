@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 use rustls::ClientConfig;
 use rustls::client::Resumption;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
@@ -129,7 +129,6 @@ impl ClientTls {
 
     /// Disables automatic reloading, because a node reloads these files together with its
     /// listener's. Takes over the certificates of `predecessor`, if any.
-    #[doc(hidden)]
     pub fn delegate_reload_to_node(
         &self,
         predecessor: Option<&ClientTls>,

@@ -15,9 +15,9 @@ mod verifier;
 
 pub use self::client::{ClientTls, server_name};
 pub use self::in_memory::handshake_in_memory;
-#[doc(hidden)]
 pub use self::link::{Link, Renewal};
 pub use self::server::{CertificateInfo, ServerTls};
+pub use self::sources::READABLE_KEY_WARNING;
 
 #[cfg(test)]
 mod tests;

@@ -9,7 +9,7 @@
 
 use std::sync::Arc;
 
-use ottla_wire::internal::sync::{Mutex, RwLock};
+use parking_lot::{Mutex, RwLock};
 use rustls::pki_types::CertificateDer;
 use rustls::server::NoServerSessionStorage;
 use rustls::{NamedGroup, ServerConfig};
@@ -24,6 +24,7 @@ use crate::principal::Principal;
 use crate::security_protocol::SecurityProtocol;
 use crate::settings::{SettingError, Settings};
 use crate::stores::Identity;
+use crate::x509::CrlIssuers;
 use crate::x509::certificate::{Certificate, EXPIRED, Side};
 use crate::x509::mapping_rules::MappingRules;
 use crate::x509::trust::Trust;
@@ -145,7 +146,6 @@ impl ServerTls {
     }
 
     /// Like [`ServerTls::reload`], for a listener whose settings never change.
-    #[doc(hidden)]
     pub fn reload_files(&self) -> Result<bool, SettingError> {
         self.reload(&self.settings)
     }
@@ -185,7 +185,6 @@ impl ServerTls {
     }
 
     /// Returns a description if the listener's certificate or its intermediate CA has expired.
-    #[doc(hidden)]
     pub fn expired_certificate(&self) -> Option<String> {
         check_own_certificate(&self.loaded().keys, Side::Server)
             .err()
@@ -416,4 +415,17 @@ fn usable_keys(
         ));
     }
     Ok(Keys(identities))
+}
+
+impl ServerTls {
+    /// Returns the CAs that have a CRL, if the listener verifies clients with
+    /// `ssl.crl.partial=true`.
+    pub fn crl_issuers(&self) -> Option<CrlIssuers> {
+        Some(self.trust_with_partial_crls()?.issuers_with_crl())
+    }
+
+    /// Returns the quoted name of a CA in `before` whose CRL was removed, which undoes revocations.
+    pub fn find_removed_crl(&self, before: &CrlIssuers) -> Option<String> {
+        self.trust_with_partial_crls()?.find_missing_crl(before)
+    }
 }

@@ -3,7 +3,7 @@
 //! Differs: a rule may not turn a subject into an empty user name, because all clients would share
 //! it. A malformed replacement fails at startup rather than on connect.
 
-use ottla_wire::internal::java::regex::{MissingGroup, Regex, Replacement, TooSlow};
+use ottla_wire::common::java::regex::{MissingGroup, Regex, Replacement, TooSlow};
 
 use super::name::sanitize_for_log;
 

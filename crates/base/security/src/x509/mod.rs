@@ -13,3 +13,6 @@ pub(crate) mod trust;
 
 #[cfg(test)]
 mod tests;
+
+pub use self::certificate::EXPIRED as CERTIFICATE_EXPIRED;
+pub use self::missing_crls::CrlIssuers;

@@ -14,8 +14,8 @@ use anyhow::{Context, anyhow, bail};
 use ottla_sys::channel::{Parent, Reader};
 use ottla_sys::process;
 use ottla_wire::common::errors::one_line;
-use ottla_wire::internal::service_report::QueryFinding;
-use ottla_wire::internal::sync::Mutex;
+use ottla_wire::protocol::service_report::QueryFinding;
+use parking_lot::Mutex;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::runtime::Builder;
 use tokio::sync::{mpsc, oneshot};
@@ -105,7 +105,7 @@ fn run(colocated: &ColocatedService, format: LogFormat, node: &Parent) -> anyhow
     colocated
         .java_options
         .into_iter()
-        .for_each(ottla_wire::internal::adopt_java_options);
+        .for_each(ottla_wire::common::java_options::add_service_variable);
     loggers::start(format, io::stderr).map_err(anyhow::Error::msg)?;
     let mut builder = if colocated.is_parallel {
         Builder::new_multi_thread()
@@ -147,7 +147,7 @@ async fn serve(colocated: &ColocatedService, node: &Parent) -> anyhow::Result<()
 
     let starting = async {
         let context: Box<ServiceContext> = started.await?;
-        ottla_wire::internal::topic_owner::set_colocated_topics(&context.sibling_topics);
+        ottla_wire::common::topic_owner::set_colocated_topics(&context.sibling_topics);
         if let Some(host) = context.broker_host.clone() {
             let _ = BROKER_HOST.set(host);
         }

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use ottla_security::secret::Secret;
-use ottla_wire::internal::service_report::QueryFinding;
+use ottla_wire::protocol::service_report::QueryFinding;
 use serde_json::{Value, json};
 
 use super::{ReadyInfo, Security, ServiceContext};

@@ -7,7 +7,7 @@ use hyper::HeaderMap;
 use hyper::header::{ORIGIN, UPGRADE};
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
-use ottla_security::internal::Stream;
+use ottla_security::stream::Stream;
 use ottla_security::tls::ServerTls;
 use ottla_security::transport::TlsStream;
 use tokio::io::{AsyncReadExt, join, split};

@@ -79,7 +79,7 @@ impl<S: Subscriber> Layer<S> for JsonLogLayer {
 mod tests {
     use std::sync::Arc;
 
-    use ottla_wire::internal::sync::Mutex;
+    use parking_lot::Mutex;
     use tracing_subscriber::layer::SubscriberExt;
 
     use super::*;

@@ -4,7 +4,8 @@ use std::path::Path;
 
 use anyhow::{Context, anyhow, bail};
 use hyper::header::HeaderValue;
-use ottla_security::internal::{jaas_section, read_text};
+use ottla_security::jaas::read_section as jaas_section;
+use ottla_security::text_file::read_text;
 
 use super::keys::Keys;
 use crate::http_server::Cors;

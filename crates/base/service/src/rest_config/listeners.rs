@@ -8,7 +8,7 @@ use anyhow::{Context, bail};
 use ottla_security::security_protocol::SecurityProtocol;
 use ottla_security::settings::Settings;
 use ottla_security::tls::{ClientTls, ServerTls};
-use ottla_wire::internal::address::{BracketMode, split_host_port};
+use ottla_wire::common::address::{BracketMode, split_host_port};
 
 use super::keys::Keys;
 

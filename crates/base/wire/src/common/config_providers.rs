@@ -53,7 +53,6 @@ pub fn resolve(values: &mut BTreeMap<String, String>) -> Result<Vec<String>, Pro
 /// Like [`resolve`], but fails if a key selected by `matters` still has an unresolved reference or
 /// a `${NAME}` placeholder. Provider output is not checked, so use a provider to supply such a
 /// string literally.
-#[doc(hidden)]
 pub fn resolve_strictly(
     values: &mut BTreeMap<String, String>,
     matters: impl Fn(&str) -> bool,
@@ -238,7 +237,6 @@ fn check_allowed(class: &str) -> Result<(), String> {
 
 /// Returns the provider configs and the `ssl.*` values that refer to re-readable files. Passing
 /// them to [`resolve`] again picks up renewed certificates.
-#[doc(hidden)]
 pub fn reloadable_ssl_values(values: &BTreeMap<String, String>) -> BTreeMap<String, String> {
     let can_change = |value: &str| {
         Reference::find(value)

@@ -1,5 +1,9 @@
 //! Formats human-readable error messages.
 
+use std::fmt;
+
+use crate::protocol::error_code::ErrorCode;
+
 /// Formats an error and its non-redundant causes on one line, with control characters escaped.
 pub fn one_line(error: &anyhow::Error) -> String {
     let mut line = String::new();
@@ -12,6 +16,69 @@ pub fn one_line(error: &anyhow::Error) -> String {
         }
     }
     super::escape::line(&line).into_owned()
+}
+
+/// An error of a tool or an operation: a message with optional advice.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Failure {
+    pub message: String,
+    /// A short suggestion for how to fix the problem.
+    pub advice: Option<String>,
+    /// The equivalent Java exception in Kafka's tool, as `class: message`.
+    pub exception: Option<String>,
+}
+
+impl Failure {
+    pub fn new(message: impl Into<String>) -> Failure {
+        Failure {
+            message: message.into(),
+            advice: None,
+            exception: None,
+        }
+    }
+
+    pub fn with_java_exception(mut self, exception: impl Into<Option<String>>) -> Failure {
+        self.exception = exception.into();
+        self
+    }
+
+    /// Attaches the Java exception of an error code, for an error that the tool detects itself.
+    pub fn with_code(self, code: ErrorCode) -> Failure {
+        self.with_java_exception(code.exception_class())
+    }
+
+    /// Attaches `IllegalArgumentException`, which Kafka's tools throw from their own checks.
+    pub fn illegal_argument(self) -> Failure {
+        self.with_java_exception("java.lang.IllegalArgumentException".to_owned())
+    }
+
+    pub fn advise(mut self, advice: impl Into<String>) -> Failure {
+        self.advice = Some(advice.into());
+        self
+    }
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.advice {
+            // Many of Kafka's messages end with a period, which must not precede the semicolon.
+            Some(advice) => write!(f, "{}; {advice}", self.message.trim_end_matches('.')),
+            None => f.write_str(&self.message),
+        }
+    }
+}
+
+impl std::error::Error for Failure {}
+
+/// Truncates input text for use in an error message.
+pub fn excerpt(text: impl AsRef<[u8]>) -> String {
+    const CHARACTERS: usize = 200;
+    let bytes = text.as_ref();
+    let text = String::from_utf8_lossy(&bytes[..bytes.len().min(4 * (CHARACTERS + 1))]);
+    match text.char_indices().nth(CHARACTERS) {
+        Some((end, _)) => format!("{}…", &text[..end]),
+        None => text.into_owned(),
+    }
 }
 
 #[cfg(test)]

@@ -66,7 +66,6 @@ pub fn shell_quoted(text: &str) -> String {
 }
 
 /// Returns the string as one word of a Unix shell, on every system.
-#[doc(hidden)]
 pub fn posix_word(text: &str) -> String {
     // In zsh, a word that begins with `=` stands for the path of a program.
     let is_plain = text

@@ -25,7 +25,7 @@ const MAX_FILE_BYTES: u64 = 1 << 20;
 /// The options including a service-specific variable, such as `KSQL_OPTS`.
 static SERVICE_OPTIONS: OnceLock<Result<JavaOptions, String>> = OnceLock::new();
 
-pub(crate) fn add_service_variable(variable: &'static str) {
+pub fn add_service_variable(variable: &'static str) {
     SERVICE_OPTIONS.get_or_init(|| JavaOptions::from_variables(Some(variable)));
 }
 

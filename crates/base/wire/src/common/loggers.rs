@@ -20,7 +20,7 @@ use super::escape;
 const CRATES: &[(&str, &str)] = &[
     ("ottla_bucket", "ottla::bucket"),
     ("ottla_cli", "ottla::tools"),
-    ("ottla_client", "ottla::client"),
+    ("ottla_client_core", "ottla::client"),
     ("ottla_connect", "ottla::connect"),
     ("ottla_console", "ottla::console"),
     ("ottla_coordinator", "ottla::coordinator"),
@@ -33,7 +33,7 @@ const CRATES: &[(&str, &str)] = &[
     ("ottla_service", "ottla::service"),
     ("ottla_sql", "ottla::sql"),
     ("ottla_sql_server", "ottla::sql::server"),
-    ("ottla_streams", "ottla::streams"),
+    ("ottla_streams_core", "ottla::streams"),
     ("ottla_tools", "ottla::tools"),
     ("ottla_wire", "ottla"),
 ];
@@ -92,10 +92,13 @@ pub const MOVED: [(&str, &str); 20] = [
 const RELOCATED: &[(&str, &str)] = &[
     ("ottla_bucket", "ottla_object_storage"),
     (
-        "ottla_client::consumer::driver::finding",
-        "ottla_client::consumer::driver::positions",
+        "ottla_client_core::consumer::driver::finding",
+        "ottla_client_core::consumer::driver::positions",
     ),
-    ("ottla_client::troubles", "ottla_client::outage_log"),
+    (
+        "ottla_client_core::troubles",
+        "ottla_client_core::outage_log",
+    ),
     ("ottla_connect::config", "ottla_connect_core::config"),
     (
         "ottla_connect::herder::life",
@@ -296,7 +299,6 @@ fn original_path(logger: &str) -> Cow<'_, str> {
 
 /// Returns the module paths that the loggers stand for, each with its logger's level. If two
 /// loggers cover the same path, the more specific one comes later, so that it wins in a filter.
-#[doc(hidden)]
 pub fn levels_by_module_path<'a, L: Copy>(
     loggers: impl Iterator<Item = (&'a str, L)>,
 ) -> Vec<(String, L)> {
@@ -348,7 +350,6 @@ pub fn with_module_paths(filter: &str) -> String {
 /// Returns a filter such as `WARN,ottla::broker=debug` with log4j's levels replaced by those of
 /// `tracing`, or what is wrong with it. Unchecked, a misspelt level would count as a logger's name,
 /// and turn all other loggers off.
-#[doc(hidden)]
 pub fn checked_filter(filter: &str) -> Result<String, String> {
     let level = |word: &str| {
         let level = word.trim().to_ascii_lowercase();
@@ -461,11 +462,11 @@ mod tests {
             ),
             ("ottla::storage::log", "ottla_log::storage::log"),
             ("ottla::coordinator::group", "ottla_coordinator::group"),
-            ("ottla::client::conn", "ottla_client::conn"),
+            ("ottla::client::conn", "ottla_client_core::conn"),
             ("ottla::security::tls", "ottla_security::tls"),
             ("ottla::sql::server::rest", "ottla_sql_server::rest"),
             ("ottla::sql::plan", "ottla_sql::plan"),
-            ("ottla::streams", "ottla_streams"),
+            ("ottla::streams", "ottla_streams_core"),
             ("ottla::tools", "ottla_tools"),
             ("ottla::common::clock", "ottla_wire::common::clock"),
             ("ottla", "ottla"),

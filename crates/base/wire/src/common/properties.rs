@@ -14,7 +14,6 @@ use std::io::Read;
 use super::text::{self, Utf8Reader};
 
 /// Non-Kafka TLS and SASL properties (mostly librdkafka's), and whether each is a secret.
-#[doc(hidden)]
 pub const EXTRA_SECURITY_PROPERTIES: [(&str, bool); 12] = [
     ("sasl.oauthbearer.client.id", false),
     ("sasl.oauthbearer.client.secret", true),

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::time::{Duration, Instant};
 
-use super::sync::Mutex;
+use parking_lot::Mutex;
 
 /// The `tracing` target of the events that a tool shows to its user.
-pub const NOTICES: &str = "ottla_client::notices";
+pub const NOTICES: &str = "ottla_client_core::notices";
 
 /// How long to wait before notifying the user of a retried error or a missing topic.
 pub const NOTICE_DELAY: Duration = Duration::from_secs(4);

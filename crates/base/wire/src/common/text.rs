@@ -137,7 +137,6 @@ impl<R: Read> Utf8Reader<R> {
     }
 
     /// Returns a reader for input that may be binary, where only a byte order mark proves text.
-    #[doc(hidden)]
     pub fn by_mark(input: R) -> Utf8Reader<R> {
         Utf8Reader {
             needs_mark: true,

@@ -11,7 +11,6 @@ pub const SHARE_GROUP_STATE: &str = "__share_group_state";
 pub const CLUSTER_METADATA: &str = "__cluster_metadata";
 
 /// The name suffixes of Streams' repartition topics, as in Java.
-#[doc(hidden)]
 pub const REPARTITION_ENDINGS: [&str; 3] = [
     "-repartition",
     "-subscription-registration-topic",

@@ -123,10 +123,7 @@ pub trait Message: Default + Clone + std::fmt::Debug + PartialEq + Send + Sync +
 
 /// A request and the type of its response.
 pub trait Request: Message {
-    /// The API key, or [`LATER`](super::api_key::ApiKey::LATER) for APIs added after Kafka 4.3.
-    /// Generic code should use [`Request::API`].
     const KEY: super::api_key::ApiKey;
-    const API: super::api_key::Api = Self::KEY.api();
     type Response: Message;
 }
 

@@ -1,8 +1,5 @@
 //! Kafka's error codes, with the texts of Kafka's clients and tools. Source:
 //! `org.apache.kafka.common.protocol.Errors`, 4.4.
-//!
-//! [`ErrorCode`] is frozen at Kafka 4.3, because downstream code may match on it exhaustively. Add
-//! newer codes to [`LaterErrorCode`].
 
 use std::fmt;
 
@@ -12,6 +9,7 @@ macro_rules! error_codes {
         /// An error code of the protocol. `None` is success.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
         #[repr(i16)]
+        #[non_exhaustive]
         pub enum ErrorCode {
             $(#[doc = concat!($name, ": ", $message)] $variant = $code,)*
         }
@@ -70,6 +68,15 @@ impl ErrorCode {
     /// Returns the code's number in the protocol.
     pub fn code(self) -> i16 {
         self as i16
+    }
+
+    /// Returns the Java exception's class with its package.
+    pub fn exception_class(self) -> String {
+        let package = match self {
+            ErrorCode::InvalidRecord => "org.apache.kafka.common",
+            _ => "org.apache.kafka.common.errors",
+        };
+        format!("{package}.{}", self.exception())
     }
 
     pub fn is_error(self) -> bool {
@@ -247,63 +254,9 @@ error_codes! {
     StreamsInvalidTopologyEpoch 131 "STREAMS_INVALID_TOPOLOGY_EPOCH" "StreamsInvalidTopologyEpochException" Fatal "The supplied topology epoch is invalid.",
     StreamsTopologyFenced 132 "STREAMS_TOPOLOGY_FENCED" "StreamsTopologyFencedException" Fatal "The supplied topology epoch is outdated.",
     ShareSessionLimitReached 133 "SHARE_SESSION_LIMIT_REACHED" "ShareSessionLimitReachedException" Retriable "The limit of share sessions has been reached.",
-}
-
-/// Each code has a line with its variant, number, name, Java exception and text.
-macro_rules! later_error_codes {
-    ($($variant:ident $code:literal $name:literal $exception:literal $message:literal,)*) => {
-        /// An error code that is newer than Kafka 4.3. As an [`ErrorCode`] it is
-        /// `UnknownServerError`.
-        #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-        #[repr(i16)]
-        #[non_exhaustive]
-        pub enum LaterErrorCode {
-            $(#[doc = concat!($name, ": ", $message)] $variant = $code,)*
-        }
-
-        impl LaterErrorCode {
-            /// Returns the error with this number, or `None` if the number is older or unknown.
-            pub fn from_code(code: i16) -> Option<LaterErrorCode> {
-                match code {
-                    $($code => Some(LaterErrorCode::$variant),)*
-                    _ => None,
-                }
-            }
-
-            /// Returns the code's number in the protocol.
-            pub fn code(self) -> i16 {
-                self as i16
-            }
-
-            /// See [`ErrorCode::name`].
-            pub fn name(self) -> &'static str {
-                match self {
-                    $(LaterErrorCode::$variant => $name,)*
-                }
-            }
-
-            /// See [`ErrorCode::exception`].
-            pub fn exception(self) -> &'static str {
-                match self {
-                    $(LaterErrorCode::$variant => $exception,)*
-                }
-            }
-
-            /// See [`ErrorCode::message`].
-            pub fn message(self) -> &'static str {
-                match self {
-                    $(LaterErrorCode::$variant => $message,)*
-                }
-            }
-        }
-    };
-}
-
-#[rustfmt::skip]
-later_error_codes! {
-    GroupDeletionFailed 134 "GROUP_DELETION_FAILED" "GroupDeletionFailedException" "DeleteGroups could not complete; see the error message on the per-group result for details.",
-    StreamsTopologyDescriptionUpdateFailed 135 "STREAMS_TOPOLOGY_DESCRIPTION_UPDATE_FAILED" "StreamsTopologyDescriptionUpdateFailedException" "The broker could not process the topology description update; see the error message for details.",
-    ControllerIdNotRegistered 136 "CONTROLLER_ID_NOT_REGISTERED" "ControllerIdNotRegisteredException" "The given controller ID was not registered.",
+    GroupDeletionFailed 134 "GROUP_DELETION_FAILED" "GroupDeletionFailedException" Fatal "DeleteGroups could not complete; see the error message on the per-group result for details.",
+    StreamsTopologyDescriptionUpdateFailed 135 "STREAMS_TOPOLOGY_DESCRIPTION_UPDATE_FAILED" "StreamsTopologyDescriptionUpdateFailedException" Fatal "The broker could not process the topology description update; see the error message for details.",
+    ControllerIdNotRegistered 136 "CONTROLLER_ID_NOT_REGISTERED" "ControllerIdNotRegisteredException" Fatal "The given controller ID was not registered.",
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 
-use super::api_key::{Api, ApiKey};
+use super::api_key::ApiKey;
 use super::codec::{
     Chunk, DecodeError, EncodeError, Message, Reader, Request, Writer, concatenate,
 };
@@ -38,7 +38,7 @@ pub fn encode_request<R: Request>(
     request: &R,
     version: i16,
 ) -> Result<Frame, EncodeError> {
-    let mut writer = begin_request(correlation_id, client_id, R::API, version)?;
+    let mut writer = begin_request(correlation_id, client_id, R::KEY, version)?;
     request.encode(&mut writer, version)?;
     Ok(Frame {
         chunks: writer.finish_frame()?,
@@ -49,7 +49,7 @@ pub fn encode_request<R: Request>(
 fn begin_request(
     correlation_id: i32,
     client_id: Option<&str>,
-    key: Api,
+    key: ApiKey,
     version: i16,
 ) -> Result<Writer, EncodeError> {
     let header = RequestHeader {
@@ -89,7 +89,8 @@ pub fn decode_request_header(reader: &mut Reader) -> Result<RequestHeader, Decod
     let mut ahead = reader.clone();
     let key = ahead.i16()?;
     let version = ahead.i16()?;
-    let header_version = Api::from_code(key).map_or(1, |key| key.request_header_version(version));
+    let header_version =
+        ApiKey::from_code(key).map_or(1, |key| key.request_header_version(version));
     RequestHeader::decode(reader, header_version)
 }
 

@@ -11,8 +11,8 @@ mod sticky;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use ottla_wire::common::java::hash::sort_in_java_hash_map_order;
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::java::hash::sort_in_java_hash_map_order;
 
 /// A built-in assignor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

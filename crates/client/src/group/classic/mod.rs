@@ -29,7 +29,7 @@ use crate::pool::Use;
 use crate::retry::{Recovery, RetryTimer};
 
 /// All member types log under the consumer's target, as in Kafka, so one log level covers them.
-const LOGGER: &str = "ottla_client::consumer::group";
+const LOGGER: &str = "ottla_client_core::consumer::group";
 /// Extra time for the JoinGroup response, on top of the rebalance timeout.
 const JOIN_TIMEOUT_MARGIN: Duration = Duration::from_secs(5);
 /// The first version of LeaveGroup that contains a list of members.

@@ -6,7 +6,7 @@ use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, excerpt};
 use ottla_cli::output::{self, Format, MISSING, print_json};
 use ottla_cli::session::Session;
-use ottla_client::ConsumerRecord;
+use ottla_client_core::ConsumerRecord;
 use ottla_wire::common::escape::shell_word;
 use serde_json::{Value, json};
 

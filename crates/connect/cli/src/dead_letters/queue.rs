@@ -10,9 +10,9 @@ use ottla_cli::args::Options;
 use ottla_cli::connect::{admin_config, client_builder, connect_with_retry};
 use ottla_cli::exit::Failure;
 use ottla_cli::session::Session;
-use ottla_client::admin::{OffsetAndMetadata, OffsetSpec};
-use ottla_client::cluster::AutoCreate;
-use ottla_client::{Admin, ClientKind, Consumer, ConsumerRecord, ErrorCode, TopicPartition};
+use ottla_client_core::admin::{OffsetAndMetadata, OffsetSpec};
+use ottla_client_core::cluster::AutoCreate;
+use ottla_client_core::{Admin, ClientKind, Consumer, ConsumerRecord, ErrorCode, TopicPartition};
 use serde_json::Value;
 use tokio::time::Instant;
 
@@ -96,13 +96,12 @@ impl Queue {
         let info = client.connector(connector).await?;
         // Fail before connecting if the connector has no dead letter queue.
         dead_letter_topic(&info)?;
-        let config = admin_config(session, options, None)?;
+        let config = admin_config(session, options.connection(), None)?;
         let admin: Admin = connect_with_retry(session, &config).await?;
         client
             .check_cluster(admin.cluster().metadata().cluster_id.as_deref())
             .await?;
-        let mut config =
-            client_builder(session, options, ClientKind::Consumer, ["command-config"])?;
+        let mut config = client_builder(session, options.connection(), ClientKind::Consumer)?;
         for (key, value) in CONSUMER_PROPERTIES {
             config = config.flag(key, value);
         }

@@ -15,9 +15,9 @@ use ottla_cli::connect::{client_builder, connect_with_retry};
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
-use ottla_client::admin::{ConfigResource, ListGroupsFilter};
-use ottla_client::consumer::ConsumerGroupMetadata;
-use ottla_client::{ClientKind, ConsumerRecord, Producer, ProducerRecord, RecordHeader};
+use ottla_client_core::admin::{ConfigResource, ListGroupsFilter};
+use ottla_client_core::consumer::ConsumerGroupMetadata;
+use ottla_client_core::{ClientKind, ConsumerRecord, Producer, ProducerRecord, RecordHeader};
 use ottla_wire::common::escape::{line, shell_word};
 use serde_json::json;
 
@@ -266,7 +266,7 @@ pub(crate) async fn resend(
             return Ok(Exit::FAILURE);
         }
 
-        let config = client_builder(session, options, ClientKind::Producer, ["command-config"])?
+        let config = client_builder(session, options.connection(), ClientKind::Producer)?
             .flag("transactional.id", &queue.group);
         let config = config
             .build()?

@@ -7,19 +7,18 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use ottla_connect_api::internal::Discrepancy;
 use ottla_connect_api::{
-    Bytes, Config, ConnectError, Converter, Data, RecordHeader, Result, SchemaRef,
+    Bytes, Config, ConnectError, Converter, Data, Discrepancy, RecordHeader, Result, SchemaRef,
 };
 use ottla_data::registry::{self, Options, ValueCodec};
 use ottla_schema::protobuf::outline::has_message;
 use ottla_schema::{CodecOptions, Dependency, SchemaType, Strictness, limits};
-use ottla_serdes::internal::{
+use ottla_serdes_core::{
     Cache, DISABLE_RULES_HINT, Frame, Framed, IdLocation, NoWriteRules, Notices, Part, Registry,
-    RegistryConfig, ResolvedSchema, SchemaId, SchemaText, Version, WriterSchemaCache, fetch_writer,
-    is_registry_property, strategy_of_class, subject_name,
+    RegistryConfig, ResolvedSchema, SchemaChoice, SchemaId, SchemaText, SerdesError,
+    SubjectNameStrategy, Version, WriterSchemaCache, fetch_writer, is_registry_property,
+    strategy_of_class, subject_name,
 };
-use ottla_serdes::{SchemaChoice, SerdesError, SubjectNameStrategy};
 
 use super::options;
 use super::protobuf_losses::find_losses;
@@ -107,7 +106,7 @@ struct TargetSchema {
 struct WriterSchema {
     schema: ResolvedSchema,
     /// One plan per Protobuf message type seen, or a single plan for other formats.
-    plans: ottla_wire::internal::sync::Mutex<CodecsByMessage>,
+    plans: parking_lot::Mutex<CodecsByMessage>,
     /// Parsed lazily, only for records that may lack Protobuf message indexes.
     parsed: OnceLock<Option<Arc<dyn ottla_schema::Schema>>>,
 }

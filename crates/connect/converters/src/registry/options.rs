@@ -2,7 +2,7 @@
 
 use ottla_connect_api::{Config, ConfigDef, ConfigKey, ConfigType};
 use ottla_data::registry::Options;
-use ottla_serdes::internal::{RULES_DISABLED, URL, USER_INFO, strategy_of_class};
+use ottla_serdes_core::{RULES_DISABLED, URL, USER_INFO, strategy_of_class};
 
 const fn string_key(name: &'static str, doc: &'static str) -> ConfigKey {
     ConfigKey::new(name, ConfigType::String, doc)

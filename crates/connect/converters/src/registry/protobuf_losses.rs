@@ -2,10 +2,10 @@
 //!
 //! The converter must register the same schema as Confluent's, so it cannot preserve them.
 
-use ottla_connect_api::internal::{
-    Discrepancy, extract_row, has_both_null_and_default, is_envelope, table_or_topic_name,
+use ottla_connect_api::{
+    Discrepancy, Type, Value, extract_row, has_both_null_and_default, is_envelope,
+    table_or_topic_name,
 };
-use ottla_connect_api::{Type, Value};
 use ottla_data::registry::{Options, ValueCodec};
 
 /// Adds an entry to `found` for each field that loses something. `part` is `key` or `value`.

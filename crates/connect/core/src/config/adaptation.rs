@@ -3,9 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use ottla_client::ClientKind;
-use ottla_connect_api::internal::{PluginSpec, find_near_miss};
-use ottla_connect_api::{ConfigDef, ConfigKey, Properties};
+use ottla_client_core::ClientKind;
+use ottla_connect_api::{ConfigDef, ConfigKey, PluginSpec, Properties, find_near_miss};
 
 use super::clients::{is_ignored_property, is_only_for_workers};
 use super::connector_keys::check_version;
@@ -394,7 +393,7 @@ impl ConfigEntry<'_> {
             _ => return None,
         };
 
-        let known = ottla_client::internal::properties(kind);
+        let known = ottla_client_core::properties(kind);
         Some(
             match find_near_miss(property, known.iter().map(|(name, _)| *name))
                 .filter(|meant| *meant != property)

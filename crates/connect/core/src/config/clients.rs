@@ -6,7 +6,7 @@
 //! Differs: a producer or consumer without its own address or security settings inherits the
 //! worker's TLS settings and credentials. In Java it would fail to connect.
 
-use ottla_client::{ClientConfig, ClientKind, ConfigError};
+use ottla_client_core::{ClientConfig, ClientKind, ConfigError};
 use ottla_connect_api::{ConfigProblem, ConnectError, Properties, Result};
 
 use super::worker::{WorkerConfig, is_security_key};
@@ -347,7 +347,7 @@ pub(super) fn is_ignored_property(kind: ClientKind, key: &str, value: &str) -> b
     if ["enable.auto.offset.store", "message.timeout.ms"].contains(&key) {
         return true;
     }
-    if ottla_client::internal::properties(kind)
+    if ottla_client_core::properties(kind)
         .iter()
         .any(|(name, _)| *name == key)
     {

@@ -4,10 +4,9 @@
 
 use std::sync::Arc;
 
-use ottla_connect_api::internal::{Factory, PluginSpec};
 use ottla_connect_api::{
-    Config, ConfigDef, ConnectError, Converter, HeaderConverter, Predicate, Properties, Result,
-    Transformation,
+    Config, ConfigDef, ConnectError, Converter, Factory, HeaderConverter, PluginSpec, Predicate,
+    Properties, Result, Transformation,
 };
 
 use super::adaptation::AdaptedConfig;

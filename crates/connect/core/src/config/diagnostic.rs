@@ -1,7 +1,6 @@
 //! Diagnostics for config keys that are misspelled, ignored or unsupported.
 
-use ottla_connect_api::ConfigProblem;
-use ottla_connect_api::internal::UNKNOWN_KEY;
+use ottla_connect_api::{ConfigProblem, UNKNOWN_KEY};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Severity {

@@ -5,10 +5,9 @@
 use std::collections::BTreeMap;
 
 use indexmap::{IndexMap, IndexSet};
-use ottla_connect_api::internal::{KeySpec, PluginSpec};
-use ottla_connect_api::{ConfigProblem, ConfigType, Importance, Properties};
+use ottla_connect_api::{ConfigProblem, ConfigType, Importance, KeySpec, PluginSpec, Properties};
 use ottla_connect_rest::secrets::HIDDEN;
-use ottla_wire::internal::config_def::Validator;
+use ottla_wire::protocol::config_def::Validator;
 use serde_json::{Value, json};
 
 use super::connector_keys::{self, UiLayout};

@@ -1,7 +1,6 @@
 //! Finds the plugins that a connector's config names, and the keys that belong to each.
 
-use ottla_connect_api::internal::PluginSpec;
-use ottla_connect_api::{ConnectError, Properties, Result};
+use ottla_connect_api::{ConnectError, PluginSpec, Properties, Result};
 
 use crate::plugins::{PluginType, Plugins};
 

@@ -2,8 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_connect_api::internal::Factory;
-use ottla_connect_api::{Properties, Result};
+use ottla_connect_api::{Factory, Properties, Result};
 use ottla_connect_rest::ConfigCompat;
 use ottla_connect_rest::secrets::{HIDDEN, is_reference};
 use serde_json::Value;

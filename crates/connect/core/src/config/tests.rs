@@ -1,6 +1,6 @@
 use std::sync::Arc;
 
-use ottla_client::ClientKind;
+use ottla_client_core::ClientKind;
 use ottla_connect_api::{
     Config, ConfigDef, ConfigKey, ConfigProblem, ConfigType, ConnectError, Connector, Context,
     Offsets, Plugin, Properties, Result, SinkConnector, SinkTask, SourceConnector, SourceTask,

@@ -2,7 +2,7 @@
 //!
 //! Source: `TopicCreationConfig`, `TopicCreationGroup`.
 
-use ottla_client::admin::NewTopic;
+use ottla_client_core::admin::NewTopic;
 use ottla_connect_api::{ConfigProblem, Properties};
 use ottla_wire::common::pattern::Pattern;
 

@@ -1,9 +1,7 @@
 //! Diagnoses config keys that neither the native plugin nor the Java original is known to have.
 
-use ottla_client::ClientKind;
-use ottla_client::internal::properties;
-use ottla_connect_api::internal::{UNKNOWN_KEY, find_near_miss};
-use ottla_connect_api::{ConfigDef, Properties};
+use ottla_client_core::{ClientKind, properties};
+use ottla_connect_api::{ConfigDef, Properties, UNKNOWN_KEY, find_near_miss};
 
 use super::connector_keys::RUNTIME_KEY;
 use super::diagnostic::{Diagnostic, Severity};

@@ -7,9 +7,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use ottla_connect_api::internal::{Factory, PluginSpec};
 use ottla_connect_api::{
-    ConfigDef, ConfigKey, ConfigProblem, ConfigType, ConnectError, Properties, Result,
+    ConfigDef, ConfigKey, ConfigProblem, ConfigType, ConnectError, Factory, PluginSpec, Properties,
+    Result,
 };
 use ottla_connect_rest::secrets::HIDDEN;
 use ottla_resource_limits::poll_blocking;

@@ -2,7 +2,7 @@
 //!
 //! Source: `WorkerConfig`, `DistributedConfig`.
 
-use ottla_client::ClientKind;
+use ottla_client_core::ClientKind;
 use ottla_connect_api::{Config, ConfigDef, ConnectError, Properties, Result};
 use ottla_wire::common::config_providers::resolve_strictly;
 use ottla_wire::common::suggest::closest;
@@ -212,7 +212,7 @@ impl WorkerConfig {
 
     /// Returns the unprefixed client properties, used by the worker's own clients.
     pub fn client_properties(&self, kind: ClientKind) -> Properties {
-        let known = ottla_client::internal::properties(kind);
+        let known = ottla_client_core::properties(kind);
         let belongs =
             |key: &str| is_security_key(key) || known.iter().any(|(name, _)| *name == key);
         let mut properties = self.values.originals().clone();
@@ -255,7 +255,7 @@ impl WorkerConfig {
 /// Returns whether a client property configures TLS or authentication.
 pub fn is_security_key(key: &str) -> bool {
     // An address mapping determines where credentials are sent.
-    key.starts_with(ottla_client::internal::CONNECT_TO)
+    key.starts_with(ottla_client_core::CONNECT_TO)
         || key == "security.protocol"
         || key.starts_with("sasl.")
         || (key.starts_with("ssl.") && key != "ssl.client.auth")
@@ -275,7 +275,7 @@ fn ignored_key_warning(definition: &ConfigDef, key: &str) -> Option<String> {
     }
 
     let is_client_property = |kind| {
-        ottla_client::internal::properties(kind)
+        ottla_client_core::properties(kind)
             .iter()
             .any(|(name, _)| *name == key)
     };

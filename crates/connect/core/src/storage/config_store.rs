@@ -8,7 +8,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use ottla_client::{ClientConfig, ClientError, ClientKind, ConsumerRecord, Producer};
+use ottla_client_core::{ClientConfig, ClientError, ClientKind, ConsumerRecord, Producer};
 use ottla_connect_api::{ConnectError, Result};
 use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::Value;

@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use ottla_client::ClientError;
+use ottla_client_core::ClientError;
 use ottla_connect_api::ConnectError;
 
 pub fn client_failure(doing: impl Display, error: &ClientError) -> ConnectError {

@@ -7,13 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use ottla_client::admin::{IsolationLevel, OffsetSpec};
-use ottla_client::cluster::AutoCreate;
-use ottla_client::producer::partition_for_key;
-use ottla_client::{
+use ottla_client_core::admin::{IsolationLevel, OffsetSpec};
+use ottla_client_core::cluster::AutoCreate;
+use ottla_client_core::producer::partition_for_key;
+use ottla_client_core::{
     Admin, ClientConfig, ClientError, ClientKind, Cluster, Consumer, ConsumerError, ConsumerRecord,
 };
-use ottla_client::{ErrorCode, Producer, ProducerRecord, TopicPartition};
+use ottla_client_core::{ErrorCode, Producer, ProducerRecord, TopicPartition};
 use ottla_connect_api::{ConnectError, ErrorKind, Properties, Result};
 use ottla_wire::common::clock::SystemClock;
 use ottla_wire::common::uuid::Uuid;

@@ -2,10 +2,11 @@
 //!
 //! Source: `KafkaTopicBasedBackingStore`, `TopicAdmin`.
 
-use ottla_client::admin::NewTopic;
-use ottla_client::cluster::AutoCreate;
-use ottla_client::internal::{create_synced_topic, service_replicas, sync_topic, topic_config};
-use ottla_client::{Admin, ClientError, ErrorCode};
+use ottla_client_core::admin::NewTopic;
+use ottla_client_core::cluster::AutoCreate;
+use ottla_client_core::{
+    Admin, ClientError, ErrorCode, create_synced_topic, service_replicas, sync_topic, topic_config,
+};
 use ottla_connect_api::{ConnectError, Properties, Result};
 use ottla_wire::common::escape::shell_word;
 use tracing::{info, warn};

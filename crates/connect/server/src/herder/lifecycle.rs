@@ -7,9 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::anyhow;
-use ottla_client::internal::{BoxFuture, Group};
-use ottla_client::retry::Backoff;
-use ottla_client::{ClientKind, Cluster};
+use ottla_client_core::retry::Backoff;
+use ottla_client_core::{BoxFuture, ClientKind, Cluster, Group};
 use ottla_connect_api::{ErrorKind, Properties, Result};
 use ottla_connect_core::config::client_config;
 use ottla_connect_core::storage::{

@@ -6,8 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_connect_api::internal::Gauges;
-use ottla_connect_api::{JsonMap, Properties};
+use ottla_connect_api::{Gauges, JsonMap, Properties};
 use ottla_connect_core::plugins::PluginType;
 use ottla_connect_core::storage::{ConfigState, Job, Status, StoredConnector};
 use ottla_connect_worker::{Counts, TaskId};

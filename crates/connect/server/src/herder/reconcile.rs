@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use ottla_client::retry::Backoff;
+use ottla_client_core::retry::Backoff;
 use ottla_connect_api::Properties;
 use ottla_connect_core::config::ResolvedConfig;
 use ottla_connect_core::storage::{ConfigEvent, ConfigState, Job, StatusRecord};

@@ -3,7 +3,7 @@
 //! Source: the listener methods of `AbstractHerder`.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 
 use ottla_connect_api::Properties;
 use ottla_connect_core::storage::{
@@ -11,7 +11,7 @@ use ottla_connect_core::storage::{
 };
 use ottla_connect_worker::{Report, RunState, StatusListener, TaskId};
 use ottla_wire::common::clock::{Clock, SystemClock};
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
 use super::applied_secrets::AppliedSecrets;

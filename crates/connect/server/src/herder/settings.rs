@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::ensure;
-use ottla_client::internal::GroupSettings;
+use ottla_client_core::GroupSettings;
 use ottla_connect_core::config::WorkerConfig;
 
 use super::group::protocol::Protocol;

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use ottla_connect_core::config::Redactor;
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, BufReader};
 use tracing::{Level, debug, error, info, warn};
 

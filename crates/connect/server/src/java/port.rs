@@ -10,9 +10,9 @@ use bytes::Bytes;
 use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
 use hyper::{Method, Request, StatusCode};
 use ottla_connect_rest::encode_segment;
-use ottla_security::internal::http_client::{HttpClient, HttpErrorKind, Limits};
+use ottla_security::http::{HttpClient, HttpErrorKind, Limits};
 use ottla_security::tls::ClientTls;
-use ottla_wire::internal::java::trim;
+use ottla_wire::common::java::trim;
 use serde_json::Value;
 use tokio::time::sleep;
 

@@ -7,8 +7,8 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_client::retry::Backoff;
-use ottla_client::{Admin, ClientKind};
+use ottla_client_core::retry::Backoff;
+use ottla_client_core::{Admin, ClientKind};
 use ottla_connect_api::Result;
 use ottla_connect_core::config::{WorkerConfig, client_config};
 use ottla_connect_core::plugins::Plugins;

@@ -11,7 +11,7 @@ use ottla_connect_api::Properties;
 use ottla_connect_core::storage::{ConfigState, ConfigStore, properties};
 use ottla_connect_rest::bodies::TargetState;
 use ottla_connect_rest::encode_segment;
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::sync::{Mutex as TurnLock, OwnedMutexGuard, watch};
 use tokio::time::timeout;

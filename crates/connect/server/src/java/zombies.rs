@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use ottla_client::{Admin, ClientKind, ErrorCode};
+use ottla_client_core::{Admin, ClientKind, ErrorCode};
 use ottla_connect_api::{ConnectError, Properties, Result};
 use ottla_connect_core::config::{Clients, ResolvedConfig, WorkerConfig, client_config};
 use ottla_connect_core::plugins::{PluginType, Plugins};

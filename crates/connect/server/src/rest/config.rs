@@ -9,21 +9,22 @@ use std::sync::Arc;
 
 use anyhow::{Context, anyhow, bail};
 use hyper::header::HeaderValue;
-use ottla_client::ClientKind;
+use ottla_client_core::ClientKind;
 use ottla_connect_api::Properties;
 use ottla_connect_rest::DEFAULT_PORT;
-use ottla_security::internal::{jaas_section, read_text};
+use ottla_security::jaas::read_section as jaas_section;
 use ottla_security::secret::Secret;
 use ottla_security::security_protocol::SecurityProtocol;
 use ottla_security::settings::Settings;
+use ottla_security::text_file::read_text;
 use ottla_security::tls::{ClientTls, ServerTls};
 use ottla_service::advertised::advertised_host;
 use ottla_service::http_server::{self, Cors, Listener};
 use ottla_service::logins::{Logins, Users};
 use ottla_service::rest_config::listeners::{default_host, default_urls};
+use ottla_wire::common::address::{BracketMode, split_host_port};
 use ottla_wire::common::properties;
 use ottla_wire::common::suggest::closest;
-use ottla_wire::internal::address::{BracketMode, split_host_port};
 use tracing::warn;
 
 const TLS_PREFIX: &str = "listeners.https.";
@@ -169,7 +170,7 @@ impl RestConfig<'_> {
     }
 
     fn warn_of_unknown_tls_keys(&self) {
-        let known: Vec<&str> = ottla_client::internal::properties(ClientKind::Admin)
+        let known: Vec<&str> = ottla_client_core::properties(ClientKind::Admin)
             .iter()
             .map(|key| key.0)
             .chain([CLIENT_AUTH, "ssl.key.location", "ssl.certificate.location"])

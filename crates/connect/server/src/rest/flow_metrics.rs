@@ -12,7 +12,7 @@ use ottla_service::endpoint::{Failure, MonitoredServer, Pending};
 use ottla_service::exposition::{Exposition, Format, Labels};
 use ottla_service::http_server;
 use ottla_service::metrics_port::{self, MetricsSecurity};
-use ottla_wire::internal::address::{BracketMode, split_host_port};
+use ottla_wire::common::address::{BracketMode, split_host_port};
 use tokio::net::TcpListener;
 use tracing::{debug, info, warn};
 

@@ -10,7 +10,7 @@ use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, LOCATION, USER_AGENT, W
 use hyper::http::request::Builder;
 use hyper::{Method, Request, Response, StatusCode};
 use ottla_connect_rest::encode_segment;
-use ottla_security::internal::http_client::{HttpClient, HttpError, HttpErrorKind};
+use ottla_security::http::{HttpClient, HttpError, HttpErrorKind};
 use ottla_service::forwarding::{Repeatable, send_to_owner};
 use ottla_service::routes::segments;
 

@@ -4,14 +4,13 @@
 //! aliases. Source: `LoggingResource`, `Loggers`; KIP-495, KIP-976.
 
 use std::collections::BTreeMap;
-use std::sync::MutexGuard;
 
 use bytes::Bytes;
 use hyper::{Response, StatusCode};
 use ottla_connect_rest::bodies;
 use ottla_service::loggers::{LEVELS, ROOT, loggers};
 use ottla_wire::common::clock::SystemClock;
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::{Map, Value, json};
 
 use super::call::Call;

@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 use hyper::Response;
-use ottla_connect_api::internal::PluginSpec;
+use ottla_connect_api::PluginSpec;
 use ottla_connect_core::config::{self, WorkerConfig};
 use ottla_connect_core::plugins::{PLUGIN_VERSION, PluginType, Plugins};
 use ottla_connect_rest::bodies;

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::bail;
-use ottla_client::{Admin, ClientConfig, ClientKind};
+use ottla_client_core::{Admin, ClientConfig, ClientKind};
 use ottla_connect::FlowSettings;
 use ottla_connect_api::Properties;
 use ottla_connector_mirror::flow::{Flow, Side};

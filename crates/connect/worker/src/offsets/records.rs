@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use ottla_connect_api::{ConnectError, JsonMap, Offsets, Result};
 use ottla_connect_core::storage::{Entries, fuzz_map};
-use ottla_wire::internal::java::hash::sort_in_java_hash_map_order;
+use ottla_wire::common::java::hash::sort_in_java_hash_map_order;
 use serde_json::{Value, json};
 
 /// Source partitions, or a sink's `{"kafka_topic":T,"kafka_partition":P}`, each with its offset.

@@ -9,11 +9,11 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_client::{ClientKind, ConsumerRecord};
+use ottla_client_core::{ClientKind, ConsumerRecord};
 use ottla_connect_api::{ConnectError, Offsets, Result};
 use ottla_connect_core::config::{ConnectorConfig, Mode, WorkerConfig};
 use ottla_connect_core::storage::{Entries, InternalTopic, LogClients, MapFile, TopicLog};
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 use tokio::time::timeout;
 
 use super::records::{Change, OffsetChanges, StoredOffsets, parse_key};

@@ -2,8 +2,7 @@
 //!
 //! Source: `CommonConnectorConfig`, `KafkaSignalChannel`.
 
-use ottla_client::ClientKind;
-use ottla_client::internal::properties;
+use ottla_client_core::{ClientKind, properties};
 use ottla_connect_api::ConfigType::{Boolean, Int, List, Long, Password, String as Text};
 use ottla_connect_api::{Config, ConfigKey, ConfigProblem};
 

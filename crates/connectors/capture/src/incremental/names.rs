@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use ottla_connect_api::internal::SnapshotRequest;
+use ottla_connect_api::SnapshotRequest;
 use ottla_wire::common::pattern::Pattern;
 
 use super::queue::{Condition, Job, SnapshotCommand};

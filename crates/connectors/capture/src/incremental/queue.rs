@@ -2,8 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_connect_api::internal::SnapshotRequest;
-use ottla_connect_api::{ConnectError, JsonMap, Result};
+use ottla_connect_api::{ConnectError, JsonMap, Result, SnapshotRequest};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 

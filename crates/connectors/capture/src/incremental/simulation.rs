@@ -4,16 +4,15 @@
 //! behind a migration that has rewritten every row without an event.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ottla_connect_api::internal::{SnapshotProgress, SnapshotRequest, Snapshots as Requests};
 use ottla_connect_api::{
-    Config, ConnectError, Context, JsonMap, Offsets, Record, Result, Schema, SourceBatch, Type,
-    Value, async_trait,
+    Config, ConnectError, Context, JsonMap, Offsets, Record, Result, Schema, SnapshotProgress,
+    SnapshotRequest, Snapshots as Requests, SourceBatch, Type, Value, async_trait,
 };
 use ottla_wire::common::random::Random;
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::*;
 use crate::{Change, Column, DatabaseFlavor, Events, Snapshot, Source, Table, TableId, config_def};

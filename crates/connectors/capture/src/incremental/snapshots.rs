@@ -1,12 +1,14 @@
 //! A task's snapshot queue: accepts requests and signals, and reports progress to the worker.
 
 use std::collections::HashSet;
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 
-use ottla_connect_api::internal::{SnapshotProgress, SnapshotRequest};
-use ottla_connect_api::{Config, ConnectError, Context, JsonMap, Offsets, Result, SourceBatch};
+use ottla_connect_api::{
+    Config, ConnectError, Context, JsonMap, Offsets, Result, SnapshotProgress, SnapshotRequest,
+    SourceBatch,
+};
 use ottla_wire::common::escape;
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::Value as Json;
 
 use super::config::{has_channel, signal_topic};

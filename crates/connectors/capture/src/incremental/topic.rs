@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use ottla_client::{ClientConfig, ClientKind, Consumer, ConsumerRecord, TopicPartition};
+use ottla_client_core::{ClientConfig, ClientKind, Consumer, ConsumerRecord, TopicPartition};
 use ottla_connect_api::{ConnectError, Result};
 
 use super::config::{CONSUMER_PREFIX, signal_topic};

@@ -2,11 +2,10 @@
 //!
 //! Source: `BinaryDataConverter`.
 
-use ottla_connect_api::internal::{Discrepancy, Factory, PluginSpec};
 use ottla_connect_api::{
-    Bytes, Config, ConfigDef, ConfigKey, ConfigType, ConnectError, Converter, Data, Plugin,
+    Bytes, Config, ConfigDef, ConfigKey, ConfigType, ConnectError, Converter, Data, Discrepancy,
+    Factory, Plugin, PluginSpec, RecordHeader, Result, Schema, Type, Value, async_trait,
 };
-use ottla_connect_api::{RecordHeader, Result, Schema, Type, Value, async_trait};
 
 const DELEGATE: &str = "delegate.converter.type";
 const DELEGATE_PREFIX: &str = "delegate.converter.type.";

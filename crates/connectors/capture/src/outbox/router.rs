@@ -10,11 +10,10 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use ottla_connect_api::ConfigType::{Boolean, List, String as Text};
-use ottla_connect_api::internal::{Discrepancy, extract_row, is_envelope, table_or_topic_name};
 use ottla_connect_api::{
-    Config, ConfigDef, ConfigKey, ConnectError, Data, Field, Header, Origin, Record, Result,
+    Config, ConfigDef, ConfigKey, ConnectError, Data, Discrepancy, Field, Header, Origin, Record,
+    Result, Schema, Struct, Transformation, Value, extract_row, is_envelope, table_or_topic_name,
 };
-use ottla_connect_api::{Schema, Struct, Transformation, Value};
 use ottla_connect_converters::schema_cache::SchemaCache;
 use ottla_connect_transforms::regex::{self, Pattern, Replacement};
 

@@ -1,7 +1,6 @@
 //! The kinds of data loss that the JDBC sink records in the ledger.
 
-use ottla_connect_api::internal::Discrepancy;
-use ottla_connect_api::{Context, Origin};
+use ottla_connect_api::{Context, Discrepancy, Origin};
 use ottla_connector_datum::Placeholder;
 
 use super::config::Settings;

@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use ottla_client::{Admin, ClientConfig, ClientKind};
+use ottla_client_core::{Admin, ClientConfig, ClientKind};
 use ottla_connect_api::{Config, ConnectError, Context, Result};
 use ottla_wire::common::pattern::Pattern;
 

@@ -4,8 +4,8 @@
 
 use std::collections::BTreeMap;
 
-use ottla_client::admin::OffsetAndMetadata;
-use ottla_client::{Admin, ClientError, ErrorCode};
+use ottla_client_core::admin::OffsetAndMetadata;
+use ottla_client_core::{Admin, ClientError, ErrorCode};
 
 use crate::formats::Checkpoint;
 

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use ottla_client::{ConsumerError, ConsumerRecord};
+use ottla_client_core::{ConsumerError, ConsumerRecord};
 use ottla_connect_api::{Result, TimestampType, TopicPartition};
 use tokio::time::timeout;
 

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use ottla_client::admin::{GroupListing, ListGroupsFilter};
+use ottla_client_core::admin::{GroupListing, ListGroupsFilter};
 use ottla_connect_api::{
     Config, ConfigProblem, ConnectError, Connector, Context, JsonMap, Offsets, Properties, Result,
     SourceBatch, SourceConnector, SourceTask, TopicPartition, Written,

@@ -5,9 +5,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ottla_connect_api::internal::{Gauge, Gauges, SampleCallback};
-use ottla_connect_api::{Context, TopicPartition};
-use ottla_wire::internal::sync::Mutex;
+use ottla_connect_api::{Context, Gauge, Gauges, SampleCallback, TopicPartition};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::flow::Flow;

@@ -3,8 +3,8 @@
 use std::time::Duration;
 use std::vec;
 
-use ottla_client::admin::{IsolationLevel, OffsetSpec};
-use ottla_client::{Admin, Consumer, ConsumerError, ConsumerRecord};
+use ottla_client_core::admin::{IsolationLevel, OffsetSpec};
+use ottla_client_core::{Admin, Consumer, ConsumerError, ConsumerRecord};
 use ottla_connect_api::{Result, TopicPartition};
 
 use crate::flow::{Flow, Side};

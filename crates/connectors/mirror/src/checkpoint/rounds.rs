@@ -10,8 +10,8 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_client::admin::OffsetAndMetadata;
-use ottla_client::{Admin, ConsumerRecord};
+use ottla_client_core::admin::OffsetAndMetadata;
+use ottla_client_core::{Admin, ConsumerRecord};
 use ottla_connect_api::{Context, Result, TopicPartition};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout};

@@ -9,7 +9,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_client::admin::{ConfigEntry, ConfigSource};
+use ottla_client_core::admin::{ConfigEntry, ConfigSource};
 
 use crate::flow::Flow;
 
@@ -146,7 +146,7 @@ impl ConfigHistory {
 #[cfg(test)]
 mod tests {
     use ConfigSource::{DynamicTopicConfig, StaticBrokerConfig};
-    use ottla_client::admin::ConfigType;
+    use ottla_client_core::admin::ConfigType;
     use ottla_connect_api::Properties;
 
     use super::*;

@@ -6,14 +6,13 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, MutexGuard, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use ottla_client::admin::{IsolationLevel, OffsetSpec};
-use ottla_client::{Admin, ClientConfig, ClientKind};
-use ottla_connect_api::internal::{Gauge, Gauges, SampleCallback};
-use ottla_connect_api::{Context, Result, TopicPartition};
-use ottla_wire::internal::sync::Mutex;
+use ottla_client_core::admin::{IsolationLevel, OffsetSpec};
+use ottla_client_core::{Admin, ClientConfig, ClientKind};
+use ottla_connect_api::{Context, Gauge, Gauges, Result, SampleCallback, TopicPartition};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 

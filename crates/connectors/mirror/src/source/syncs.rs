@@ -6,8 +6,8 @@
 
 use std::time::Duration;
 
-use ottla_client::admin::{IsolationLevel, OffsetSpec};
-use ottla_client::{Admin, ClientError, ClientKind, Producer, ProducerRecord};
+use ottla_client_core::admin::{IsolationLevel, OffsetSpec};
+use ottla_client_core::{Admin, ClientError, ClientKind, Producer, ProducerRecord};
 use ottla_connect_api::{Context, RecordHeader, Result, TopicPartition};
 use ottla_wire::common::clock::{Clock, SystemClock};
 use tokio::sync::mpsc;

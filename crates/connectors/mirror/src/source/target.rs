@@ -4,11 +4,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_client::admin::{
+use ottla_client_core::admin::{
     AclBinding, AclBindingFilter, AlterConfigOp, AlterConfigOpType, ConfigEntry, ConfigResource,
     NewPartitions, NewTopic, Results, TopicListing,
 };
-use ottla_client::{Admin, ClientConfig, ClientKind, ErrorCode};
+use ottla_client_core::{Admin, ClientConfig, ClientKind, ErrorCode};
 use ottla_connect_api::{ConnectError, Context, Result};
 use ottla_wire::protocol::acls::{AclOperation, AclPermissionType, PatternType, ResourceType};
 use tracing::{info, warn};
@@ -296,7 +296,7 @@ impl<'a> Clusters<'a> {
             )
         };
         entries
-            .inspect_err(|error: &ottla_client::ClientError| warn(error))
+            .inspect_err(|error: &ottla_client_core::ClientError| warn(error))
             .ok()
     }
 
@@ -417,7 +417,7 @@ impl<'a> Clusters<'a> {
     }
 }
 
-type DescribeConfigsResult = Result<Vec<ConfigEntry>, ottla_client::ClientError>;
+type DescribeConfigsResult = Result<Vec<ConfigEntry>, ottla_client_core::ClientError>;
 
 async fn describe_topic_configs(
     admin: &Admin,
@@ -449,7 +449,7 @@ fn translate_acl(flow: &Flow, mut binding: AclBinding) -> Option<AclBinding> {
 
 #[cfg(test)]
 mod tests {
-    use ottla_client::admin::{AccessControlEntry, ResourcePattern};
+    use ottla_client_core::admin::{AccessControlEntry, ResourcePattern};
     use ottla_connect_api::Properties;
 
     use super::*;

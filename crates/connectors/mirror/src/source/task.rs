@@ -12,8 +12,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use ottla_client::cluster::AutoCreate;
-use ottla_client::{ClientKind, Consumer, ConsumerError, ConsumerRecord};
+use ottla_client_core::cluster::AutoCreate;
+use ottla_client_core::{ClientKind, Consumer, ConsumerError, ConsumerRecord};
 use ottla_connect_api::{
     Bytes, ConnectError, Context, Data, Header, JsonMap, Offsets, Record, Result, Schema,
     SchemaRef, SourceBatch, SourceTask, TopicPartition, Type, Value, Written,

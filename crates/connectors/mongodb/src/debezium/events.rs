@@ -6,10 +6,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use mongodb::bson::{Bson, Document, doc};
-use ottla_connect_api::internal::Discrepancy;
 use ottla_connect_api::{
-    Config, ConnectError, Context, Data, Field, JsonMap, Record, Result, Schema, SchemaRef, Struct,
-    Type, Value,
+    Config, ConnectError, Context, Data, Discrepancy, Field, JsonMap, Record, Result, Schema,
+    SchemaRef, Struct, Type, Value,
 };
 use ottla_connector_capture::types::logical_schema;
 use ottla_connector_capture::{

@@ -6,8 +6,7 @@
 //! MongoDB's temporary collections are not captured.
 
 use mongodb::bson::{Bson, Document, doc};
-use ottla_connect_api::internal::Discrepancy;
-use ottla_connect_api::{Config, ConnectError, Result};
+use ottla_connect_api::{Config, ConnectError, Discrepancy, Result};
 use ottla_connector_capture::Patterns;
 use ottla_wire::common::pattern::Pattern;
 

@@ -11,9 +11,8 @@ mod offset;
 
 use mongodb::bson::{Document, Timestamp, doc};
 use mongodb::options::{ChangeStreamOptions, FullDocumentBeforeChangeType, FullDocumentType};
-use ottla_connect_api::internal::Discrepancy;
 use ottla_connect_api::{
-    Config, ConfigProblem, ConnectError, Connector, Context, JsonMap, Offsets, Result,
+    Config, ConfigProblem, ConnectError, Connector, Context, Discrepancy, JsonMap, Offsets, Result,
     SourceConnector, SourceTask, async_trait,
 };
 

@@ -9,11 +9,10 @@ use std::collections::HashMap;
 
 use mongodb::bson::{Bson, Document, doc};
 use ottla_connect_api::ConfigType::{Boolean, String as Text};
-use ottla_connect_api::internal::{Discrepancy, is_envelope};
 use ottla_connect_api::{
-    Config, ConfigDef, ConfigKey, ConnectError, Data, Header, Origin, Properties, Record, Result,
+    Config, ConfigDef, ConfigKey, ConnectError, Data, Discrepancy, Header, Origin, Properties,
+    Record, Result, Schema, Struct, Transformation, Type, Value, is_envelope,
 };
-use ottla_connect_api::{Schema, Struct, Transformation, Type, Value};
 use ottla_connector_capture::{
     DeleteMode, EXTRACT_KEYS, FieldReference, NameAdjustment, RecentSchemas,
 };

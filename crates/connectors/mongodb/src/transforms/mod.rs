@@ -7,8 +7,7 @@ mod structs;
 mod tests;
 
 use mongodb::bson::{Bson, Document};
-use ottla_connect_api::internal::Factory;
-use ottla_connect_api::{ConnectError, Plugin, Properties, Result, Transformation, Value};
+use ottla_connect_api::{ConnectError, Factory, Plugin, Properties, Result, Transformation, Value};
 
 use crate::documents::parse;
 

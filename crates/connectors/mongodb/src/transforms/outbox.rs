@@ -6,11 +6,10 @@ use std::ops::Range;
 
 use mongodb::bson::{Bson, DateTime, Document};
 use ottla_connect_api::ConfigType::{Boolean, List, String as Text};
-use ottla_connect_api::internal::{Discrepancy, is_envelope};
 use ottla_connect_api::{
-    Config, ConfigDef, ConfigKey, ConnectError, Data, Field, Origin, Properties, Record, Result,
+    Config, ConfigDef, ConfigKey, ConnectError, Data, Discrepancy, Field, Origin, Properties,
+    Record, Result, Schema, SchemaRef, Struct, Transformation, Type, Value, is_envelope,
 };
-use ottla_connect_api::{Schema, SchemaRef, Struct, Transformation, Type, Value};
 use ottla_connector_capture::{NameAdjustment, RecentSchemas};
 
 use super::structs::StructConverter;

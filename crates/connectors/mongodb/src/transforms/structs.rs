@@ -7,9 +7,8 @@
 
 use indexmap::IndexMap;
 use mongodb::bson::{Bson, DateTime, Document, doc};
-use ottla_connect_api::internal::Discrepancy;
 use ottla_connect_api::{
-    Bytes, ConnectError, Field, Result, Schema, SchemaRef, Struct, Type, Value,
+    Bytes, ConnectError, Discrepancy, Field, Result, Schema, SchemaRef, Struct, Type, Value,
 };
 use ottla_connector_capture::NameAdjustment;
 

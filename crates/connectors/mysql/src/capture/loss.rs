@@ -1,6 +1,6 @@
 //! The ways in which an event's value can differ from its column's, and the fix for each.
 
-use ottla_connect_api::internal::Discrepancy;
+use ottla_connect_api::Discrepancy;
 use ottla_connector_capture::{Events, TableId};
 
 use super::definition::ColumnDefinition;

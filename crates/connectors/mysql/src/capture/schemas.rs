@@ -4,8 +4,7 @@ mod lookup;
 
 use std::sync::Arc;
 
-use ottla_connect_api::internal::Discrepancy;
-use ottla_connect_api::{ConnectError, Result};
+use ottla_connect_api::{ConnectError, Discrepancy, Result};
 use ottla_connector_capture::{Events, TableId};
 
 use self::lookup::LookupState;

@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use mysql_async::prelude::Queryable;
 use mysql_async::{Row, Value as Raw};
-use ottla_connect_api::internal::Discrepancy;
-use ottla_connect_api::{ConnectError, Result, Value};
+use ottla_connect_api::{ConnectError, Discrepancy, Result, Value};
 use ottla_connector_capture::types::{DAY_MICROS, epoch_days};
 use ottla_connector_capture::{Change, ChangePosition, Snapshot as Mark, TableId, now_nanos};
 use ottla_wire::common::escape;

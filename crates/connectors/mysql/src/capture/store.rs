@@ -5,11 +5,11 @@ use std::io::{self, Read, Seek, Write};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use ottla_client::admin::{ConfigResource, NewTopic};
-use ottla_client::cluster::AutoCreate;
-use ottla_client::internal::{CompactedTopic, ReadError, ReadPosition, properties};
-use ottla_client::{
-    Admin, ClientConfig, ClientError, ClientKind, Cluster, ErrorCode, Producer, ProducerRecord,
+use ottla_client_core::admin::{ConfigResource, NewTopic};
+use ottla_client_core::cluster::AutoCreate;
+use ottla_client_core::{
+    Admin, ClientConfig, ClientError, ClientKind, Cluster, CompactedTopic, ErrorCode, Producer,
+    ProducerRecord, ReadError, ReadPosition, properties,
 };
 use ottla_connect_api::{Config, ConfigProblem, ConnectError, Result};
 
@@ -229,7 +229,7 @@ impl Store {
                 let mut position = ReadPosition::default();
                 let mut failures = 0;
                 while !position.is_at_end() {
-                    let mut apply = |_: &_, records: &[ottla_client::protocol::batch::Record]| {
+                    let mut apply = |_: &_, records: &[ottla_wire::protocol::batch::Record]| {
                         // Schema change events have keys, and history entries do not.
                         let entries = records
                             .iter()

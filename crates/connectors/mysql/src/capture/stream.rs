@@ -8,8 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::{Either, select};
-use ottla_connect_api::internal::Discrepancy;
-use ottla_connect_api::{ConnectError, Result};
+use ottla_connect_api::{ConnectError, Discrepancy, Result};
 use ottla_connector_capture::{Change, ChangePosition, Snapshot, TableId};
 use ottla_wire::common::escape;
 

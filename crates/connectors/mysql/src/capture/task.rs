@@ -5,8 +5,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ottla_connect_api::internal::Discrepancy;
-use ottla_connect_api::{ConnectError, ErrorKind, Result, SourceBatch, SourceTask, async_trait};
+use ottla_connect_api::{
+    ConnectError, Discrepancy, ErrorKind, Result, SourceBatch, SourceTask, async_trait,
+};
 use ottla_connector_capture::incremental::Snapshots;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 use tokio::task::JoinHandle;

@@ -5,8 +5,7 @@
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
-use ottla_connect_api::Result;
-use ottla_connect_api::internal::Discrepancy;
+use ottla_connect_api::{Discrepancy, Result};
 use ottla_connector_capture::{Events, TableId};
 
 use super::catalog::Catalog;

@@ -3,8 +3,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use ottla_connect_api::Result;
-use ottla_connect_api::internal::Discrepancy;
+use ottla_connect_api::{Discrepancy, Result};
 use ottla_connector_capture::Events;
 
 use super::config::Settings;

@@ -9,9 +9,8 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use ottla_connect_api::internal::Discrepancy;
 use ottla_connect_api::{
-    Context, Data, Field, Record, Result, Schema, SchemaRef, Struct, Type, Value,
+    Context, Data, Discrepancy, Field, Record, Result, Schema, SchemaRef, Struct, Type, Value,
 };
 use ottla_connector_capture::{
     Change, ChangePosition, Events, IncludeExcludeList, Snapshot, now_nanos,

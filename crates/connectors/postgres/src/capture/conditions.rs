@@ -1,6 +1,6 @@
 //! Checks the catalog, at startup and periodically, for settings that lose or alter changes.
 
-use ottla_connect_api::internal::Discrepancy;
+use ottla_connect_api::Discrepancy;
 use ottla_connector_capture::Events;
 
 use super::catalog::{PgTable, sql_name};

@@ -2,7 +2,7 @@
 
 use ottla_connect_api::{ConnectError, JsonMap, Offsets, Record, Result, SourceBatch};
 use ottla_connector_capture::incremental::Snapshots;
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 
 use super::position::{LOSS_REASON_KEY, Lsn, Position};

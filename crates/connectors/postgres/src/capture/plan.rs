@@ -1,7 +1,6 @@
 //! Decides where a task starts, from snapshot mode, offset and slot, and prepares the server.
 
-use ottla_connect_api::internal::Discrepancy;
-use ottla_connect_api::{ConnectError, Context, Result};
+use ottla_connect_api::{ConnectError, Context, Discrepancy, Result};
 use ottla_connector_capture::{ChangePosition, now_nanos};
 
 use super::changes::Changes;

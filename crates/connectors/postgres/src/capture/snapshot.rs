@@ -8,8 +8,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use ottla_connect_api::internal::Discrepancy;
-use ottla_connect_api::{ConnectError, Record, Result, Value};
+use ottla_connect_api::{ConnectError, Discrepancy, Record, Result, Value};
 use ottla_connector_capture::{Change, ChangePosition, Events, Snapshot, now_nanos};
 use ottla_wire::common::escape;
 

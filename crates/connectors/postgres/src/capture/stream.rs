@@ -3,8 +3,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use ottla_connect_api::internal::Discrepancy;
-use ottla_connect_api::{ConnectError, Record, Result, Value};
+use ottla_connect_api::{ConnectError, Discrepancy, Record, Result, Value};
 use ottla_connector_capture::{ChangePosition, TableId};
 use ottla_wire::common::escape;
 use tokio::time::{Instant, timeout};

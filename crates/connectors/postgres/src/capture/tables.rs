@@ -1,7 +1,6 @@
 //! One version of a captured table, and the conversion of its rows from text to values.
 
-use ottla_connect_api::internal::Discrepancy;
-use ottla_connect_api::{ConnectError, Field, Result, Schema, SchemaRef, Type, Value};
+use ottla_connect_api::{ConnectError, Discrepancy, Field, Result, Schema, SchemaRef, Type, Value};
 use ottla_connector_capture::types::ConversionResult;
 use ottla_connector_capture::{
     Column, DatabaseFlavor, Events, Reselect, Snapshot, Source, Table, TableId,

@@ -6,14 +6,13 @@ use std::borrow::Cow;
 
 use bigdecimal::RoundingMode;
 use ottla_connect_api::{BigDecimal, Bytes, SchemaRef, Struct, Type, Value};
-use ottla_connector_capture::Modes;
-use ottla_connector_capture::needs_setting;
 use ottla_connector_capture::types::{
     self, BinaryMode, ConversionResult, DAY_MICROS, DecimalMode, TimeMode,
 };
+use ottla_connector_capture::{Modes, needs_setting};
 use ottla_connector_datum::hex;
-use ottla_wire::internal::java::hash::sort_in_java_hash_map_order;
-use ottla_wire::internal::java::number::double;
+use ottla_wire::common::java::hash::sort_in_java_hash_map_order;
+use ottla_wire::common::java::number::double;
 
 use super::kinds::{Kind, ValueModes};
 use super::text::{self, Interval};

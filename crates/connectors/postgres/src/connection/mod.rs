@@ -6,8 +6,8 @@ mod tls;
 use std::time::Duration;
 
 use ottla_connect_api::{ConnectError, Result};
-use ottla_security::internal::Stream;
 use ottla_security::secret::Secret;
+use ottla_security::stream::Stream;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpStream;
 use tokio_postgres::{Client, NoTls};

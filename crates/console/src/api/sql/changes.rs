@@ -1,7 +1,7 @@
 //! Previews a SQL script that makes changes, and runs it on the SQL server.
 
 use hyper::Method;
-use ottla_connect_cli::internal::mask_url_passwords;
+use ottla_connect_cli::mask_url_passwords;
 use ottla_sql_language::mask_secrets;
 use ottla_wire::common::escape::shell_word;
 use serde_json::{Value, json};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ottla_connect_cli::internal::mask_url_passwords;
+use ottla_connect_cli::mask_url_passwords;
 use ottla_sql_language::is_secret_name;
 use ottla_sql_topics::{Cell, csv_line};
 use ottla_wire::common::escape;

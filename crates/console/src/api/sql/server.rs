@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use hyper::Method;
-use ottla_connect_cli::internal::mask_url_passwords;
+use ottla_connect_cli::mask_url_passwords;
 use ottla_sql_topics::{Cell, ServerCatalog, is_ad_hoc};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};

@@ -9,7 +9,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_client::Admin;
+use ottla_client_core::Admin;
 use ottla_sql_formats::{HttpRegistry, SchemaRegistry};
 use ottla_sql_language::{Column, LogicalSchema, Namespace, SqlError, SqlType};
 use ottla_sql_topics::{

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::Index;
 
-use ottla_wire::internal::java::number::double;
+use ottla_wire::common::java::number::double;
 use serde_json::Value;
 
 use super::members::Members;

@@ -5,7 +5,7 @@
 use std::collections::{HashMap, HashSet};
 
 use indexmap::{IndexMap, IndexSet};
-use ottla_wire::internal::java::number::parse_double;
+use ottla_wire::common::java::number::parse_double;
 
 use super::defaults::DefaultValidator;
 use super::logical::{BaseType, Logical};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use ottla_wire::internal::java::regex::Regex;
+use ottla_wire::common::java::regex::Regex;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use indexmap::IndexMap;
-use ottla_wire::internal::java::hash::sort_in_java_hash_map_order;
+use ottla_wire::common::java::hash::sort_in_java_hash_map_order;
 
 use super::features::{Features, Presence};
 use super::names::{Definition, Scope, SymbolTable};

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use std::mem::take;
 
 use indexmap::{IndexMap, IndexSet};
-use ottla_wire::internal::java::hash::sort_in_java_hash_map_order;
+use ottla_wire::common::java::hash::sort_in_java_hash_map_order;
 
 use super::ProtobufSchema;
 use super::normalize::{distinct_items, group_by_key};

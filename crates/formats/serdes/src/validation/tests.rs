@@ -4,9 +4,9 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 use std::time::Duration;
 
-use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::batch::{BatchBuilder, DecompressionLimits};
 use ottla_wire::protocol::compression::Compression;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::lookups::{MAX_REFUSED_IDS, MIN_LOOKUP_TIME};

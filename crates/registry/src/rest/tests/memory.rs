@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use bytes::Bytes;
 use hyper::Request;
 use ottla_service::endpoint::Pending;
-use ottla_wire::internal::sync::{Mutex, RwLock};
+use parking_lot::{Mutex, RwLock};
 use serde_json::Value;
 
 use crate::backend::{Backend, Record, WriteError, WriteLock};

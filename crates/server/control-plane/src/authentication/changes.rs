@@ -10,11 +10,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_security::internal::{check_gssapi, check_mechanisms};
+use ottla_security::sasl::{check_gssapi, check_mechanisms};
 use ottla_security::settings::SettingError;
 use ottla_security::tls::{Link, ServerTls};
+use ottla_wire::common::address::{BracketMode, split_host_port};
 use ottla_wire::common::clock::Clock;
-use ottla_wire::internal::address::{BracketMode, split_host_port};
 use tracing::{info, warn};
 
 use super::listener_security::check_principal_builder;

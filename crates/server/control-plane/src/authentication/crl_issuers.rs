@@ -7,10 +7,9 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use ottla_log::internal::block_for_sync;
-use ottla_log::storage::fs;
-use ottla_security::internal::{CrlIssuers, crl_issuers, find_removed_crl};
+use ottla_log::storage::{block_for_sync, fs};
 use ottla_security::settings::SettingError;
+use ottla_security::x509::CrlIssuers;
 
 use super::{Authentication, ListenerSecurity};
 use crate::config::BrokerConfig;
@@ -61,13 +60,13 @@ pub(super) fn check_no_crl_removed(
     let Some(tls) = security
         .tls
         .as_ref()
-        .filter(|tls| crl_issuers(tls).is_some())
+        .filter(|tls| tls.crl_issuers().is_some())
     else {
         return Ok(());
     };
     match read(config)?
         .get(&security.listener)
-        .and_then(|before| find_removed_crl(tls, before))
+        .and_then(|before| tls.find_removed_crl(before))
     {
         Some(name) => Err(SettingError(format!(
             "ssl.crl.location no longer has the list of {name}, so revoked certificates would be \
@@ -84,7 +83,7 @@ impl Authentication {
         let of_listener = |security: &ListenerSecurity| {
             Some((
                 security.listener.clone(),
-                crl_issuers(security.tls.as_ref()?)?,
+                security.tls.as_ref()?.crl_issuers()?,
             ))
         };
         let current: Vec<_> = self

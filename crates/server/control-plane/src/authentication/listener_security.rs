@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::num::NonZero;
 use std::time::Duration;
 
-use ottla_log::internal::settings::named;
+use ottla_log::settings::named;
 use ottla_security::sasl::SaslServer;
 use ottla_security::settings::{SettingError, Settings};
 use ottla_security::tls::ServerTls;
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use crate::config::{

@@ -17,14 +17,13 @@ mod users;
 
 use std::sync::{Arc, OnceLock, Weak};
 
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tracing::{info, warn};
 
 pub use self::listener_security::{AuthOutcome, ListenerSecurity};
 use ottla_log::metadata::image::{MetadataImage, ScramImage};
-use ottla_security::internal::UserStore;
-use ottla_security::sasl::{SaslServer, Users};
+use ottla_security::sasl::{SaslServer, UserStore, Users};
 use ottla_security::settings::SettingError;
 use ottla_security::tls::ServerTls;
 
@@ -86,7 +85,6 @@ impl Authentication {
     }
 
     /// Returns a listener whose certificate has expired, and a description of the certificate.
-    #[doc(hidden)]
     pub fn expired_certificate(&self) -> Option<(String, String)> {
         self.secured_listeners().iter().find_map(|security| {
             let problem = security.tls.as_ref()?.expired_certificate()?;

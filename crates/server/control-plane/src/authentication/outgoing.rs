@@ -6,10 +6,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ottla_client::conn::Credentials;
-use ottla_client::nodes::NodeCredentials;
+use ottla_client_core::conn::Credentials;
+use ottla_client_core::nodes::NodeCredentials;
 use ottla_security::settings::SettingError;
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::config::BrokerConfig;

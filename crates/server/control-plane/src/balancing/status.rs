@@ -4,7 +4,6 @@
 //! Invariant: a balancer with an overdue round is always reported as stalled.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::MutexGuard;
 use std::time::Duration;
 
 use indicatif::{HumanBytes, HumanDuration};
@@ -14,7 +13,7 @@ use ottla_controller::balancer::stored_settings;
 use ottla_log::metadata::config::ConfigError;
 use ottla_log::metadata::image::MetadataImage;
 use ottla_service::exposition::{Exposition, Labels};
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::{Value, json};
 
 use crate::config::BrokerConfig;

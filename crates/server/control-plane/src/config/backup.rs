@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use ottla_log::internal::settings::{self, TypedValues};
 use ottla_log::metadata::config::ConfigError;
+use ottla_log::settings;
+use ottla_log::settings::TypedValues;
 use ottla_wire::common::pattern::Pattern;
-use ottla_wire::internal::topic_owner::may_be_connect_configs;
+use ottla_wire::common::topic_owner::may_be_connect_configs;
 
 use super::BrokerConfig;
 
@@ -23,7 +24,6 @@ pub struct BackupConfig {
 }
 
 impl BrokerConfig {
-    #[doc(hidden)]
     pub fn is_backup_enabled(&self) -> bool {
         self.values.boolean(ENABLE)
     }

@@ -5,9 +5,9 @@ use std::time::Duration;
 use ottla_balance::{ActionDelays, DiskLimit, Mode, Rules, excluded_topics};
 use ottla_controller::balancer::{StoredSettings, stored_settings};
 use ottla_controller::config_names::BALANCER_CONFIGS as NAMES;
-use ottla_log::internal::settings;
 use ottla_log::metadata::config::ConfigError;
 use ottla_log::metadata::image::{ConfigResource, MetadataImage};
+use ottla_log::settings;
 use ottla_wire::common::pattern::Pattern;
 
 use super::Properties;

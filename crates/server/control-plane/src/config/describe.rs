@@ -7,9 +7,10 @@ use ottla_controller::config_source::{
     DYNAMIC_TOPIC, GROUP, STATIC_BROKER,
 };
 use ottla_controller::{tiering_default, validation_backup};
-use ottla_log::internal::settings::{self, Setting};
 use ottla_log::metadata::config::{self, ConfigType, ConfigValue, Definition, synonyms};
 use ottla_log::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
+use ottla_log::settings;
+use ottla_log::settings::Setting;
 use ottla_wire::common::topic_name;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::describe_configs_request::DescribeConfigsResource;

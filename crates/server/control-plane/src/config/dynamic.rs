@@ -22,7 +22,7 @@ use ottla_log::metadata::delta::MetadataDelta;
 use ottla_log::metadata::image::{ConfigResource, MetadataImage};
 use ottla_log::metadata::publisher::Publisher;
 use ottla_log::storage::config::LogConfig;
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::stored_warnings::LoggedWarnings;
@@ -99,7 +99,6 @@ impl DynamicConfig {
     }
 
     /// Adds `part` to the checks of [`DynamicConfig::validate`].
-    #[doc(hidden)]
     pub fn add_validator(&self, part: Arc<dyn Reconfigurable>) {
         self.reconfigurable.get_or_init(|| AssertUnwindSafe(part));
     }
@@ -124,20 +123,17 @@ impl DynamicConfig {
         self.current()
     }
 
-    #[doc(hidden)]
     pub fn snapshot(&self) -> Arc<Snapshot> {
         Arc::clone(&self.snapshot.borrow())
     }
 
     /// Returns whether this node has ever been unable to determine the default timestamp type.
-    #[doc(hidden)]
     pub fn has_lacked_timestamp_type(&self) -> bool {
         self.has_lacked_timestamp_type.load(Ordering::Relaxed)
     }
 
     /// Returns whether `of_log` has the timestamp type configured for `topic`. There is no safe
     /// fallback: `CreateTime` can expire records early, and `LogAppendTime` overwrites timestamps.
-    #[doc(hidden)]
     pub fn has_correct_timestamp_type(
         &self,
         image: &MetadataImage,
@@ -163,7 +159,6 @@ impl DynamicConfig {
 
     /// Returns the topic's `max.decompressed.message.bytes`, or `None` if unlimited (the default).
     /// Adding it to [`LogConfig`] would break the public API.
-    #[doc(hidden)]
     pub fn max_decompressed_message_bytes(
         &self,
         image: &MetadataImage,
@@ -249,7 +244,6 @@ impl DynamicConfig {
     }
 
     /// Logs the config warnings that publishing `image` for the first time would log.
-    #[doc(hidden)]
     pub fn log_config_warnings(&self, image: &MetadataImage) {
         self.logged_warnings.log_warnings(
             image,

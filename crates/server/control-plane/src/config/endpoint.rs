@@ -2,7 +2,7 @@
 //!
 //! Sources: `SocketServerConfigs.listenerListToEndPoints`, `SecurityProtocol`.
 
-use ottla_wire::internal::address::{BracketMode, has_host_characters, split_host_port};
+use ottla_wire::common::address::{BracketMode, has_host_characters, split_host_port};
 
 pub use ottla_security::security_protocol::SecurityProtocol;
 

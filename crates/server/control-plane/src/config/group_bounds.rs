@@ -2,8 +2,8 @@
 //!
 //! Sources: `GroupCoordinatorConfig`, `ShareGroupConfig`.
 
-use ottla_log::internal::settings::TypedValues;
 use ottla_log::metadata::config::{ConfigError, ConfigValues};
+use ottla_log::settings::TypedValues;
 
 /// Rejects a default that is below its minimum or above its maximum.
 pub(super) fn validate(values: &ConfigValues) -> Result<(), ConfigError> {

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::IpAddr;
 use std::time::Duration;
 
-use ottla_log::internal::settings::TypedValues;
 use ottla_log::metadata::config::{ConfigError, ConfigValues};
+use ottla_log::settings::TypedValues;
 
 use super::endpoint::split;
 use super::{BrokerConfig, Endpoint, Properties, SecurityProtocol};
@@ -207,7 +207,6 @@ pub(super) fn inter_broker_listener_name(
 }
 
 /// Returns `connections.max.idle.ms`. A negative value is effectively unlimited.
-#[doc(hidden)]
 pub fn connections_max_idle(config: &BrokerConfig) -> Duration {
     Duration::from_millis(
         u64::try_from(config.connections_max_idle_ms).unwrap_or(u64::MAX / 1_000_000),

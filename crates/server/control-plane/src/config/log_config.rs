@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ottla_log::internal::settings::TypedValues;
-use ottla_log::internal::tier::TierConfig;
 use ottla_log::metadata::config::{self, ConfigValue, ConfigValues};
 use ottla_log::metadata::image::{ConfigResource, MetadataImage};
+use ottla_log::settings::TypedValues;
 use ottla_log::storage::config::{CleanupPolicy, CompressionType, LogConfig, TimestampType};
+use ottla_log::storage::log::tier::TierConfig;
 
 use super::{BrokerConfig, fallbacks};
 
@@ -41,7 +41,6 @@ impl BrokerConfig {
     }
 
     /// Returns the config for a node whose data ends with it, and so needs no syncs for `acks=all`.
-    #[doc(hidden)]
     pub fn ephemeral(mut self) -> BrokerConfig {
         self.is_ephemeral = true;
         Arc::make_mut(&mut self.log_defaults).syncs_sole_replica = false;
@@ -49,7 +48,6 @@ impl BrokerConfig {
     }
 
     /// Returns a topic's tiering config. Adding it to [`LogConfig`] would break the public API.
-    #[doc(hidden)]
     pub fn tier_config(&self, image: &MetadataImage, topic: &str) -> TierConfig {
         let resource = ConfigResource::topic(topic);
         let own = |name: &str| {

@@ -2,7 +2,7 @@
 //!
 //! Invariant: if a security setting of the endpoint cannot take effect, the node does not start.
 
-use ottla_log::internal::settings::{is_known, read, read_number};
+use ottla_log::settings::{is_known, read, read_number};
 use ottla_security::secret::Secret;
 use ottla_security::settings::Settings;
 
@@ -12,7 +12,6 @@ const USERNAME: &str = "metrics.username";
 const PASSWORD: &str = "metrics.password";
 
 /// The metrics endpoint's settings, other than its address.
-#[doc(hidden)]
 pub struct MetricsConfig {
     /// The node's `ssl.*` settings, overridden by `metrics.ssl.*`. `None` without TLS.
     pub tls: Option<Settings>,
@@ -81,7 +80,6 @@ fn login(settings: &Settings) -> Result<Option<Secret>, String> {
 }
 
 /// Returns `http` or `https`, and the rest of the value of `metrics.listener`.
-#[doc(hidden)]
 pub fn split_scheme(address: &str) -> (&'static str, &str) {
     match address.trim().split_once("://") {
         Some((scheme, rest)) if scheme.eq_ignore_ascii_case("https") => ("https", rest),

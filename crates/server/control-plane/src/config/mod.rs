@@ -9,30 +9,23 @@
 
 mod authorizer;
 mod backup;
-#[doc(hidden)]
 pub mod balancer;
-#[doc(hidden)]
 pub mod describe;
 mod dynamic;
-#[doc(hidden)]
 pub mod endpoint;
 mod fallbacks;
 mod group_bounds;
 mod listeners;
 mod log_config;
 mod metrics;
-#[doc(hidden)]
 pub mod overrides;
 mod parse;
 mod prefixes;
-#[doc(hidden)]
 pub mod references;
 mod schema;
-#[doc(hidden)]
 pub mod schema_validation;
 mod stored_warnings;
 mod structured;
-#[doc(hidden)]
 pub mod tiering;
 mod validate;
 mod warnings;
@@ -42,9 +35,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use ottla_controller::topic_policy::TopicPolicy;
-use ottla_log::internal::settings::TypedValues;
 use ottla_log::metadata::config::rules::Properties;
 use ottla_log::metadata::config::{self, ConfigValue, ConfigValues};
+use ottla_log::settings::TypedValues;
 use ottla_log::storage::config::LogConfig;
 use ottla_security::acl::Authorizer;
 use ottla_security::settings::Settings;
@@ -54,23 +47,17 @@ pub use describe::describe;
 pub use dynamic::DynamicConfig;
 pub(crate) use dynamic::{Reconfigurable, is_reconfigurable};
 pub use endpoint::{Endpoint, SecurityProtocol};
-#[doc(hidden)]
 pub use listeners::connections_max_idle;
-#[doc(hidden)]
 pub use metrics::{MetricsConfig, split_scheme};
 pub use schema::NodeConfigSchema;
-#[doc(hidden)]
 pub use structured::connection_overrides;
 
 /// The ottla-only config that enables the metrics endpoint, as `[https://]HOST:PORT`. Kafka treats
 /// it as a plug-in config.
-#[doc(hidden)]
 pub const METRICS_LISTENER: &str = "metrics.listener";
 /// The services that `ottla serve` runs beside the node, in the syntax of `--with`. Not in Kafka.
-#[doc(hidden)]
 pub const SERVICES: &str = "ottla.services";
 /// Whether the controller connects to brokers to detect crashes early. Not in Kafka.
-#[doc(hidden)]
 pub const DEATH_WATCH_ENABLE: &str = "controller.death.watch.enable";
 /// How long an empty voter waits for the others before it starts a new cluster. Not in Kafka.
 pub(crate) const BOOTSTRAP_TIMEOUT: &str = "controller.quorum.bootstrap.timeout.ms";
@@ -86,7 +73,6 @@ pub enum ProcessRole {
 }
 
 /// The replication configs that a single-node cluster sets to 1.
-#[doc(hidden)]
 pub const SINGLE_NODE_REPLICA_CONFIGS: [&str; 5] = [
     "offsets.topic.replication.factor",
     "share.coordinator.state.topic.min.isr",
@@ -205,9 +191,7 @@ pub struct BrokerConfig {
     is_ephemeral: bool,
     warnings: Vec<String>,
     /// The initial authorizer, with no ACLs loaded.
-    #[doc(hidden)]
     pub authorizer: Option<Authorizer>,
-    #[doc(hidden)]
     pub topic_policy: Arc<TopicPolicy>,
 }
 
@@ -223,7 +207,6 @@ impl BrokerConfig {
     }
 
     /// Returns the configs that were set, in the form that TLS, SASL and the authorizer read.
-    #[doc(hidden)]
     pub fn settings(&self) -> Settings {
         self.originals
             .iter()
@@ -232,7 +215,6 @@ impl BrokerConfig {
     }
 
     /// Returns the names of the configs whose values differ in `other`.
-    #[doc(hidden)]
     pub fn differences<'a>(&'a self, other: &'a BrokerConfig) -> impl Iterator<Item = &'a String> {
         self.originals
             .keys()
@@ -241,7 +223,6 @@ impl BrokerConfig {
     }
 
     /// Returns the security protocol of a local or remote listener.
-    #[doc(hidden)]
     pub fn security_protocol(&self, listener: &str) -> SecurityProtocol {
         self.protocols
             .get(&listener.to_uppercase())
@@ -249,7 +230,6 @@ impl BrokerConfig {
             .unwrap_or(SecurityProtocol::Plaintext)
     }
 
-    #[doc(hidden)]
     pub fn has_secured_listener(&self) -> bool {
         self.listeners
             .iter()
@@ -295,23 +275,19 @@ impl BrokerConfig {
     }
 
     /// Returns `remote.log.storage.system.enable`.
-    #[doc(hidden)]
     pub fn is_remote_storage_enabled(&self) -> bool {
         self.values.boolean("remote.log.storage.system.enable")
     }
 
-    #[doc(hidden)]
     pub fn has_death_watch(&self) -> bool {
         self.values.boolean(DEATH_WATCH_ENABLE)
     }
 
-    #[doc(hidden)]
     pub fn trusts_compressed_batches(&self) -> bool {
         self.values.boolean("log.trust.compressed.batches")
     }
 
     /// Returns `log.dir.hang.timeout.ms`, or `u64::MAX` for no limit.
-    #[doc(hidden)]
     pub fn hang_timeout_ms(&self) -> u64 {
         match self.value("log.dir.hang.timeout.ms") {
             ConfigValue::Long(i64::MAX) => u64::MAX,
@@ -320,14 +296,12 @@ impl BrokerConfig {
     }
 
     /// Returns `controller.quorum.bootstrap.timeout.ms` if it is set, with `u64::MAX` for no limit.
-    #[doc(hidden)]
     pub fn bootstrap_timeout_ms(&self) -> Option<u64> {
         let timeout_ms = self.value(BOOTSTRAP_TIMEOUT).as_i64()?;
         Some(timeout_ms.try_into().unwrap_or(u64::MAX))
     }
 
     /// Returns the effective `num.replica.fetchers`.
-    #[doc(hidden)]
     pub fn fetcher_count(&self) -> i64 {
         if self.originals.contains_key(FETCHERS) {
             self.long(FETCHERS)

@@ -2,7 +2,7 @@
 
 use ottla_log::metadata::config::synonyms;
 use ottla_log::metadata::image::{ConfigResource, MetadataImage};
-use ottla_wire::internal::notices::{CONFIG_OVERRIDDEN, MIN_ISR_IGNORED, Notice};
+use ottla_wire::protocol::notices::{CONFIG_OVERRIDDEN, MIN_ISR_IGNORED, Notice};
 
 use super::BrokerConfig;
 

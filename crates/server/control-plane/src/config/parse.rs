@@ -5,9 +5,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use ottla_controller::topic_policy::TopicPolicy;
-use ottla_log::internal::settings::{self, Setting, TypedValues};
 use ottla_log::metadata::config::directory_names::DIRECTORY_CONFIGS;
 use ottla_log::metadata::config::{self, ConfigError, ConfigValues};
+use ottla_log::settings;
+use ottla_log::settings::{Setting, TypedValues};
 use ottla_wire::common::config_providers;
 
 use super::{

@@ -6,8 +6,8 @@
 
 use std::collections::BTreeSet;
 
-use ottla_log::internal::settings::is_known;
 use ottla_log::metadata::config::{self, ConfigError, variables};
+use ottla_log::settings::is_known;
 use ottla_wire::common::suggest;
 
 use super::{BrokerConfig, Endpoint, FIRST_MESSAGE_TIMEOUT, SecurityProtocol};

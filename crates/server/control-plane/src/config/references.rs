@@ -9,9 +9,9 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use ottla_log::internal::settings::{is_secret, kafka_definition};
-use ottla_log::internal::unapplied::PROVIDERS;
 use ottla_log::metadata::config::{ConfigError, ConfigType};
+use ottla_log::settings::{is_secret, kafka_definition};
+use ottla_log::unapplied::PROVIDERS;
 use ottla_wire::common::config_providers;
 
 use super::{BrokerConfig, Properties, with_prefix};

@@ -8,12 +8,12 @@ use std::sync::Arc;
 use ottla_controller::config_source::{
     DEFAULT, DYNAMIC_BROKER, DYNAMIC_DEFAULT_BROKER, DYNAMIC_TOPIC, STATIC_BROKER,
 };
-use ottla_log::internal::settings;
 use ottla_log::metadata::config::{
     self, ConfigDef, ConfigError, ConfigType, Definition, rules, synonyms,
 };
 use ottla_log::metadata::image::{ConfigResource, ConfigResourceType};
 use ottla_log::metadata::schema::{ConfigSchema, EffectiveConfig, InvalidConfig};
+use ottla_log::settings;
 use ottla_wire::common::topic_name;
 use ottla_wire::protocol::error_code::ErrorCode;
 

@@ -1,6 +1,7 @@
 //! Selects the ottla-only schema validation configs, which the validator reads at startup.
 
-use ottla_log::internal::settings::{self, is_known};
+use ottla_log::settings;
+use ottla_log::settings::is_known;
 
 use super::Properties;
 

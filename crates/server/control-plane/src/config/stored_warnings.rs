@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_controller::validation_backup;
-use ottla_log::internal::{settings, unapplied};
 use ottla_log::metadata::config;
 use ottla_log::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
-use ottla_wire::internal::notices::MIN_ISR_IGNORED;
-use ottla_wire::internal::sync::Mutex;
+use ottla_log::{settings, unapplied};
+use ottla_wire::protocol::notices::MIN_ISR_IGNORED;
+use parking_lot::Mutex;
 
 use super::overrides::overridden_settings;
 use super::{BrokerConfig, fallbacks, warnings};

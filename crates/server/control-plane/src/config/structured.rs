@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, ToSocketAddrs};
 
-use ottla_log::internal::settings;
 use ottla_log::metadata::config::{self, ConfigError, ConfigType};
+use ottla_log::settings;
 
 use super::{BrokerConfig, Properties};
 
@@ -73,7 +73,6 @@ pub(super) fn check_properties(config: &BrokerConfig) -> Result<(), ConfigError>
 }
 
 /// Parses `max.connections.per.ip.overrides` into (address, limit) pairs, resolving host names.
-#[doc(hidden)]
 pub fn connection_overrides(config: &BrokerConfig) -> Vec<Result<(IpAddr, usize), ConfigError>> {
     let entry = |pair: &str| {
         let (host, limit) = parse_host_and_limit(pair)?;

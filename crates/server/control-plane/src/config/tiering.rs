@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ottla_client::conn::Credentials;
-use ottla_log::internal::settings;
+use ottla_client_core::conn::Credentials;
+use ottla_log::settings;
 use ottla_tiered_storage::RemoteStorage;
 
 use super::{BrokerConfig, Properties, SecurityProtocol, with_prefix};

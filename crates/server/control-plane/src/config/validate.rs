@@ -4,8 +4,9 @@
 
 use std::path::PathBuf;
 
-use ottla_log::internal::settings::{self, TypedValues};
 use ottla_log::metadata::config::ConfigError;
+use ottla_log::settings;
+use ottla_log::settings::TypedValues;
 
 use super::listeners::{self, require};
 use super::{BackupConfig, BrokerConfig, group_bounds};

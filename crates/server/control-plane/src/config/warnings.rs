@@ -1,6 +1,6 @@
 //! Warns about the properties of a node that are unknown or have no effect.
 
-use ottla_log::internal::settings;
+use ottla_log::settings;
 
 use super::{Properties, authorizer, tiering};
 

@@ -7,7 +7,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
 /// The maximum wait. It equals the default `controller.quorum.fetch.timeout.ms`.

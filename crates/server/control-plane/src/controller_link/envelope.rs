@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_server_common::request_context::{Peer, Principal, RequestContext};
-use ottla_wire::protocol::api_key::Api;
+use ottla_wire::protocol::api_key::ApiKey;
 use ottla_wire::protocol::codec::{EncodeError, Message, Reader, Request, Writer};
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::frame::{Frame, decode_response_header, encode_request};
@@ -16,33 +16,33 @@ use ottla_wire::protocol::messages::{DefaultPrincipalData, EnvelopeRequest, Enve
 const PRINCIPAL_VERSION: i16 = 0;
 
 /// The APIs that an Envelope may carry. Source: `ApiKeys.forwardable`.
-const FORWARDABLE: &[Api] = &[
-    Api::AddRaftVoter,
-    Api::AllocateProducerIds,
-    Api::AlterClientQuotas,
-    Api::AlterConfigs,
-    Api::AlterPartitionReassignments,
-    Api::AlterUserScramCredentials,
-    Api::CreateAcls,
-    Api::CreateDelegationToken,
-    Api::CreatePartitions,
-    Api::CreateTopics,
-    Api::DeleteAcls,
-    Api::DeleteTopics,
-    Api::DescribeQuorum,
-    Api::ElectLeaders,
-    Api::ExpireDelegationToken,
-    Api::IncrementalAlterConfigs,
-    Api::ListPartitionReassignments,
-    Api::RemoveRaftVoter,
-    Api::RenewDelegationToken,
-    Api::UnregisterBroker,
-    Api::UnregisterController,
-    Api::UpdateFeatures,
+const FORWARDABLE: &[ApiKey] = &[
+    ApiKey::AddRaftVoter,
+    ApiKey::AllocateProducerIds,
+    ApiKey::AlterClientQuotas,
+    ApiKey::AlterConfigs,
+    ApiKey::AlterPartitionReassignments,
+    ApiKey::AlterUserScramCredentials,
+    ApiKey::CreateAcls,
+    ApiKey::CreateDelegationToken,
+    ApiKey::CreatePartitions,
+    ApiKey::CreateTopics,
+    ApiKey::DeleteAcls,
+    ApiKey::DeleteTopics,
+    ApiKey::DescribeQuorum,
+    ApiKey::ElectLeaders,
+    ApiKey::ExpireDelegationToken,
+    ApiKey::IncrementalAlterConfigs,
+    ApiKey::ListPartitionReassignments,
+    ApiKey::RemoveRaftVoter,
+    ApiKey::RenewDelegationToken,
+    ApiKey::UnregisterBroker,
+    ApiKey::UnregisterController,
+    ApiKey::UpdateFeatures,
 ];
 
 /// Returns whether brokers forward this API to the controller.
-pub fn is_forwardable(key: Api) -> bool {
+pub fn is_forwardable(key: ApiKey) -> bool {
     FORWARDABLE.contains(&key)
 }
 
@@ -81,14 +81,14 @@ pub(crate) fn decode_response<Q: Request>(
     response: EnvelopeResponse,
     version: i16,
 ) -> Result<Q::Response, ErrorCode> {
-    let mut reader = response_body_reader(response, Q::API, version)?;
+    let mut reader = response_body_reader(response, Q::KEY, version)?;
     Q::Response::decode(&mut reader, version).map_err(|_| ErrorCode::UnknownServerError)
 }
 
 /// Returns a reader for the body of the wrapped response, or the error to give to the client.
 fn response_body_reader(
     response: EnvelopeResponse,
-    api: Api,
+    api: ApiKey,
     version: i16,
 ) -> Result<Reader, ErrorCode> {
     match ErrorCode::from_code(response.error_code) {
@@ -98,8 +98,7 @@ fn response_body_reader(
         _ => return Err(ErrorCode::UnknownServerError),
     }
     let mut reader = Reader::new(response.response_data.unwrap_or_default());
-    decode_response_header(&mut reader, api.key(), version)
-        .map_err(|_| ErrorCode::UnknownServerError)?;
+    decode_response_header(&mut reader, api, version).map_err(|_| ErrorCode::UnknownServerError)?;
     Ok(reader)
 }
 
@@ -121,7 +120,7 @@ pub fn original_client(ctx: &RequestContext, request: &EnvelopeRequest) -> Resul
         .request_data
         .first_chunk::<2>()
         .map(|key| i16::from_be_bytes(*key))
-        .and_then(Api::from_code);
+        .and_then(ApiKey::from_code);
     if !is_forwardable(key.ok_or(ErrorCode::UnsupportedVersion)?) {
         return Err(ErrorCode::InvalidRequest);
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
 use ottla_server_common::request_context::ConnectionFacts;
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 /// The connection of each broker, by the broker's id.

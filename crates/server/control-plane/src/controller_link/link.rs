@@ -11,18 +11,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_client::conn::{Connection, ConnectionOptions, RequestError};
-use ottla_client::nodes::{NodeConnections, NodeError, Purpose};
-use ottla_client::outage_log::OutageLog;
+use ottla_client_core::conn::{Connection, ConnectionOptions, RequestError};
+use ottla_client_core::nodes::{NodeConnections, NodeError, Purpose};
+use ottla_client_core::outage_log::OutageLog;
 use ottla_controller::refusal::Refuse;
 use ottla_server_common::request_context::{ListenerKind, RequestContext};
 use ottla_server_common::runtimes::within;
 use ottla_wire::common::topic_name::CLUSTER_METADATA;
-use ottla_wire::internal::sync::Mutex;
-use ottla_wire::protocol::api_key::Api;
+use ottla_wire::protocol::api_key::ApiKey;
 use ottla_wire::protocol::codec::{Message, Request, VersionRange};
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::{DescribeQuorumRequest, describe_quorum_request};
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -78,7 +78,7 @@ impl From<NodeError> for SendError {
     }
 }
 
-fn log_lost_request(api: Api, leader: i32, reason: &str) {
+fn log_lost_request(api: ApiKey, leader: i32, reason: &str) {
     tracing::debug!(
         api = api.name(),
         leader,
@@ -212,7 +212,7 @@ impl ControllerLink {
                 match answered {
                     Ok(response) => return Some(response),
                     Err(SendError::Refused(code)) => return Some(request.refuse(code)),
-                    Err(SendError::Lost(reason)) => log_lost_request(Q::API, leader.id, &reason),
+                    Err(SendError::Lost(reason)) => log_lost_request(Q::KEY, leader.id, &reason),
                 }
             }
 
@@ -294,15 +294,19 @@ impl ControllerLink {
     }
 
     /// Picks a connection, so that slow requests do not delay heartbeats or internal ones.
-    fn connection_purpose(&self, api: Api) -> Purpose {
+    fn connection_purpose(&self, api: ApiKey) -> Purpose {
         match api {
-            Api::BrokerRegistration | Api::BrokerHeartbeat => Purpose::Heartbeats,
-            _ if self.client.is_none() => Purpose::Coordination(api.key()),
+            ApiKey::BrokerRegistration | ApiKey::BrokerHeartbeat => Purpose::Heartbeats,
+            _ if self.client.is_none() => Purpose::Coordination(api),
             _ => Purpose::Changes,
         }
     }
 
-    async fn connect(&self, api: Api, (host, port): (&str, u16)) -> Result<Connection, SendError> {
+    async fn connect(
+        &self,
+        api: ApiKey,
+        (host, port): (&str, u16),
+    ) -> Result<Connection, SendError> {
         let purpose = self.connection_purpose(api);
         let runtime = match (&self.cluster_runtime, purpose) {
             (Some(runtime), Purpose::Heartbeats) => runtime.clone(),
@@ -322,7 +326,7 @@ impl ControllerLink {
         address: (&str, u16),
         request: &Q,
     ) -> Result<Q::Response, SendError> {
-        let connection = self.connect(Q::API, address).await?;
+        let connection = self.connect(Q::KEY, address).await?;
         let Some(client) = &self.client else {
             return Ok(connection
                 .send_within(request, self.response_limit)
@@ -331,7 +335,7 @@ impl ControllerLink {
         };
 
         // Forward at the client's version. Derived requests use the highest common version.
-        let version = match client.api == Q::API {
+        let version = match client.api == Q::KEY {
             true => client.api_version,
             false => connection.version_of::<Q>().map_err(NodeError::from)?,
         };
@@ -350,7 +354,7 @@ impl ControllerLink {
     }
 
     /// Returns the remote controller's supported versions of an API, if known.
-    pub(crate) fn versions_at_controller(&self, key: Api) -> Option<VersionRange> {
+    pub(crate) fn versions_at_controller(&self, key: ApiKey) -> Option<VersionRange> {
         let connection = self.last_connection.lock();
         let connection = connection
             .as_ref()
@@ -358,7 +362,7 @@ impl ControllerLink {
         Some(
             connection
                 .served()
-                .range_of(key)
+                .range(key)
                 .unwrap_or(VersionRange::new(0, -1)),
         )
     }

@@ -1,7 +1,7 @@
 //! A mock controller that listens on loopback and responds through a callback.
 
 use bytes::Bytes;
-use ottla_wire::protocol::api_key::Api;
+use ottla_wire::protocol::api_key::ApiKey;
 use ottla_wire::protocol::codec::{Reader, Request};
 use ottla_wire::protocol::frame::{decode_request_header, encode_response};
 use ottla_wire::protocol::messages::api_versions_response::ApiVersion;
@@ -30,7 +30,7 @@ impl MockRequest {
             correlation_id,
             ..
         } = self.header;
-        if request_api_key == Q::API.code() {
+        if request_api_key == Q::KEY.code() {
             let request = Q::decode(&mut self.body.clone(), version).expect("a request");
             let frame = encode_response(correlation_id, Q::KEY, &answer(request), version)
                 .expect("encodes");
@@ -107,8 +107,8 @@ async fn serve(mut stream: TcpStream, answer: impl Fn(&mut MockRequest)) -> std:
 }
 
 fn supported_api_versions() -> Vec<ApiVersion> {
-    let controllers = Api::all().filter(|key| key.on_controller_listener());
-    let version = |key: Api| {
+    let controllers = ApiKey::all().filter(|key| key.on_controller_listener());
+    let version = |key: ApiKey| {
         let versions = key.versions();
         ApiVersion {
             api_key: key.code(),

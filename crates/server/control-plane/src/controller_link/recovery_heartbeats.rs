@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_client::nodes::{NodeConnections, Purpose};
+use ottla_client_core::nodes::{NodeConnections, Purpose};
 use ottla_wire::protocol::messages::BrokerHeartbeatRequest;
 
 use crate::quorum::Address;

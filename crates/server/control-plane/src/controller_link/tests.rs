@@ -9,7 +9,6 @@ use ottla_log::metadata::publisher::Publisher;
 use ottla_log::metadata::record::MetadataRecord;
 use ottla_server_common::request_context::{ListenerKind, Principal, RequestContext, Waited};
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::api_key::ApiKey;
 use ottla_wire::protocol::codec::{Message, Reader};
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -17,6 +16,7 @@ use ottla_wire::protocol::frame::{decode_request_header, encode_response};
 use ottla_wire::protocol::messages::create_topics_request::CreatableTopic;
 use ottla_wire::protocol::messages::create_topics_response::CreatableTopicResult;
 use ottla_wire::protocol::messages::*;
+use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
 use super::envelope;
@@ -48,8 +48,7 @@ fn node(leader: &QuorumLeader) -> Node {
 
 fn context(listener_kind: ListenerKind) -> RequestContext {
     RequestContext {
-        api: ApiKey::CreateTopics.api(),
-        api_key: ApiKey::CreateTopics,
+        api: ApiKey::CreateTopics,
         api_version: 5,
         correlation_id: 77,
         client_id: Some("me".to_owned()),

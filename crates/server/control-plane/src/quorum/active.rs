@@ -16,7 +16,7 @@ use ottla_log::metadata::record::{MetadataRecord, VersionedRecord};
 use ottla_log::metadata::schema::ConfigSchema;
 use ottla_log::raft::control::data_batch;
 use ottla_log::raft::log::{RaftLog, RaftLogError};
-use ottla_security::internal::UserStore;
+use ottla_security::sasl::UserStore;
 use ottla_wire::common::clock::Clock;
 use ottla_wire::common::random::Random;
 use ottla_wire::protocol::error_code::ErrorCode;

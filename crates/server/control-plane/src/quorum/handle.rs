@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicI16, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Weak, mpsc};
 use std::time::Duration;
 
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 
 use super::description::QuorumDescription;
@@ -25,8 +25,8 @@ use ottla_server_common::request_context::RequestContext;
 
 use crate::controller_link::heartbeat_trigger;
 #[cfg(test)]
-use ottla_client::nodes::NodeConnections;
-use ottla_client::nodes::Purpose;
+use ottla_client_core::nodes::NodeConnections;
+use ottla_client_core::nodes::Purpose;
 use ottla_controller::PartitionChangeQuota;
 use ottla_controller::balancer::{BalancerOutcome, BalancerStep};
 use ottla_controller::operation::{
@@ -36,7 +36,7 @@ use ottla_controller::refusal::Refuse;
 use ottla_controller::tokens::TokenSweep;
 use ottla_wire::common::clock::Clock;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::protocol::api_key::{Api, ApiKey};
+use ottla_wire::protocol::api_key::ApiKey;
 use ottla_wire::protocol::codec::{Message as _, Request, VersionRange};
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::*;
@@ -110,7 +110,6 @@ struct RoutedResponse<R> {
 
 impl ControllerHandle {
     /// Returns a handle that forwards requests with the principal and address of `ctx`'s client.
-    #[doc(hidden)]
     pub fn on_behalf_of(&self, ctx: &RequestContext) -> ControllerHandle {
         let mut handle = self.clone();
         handle.link.client = Some(Arc::new(ctx.clone()));
@@ -226,7 +225,6 @@ impl ControllerHandle {
 
     /// Sends a request that changes the metadata for a client. When the function returns, the
     /// change is published on this node, so that the client's next request sees it.
-    #[doc(hidden)]
     pub async fn change<Q>(
         &self,
         request: Q,
@@ -256,7 +254,6 @@ impl ControllerHandle {
 
     /// Waits until this node has published all currently committed metadata. Returns false if the
     /// committed offset cannot be determined.
-    #[doc(hidden)]
     pub async fn wait_until_caught_up(&self) -> bool {
         let confirmed = async {
             let is_leader = self.leader().borrow().id == self.node_id();
@@ -292,7 +289,6 @@ impl ControllerHandle {
     }
 
     /// Forwards `request` to the active controller. Returns `None` if that is this node.
-    #[doc(hidden)]
     pub async fn forward<Q: Refuse>(&self, request: &Q) -> Option<Q::Response> {
         self.link
             .forward(request, &mut self.link.search(None))
@@ -300,14 +296,12 @@ impl ControllerHandle {
     }
 
     /// Waits briefly for background controller work; see [`ControllerLink::wait_briefly`].
-    #[doc(hidden)]
     pub async fn wait_briefly(&self, done: impl Future<Output = ()>) {
         self.link.wait_briefly(done).await;
     }
 
     /// Returns the remote active controller's supported versions of an API, if known.
-    #[doc(hidden)]
-    pub fn versions_at_controller(&self, key: Api) -> Option<VersionRange> {
+    pub fn versions_at_controller(&self, key: ApiKey) -> Option<VersionRange> {
         self.link.versions_at_controller(key)
     }
 
@@ -456,7 +450,6 @@ impl ControllerHandle {
     }
 
     /// Notifies the local controller that a broker process has exited.
-    #[doc(hidden)]
     pub async fn end_session(&self, ended: EndedBroker) -> ErrorCode {
         let response = self.submit(ended.into(), None).await;
         response
@@ -469,7 +462,6 @@ impl ControllerHandle {
     }
 
     /// Applies a balancer step locally. Never forwarded: each controller has its own balancer.
-    #[doc(hidden)]
     pub async fn balance(&self, step: BalancerStep) -> Result<BalancerOutcome, ErrorCode> {
         self.submit(step.into(), None)
             .await?
@@ -478,7 +470,6 @@ impl ControllerHandle {
     }
 
     /// Sends a long-poll request to a controller over a dedicated connection.
-    #[doc(hidden)]
     pub async fn poll<Q: Request>(
         &self,
         (host, port): &(String, u16),
@@ -493,7 +484,6 @@ impl ControllerHandle {
     }
 
     /// Removes a batch of expired tokens if the local controller is active. Returns the count.
-    #[doc(hidden)]
     pub async fn sweep_tokens(&self) -> usize {
         let response = self
             .submit(
@@ -578,18 +568,15 @@ impl ControllerHandle {
     }
 
     /// Returns how many quorum leaders this node has rejected for lacking committed metadata.
-    #[doc(hidden)]
     pub fn refused_leaders(&self) -> u64 {
         self.refused_leaders.load(Ordering::Relaxed)
     }
 
-    #[doc(hidden)]
     pub fn measures(&self) -> QuorumMetrics {
         self.measuring.read()
     }
 
     /// Returns whether this node leads a majority or recently reached the high watermark.
-    #[doc(hidden)]
     pub fn is_caught_up(&self) -> bool {
         self.measuring.is_caught_up(self.clock.monotonic_ms())
     }
@@ -617,7 +604,6 @@ impl ControllerHandle {
     }
 
     /// Makes this controller fail and refuse to start again, because another process has its id.
-    #[doc(hidden)]
     pub fn fail_as_second_process(&self) {
         let _ = self.sender.send(Message::SecondProcess);
     }

@@ -13,8 +13,8 @@ use bytes::{Buf, Bytes};
 use ottla_log::raft::control::read_batches;
 use ottla_log::storage::errors::StorageError;
 use ottla_log::storage::fs;
-use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::codec::{TaggedField, TaggedFields};
+use parking_lot::Mutex;
 
 use super::metadata_log::MetadataLogReader;
 use super::snapshot_files::SnapshotFiles;

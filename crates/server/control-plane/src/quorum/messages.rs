@@ -78,7 +78,6 @@ pub(super) enum PeerRequest {
 
 /// The content of a BeginQuorumEpoch or EndQuorumEpoch request.
 #[derive(Debug)]
-#[doc(hidden)]
 pub struct QuorumEpochRequest {
     pub leader_id: i32,
     pub epoch: i32,

@@ -18,7 +18,7 @@ use ottla_log::storage::log::{AppendOrigin, Log, LogOptions};
 use ottla_wire::common::clock::Clock;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::sync::RwLock;
+use parking_lot::RwLock;
 
 /// The name of the metadata log's directory.
 pub const METADATA_DIR: &str = "__cluster_metadata-0";

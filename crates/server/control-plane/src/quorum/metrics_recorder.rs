@@ -2,17 +2,15 @@
 //! whose disk may hang. Source: `KafkaRaftMetrics`.
 
 use std::collections::VecDeque;
-use std::sync::MutexGuard;
 use std::time::Instant;
 
 use ottla_log::raft::engine::Engine;
 use ottla_log::raft::state::EpochState;
 use ottla_wire::common::histogram::{Histogram, Observations};
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 /// The quorum metrics since the node started.
 #[derive(Clone, Debug, Default)]
-#[doc(hidden)]
 pub struct QuorumMetrics {
     /// The candidate that this node voted for in the current epoch.
     pub vote: Option<i32>,

@@ -59,20 +59,17 @@ pub use self::description::{QuorumDescription, ReplicaDescription};
 pub use self::handle::{ControllerHandle, QuorumLeader};
 use self::history::History;
 pub use self::messages::Address;
-#[doc(hidden)]
 pub use self::messages::QuorumEpochRequest;
 use self::metadata_log::MetadataLog;
 pub use self::metadata_log::{METADATA_DIR, METADATA_TOPIC_ID, MetadataLogConfig};
-#[doc(hidden)]
 pub use self::metrics_recorder::QuorumMetrics;
 use self::peers::{PeerOptions, Peers};
 pub use self::snapshot_files::SnapshotFileError;
-#[doc(hidden)]
 pub use self::stored_state::StoredMetadata;
-use ottla_client::nodes::NodeConnections;
+use ottla_client_core::nodes::NodeConnections;
 use ottla_controller::replica_reports::intact_logs_field;
 use ottla_controller::topic_policy::TopicPolicy;
-use ottla_security::internal::UserStore;
+use ottla_security::sasl::UserStore;
 use ottla_wire::common::clock::Clock;
 use ottla_wire::common::random::Random;
 use ottla_wire::common::uuid::Uuid;
@@ -187,12 +184,10 @@ pub struct BrokerOptions {
     /// Whether the broker has a bucket, and backs up to it.
     pub has_backups: bool,
     /// After an unclean stop, the topic id and index of each log that has kept its synced records.
-    #[doc(hidden)]
     pub intact_logs: Option<Vec<(Uuid, i32)>>,
 }
 
 impl BrokerOptions {
-    #[doc(hidden)]
     pub fn registration_request(&self, node_id: i32) -> BrokerRegistrationRequest {
         let listeners =
             self.listeners
@@ -316,7 +311,6 @@ impl Quorum {
     }
 
     /// As [`Quorum::check`], for a node that keeps its partitions in `log_dirs`.
-    #[doc(hidden)]
     pub fn check_with_log_dirs(
         options: &QuorumOptions,
         log_dirs: &[PathBuf],
@@ -325,7 +319,6 @@ impl Quorum {
     }
 
     /// Like [`Quorum::check_with_log_dirs`], and returns the metadata that startup would load.
-    #[doc(hidden)]
     pub fn read_with_log_dirs(
         options: &QuorumOptions,
         log_dirs: &[PathBuf],
@@ -349,25 +342,21 @@ impl Quorum {
     }
 
     /// Sets the rules that this node enforces while it is the active controller.
-    #[doc(hidden)]
     pub fn set_topic_policy(&mut self, policy: Arc<TopicPolicy>) {
         self.parts.controller.topic_policy = policy;
     }
 
-    #[doc(hidden)]
     pub fn set_user_store(&mut self, store: Option<Arc<UserStore>>) {
         self.parts.controller.user_store = store;
     }
 
     /// Sets how long this node, if it is an empty voter, waits for the others to say that they are
     /// empty too. By default it does not wait.
-    #[doc(hidden)]
     pub fn set_bootstrap_timeout_ms(&mut self, timeout_ms: u64) {
         self.bootstrap_timeout_ms = timeout_ms;
     }
 
     /// Sets the runtime for Raft's requests and heartbeats. By default it is the caller's.
-    #[doc(hidden)]
     pub fn set_cluster_runtime(&mut self, runtime: Handle) {
         self.cluster_runtime = Some(runtime);
     }
@@ -379,7 +368,6 @@ impl Quorum {
     }
 
     /// As [`Quorum::open`], for a node that keeps its partitions in `log_dirs`.
-    #[doc(hidden)]
     pub fn open_with_log_dirs(
         options: QuorumOptions,
         log_dirs: &[PathBuf],
@@ -524,7 +512,7 @@ impl Quorum {
                         unclean_election_ms: options.unclean_election_interval_ms,
                         max_idle_ms: options.max_idle_interval_ms,
                     },
-                    ignores_case: ottla_log::internal::ignores_case(dir),
+                    ignores_case: ottla_log::storage::letter_case::is_case_insensitive(dir),
                     topic_policy: Arc::default(),
                     user_store: None,
                     bootstrap,
@@ -558,7 +546,6 @@ impl Quorum {
     }
 
     /// Returns the counter of metadata log writes that failed on a full disk.
-    #[doc(hidden)]
     pub fn writes_without_space(&self) -> Arc<AtomicU64> {
         Arc::clone(&self.parts.log.writes_without_space)
     }
@@ -573,7 +560,6 @@ impl Quorum {
     }
 
     /// Sets the security protocol in the controller's registration.
-    #[doc(hidden)]
     pub fn advertise_security_protocol(&mut self, protocol: SecurityProtocol) {
         self.parts
             .controller
@@ -583,13 +569,11 @@ impl Quorum {
             .for_each(|listener| listener.security_protocol = protocol.code());
     }
 
-    #[doc(hidden)]
     pub fn stored_users(&self) -> ScramImage {
         stored_state::scram_users(&self.image, &self.parts.controller.bootstrap)
     }
 
     /// Builds this node's ControllerRegistration request.
-    #[doc(hidden)]
     pub fn controller_registration(&self) -> ControllerRegistrationRequest {
         self.parts.controller.registration.clone()
     }
@@ -602,7 +586,6 @@ impl Quorum {
 
     /// Tells the other controllers that this node's broker is loading its logs, until the returned
     /// tasks are dropped.
-    #[doc(hidden)]
     pub fn announce_recovery(&self, runtime: &Handle) -> JoinSet<()> {
         let parts = &self.parts;
         let voter_sets = parts.engine.voters().latest().into_iter();

@@ -5,8 +5,8 @@ use std::fs::File;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use ottla_client::conn::api_versions_request;
-use ottla_client::nodes::Purpose;
+use ottla_client_core::conn::api_versions_request;
+use ottla_client_core::nodes::Purpose;
 use ottla_log::metadata::features;
 use ottla_log::raft::election::{VoteAnswer, VoteAsked};
 use ottla_log::raft::fetching::{FetchAnswer, FetchAsked};
@@ -41,13 +41,11 @@ impl ControllerHandle {
     }
 
     /// Returns the finalized kraft.version, as far as this node has read the log.
-    #[doc(hidden)]
     pub fn kraft_version(&self) -> i16 {
         self.kraft_version.load(Ordering::Relaxed)
     }
 
     /// Returns the tagged fields of the rejection if a request is from another metadata history.
-    #[doc(hidden)]
     pub fn reject_other_history(
         &self,
         node_id: i32,
@@ -59,7 +57,6 @@ impl ControllerHandle {
     }
 
     /// Returns the tagged fields that name this node's metadata history in a response.
-    #[doc(hidden)]
     pub fn history_fields(&self, request: &TaggedFields) -> TaggedFields {
         self.history
             .upgrade()
@@ -68,7 +65,6 @@ impl ControllerHandle {
     }
 
     /// Handles a Vote request. The vote is on disk when this returns.
-    #[doc(hidden)]
     pub async fn vote(&self, asked: VoteAsked) -> Option<ResponseWithLeader<VoteAnswer>> {
         self.call_quorum_thread(|reply| PeerRequest::Vote { asked, reply })
             .await
@@ -76,7 +72,6 @@ impl ControllerHandle {
 
     /// Handles a replica's Fetch request. If there is no new data, waits up to `max_wait_ms` for
     /// records or for a high watermark above `high_watermark`.
-    #[doc(hidden)]
     pub async fn fetch_metadata_log(
         &self,
         asked: FetchAsked,
@@ -93,7 +88,6 @@ impl ControllerHandle {
     }
 
     /// Validates another replica's FetchSnapshot request.
-    #[doc(hidden)]
     pub async fn fetch_snapshot(
         &self,
         from: ReplicaKey,
@@ -104,14 +98,12 @@ impl ControllerHandle {
     }
 
     /// Opens a snapshot's file, and returns it with its size; `None` if there is none.
-    #[doc(hidden)]
     pub fn open_snapshot(&self, id: SnapshotId) -> Result<Option<(File, u64)>, StorageError> {
         self.snapshots.open(id)
     }
 
     /// Verifies snapshot `id` (default: the latest). A corrupt snapshot is scheduled for
     /// replacement.
-    #[doc(hidden)]
     pub async fn is_snapshot_damaged(&self, id: Option<SnapshotId>) -> bool {
         let snapshots = self.snapshots.clone();
         let verify = move || {
@@ -124,7 +116,6 @@ impl ControllerHandle {
     }
 
     /// Handles a BeginQuorumEpoch request.
-    #[doc(hidden)]
     pub async fn handle_begin_quorum_epoch(
         &self,
         announcement: QuorumEpochRequest,
@@ -137,7 +128,6 @@ impl ControllerHandle {
     }
 
     /// Handles an EndQuorumEpoch request, whose successors are in order of preference.
-    #[doc(hidden)]
     pub async fn leader_resigned(
         &self,
         announcement: QuorumEpochRequest,
@@ -153,7 +143,6 @@ impl ControllerHandle {
 
     /// Adds, removes or updates a voter. Returns when the change is committed, or, unless
     /// `waits_for_commit` is set, when it is in the log. An error has Kafka's code and message.
-    #[doc(hidden)]
     pub async fn change_voters(
         &self,
         change: VoterChange,
@@ -187,7 +176,6 @@ impl ControllerHandle {
 
     /// Queries a prospective voter's supported kraft.version range. Returns `None` if it does not
     /// respond, and level 0 if it does not know the feature.
-    #[doc(hidden)]
     pub async fn supported_kraft_versions(&self, (host, port): (&str, u16)) -> Option<(i16, i16)> {
         let answered = self
             .link

@@ -10,8 +10,8 @@ use std::sync::mpsc::Sender;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use ottla_client::nodes::{NodeConnections, NodeError, Purpose};
-use ottla_client::outage_log::OutageLog;
+use ottla_client_core::nodes::{NodeConnections, NodeError, Purpose};
+use ottla_client_core::outage_log::OutageLog;
 use ottla_log::raft::election::{VoteAnswer, VoteAsked};
 use ottla_log::raft::fetching::FetchAsked;
 use ottla_log::raft::snapshot::SnapshotId;

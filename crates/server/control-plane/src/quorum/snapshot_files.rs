@@ -8,14 +8,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_log::internal::damage;
 use ottla_log::raft::control::{BatchContent, LogBatch, RaftRecord, read_batches};
 use ottla_log::raft::fetching::SnapshotRange;
 use ottla_log::raft::snapshot::{Snapshot, SnapshotError, SnapshotId};
 use ottla_log::storage::errors::StorageError;
-use ottla_log::storage::fs;
-use ottla_wire::internal::sync::Mutex;
+use ottla_log::storage::{damage, fs};
 use ottla_wire::protocol::batch::Batches;
+use parking_lot::Mutex;
 
 /// The maximum size of a snapshot's first batch, which includes the voter set.
 const MAX_HEADER_BYTES: usize = 64 << 10;

@@ -46,7 +46,6 @@ pub(super) struct StoredQuorum {
 }
 
 /// The metadata available to the rest of the node before the quorum starts.
-#[doc(hidden)]
 pub struct StoredMetadata {
     pub image: MetadataImage,
     pub users: ScramImage,

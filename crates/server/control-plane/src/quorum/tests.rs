@@ -6,11 +6,11 @@ use ottla_log::metadata::delta::MetadataDelta;
 use ottla_log::metadata::format::{FormatOptions, format_if_new};
 use ottla_log::metadata::image::NO_LEADER;
 use ottla_wire::common::clock::SystemClock;
-use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::messages::create_topics_request::CreatableTopic;
 use ottla_wire::protocol::messages::{
     AllocateProducerIdsRequest, CreateTopicsRequest, DeleteTopicsRequest,
 };
+use parking_lot::Mutex;
 
 use super::handle::{Message, SubmittedOperation};
 use super::snapshot_files::SnapshotFiles;

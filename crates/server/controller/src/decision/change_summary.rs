@@ -5,20 +5,20 @@
 use std::collections::BTreeMap;
 use std::fmt::Arguments;
 
-use ottla_log::internal::settings;
 use ottla_log::metadata::config;
 use ottla_log::metadata::image::{
     AccessControlEntry, ConfigResourceType, MetadataImage, NO_LEADER, PartitionRegistration,
 };
 use ottla_log::metadata::record::{LaterRecord, MetadataRecord, VersionedRecord};
+use ottla_log::settings;
 use ottla_wire::common::scram::Mechanism;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::user_store::is_marker;
 use ottla_wire::protocol::acls::{AclOperation, AclPermissionType, PatternType, ResourceType};
 use ottla_wire::protocol::messages::{
     AccessControlEntryRecord, BrokerRegistrationChangeRecord, ClientQuotaRecord, ConfigRecord,
     FeatureLevelRecord, PartitionChangeRecord, RegisterBrokerRecord,
 };
+use ottla_wire::protocol::user_store::is_marker;
 
 use crate::validation_backup;
 

@@ -1,7 +1,7 @@
 //! Tests that schema validation configs survive Apache Kafka's snapshots and controllers.
 
 use ottla_log::metadata::snapshot;
-use ottla_wire::internal::validation_configs;
+use ottla_wire::common::validation_configs;
 
 use super::*;
 use crate::configs::config_record;

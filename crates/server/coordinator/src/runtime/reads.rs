@@ -12,7 +12,8 @@
 
 use std::sync::Arc;
 
-use ottla_log::internal::{Task, is_any_stalled, run_unless_stalled};
+use ottla_log::storage::is_any_stalled;
+use ottla_log::workers::{Task, run_unless_stalled};
 use ottla_wire::protocol::error_code::ErrorCode;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::task::JoinHandle;

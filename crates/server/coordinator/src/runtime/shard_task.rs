@@ -9,7 +9,8 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_log::internal::{is_any_stalled, run_unless_stalled};
+use ottla_log::storage::is_any_stalled;
+use ottla_log::workers::run_unless_stalled;
 use ottla_wire::common::clock::Clock;
 use ottla_wire::protocol::error_code::ErrorCode;
 use tokio::sync::{Semaphore, mpsc, oneshot};

@@ -4,7 +4,6 @@ mod overdue_commits;
 
 use ottla_wire::common::clock::SystemClock;
 use ottla_wire::common::random::Random;
-use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use ottla_wire::protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -12,6 +11,7 @@ use ottla_wire::protocol::messages::offset_commit_request::{
 use ottla_wire::protocol::messages::{
     ConsumerGroupMetadataKey, ConsumerGroupMetadataValue, JoinGroupRequest, OffsetCommitRequest,
 };
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::*;

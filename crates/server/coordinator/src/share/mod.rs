@@ -26,7 +26,6 @@
 //! epoch, so a leader may be fenced once when ottla takes over from Kafka.
 
 pub mod batches;
-#[doc(hidden)]
 pub mod log_epoch;
 mod offsets;
 pub mod records;
@@ -262,7 +261,6 @@ impl ShareShard {
 
     /// Like [`ShareShard::initialize_state`], but also requires the leader to read the state before
     /// writing it, unless the state epoch already fences all stale writers.
-    #[doc(hidden)]
     pub fn initialize_and_fence(
         &self,
         now: Now,

@@ -259,7 +259,6 @@ impl TransactionShard {
     }
 
     /// Retries soon, because the leader or the ISR of a partition may have changed.
-    #[doc(hidden)]
     pub fn end_backoffs(&mut self, now: Now) {
         for (id, failures) in &mut self.retries.failures {
             let key = TimerKey::Resume(id.clone());

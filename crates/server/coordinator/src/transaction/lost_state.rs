@@ -53,13 +53,11 @@ pub struct PartitionProducer {
 impl TransactionShard {
     /// Declares that the log may have lost records that followed those below `offset`. Call before
     /// loading.
-    #[doc(hidden)]
     pub fn suspect_loss(&mut self, offset: i64) {
         self.loss_offset = offset;
     }
 
     /// Declares that this broker did not stop cleanly. Call before loading.
-    #[doc(hidden)]
     pub fn note_crash(&mut self) {
         self.has_crashed = true;
     }
@@ -78,7 +76,6 @@ impl TransactionShard {
 
     /// Makes open transactions ask their partitions' leaders before they commit, if one of those
     /// partitions `is_suspect`.
-    #[doc(hidden)]
     pub fn suspect_partitions(&mut self, is_suspect: impl Fn(&TopicPartition) -> bool) {
         for (id, metadata) in &self.transactions {
             if metadata.state == TransactionState::Ongoing
@@ -90,7 +87,6 @@ impl TransactionShard {
     }
 
     /// Returns what must be asked of the partitions' leaders before `request` is handled.
-    #[doc(hidden)]
     pub fn loss_check(&self, now: Now, request: &EndTransaction) -> Option<LossCheck> {
         let id = &request.transactional_id;
         if !request.commit || !self.unchecked.contains(id) {
@@ -102,7 +98,6 @@ impl TransactionShard {
     }
 
     /// Returns what must be asked for each transaction that was open during an election.
-    #[doc(hidden)]
     pub fn loss_checks(&self, now: Now) -> Vec<LossCheck> {
         let ids = self.unchecked.iter();
         ids.filter_map(|id| self.check_of(now, id)).collect()
@@ -123,7 +118,6 @@ impl TransactionShard {
     }
 
     /// Fences the producer of a checked transaction, unless that has ended meanwhile.
-    #[doc(hidden)]
     pub fn fail_check(&mut self, now: Now, check: &LossCheck, partition: &TopicPartition) {
         let identity = |check: &LossCheck| (check.producer, check.start_timestamp_ms);
         let current = self.check_of(now, &check.transactional_id);
@@ -133,7 +127,6 @@ impl TransactionShard {
     }
 
     /// Fences the producer of an id, because `partition` may lack its records or is ahead of it.
-    #[doc(hidden)]
     pub fn fence_after_loss(
         &mut self,
         now: Now,
@@ -152,7 +145,6 @@ impl TransactionShard {
     }
 
     /// Returns the fenced ids that still have their producer id.
-    #[doc(hidden)]
     pub fn fenced_ids(&self) -> impl Iterator<Item = &String> {
         let loaded = self.loaded.iter();
         loaded.filter_map(|(id, state)| (*state == LoadedProducer::Fenced).then_some(id))
@@ -260,7 +252,6 @@ impl TransactionShard {
 
     /// Returns the partitions of these producers' open and prepared transactions, and the leader
     /// epoch in which this shard runs.
-    #[doc(hidden)]
     pub fn tracked_partitions(
         &self,
         is_wanted: impl Fn(i64) -> bool,

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, AtomicI16, AtomicI64, Ordering};
 
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 
 use super::metadata::{NO_PRODUCER_EPOCH, NO_PRODUCER_ID};
 use super::*;

@@ -15,14 +15,14 @@ use ottla_log::metadata::features::MetadataVersion;
 use ottla_log::metadata::image::MetadataImage;
 use ottla_log::metadata::publisher::Publisher;
 use ottla_security::acl::{Authorizer, host_text};
-use ottla_security::internal::why_cidr_never_matches;
+use ottla_security::network::why_cidr_never_matches;
 use ottla_server_common::request_context::{Principal, RequestContext};
 use ottla_server_common::warning_limiter::WarningLimiter;
 use ottla_wire::common::clock::Clock;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::sync::{Mutex, RwLock};
 use ottla_wire::protocol::acls::{AclOperation, ResourceType};
 use ottla_wire::protocol::error_code::ErrorCode;
+use parking_lot::{Mutex, RwLock};
 
 use super::audit::{self, Action, AuditPolicy};
 

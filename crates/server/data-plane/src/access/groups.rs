@@ -7,7 +7,6 @@ use ottla_wire::protocol::messages::*;
 
 use super::{Access, Resource};
 
-#[doc(hidden)]
 pub trait GroupDescription {
     fn denied(group_id: String) -> Self;
 

@@ -13,11 +13,11 @@ use ottla_control_plane::config::BrokerConfig;
 use ottla_server_common::request_context::RequestContext;
 use ottla_server_common::tasks::{boxed, is_stopping};
 use ottla_wire::common::topic_name;
-use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::acls::AclOperation::Create;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use ottla_wire::protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tracing::{info, warn};
 

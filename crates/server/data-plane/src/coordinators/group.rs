@@ -21,12 +21,11 @@ use ottla_coordinator::group::{
     ClientContext, GroupShard, GroupType, ParkedResponse, validate_consumer_group_heartbeat,
     validate_join_group,
 };
-use ottla_coordinator::internal::{
-    StreamsSettings, TopicRetention, describe_group, describe_streams_group, list_groups,
-    update_topology_description,
-};
-use ottla_coordinator::java_hash;
 use ottla_coordinator::runtime::{Effects, Runtime, TransactionMarker, TransactionalProducer};
+use ottla_coordinator::{
+    StreamsSettings, TopicRetention, describe_group, describe_streams_group, java_hash,
+    list_groups, update_topology_description,
+};
 use ottla_log::metadata::delta::MetadataDelta;
 use ottla_log::metadata::features;
 use ottla_log::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
@@ -39,7 +38,6 @@ use ottla_wire::common::clock::Clock;
 use ottla_wire::common::random::Random;
 use ottla_wire::common::topic_name;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::compression::Compression;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::consumer_group_describe_response::DescribedGroup as ConsumerDescribedGroup;
@@ -56,6 +54,7 @@ use ottla_wire::protocol::messages::{
     StreamsGroupHeartbeatRequest, StreamsGroupTopologyDescriptionUpdateRequest, SyncGroupRequest,
     SyncGroupResponse, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
 };
+use parking_lot::Mutex;
 
 use super::log::CoordinatorLog;
 use crate::access::TopicFilter;
@@ -681,7 +680,7 @@ impl GroupCoordinator {
         if is_stalled() {
             Vec::new()
         } else {
-            ottla_log::internal::run_unless_stalled(is_stalled, read)
+            ottla_log::workers::run_unless_stalled(is_stalled, read)
                 .await
                 .and_then(Result::ok)
                 .unwrap_or_default()

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_coordinator::internal::LossCheck;
+use ottla_coordinator::LossCheck;
 use ottla_log::metadata::image::PartitionRegistration;
 use ottla_replication::replicas::Replicas;
 use ottla_server_common::concurrent::run_concurrently;

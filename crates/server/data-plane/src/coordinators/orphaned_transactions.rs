@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use ottla_coordinator::runtime::TransactionMarker;
 use ottla_coordinator::transaction::ProducerIdAndEpoch;
-use ottla_log::internal::ORPHAN_MARKER_VERSION;
+use ottla_log::storage::ORPHAN_MARKER_VERSION;
 use ottla_log::storage::log::ActiveProducer;
 use ottla_replication::replicas::Replicas;
 use ottla_server_common::tasks::spawn_blocking;

@@ -10,9 +10,9 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use ottla_control_plane::quorum::ControllerHandle;
-use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::AllocateProducerIdsRequest;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 /// The next block is prefetched when fewer ids than this are left (a tenth of a block).

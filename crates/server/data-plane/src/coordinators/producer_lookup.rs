@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_coordinator::internal::PartitionProducer;
+use ottla_coordinator::PartitionProducer;
 use ottla_coordinator::transaction::ProducerIdAndEpoch;
 use ottla_log::metadata::image::MetadataImage;
 use ottla_server_common::concurrent::run_concurrently;

@@ -28,9 +28,9 @@ use ottla_server_common::tasks::{boxed, spawn_blocking};
 use ottla_wire::common::clock::Clock;
 use ottla_wire::common::topic_name;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::compression::Compression;
 use ottla_wire::protocol::error_code::ErrorCode;
+use parking_lot::Mutex;
 
 use super::log::CoordinatorLog;
 

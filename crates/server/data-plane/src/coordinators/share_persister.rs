@@ -9,8 +9,8 @@ use std::time::Duration;
 use ottla_coordinator::share::{
     ReadState, SharePartitionKey, ShareStateError, StateSummary, WriteState, log_epoch,
 };
+use ottla_wire::common::backoff::Backoff;
 use ottla_wire::common::topic_name;
-use ottla_wire::internal::Backoff;
 use ottla_wire::protocol::codec::Request;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::{

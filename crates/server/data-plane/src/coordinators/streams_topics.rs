@@ -6,17 +6,17 @@
 //! topic's cached error expires. This keeps heartbeats from flooding the controller.
 
 use std::collections::{HashMap, HashSet};
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 
 use ottla_control_plane::quorum::ControllerHandle;
 use ottla_controller::PartitionChangeQuota;
 use ottla_server_common::request_context::RequestContext;
 use ottla_server_common::tasks::boxed;
 use ottla_wire::common::clock::Clock;
-use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::CreateTopicsRequest;
 use ottla_wire::protocol::messages::create_topics_request::CreatableTopic;
+use parking_lot::{Mutex, MutexGuard};
 
 /// The maximum number of cached errors. Those that expire first are evicted.
 const MAX_CACHED_ERRORS: usize = 1000;

@@ -3,7 +3,7 @@
 
 use std::collections::HashMap;
 
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 /// A channel that closes when a request to the controller has ended.

@@ -11,14 +11,13 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use ottla_control_plane::config::BrokerConfig;
-use ottla_coordinator::internal::{PartitionProducer, confirm_leadership_on_error};
-use ottla_coordinator::java_hash;
 use ottla_coordinator::runtime::Runtime;
 use ottla_coordinator::transaction::config::TransactionCoordinatorConfig;
 use ottla_coordinator::transaction::{
     Effects, EndTransaction, Environment, InitProducerId, MarkersWritten, ProducerIdAndEpoch,
     TransactionFilter, TransactionMarkers, TransactionShard, validate_init_producer_id,
 };
+use ottla_coordinator::{PartitionProducer, confirm_leadership_on_error, java_hash};
 use ottla_log::metadata::delta::MetadataDelta;
 use ottla_log::metadata::features::TRANSACTION_VERSION;
 use ottla_log::metadata::image::{MetadataImage, PartitionRegistration};
@@ -27,10 +26,10 @@ use ottla_log::storage::log_dirs::LastStop;
 use ottla_replication::replicas::Replicas;
 use ottla_server_common::concurrent::run_concurrently;
 use ottla_server_common::tasks::boxed;
+use ottla_wire::common::backoff::Backoff;
 use ottla_wire::common::clock::Clock;
 use ottla_wire::common::topic_name;
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::Backoff;
 use ottla_wire::protocol::compression::Compression;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::describe_transactions_response::TransactionState as DescribedTransaction;

@@ -20,7 +20,7 @@ use ottla_control_plane::controller_link::envelope::is_forwardable;
 use ottla_log::metadata::features;
 use ottla_log::metadata::image::MetadataImage;
 use ottla_server_common::request_context::{ListenerKind, RequestContext};
-use ottla_wire::protocol::api_key::Api;
+use ottla_wire::protocol::api_key::ApiKey;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::api_versions_response::{
     ApiVersion, FinalizedFeatureKey, SupportedFeatureKey,
@@ -88,8 +88,8 @@ pub async fn handle(
     if !node.has_telemetry_subscriptions.load(Ordering::Relaxed) {
         apis.retain(|api| {
             ![
-                Api::GetTelemetrySubscriptions.code(),
-                Api::PushTelemetry.code(),
+                ApiKey::GetTelemetrySubscriptions.code(),
+                ApiKey::PushTelemetry.code(),
             ]
             .contains(&api.api_key)
         });
@@ -119,7 +119,7 @@ pub async fn handle(
 pub(crate) fn unsupported_version(ctx: &RequestContext) -> ApiVersionsResponse {
     let api_keys = advertised_apis(ctx.served_apis)
         .into_iter()
-        .filter(|api| api.api_key == Api::ApiVersions.code())
+        .filter(|api| api.api_key == ApiKey::ApiVersions.code())
         .collect();
     ApiVersionsResponse {
         error_code: ErrorCode::UnsupportedVersion.code(),
@@ -132,7 +132,7 @@ fn advertised_apis(served: &[ApiVersion]) -> Vec<ApiVersion> {
     let mut announced = served.to_vec();
     if let Some(produce) = announced
         .iter_mut()
-        .find(|api| api.api_key == Api::Produce.code())
+        .find(|api| api.api_key == ApiKey::Produce.code())
     {
         produce.min_version = 0;
     }
@@ -147,7 +147,7 @@ fn limit_to_controller_versions(
     ctx: &RequestContext,
     api: ApiVersion,
 ) -> Option<ApiVersion> {
-    let key = Api::from_code(api.api_key)
+    let key = ApiKey::from_code(api.api_key)
         .filter(|&key| ctx.listener_kind == ListenerKind::Broker && is_forwardable(key));
     let Some(at_controller) = key.and_then(|key| node.controller.versions_at_controller(key))
     else {
@@ -220,13 +220,13 @@ mod tests {
 
     #[test]
     fn produce_is_announced_from_version_0() {
-        let api = |key: Api| ApiVersion {
+        let api = |key: ApiKey| ApiVersion {
             api_key: key.code(),
             min_version: 3,
             max_version: 13,
             ..Default::default()
         };
-        let announced = advertised_apis(&[api(Api::Produce), api(Api::Fetch)]);
+        let announced = advertised_apis(&[api(ApiKey::Produce), api(ApiKey::Fetch)]);
         assert_eq!(
             announced
                 .iter()

@@ -35,8 +35,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use ottla_log::internal::cold_reads::ReadScope;
 use ottla_log::metadata::image::{MetadataImage, TopicImage};
+use ottla_log::storage::log::cold_reads::ReadScope;
 use ottla_log::storage::log::{FetchIsolation, ReadInfo};
 use ottla_replication::leader::{FollowerFetch, Reader};
 use ottla_replication::leader_session::DEBUGGING_REPLICA;

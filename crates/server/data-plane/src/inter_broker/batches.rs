@@ -2,12 +2,12 @@
 //! Sources: `TransactionMarkerChannelManager`, `AddPartitionsToTxnManager`.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 
 use ottla_server_common::tasks::boxed;
-use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::codec::Request;
 use ottla_wire::protocol::error_code::ErrorCode;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
 use super::InterBrokerClient;

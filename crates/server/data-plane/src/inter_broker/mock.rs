@@ -103,7 +103,7 @@ where
             let response = answer(R::decode(&mut reader, version).expect("a request")).await;
             encode_response(id, R::KEY, &response, version)
         } else {
-            let versions = R::KEY.versions();
+            let versions = R::KEY.default_versions();
             let served = ApiVersion {
                 api_key: R::KEY.code(),
                 min_version: versions.min,

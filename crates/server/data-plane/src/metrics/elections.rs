@@ -12,8 +12,8 @@ use ottla_log::metadata::delta::MetadataDelta;
 use ottla_log::metadata::image::{LeaderRecoveryState, MetadataImage};
 use ottla_log::metadata::publisher::Publisher;
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::notices::{Notice, UNCLEAN_ELECTION};
-use ottla_wire::internal::sync::Mutex;
+use ottla_wire::protocol::notices::{Notice, UNCLEAN_ELECTION};
+use parking_lot::Mutex;
 
 /// How long `ottla health` reports an unclean election.
 const REPORT_UNCLEAN_FOR_MS: i64 = 24 * 3_600_000;

@@ -35,11 +35,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
-use ottla_wire::internal::sync::Mutex;
-
 pub use elections::ElectionCounters;
-use ottla_client::TopicPartition;
-use ottla_client::internal::lag::Position;
+use ottla_client_core::TopicPartition;
+use ottla_client_core::lag::Position;
+use parking_lot::Mutex;
 
 use recent::ScrapeHistory;
 pub(crate) use requests::RequestMetrics;

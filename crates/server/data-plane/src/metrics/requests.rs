@@ -10,9 +10,9 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use ottla_wire::common::histogram::{Histogram, Observations};
-use ottla_wire::internal::sync::Mutex;
-use ottla_wire::protocol::api_key::Api;
-use ottla_wire::protocol::error_code::{ErrorCode, LaterErrorCode};
+use ottla_wire::protocol::api_key::ApiKey;
+use ottla_wire::protocol::error_code::ErrorCode;
+use parking_lot::Mutex;
 
 /// The number of per-version counters. Must exceed the highest version of every API.
 const VERSION_SLOTS: usize = 24;
@@ -44,7 +44,7 @@ pub struct RequestMetrics {
 }
 
 /// A request's API, and whether its connection fetches as a follower.
-type RequestKind = (Api, bool);
+type RequestKind = (ApiKey, bool);
 
 #[derive(Clone, Debug)]
 pub struct ApiSnapshot {
@@ -75,7 +75,7 @@ impl Drop for WaitGuard<'_> {
 
 impl Default for RequestMetrics {
     fn default() -> RequestMetrics {
-        let keys = Api::all()
+        let keys = ApiKey::all()
             .map(|key| usize::try_from(key.code()).unwrap_or(0) + 1)
             .max()
             .unwrap_or(0);
@@ -90,12 +90,12 @@ impl Default for RequestMetrics {
 }
 
 impl RequestMetrics {
-    fn of(&self, key: Api) -> Option<&ApiMetrics> {
+    fn of(&self, key: ApiKey) -> Option<&ApiMetrics> {
         self.by_key.get(usize::try_from(key.code()).ok()?)
     }
 
     fn metrics_for_kind(&self, kind: RequestKind) -> Option<&ApiMetrics> {
-        if kind == (Api::Fetch, true) {
+        if kind == (ApiKey::Fetch, true) {
             Some(&self.follower_fetches)
         } else {
             self.of(kind.0)
@@ -146,20 +146,20 @@ impl RequestMetrics {
     }
 
     /// Counts a request as waiting until the returned value is dropped.
-    pub fn waits(&self, key: Api) -> Option<WaitGuard<'_>> {
+    pub fn waits(&self, key: ApiKey) -> Option<WaitGuard<'_>> {
         let waiting = &self.of(key)?.waiting;
         waiting.fetch_add(1, Ordering::Relaxed);
         Some(WaitGuard(waiting))
     }
 
     /// Returns the number of requests of an API that are waiting.
-    pub fn waiting(&self, key: Api) -> i64 {
+    pub fn waiting(&self, key: ApiKey) -> i64 {
         self.of(key)
             .map_or(0, |api| api.waiting.load(Ordering::Relaxed))
     }
 
     /// Counts the error codes that `each` visits. NONE, which may repeat often, is added in bulk.
-    pub(crate) fn answered(&self, key: Api, each: impl FnOnce(&mut dyn FnMut(i16))) {
+    pub(crate) fn answered(&self, key: ApiKey, each: impl FnOnce(&mut dyn FnMut(i16))) {
         let Some(api) = self.of(key) else { return };
         let mut successes = 0;
         each(&mut |error_code| {
@@ -176,9 +176,9 @@ impl RequestMetrics {
     /// included for dashboards. Fetches are also reported as FetchConsumer or FetchFollower.
     pub fn read(&self) -> Vec<ApiSnapshot> {
         let mut readings = Vec::new();
-        for key in Api::all() {
+        for key in ApiKey::all() {
             let Some(api) = self.of(key) else { continue };
-            if key == Api::Fetch {
+            if key == ApiKey::Fetch {
                 readings.push(ApiSnapshot {
                     errors: api.errors(),
                     ..sum(key.name(), &[api, &self.follower_fetches])
@@ -187,7 +187,7 @@ impl RequestMetrics {
                     sum("FetchConsumer", &[api]),
                     sum("FetchFollower", &[&self.follower_fetches]),
                 ]);
-            } else if key == Api::Produce
+            } else if key == ApiKey::Produce
                 || api
                     .requests
                     .iter()
@@ -211,10 +211,7 @@ impl ApiMetrics {
             self.successes.load(Ordering::Relaxed),
         )];
         let others = self.errors.lock();
-        let name = |code| {
-            LaterErrorCode::from_code(code)
-                .map_or(ErrorCode::from_code(code).name(), LaterErrorCode::name)
-        };
+        let name = |code| ErrorCode::from_code(code).name();
         errors.extend(others.iter().map(|(&code, &count)| (name(code), count)));
         errors
     }
@@ -270,20 +267,20 @@ mod tests {
     fn unused_apis_are_omitted_except_produce_and_fetch() {
         let metrics = RequestMetrics::default();
         metrics.handled(
-            (Api::Fetch, true),
+            (ApiKey::Fetch, true),
             18,
             100,
             Duration::from_millis(510),
             Duration::from_millis(500),
         );
 
-        metrics.answered(Api::Fetch, |visit| {
+        metrics.answered(ApiKey::Fetch, |visit| {
             [ErrorCode::None, ErrorCode::OffsetOutOfRange]
                 .iter()
                 .for_each(|error| visit(error.code()))
         });
         metrics.sent(
-            (Api::Fetch, true),
+            (ApiKey::Fetch, true),
             Duration::from_millis(1),
             Duration::from_millis(511),
             Duration::ZERO,
@@ -322,18 +319,21 @@ mod tests {
     #[test]
     fn a_request_counts_as_waiting_until_completed_or_dropped() {
         let metrics = RequestMetrics::default();
-        let waiting = metrics.waits(Api::Fetch);
+        let waiting = metrics.waits(ApiKey::Fetch);
         assert_eq!(
-            (metrics.waiting(Api::Fetch), metrics.waiting(Api::Produce)),
+            (
+                metrics.waiting(ApiKey::Fetch),
+                metrics.waiting(ApiKey::Produce)
+            ),
             (1, 0)
         );
         drop(waiting);
-        assert_eq!(metrics.waiting(Api::Fetch), 0);
+        assert_eq!(metrics.waiting(ApiKey::Fetch), 0);
     }
 
     #[test]
     fn every_version_of_every_api_has_its_count() {
-        let highest = Api::all()
+        let highest = ApiKey::all()
             .map(|key| usize::try_from(key.all_versions().max).unwrap_or(0))
             .max();
         assert!(

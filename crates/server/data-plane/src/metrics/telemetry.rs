@@ -20,15 +20,15 @@ use ottla_log::metadata::image::{ConfigResourceType, MetadataImage};
 use ottla_log::metadata::publisher::Publisher;
 use ottla_server_common::request_context::RequestContext;
 use ottla_wire::common::clock::Clock;
+use ottla_wire::common::java::regex::Regex;
 use ottla_wire::common::random::Random;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::java::regex::Regex;
-use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::{
     GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse, PushTelemetryRequest,
     PushTelemetryResponse,
 };
+use parking_lot::Mutex;
 use tracing::{debug, warn};
 
 /// The interval if no subscription sets `interval.ms`.
@@ -473,8 +473,7 @@ mod tests {
         connection.set_software("apache-kafka-java", "4.3.0");
 
         RequestContext {
-            api: ApiKey::GetTelemetrySubscriptions.api(),
-            api_key: ApiKey::GetTelemetrySubscriptions,
+            api: ApiKey::GetTelemetrySubscriptions,
             api_version: 0,
             correlation_id: 0,
             client_id: Some(client_id.to_owned()),

@@ -4,8 +4,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use ottla_wire::internal::LookupMap;
-use ottla_wire::internal::sync::RwLock;
+use ottla_wire::common::lookup_map::LookupMap;
+use parking_lot::RwLock;
 
 macro_rules! counters {
     ($($name:ident: $metric:literal, $help:literal;)*) => {

@@ -12,11 +12,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use ottla_client::internal::until_stopped;
+use ottla_client_core::until_stopped;
 use ottla_control_plane::authentication::ListenerSecurity;
 use ottla_security::transport::Transport;
 use ottla_server_common::request_context::Peer;
-use ottla_wire::protocol::api_key::Api;
+use ottla_wire::protocol::api_key::ApiKey;
 use tokio::net::TcpStream;
 use tracing::{debug, info, warn};
 
@@ -158,7 +158,7 @@ async fn serve_requests(
         let arrived = Instant::now();
         peer.connection.used(arrived);
         let api_key = api_key(&frame);
-        if let Some(Api::Metadata | Api::FindCoordinator) = api_key
+        if let Some(ApiKey::Metadata | ApiKey::FindCoordinator) = api_key
             && let Role::Broker(broker) = &dispatcher.role
             && broker
                 .replicas
@@ -172,7 +172,7 @@ async fn serve_requests(
 
         // A user who removes herself still gets the response. While `postponed_close` is set, her
         // removal only turns it to true, and the connection is closed below.
-        let alters_users = api_key == Some(Api::AlterUserScramCredentials);
+        let alters_users = api_key == Some(ApiKey::AlterUserScramCredentials);
         if alters_users {
             peer.connection.postponed_close.lock().get_or_insert(false);
         }
@@ -222,7 +222,7 @@ async fn send_reply(
     node: &Node,
     socket: &mut Socket,
     peer: &Peer,
-    api_key: Option<Api>,
+    api_key: Option<ApiKey>,
     arrived: Instant,
     outcome: Result<ThrottledReply, DispatchError>,
 ) -> Option<u32> {
@@ -241,7 +241,7 @@ async fn send_reply(
                 .map_err(|error| debug!(%address, "writing a response failed: {error}"))
                 .ok()?;
 
-            if api_key == Some(Api::Fetch) {
+            if api_key == Some(ApiKey::Fetch) {
                 peer.connection.loaded_bytes.lock().clear();
             }
             if let Some(api_key) = api_key {

@@ -9,7 +9,7 @@ use std::net::Shutdown;
 use std::sync::{Arc, Weak};
 
 use ottla_log::storage::fs::is_reserved;
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 use socket2::{SockRef, Socket};
 use tokio::net::TcpStream;
 

@@ -6,16 +6,16 @@
 
 use std::future::poll_fn;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, MutexGuard, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use ottla_client::internal::BoxFuture;
+use ottla_client_core::BoxFuture;
 use ottla_control_plane::authentication::ListenerSecurity;
 use ottla_control_plane::config::{BrokerConfig, DynamicConfig, SecurityProtocol};
-use ottla_log::internal::Task;
+use ottla_log::workers::Task;
 use ottla_server_common::request_context::{ListenerKind, Peer, Principal};
 use ottla_server_common::tasks::{boxed, is_stopping};
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;

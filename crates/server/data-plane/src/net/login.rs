@@ -16,7 +16,7 @@ use ottla_control_plane::authentication::{AuthOutcome, ListenerSecurity};
 use ottla_log::metadata::image::MetadataImage;
 use ottla_security::sasl::{self, Refusal, ServerExchange, Step};
 use ottla_server_common::request_context::Peer;
-use ottla_wire::protocol::api_key::Api;
+use ottla_wire::protocol::api_key::ApiKey;
 use ottla_wire::protocol::codec::{Chunk, Reader, Request};
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::frame::{self, Frame};
@@ -91,7 +91,7 @@ impl Session {
 
         let now = Instant::now();
         // A handshake too soon after the last one is dispatched like any other request.
-        if api_key(&request) == Some(Api::SaslHandshake)
+        if api_key(&request) == Some(ApiKey::SaslHandshake)
             && self
                 .renewed_at
                 .is_none_or(|last| now - last >= RENEWAL_INTERVAL)
@@ -223,7 +223,7 @@ impl<'a> Login<'a> {
     /// Serves ApiVersions requests, and returns the first request of another API.
     async fn answer_api_versions(&mut self, mut request: Bytes) -> Result<Bytes, AuthFailure> {
         for _ in 0..MAX_API_VERSIONS {
-            if api_key(&request) != Some(Api::ApiVersions) {
+            if api_key(&request) != Some(ApiKey::ApiVersions) {
                 break;
             }
             if let Reply::Frame(response) = self
@@ -421,15 +421,15 @@ impl<'a> Login<'a> {
     /// Decodes the expected request `R`. Fails without parsing the body if the API differs.
     fn decode<R: Request>(&self, frame: Bytes) -> Result<(RequestHeader, R), AuthFailure> {
         let key = api_key(&frame);
-        if key != Some(R::API) {
-            let name = key.map_or("an unknown request", Api::name);
+        if key != Some(R::KEY) {
+            let name = key.map_or("an unknown request", ApiKey::name);
             let protocol = self.security.protocol;
             return Err(AuthFailure::refused(format!(
                 "{name} came before the login (is security.protocol={protocol} set in the client?)"
             )));
         }
         let malformed =
-            |error| AuthFailure::refused(format!("malformed {} request: {error}", R::API.name()));
+            |error| AuthFailure::refused(format!("malformed {} request: {error}", R::KEY.name()));
         let mut reader = Reader::new(frame);
         let header = frame::decode_request_header(&mut reader).map_err(malformed)?;
         let request = R::decode(&mut reader, header.request_api_version).map_err(malformed)?;

@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use std::time::Instant;
 
 use ottla_server_common::request_context::ConnectionFacts;
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 use tokio::task::AbortHandle;
 use tracing::info;
 

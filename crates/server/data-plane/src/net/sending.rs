@@ -13,8 +13,8 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
-use ottla_log::internal::Call;
-use ottla_log::internal::cold_reads::reload_evicted;
+use ottla_log::storage::Call;
+use ottla_log::storage::fs::page_cache::reload_evicted;
 use ottla_security::transport::{BULK_BYTES, TlsStream};
 use ottla_sys::files::{CacheError, PositionalIo, is_bad_block, read_cached};
 use ottla_sys::sockets;
@@ -294,7 +294,7 @@ async fn read_into(bytes: &mut [u8], slice: &FileSlice, position: u64) -> io::Re
 /// Propagates a read error. An I/O error makes the next fetch verify its data, to find bad blocks.
 fn handle_read_error(error: io::Error) -> io::Error {
     if is_bad_block(&error) {
-        ottla_log::internal::damage::start_verifying_recent_writes();
+        ottla_log::storage::damage::start_verifying_recent_writes();
     }
     error
 }
@@ -302,7 +302,7 @@ fn handle_read_error(error: io::Error) -> io::Error {
 /// Returns the error for a file that is too short. The frame's length already includes the region,
 /// so the connection must be closed. The reader's next fetch is verified, which finds the damage.
 fn short_segment_error() -> io::Error {
-    ottla_log::internal::damage::start_verifying_recent_writes();
+    ottla_log::storage::damage::start_verifying_recent_writes();
     io::Error::new(
         io::ErrorKind::UnexpectedEof,
         "log segment file ended before the region being sent",

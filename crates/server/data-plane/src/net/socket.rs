@@ -17,7 +17,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use ottla_control_plane::config::connections_max_idle;
 use ottla_security::transport::Transport;
 use ottla_server_common::request_context::{ListenerKind, Peer};
-use ottla_wire::protocol::api_key::Api;
+use ottla_wire::protocol::api_key::ApiKey;
 use ottla_wire::protocol::frame::Frame;
 use tokio::io::{AsyncRead, AsyncReadExt, ReadBuf};
 use tokio::time::{Instant, Sleep};
@@ -111,7 +111,7 @@ impl Socket {
 
     /// Returns the next frame if its API is `api_key`. Otherwise, or on error, returns `None` and
     /// leaves the frame or error for [`Socket::read_frame`]. Cancellation safe.
-    pub(super) async fn read_frame_if_api(&mut self, api_key: Api) -> Option<Bytes> {
+    pub(super) async fn read_frame_if_api(&mut self, api_key: ApiKey) -> Option<Bytes> {
         // A frame starts with four bytes of length and two bytes of API key.
         while self.buffer.len() < 6 {
             self.read_first().await.ok().filter(|&bytes| bytes > 0)?;
@@ -184,7 +184,7 @@ impl Socket {
         Ok(Some(match self.upload.take() {
             // Produce records borrow from the frame, so it keeps the reservation. Other requests
             // are copied when decoded and release the reservation, as in Kafka.
-            Some(reserved) if frame.starts_with(&Api::Produce.code().to_be_bytes()) => {
+            Some(reserved) if frame.starts_with(&ApiKey::Produce.code().to_be_bytes()) => {
                 reserved.with(frame)
             }
             _ => frame,
@@ -221,7 +221,7 @@ impl Socket {
         {
             // Producers may use the inter-broker listener too, so the API decides.
             let may_be_from_node = self.is_inter_broker_listener
-                && api_key(&self.buffer[4..]).is_some_and(|api| api != Api::Produce);
+                && api_key(&self.buffer[4..]).is_some_and(|api| api != ApiKey::Produce);
             self.upload = Some(Box::new(memory.reserve(end, may_be_from_node).await));
         }
 
@@ -267,11 +267,11 @@ impl Socket {
         &mut self,
         node: &Node,
         is_follower: bool,
-        api_key: Option<Api>,
+        api_key: Option<ApiKey>,
     ) {
         match (&self.handle, is_follower) {
             (SocketHandle::Listed { .. }, _) | (SocketHandle::None, false) => {}
-            (SocketHandle::Spare(_), false) if api_key == Some(Api::ApiVersions) => {}
+            (SocketHandle::Spare(_), false) if api_key == Some(ApiKey::ApiVersions) => {}
             (SocketHandle::Spare(_), false) => self.handle = SocketHandle::None,
             (_, true) => self.register_follower(node),
         }
@@ -286,9 +286,9 @@ impl Socket {
     }
 }
 
-pub(super) fn api_key(frame: &[u8]) -> Option<Api> {
+pub(super) fn api_key(frame: &[u8]) -> Option<ApiKey> {
     let code = frame.first_chunk::<2>()?;
-    Api::from_code(i16::from_be_bytes(*code))
+    ApiKey::from_code(i16::from_be_bytes(*code))
 }
 
 /// Awaits `work`, unless the upload that has `received` bytes must give up its memory.

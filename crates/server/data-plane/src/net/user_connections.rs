@@ -9,7 +9,7 @@ use ottla_log::metadata::delta::MetadataDelta;
 use ottla_log::metadata::image::MetadataImage;
 use ottla_log::metadata::publisher::Publisher;
 use ottla_server_common::request_context::ConnectionFacts;
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 use tracing::info;
 
 /// The connections that logged in with a password or a token from the metadata, by user.

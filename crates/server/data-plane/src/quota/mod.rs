@@ -13,8 +13,8 @@
 mod clients;
 pub(crate) mod connections;
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, MutexGuard};
 
 use ottla_control_plane::config::BrokerConfig;
 use ottla_controller::{PartitionChangeQuota, quotas as names};
@@ -25,8 +25,8 @@ use ottla_server_common::quota_usage::QuotaUsage;
 use ottla_server_common::rate::SampleWindows;
 use ottla_server_common::request_context::RequestContext;
 use ottla_wire::common::clock::Clock;
-use ottla_wire::internal::sync::Mutex;
-use ottla_wire::protocol::api_key::Api;
+use ottla_wire::protocol::api_key::ApiKey;
+use parking_lot::{Mutex, MutexGuard};
 
 use self::clients::{ClientQuotas, connection_rates};
 use self::connections::{ConnectionLimits, Connections};
@@ -158,7 +158,7 @@ impl Quotas {
 
         let now_ms = self.now_ms();
         let bandwidth_ms = match ctx.api {
-            Api::Produce => self.record(
+            ApiKey::Produce => self.record(
                 QuotaKind::Produce,
                 ctx,
                 ctx.request_bytes as f64,

@@ -12,8 +12,8 @@ use ottla_server_common::warning_limiter::WarningLimiter;
 use ottla_wire::common::clock::Clock;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::batch::Batches;
+use parking_lot::Mutex;
 
 /// The minimum interval between logged failures of one partition.
 const LOG_INTERVAL_MS: u64 = 60_000;

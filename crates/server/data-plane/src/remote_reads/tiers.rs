@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_log::internal::empty_batches::{offset_after_empty_batches, remove_empty_batches};
+use ottla_log::storage::empty_batches::{offset_after_empty_batches, remove_empty_batches};
 use ottla_log::storage::errors::{ReadError, StorageError};
 use ottla_log::storage::log::{
     AbortedTransaction, FetchIsolation, Log, MAX_TIMESTAMP, TimestampAndOffset,

@@ -5,7 +5,7 @@
 
 use std::collections::HashMap;
 
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 
 /// The maximum number of tracked producers per topic. Above it, all entries are cleared.
 const MAX_PRODUCERS: usize = 10_000;

@@ -25,7 +25,7 @@ use ottla_log::metadata::delta::MetadataDelta;
 use ottla_log::metadata::image::{ConfigResourceType, MetadataImage};
 use ottla_log::metadata::publisher::Publisher;
 use ottla_service::exposition::{Exposition, Labels};
-use ottla_wire::internal::sync::RwLock;
+use parking_lot::RwLock;
 use tracing::{error, info, warn};
 
 use self::topic::ValidatedTopic;

@@ -13,9 +13,9 @@ use ottla_control_plane::schema_validation::validator::{
     SchemaCheck, TopicValidator, ValidationAttempt,
 };
 use ottla_controller::schema_validation::ValidationRules;
-use ottla_log::internal::validation::{MAX_RECORD_ERRORS, decompression_limits, invalid_records};
 use ottla_log::storage::errors::{AppendError, RecordError};
 use ottla_log::storage::inflate::BatchInspection;
+use ottla_log::storage::validator::{MAX_RECORD_ERRORS, decompression_limits, invalid_records};
 use ottla_replication::append_queue::AppendQueue;
 use ottla_replication::partition::Partition;
 use ottla_replication::partition::leader_wait::LeaderWaitBudget;
@@ -141,7 +141,7 @@ impl ValidatedTopic {
             ));
         }
 
-        let limits = decompression_limits(&config);
+        let limits = decompression_limits(&config, None);
         let attempt = ValidationAttempt {
             arrived: Instant::now(),
             limits,

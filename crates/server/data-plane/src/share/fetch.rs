@@ -13,7 +13,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_log::internal::cold_reads::ReadScope;
+use ottla_log::storage::log::cold_reads::ReadScope;
 use ottla_log::storage::log::{FetchIsolation, ReadInfo};
 use ottla_replication::partition::{FetchOutcome, FetchParams};
 use ottla_replication::waiters::Waiter;

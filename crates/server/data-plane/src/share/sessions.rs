@@ -11,8 +11,8 @@ use std::collections::{HashMap, HashSet};
 use std::net::SocketAddr;
 
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::error_code::ErrorCode;
+use parking_lot::Mutex;
 
 /// The session epoch that opens a new share session.
 pub(crate) const INITIAL_EPOCH: i32 = 0;

@@ -216,3 +216,28 @@ fn changed_keys<K: Ord + Clone, V: PartialEq + Clone>(
         .cloned()
         .collect()
 }
+
+impl MetadataDelta {
+    /// Returns the snapshot that a delta begins with, if any.
+    pub fn loaded_snapshot(&self) -> Option<&MetadataImage> {
+        self.snapshot.as_deref()
+    }
+
+    /// Returns the topics whose deletion record is in the self. A topic that a snapshot merely lacks
+    /// may have been lost with the quorum.
+    pub fn replayed_deletions(&self) -> impl Iterator<Item = Uuid> {
+        let has = |image: &MetadataImage, id: Uuid| image.topics.topic_by_id(id).is_some();
+        self.deleted_topics.iter().copied().filter(move |&id| {
+            !has(self.image(), id)
+                || self
+                    .loaded_snapshot()
+                    .is_none_or(|snapshot| has(snapshot, id))
+        })
+    }
+
+    /// Returns the leader epoch of the last possibly unclean election, by topic id and partition.
+    /// Elections that a snapshot skips count as possibly unclean.
+    pub fn maybe_unclean_elections(&self) -> &BTreeMap<(Uuid, i32), i32> {
+        &self.possibly_unclean_elections
+    }
+}

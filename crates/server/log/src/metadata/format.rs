@@ -60,11 +60,10 @@ pub enum FormatError {
 }
 
 /// The file with which a package allows its node to format once. It is not data.
-#[doc(hidden)]
 pub const FORMAT_PERMIT: &str = ".may-format";
 
 /// Returns whether all directories are unformatted and safe to format. Changes nothing.
-pub(crate) fn needs_formatting(options: &FormatOptions) -> Result<bool, FormatError> {
+pub fn needs_formatting(options: &FormatOptions) -> Result<bool, FormatError> {
     let is_formatted = |dir: &PathBuf| fs::exists(&dir.join(META_PROPERTIES));
     let missing: Vec<&PathBuf> = options
         .log_dirs
@@ -102,7 +101,6 @@ pub fn format_if_new(options: &FormatOptions, random: &mut Random) -> Result<boo
 }
 
 /// Like [`format_if_new`], with the given bootstrap records.
-#[doc(hidden)]
 pub fn format_if_new_with(
     options: &FormatOptions,
     bootstrap: Vec<VersionedRecord>,
@@ -314,7 +312,6 @@ pub fn bootstrap_records() -> Vec<VersionedRecord> {
 /// previous cluster at this address keeps its id, and if another producer got the same one, the
 /// brokers would drop batches as duplicates. Other clusters start at 0, because backups compare
 /// the next id to detect a reset.
-#[doc(hidden)]
 pub fn serve_bootstrap_records(is_ephemeral: bool, random: &mut Random) -> Vec<VersionedRecord> {
     /// With 1,000 ids in a block, an id has at most ten digits, so the tools' tables keep their
     /// widths. It must stay below 2^40, which marks a restored cluster.

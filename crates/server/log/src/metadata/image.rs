@@ -532,7 +532,6 @@ pub struct AclsImage {
 impl AclsImage {
     /// Returns the ids whose entries differ from those in `older`. Skips the parts of the map that
     /// both images share.
-    #[doc(hidden)]
     pub fn changed_ids(&self, older: &AclsImage) -> Vec<Uuid> {
         let changes = older.entries.diff(&self.entries);
         Vec::from_iter(changes.map(|change| match change {
@@ -569,7 +568,6 @@ pub struct ScramImage {
 
 impl ScramImage {
     /// Returns whether `user` has a credential for any mechanism.
-    #[doc(hidden)]
     pub fn has_user(&self, user: &str) -> bool {
         (1..=2).any(|mechanism: i8| self.credentials.contains_key(&(mechanism, user.to_owned())))
     }

@@ -357,7 +357,6 @@ impl Engine {
 
     /// Stops following a leader that lacks committed records. A permanent observer also abandons
     /// that leader's epoch, because the legitimate leader's epoch may be lower.
-    #[doc(hidden)]
     pub fn refuse_leader(&mut self, may_vote: bool, now_ms: u64) -> Vec<Command> {
         let mut commands = Vec::new();
         let EpochState::Follower {

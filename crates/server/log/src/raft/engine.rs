@@ -268,14 +268,12 @@ impl Engine {
     }
 
     /// Restores the committed offset that was known before the restart.
-    #[doc(hidden)]
     pub fn set_committed_offset(&mut self, offset: i64) {
         self.committed = self.committed.max(offset);
     }
 
     /// Returns the offset below which everything is committed and on this replica's disk. Unlike
     /// the high watermark, it survives an election.
-    #[doc(hidden)]
     pub fn committed_offset(&self) -> i64 {
         self.committed.min(self.flushed)
     }
@@ -403,7 +401,6 @@ impl Engine {
 
     /// Returns whether a request comes from a different quorum: this replica is the only voter, and
     /// `voter` does not have its directory id.
-    #[doc(hidden)]
     pub fn is_from_other_quorum(&self, voter: Option<ReplicaKey>) -> bool {
         self.is_only_voter() && voter != Some(self.options.local)
     }

@@ -21,7 +21,6 @@ const DYNAMIC_QUORUM_VERSION: i16 = 1;
 
 impl Engine {
     /// Records a voter's UpdateRaftVoter report under kraft.version 0, for this epoch.
-    #[doc(hidden)]
     pub fn note_reported_voter(&mut self, voter: Voter) -> Result<(), VoterChangeRefusal> {
         let EpochState::Leader(leadership) = &mut self.state else {
             return Err(VoterChangeRefusal::NotLeader);
@@ -38,7 +37,6 @@ impl Engine {
     }
 
     /// Returns the voter set that an upgrade would write, or the reason it is not possible.
-    #[doc(hidden)]
     pub fn upgraded_voters(&self) -> Result<VoterSet, String> {
         let EpochState::Leader(leadership) = &self.state else {
             return Err("This controller does not lead the quorum.".to_owned());
@@ -97,7 +95,6 @@ impl Engine {
     }
 
     /// Upgrades kraft.version to 1. The upgrade is final once its batch is committed.
-    #[doc(hidden)]
     pub fn upgrade_kraft_version(&mut self) -> Result<Vec<Command>, String> {
         let configured = self.voter_set();
         let voters = self.upgraded_voters()?;

@@ -5,10 +5,10 @@
 
 use std::ops::Range;
 use std::path::Path;
-use std::sync::{MutexGuard, OnceLock};
+use std::sync::OnceLock;
 
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 /// The disk block size: the granularity of read errors and the alignment for direct I/O.
 pub(super) const BLOCK_BYTES: usize = 4096;

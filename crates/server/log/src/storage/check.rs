@@ -44,7 +44,6 @@ use super::unsynced_tail::UnsyncedTail;
 use super::{bad_blocks, fs};
 use indexes::{IndexChecker, TimeIndexChecker, txn_index_problem};
 pub use repair::{repair, repair_checkpoints, set_aside};
-#[doc(hidden)]
 pub use restore::restore;
 
 /// One problem that was found.

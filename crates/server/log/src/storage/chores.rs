@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::{Poll, Waker};
 
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 
 /// The pending maintenance of all logs of a node.
 #[derive(Debug)]

@@ -145,7 +145,6 @@ impl std::fmt::Display for Damage {
     }
 }
 
-#[doc(hidden)]
 impl From<Damage> for StorageError {
     fn from(damage: Damage) -> StorageError {
         let reason = std::io::Error::new(

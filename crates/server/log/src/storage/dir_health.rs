@@ -12,11 +12,11 @@ pub(crate) mod space;
 pub(crate) mod stall;
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, MutexGuard};
 
 use ottla_wire::common::histogram::Histogram;
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 use self::space::SpaceBudget;
 use self::stall::AtomicStall;
@@ -103,7 +103,6 @@ impl DirHealth {
         }
     }
 
-    #[doc(hidden)]
     pub fn is_full(&self) -> bool {
         self.full.load(Ordering::Relaxed) && self.is_online()
     }
@@ -119,20 +118,17 @@ impl DirHealth {
     }
 
     /// Returns whether the directory is stalled, or has failed while it was.
-    #[doc(hidden)]
     #[inline]
     pub fn may_block(&self) -> bool {
         self.stall.get()
     }
 
     /// Returns whether the disk is blocking work but may still recover.
-    #[doc(hidden)]
     pub fn is_stalled(&self) -> bool {
         self.may_block() && self.is_online()
     }
 
     /// Returns for how long file calls have taken several seconds each, or 0 if none does now.
-    #[doc(hidden)]
     pub fn unresponsive_ms(&self) -> u64 {
         self.unresponsive_ms.load(Ordering::Relaxed)
     }
@@ -144,7 +140,6 @@ impl DirHealth {
     }
 
     /// Returns whether the directory was taken offline because a file call hung.
-    #[doc(hidden)]
     pub fn is_offline_after_hang(&self) -> bool {
         self.given_up.load(Ordering::Acquire)
     }

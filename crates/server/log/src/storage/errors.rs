@@ -39,7 +39,6 @@ impl StorageError {
 
     /// Returns whether some bytes of a segment are corrupt or unreadable. The rest of the log and
     /// of its directory stays in use.
-    #[doc(hidden)]
     pub fn is_damage(&self) -> bool {
         self.reason
             .get_ref()
@@ -54,7 +53,6 @@ impl StorageError {
 
     /// Returns whether a single bad block could have caused this read error. A failure of the whole
     /// disk is detected by writes instead.
-    #[doc(hidden)]
     pub fn is_unreadable(&self) -> bool {
         self.bad_block().is_some() || ottla_sys::files::is_bad_block(&self.reason)
     }

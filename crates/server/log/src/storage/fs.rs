@@ -25,14 +25,13 @@ use super::errors::StorageError;
 pub(crate) mod calls;
 pub(super) mod descriptors;
 pub(super) mod dir_renames;
-pub(crate) mod page_cache;
+pub mod page_cache;
 mod portable;
 pub(crate) mod sync_rule;
 pub(super) mod uncached;
 
 use calls::Call;
 use descriptors::retry_on_fd_exhaustion;
-#[doc(hidden)]
 pub use descriptors::{close_idle_files, is_reserved};
 use page_cache::{CacheMiss, MayWait};
 

@@ -8,12 +8,11 @@
 //! Invariant: the work for a batch ends after about `MAX_INFLATED_BYTES`.
 
 use std::io::Cursor;
-use std::sync::MutexGuard;
 
 use flate2::{FlushDecompress, Status};
-use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::batch::{BATCH_OVERHEAD, BatchView, LOG_OVERHEAD, Survey};
 use ottla_wire::protocol::compression::Compression;
+use parking_lot::{Mutex, MutexGuard};
 use zstd::zstd_safe::{self, DCtx};
 
 /// The fast path's decompressed size limit (1-2 ms of work). Default clients stay within it.
@@ -51,7 +50,7 @@ impl InflaterPool {
     }
 
     /// Like [`InflaterPool::inspect`], and passes the decompressed batch (stale CRC) to `read`.
-    pub(crate) fn inspect_and_read(
+    pub fn inspect_and_read(
         &self,
         batch: &BatchView<'_>,
         read: Option<&mut dyn FnMut(&BatchView<'_>)>,

@@ -5,10 +5,10 @@
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, Condvar, LazyLock, PoisonError};
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::{Condvar, Mutex};
 
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -91,9 +91,7 @@ impl<const MIN: usize, const MAX: usize> IoPool<MIN, MAX> {
         loop {
             let mut state = state.lock();
             state.idle_threads += 1;
-            (state, _) = has_job
-                .wait_timeout_while(state, IDLE_TIMEOUT, |state| state.jobs.is_empty())
-                .unwrap_or_else(PoisonError::into_inner);
+            has_job.wait_while_for(&mut state, |state| state.jobs.is_empty(), IDLE_TIMEOUT);
             state.idle_threads -= 1;
 
             let Some(job) = state.jobs.pop_front() else {

@@ -11,7 +11,7 @@ use super::fs;
 use super::meta_properties::META_PROPERTIES;
 
 /// Returns whether the file system of a formatted log directory ignores case.
-pub(crate) fn is_case_insensitive(dir: &Path) -> bool {
+pub fn is_case_insensitive(dir: &Path) -> bool {
     fs::exists(&dir.join(META_PROPERTIES.to_ascii_uppercase()))
 }
 

@@ -35,13 +35,13 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, MutexGuard, OnceLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use ottla_wire::common::clock::Clock;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::sync::{Mutex, RwLock};
+use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use super::checkpoint::{CLEANER_OFFSET_CHECKPOINT, RECOVERY_POINT_CHECKPOINT};
 use super::chores::Chores;
@@ -60,8 +60,8 @@ use super::unsynced_tail::UnsyncedTail;
 use super::{fs, partition_metadata};
 
 mod append;
-pub(crate) mod cold_reads;
-pub(crate) mod continuation;
+pub mod cold_reads;
+pub mod continuation;
 mod deletion;
 mod flush;
 mod flush_settings;
@@ -78,14 +78,13 @@ mod retention;
 mod roll;
 mod small_files;
 mod swap;
-pub(crate) mod tier;
+pub mod tier;
 mod truncation;
-pub(crate) mod upload;
+pub mod upload;
 
 pub use append::{AppendInfo, AppendOrigin, AppendTransaction, LeaderAppend, VerificationGuard};
 use deletion::DeletedFiles;
 use flush_settings::SyncTracker;
-#[doc(hidden)]
 pub use flush_settings::Syncer;
 use offsets::{OffsetMetadata, Offsets};
 pub use read::{
@@ -107,7 +106,6 @@ pub struct ActiveProducer {
 }
 
 /// What the files of a log show about the time of its last append.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 pub struct LastWrite {
     pub modified_ms: i64,
@@ -448,7 +446,6 @@ impl Log {
         self.dir_health.is_online()
     }
 
-    #[doc(hidden)]
     #[inline]
     pub fn dir_health(&self) -> &Arc<DirHealth> {
         &self.dir_health
@@ -456,7 +453,6 @@ impl Log {
 
     /// Returns [`Log::producer_id_count`] and, if `wants_active`, [`Log::active_producers`].
     /// Returns `None` rather than blocking on a stalled disk.
-    #[doc(hidden)]
     pub fn producers_unless_stalled(
         &self,
         wants_active: bool,
@@ -575,7 +571,6 @@ impl Log {
 
     /// Keeps the tombstones and markers from an offset on until a monotonic time, for a follower
     /// that has yet to copy them. `None` ends that.
-    #[doc(hidden)]
     pub fn keep_deletions_for(&self, follower: i32, position: Option<(i64, u64)>) {
         self.cleaning.set_lagging_follower(follower, position);
     }
@@ -611,7 +606,6 @@ impl Log {
     }
 
     /// Returns the total size of the segment that contains `offset` and all later segments.
-    #[doc(hidden)]
     pub fn size_bytes_from(&self, offset: i64) -> u64 {
         let first = self
             .floor_segment(offset)
@@ -633,7 +627,6 @@ impl Log {
     }
 
     /// Returns the last `count` leader epochs, each with its start offset.
-    #[doc(hidden)]
     pub fn last_epoch_starts(&self, count: usize) -> Vec<(i32, i64)> {
         let epochs = self.epochs();
         let entries = epochs.entries();
@@ -689,7 +682,6 @@ impl Log {
     }
 
     /// Returns when the last segment with records was written, and its largest timestamp.
-    #[doc(hidden)]
     pub fn last_write(&self) -> Option<LastWrite> {
         let segments = self.all_segments();
         let segment = segments.iter().rfind(|segment| segment.size_bytes() > 0)?;

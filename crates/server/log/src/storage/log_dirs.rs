@@ -13,15 +13,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
-use std::sync::{Arc, MutexGuard, RwLockReadGuard, RwLockWriteGuard};
 
 use ottla_wire::common::clock::Clock;
 use ottla_wire::common::histogram::Observations;
 use ottla_wire::common::random::Random;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::sync::{Mutex, RwLock};
+use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use super::checkpoint::{
     self, CLEANER_OFFSET_CHECKPOINT, HIGH_WATERMARK_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT,
@@ -45,7 +45,7 @@ mod last_stop;
 mod loading;
 mod moves;
 mod partitions;
-pub(crate) mod quarantined;
+pub mod quarantined;
 pub(crate) mod rebuild;
 mod retention;
 mod rolled;
@@ -58,7 +58,6 @@ use clean_shutdown::LastShutdown;
 pub(super) use clean_shutdown::remove as remove_clean_shutdown;
 pub use cleaning::CleanerMetrics;
 use cleaning::SharedCleanerState;
-#[doc(hidden)]
 pub use last_stop::LastStop;
 pub use moves::{FutureReplica, MoveError};
 
@@ -594,7 +593,6 @@ impl LogDirs {
     /// Makes the log start offsets in the directory at `path` durable, unless its disk is full.
     ///
     /// Differs: Kafka waits for the periodic checkpoint, so deleted records reappear after a crash.
-    #[doc(hidden)]
     pub fn checkpoint_log_starts(&self, path: &Path) -> Result<(), StorageError> {
         let index = self.dirs.iter().position(|dir| dir.path == path);
         ignore_disk_full(index.map_or(Ok(()), |index| self.checkpoint_dir_starts(index)))
@@ -616,7 +614,6 @@ impl LogDirs {
     }
 
     /// Stores for each of these replicas a time until which it has kept up with its leader.
-    #[doc(hidden)]
     pub fn checkpoint_fetch_times(&self, times: &BTreeMap<TopicPartition, i64>) {
         for index in 0..self.dirs.len() {
             // Ignore the error, because an earlier time is true too.
@@ -627,14 +624,12 @@ impl LogDirs {
     }
 
     /// Returns a replica's stored fetch time, once. It is void if the log may have lost records.
-    #[doc(hidden)]
     pub fn take_fetch_time(&self, topic_partition: &TopicPartition) -> Option<i64> {
         let stored_ms = self.fetch_times.lock().remove(topic_partition);
         stored_ms.filter(|_| self.last_stop() <= LastStop::Crash)
     }
 
     /// Returns the partitions whose log start was advanced by retention since the last call.
-    #[doc(hidden)]
     pub fn take_shortened(&self) -> BTreeSet<TopicPartition> {
         self.chores.take_shortened()
     }
@@ -726,7 +721,6 @@ impl LogDirs {
 
     /// Like [`LogDirs::shutdown`] for a single directory, so that a hung disk does not block
     /// others.
-    #[doc(hidden)]
     pub fn shutdown_dir_at_path(&self, path: &Path, broker_epoch: i64) {
         match self.dirs.iter().position(|dir| dir.path == path) {
             Some(index) => self.shutdown_dir(index, broker_epoch),
@@ -857,7 +851,7 @@ fn check_meta_properties(options: &LogDirsOptions) -> Result<(), OpenError> {
 
 /// Returns whether another process has locked the directory. Fails if [`open_dir`] would fail, but
 /// neither locks nor writes.
-pub(crate) fn is_in_use(path: &Path) -> Result<bool, StorageError> {
+pub fn is_in_use(path: &Path) -> Result<bool, StorageError> {
     MetaProperties::read(path)?;
     fs::check_writable(path)?;
     let lock_path = path.join(LOCK_FILE);

@@ -26,14 +26,14 @@ use std::fs::File;
 use std::io::IoSlice;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, MutexGuard};
 
 use bytes::Bytes;
 use ottla_wire::common::file_slice::FileSlice;
-use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::batch::BatchHeader;
 use ottla_wire::protocol::records::Records;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::bad_blocks::BadBlocks;
 use super::config::LogConfig;

@@ -38,7 +38,7 @@ use super::log::AppendOrigin;
 use super::segment::StampedBatch;
 
 /// The maximum number of record errors in a response. Compression allows 1000 records per byte.
-pub(crate) const MAX_RECORD_ERRORS: usize = 10_000;
+pub const MAX_RECORD_ERRORS: usize = 10_000;
 /// The decompressed size that is always allowed. It costs a few tenths of a second of CPU.
 const INFLATED_BATCH_BYTES: u64 = 256 << 20;
 /// The decompression limit as a multiple of `max.message.bytes`, used if that is higher.
@@ -500,7 +500,7 @@ fn with_timestamp_type(header: &BatchHeader, timestamp_type: TimestampType) -> i
     }
 }
 
-pub(crate) fn decompression_limits(
+pub fn decompression_limits(
     config: &LogConfig,
     target: Option<Compression>,
 ) -> DecompressionLimits {
@@ -521,7 +521,7 @@ pub(crate) fn decompression_limits(
 }
 
 /// Returns Kafka's error for a batch with `count` invalid records. `errors` lists the first few.
-pub(crate) fn invalid_records(count: usize, errors: Vec<RecordError>) -> AppendError {
+pub fn invalid_records(count: usize, errors: Vec<RecordError>) -> AppendError {
     let show = |error: &RecordError| {
         format!(
             "RecordError(batchIndex={}, message='{}')",

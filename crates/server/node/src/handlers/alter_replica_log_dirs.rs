@@ -12,9 +12,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use ottla_data_plane::context::Broker;
-use ottla_log::internal::damage::report;
-use ottla_log::internal::quarantine::report::{self as quarantine, Value};
+use ottla_log::storage::damage::report;
 use ottla_log::storage::log_dirs::MoveError;
+use ottla_log::storage::quarantine::report as quarantine;
+use ottla_log::storage::quarantine::report::Value;
 use ottla_server_common::request_context::RequestContext;
 use ottla_tiered_storage::backup::topic::PrepareLogsRequest;
 use ottla_wire::common::topic_partition::TopicPartition;

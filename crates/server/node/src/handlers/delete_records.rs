@@ -14,7 +14,7 @@ use std::time::Duration;
 use ottla_data_plane::access::Resource;
 use ottla_data_plane::context::Broker;
 use ottla_data_plane::disk_wait::DiskWait;
-use ottla_log::internal::run_unless_stalled;
+use ottla_log::workers::run_unless_stalled;
 use ottla_replication::partition::Partition;
 use ottla_replication::waiters::Waiter;
 use ottla_server_common::concurrent::run_concurrently;

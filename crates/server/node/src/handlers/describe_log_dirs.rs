@@ -11,21 +11,22 @@ use std::sync::Arc;
 use ottla_control_plane::config::overrides::overridden_settings;
 use ottla_data_plane::access::Resource;
 use ottla_data_plane::context::Broker;
-use ottla_log::internal::damage::report;
-use ottla_log::internal::quarantine::report::{self as quarantine, Value};
+use ottla_log::storage::damage::report;
 use ottla_log::storage::fs;
 use ottla_log::storage::log::Log;
 use ottla_log::storage::log_dirs::{FutureReplica, LogDir, LogDirs};
+use ottla_log::storage::quarantine::report as quarantine;
+use ottla_log::storage::quarantine::report::Value;
 use ottla_server_common::concurrent::run_concurrently;
 use ottla_server_common::request_context::RequestContext;
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::{notices, service_report};
 use ottla_wire::protocol::acls::AclOperation::ClusterAction;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
 use ottla_wire::protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
+use ottla_wire::protocol::{notices, service_report};
 
 use crate::backup::before_deletion;
 use crate::backup::rounds::BackupLoop;

@@ -7,9 +7,8 @@ use std::collections::BTreeMap;
 
 use ottla_data_plane::context::Node;
 use ottla_log::metadata::image::ScramImage;
-use ottla_security::internal::UserStore;
+use ottla_security::sasl::UserStore;
 use ottla_server_common::request_context::RequestContext;
-use ottla_wire::internal::user_store;
 use ottla_wire::protocol::codec::TaggedField;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::describe_user_scram_credentials_response::{
@@ -18,6 +17,7 @@ use ottla_wire::protocol::messages::describe_user_scram_credentials_response::{
 use ottla_wire::protocol::messages::{
     DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse,
 };
+use ottla_wire::protocol::user_store;
 
 pub(crate) async fn handle(
     node: &Node,

@@ -293,8 +293,7 @@ impl Session<'_> {
 
     fn prepare(&self, request: FetchRequest) -> (RequestContext, FetchRequest) {
         let ctx = RequestContext {
-            api: ApiKey::Fetch.api(),
-            api_key: ApiKey::Fetch,
+            api: ApiKey::Fetch,
             // Only the replica manager's image has the topic, so a consumer must fetch by name.
             api_version: if self.replica_id == FOLLOWER { 15 } else { 12 },
             correlation_id: 0,

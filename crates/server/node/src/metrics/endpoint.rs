@@ -7,7 +7,7 @@ use ottla_control_plane::config::{
     BrokerConfig, METRICS_LISTENER, MetricsConfig, SecurityProtocol,
 };
 use ottla_data_plane::context::{Broker, Node};
-use ottla_log::internal::with_stall_protection;
+use ottla_log::workers::with_stall_protection;
 use ottla_security::tls::ServerTls;
 use ottla_server_common::tasks::boxed;
 use ottla_service::endpoint::{self, Failure, Pending};

@@ -13,7 +13,7 @@ use ottla_control_plane::config::{
 use ottla_log::metadata::image;
 use ottla_log::raft::voters::VoterEndpoint;
 use ottla_server_common::request_context::ListenerKind;
-use ottla_wire::internal::address::{BracketMode, split_host_port};
+use ottla_wire::common::address::{BracketMode, split_host_port};
 use tokio::net::TcpListener;
 use tracing::{info, warn};
 

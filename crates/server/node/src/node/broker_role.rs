@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_client::nodes::NodeCredentials;
+use ottla_client_core::nodes::NodeCredentials;
 use ottla_control_plane::backup_state::BackupState;
 use ottla_control_plane::config::tiering::TieringConfig;
 use ottla_control_plane::config::{BrokerConfig, DynamicConfig};

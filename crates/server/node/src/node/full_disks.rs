@@ -6,8 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use ottla_data_plane::context::{Broker, Node};
-use ottla_log::internal::{has_room, reserved_bytes};
-use ottla_log::storage::fs;
+use ottla_log::storage::{fs, has_room, reserved_bytes};
 use tokio::time::timeout;
 
 use super::hand_over::Successors;

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_data_plane::context::Broker;
-use ottla_log::internal::has_room;
 use ottla_log::metadata::image::directory;
+use ottla_log::storage::has_room;
 use ottla_replication::partition::Partition;
 use ottla_server_common::concurrent::run_concurrently;
 use ottla_wire::common::topic_partition::TopicPartition;

@@ -28,8 +28,8 @@ use ottla_control_plane::config::BrokerConfig;
 use ottla_data_plane::context::Broker;
 use ottla_data_plane::coordinators::orphaned_transactions;
 use ottla_data_plane::share::dead_letters;
-use ottla_log::internal::stall_ended;
 use ottla_log::storage::cleaner::CleanerConfig;
+use ottla_log::storage::stall_ended;
 use ottla_server_common::tasks::{boxed, is_stopping, spawn_blocking};
 use tokio::task::JoinSet;
 use tracing::error;
@@ -219,7 +219,7 @@ impl Scheduler<'_> {
             for log in &broker.replicas.log_dirs().logs() {
                 log.age();
             }
-            ottla_log::internal::damage::tick_verification_window();
+            ottla_log::storage::damage::tick_verification_window();
         });
 
         let producer_check_ms = i64::from(self.config.producer_id_expiration_check_interval_ms);

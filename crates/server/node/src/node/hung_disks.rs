@@ -9,9 +9,10 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use ottla_data_plane::net::follower_connections::FollowerConnections;
-use ottla_log::internal::{HangLimits, HangWatchdog, Workers};
 use ottla_log::storage::dir_health::DirHealth;
 use ottla_log::storage::log_dirs::LogDirs;
+use ottla_log::storage::{HangLimits, HangWatchdog};
+use ottla_log::workers::Workers;
 use tokio::sync::watch;
 
 const IDLE_INTERVAL_MS: u64 = 500;

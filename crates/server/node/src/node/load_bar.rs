@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use indicatif::{HumanBytes, ProgressBar, ProgressDrawTarget, ProgressStyle};
 use ottla_log::storage::load_progress::{LoadProgress, Loaded};
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 
 /// The delay before the progress bar appears, so that fast startups show none.
 const SHOW_AFTER: Duration = Duration::from_millis(300);

@@ -3,7 +3,6 @@
 
 pub(crate) mod bootstrap_check;
 mod broker_role;
-#[doc(hidden)]
 pub mod container;
 mod directories;
 mod full_disks;

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use ottla_client::nodes::NodeConnections;
+use ottla_client_core::nodes::NodeConnections;
 use ottla_control_plane::authentication::Authentication;
 use ottla_control_plane::config::{BrokerConfig, DynamicConfig, NodeConfigSchema};
 use ottla_control_plane::controller_link::heartbeat_connections::HeartbeatConnections;
@@ -29,10 +29,10 @@ use ottla_resource_limits::memory_limit;
 use ottla_server_common::runtimes::Runtimes;
 use ottla_server_common::tasks::{boxed, spawn_on};
 use ottla_server_common::warning_limiter::WarningLimiter;
+use ottla_wire::common::address::{BracketMode, split_host_port};
 use ottla_wire::common::clock::Clock;
 use ottla_wire::common::random::Random;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::address::{BracketMode, split_host_port};
 use tokio::sync::watch;
 
 use crate::{balancing, controller_registration, death_watch};

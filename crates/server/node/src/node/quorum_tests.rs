@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_client::conn::Connection;
+use ottla_client_core::conn::Connection;
 use ottla_control_plane::config::{BrokerConfig, DynamicConfig};
 use ottla_control_plane::controller_link::link::connection_options;
 use ottla_control_plane::quorum::{MetadataLogConfig, Quorum, QuorumError, QuorumOptions};
@@ -23,10 +23,10 @@ use ottla_server_common::runtimes::Runtimes;
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::random::Random;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::AlterClientQuotasRequest;
 use ottla_wire::protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
+use parking_lot::Mutex;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 

@@ -14,14 +14,15 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use ottla_data_plane::context::Broker;
-use ottla_log::internal::damage::{self, Damage};
-use ottla_log::internal::{RepairError, Source, is_any_stalled, run_unless_stalled};
+use ottla_log::storage::damage::Damage;
 use ottla_log::storage::log::Log;
+use ottla_log::storage::{RepairError, Source, damage, is_any_stalled};
+use ottla_log::workers::run_unless_stalled;
 use ottla_replication::partition::Partition;
 use ottla_server_common::tasks::{boxed, is_stopping, spawn_blocking};
+use ottla_wire::common::backoff::Backoff;
 use ottla_wire::common::topic_name;
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::Backoff;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};

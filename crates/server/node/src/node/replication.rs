@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use ottla_client::conn::ConnectionOptions;
-use ottla_client::nodes::{NodeConnections, NodeCredentials};
+use ottla_client_core::conn::ConnectionOptions;
+use ottla_client_core::nodes::{NodeConnections, NodeCredentials};
 use ottla_control_plane::config::BrokerConfig;
 use ottla_data_plane::context::Broker;
 use ottla_log::storage::log_dirs::LogDirs;

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use ottla_data_plane::context::Broker;
-use ottla_log::internal::Scrub;
+use ottla_log::storage::Scrub;
 use ottla_server_common::tasks::{is_stopping, spawn_blocking};
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{info, warn};

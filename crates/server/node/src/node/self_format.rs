@@ -11,14 +11,14 @@ use std::sync::Arc;
 
 use anyhow::{Context, bail};
 use ottla_control_plane::config::BrokerConfig;
-use ottla_log::internal::needs_formatting;
 use ottla_log::metadata::config::directory_names;
 use ottla_log::metadata::config::formatting::{CLUSTER_ID, INITIAL_CONTROLLERS};
+use ottla_log::metadata::format::needs_formatting;
 use ottla_log::storage::meta_properties::MetaProperties;
-use ottla_security::internal::escape_property;
+use ottla_security::certificates::escape_property;
+use ottla_sys::process::executable_path;
 use ottla_tiered_storage::backup::install::IN_PROGRESS_MARKER;
 use ottla_wire::common::clock::{Clock, SystemClock};
-use ottla_wire::internal::process::executable_path;
 use tracing::{info, warn};
 
 use super::parts::format_options;

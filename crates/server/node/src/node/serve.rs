@@ -28,7 +28,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail};
-use ottla_log::internal::{Workers, privacy};
+use ottla_log::storage::privacy;
+use ottla_log::workers::Workers;
 use ottla_security::certificates::ADMIN;
 use ottla_service::colocated::ColocatedService;
 use ottla_service::loggers::{self, LogFormat};
@@ -36,7 +37,6 @@ use ottla_service::open_files;
 use ottla_service::signals::StopSignals;
 use tracing::{info, warn};
 
-pub use self::command_line::command;
 use self::command_line::{EarlyExit, Options};
 use self::secure::SecureSetup;
 use self::services::{Host, RunningServices};
@@ -47,7 +47,7 @@ use super::server::{Server, StartOutcome};
 pub(crate) use super::startup_topics::ReadTopics;
 use ottla_control_plane::config::BrokerConfig;
 use ottla_control_plane::schema_validation::registry;
-use ottla_control_plane::schema_validation::validator::{Validator, ValidatorFactory};
+use ottla_control_plane::schema_validation::validator::ValidatorFactory;
 use ottla_log::metadata::image::MetadataImage;
 use ottla_log::storage::load_progress::LoadProgress;
 use ottla_log::storage::meta_properties::MetaProperties;
@@ -64,22 +64,13 @@ const RUNTIME_STOP_TIMEOUT: Duration = Duration::from_secs(2);
 /// The file that the systemd unit gives the node.
 const PACKAGE_FILE: &str = "/etc/ottla/server.properties";
 
+/// Defines `ottla serve`, with a `--with` option for these services.
+pub fn command(colocated_services: &[ColocatedService]) -> clap::Command {
+    services::add_option(command_line::command(), colocated_services)
+}
+
 /// Runs a node with the arguments after `ottla serve`, until it ends.
-pub fn main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
-    main_with(args.into_iter().collect(), &[], no_validator, |_, _| {
-        Err("--topics is not available in an embedded broker".to_owned())
-    })
-}
-
-fn no_validator(_: &BTreeMap<String, String>, _: fn(&str)) -> Result<Box<dyn Validator>, String> {
-    Err("this embedded broker does not support schema validation".to_owned())
-}
-
-pub(crate) fn command_with(colocated_services: &[ColocatedService]) -> clap::Command {
-    services::add_option(command(), colocated_services)
-}
-
-pub(crate) fn main_with(
+pub fn main(
     args: Vec<OsString>,
     colocated_services: &[ColocatedService],
     open_validator: ValidatorFactory,

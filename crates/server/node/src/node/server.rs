@@ -36,7 +36,7 @@ use ottla_log::storage::load_progress::LoadProgress;
 use ottla_log::storage::log_dirs::{LogDirs, LogDirsOptions};
 use ottla_log::storage::meta_properties::META_PROPERTIES;
 use ottla_replication::replicas::Replicas;
-use ottla_security::internal::{INITIAL_USERS_FILE, UserStore};
+use ottla_security::sasl::{INITIAL_USERS_FILE, UserStore};
 use ottla_server_common::request_context::ListenerKind;
 use ottla_server_common::runtimes::{ClusterRuntime, Runtimes, within};
 use ottla_server_common::tasks::{boxed, spawn_blocking, spawn_on};
@@ -45,7 +45,7 @@ use ottla_tiering::incarnation_at;
 use ottla_wire::common::clock::Clock;
 use ottla_wire::common::random::Random;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::user_store::is_marker;
+use ottla_wire::protocol::user_store::is_marker;
 
 use super::startup_topics::StartupTopics;
 use super::{bootstrap_check, full_disks, housekeeping, pauses, troubled_disks};

@@ -157,38 +157,32 @@ impl<L: ReplicaLog> Partition<L> {
         Ok(true)
     }
 
-    #[doc(hidden)]
     pub fn awaits_hole_repair(&self) -> bool {
         self.host.repairs.fills_holes.load(Ordering::Relaxed) && !self.gaps().is_repair_over
     }
 
     /// Lets a follower truncate its log at any hole that remains.
-    #[doc(hidden)]
     pub fn end_hole_repair(&self) {
         self.gaps().is_repair_over = true;
     }
 
     /// Returns the replicas that have yet to say whether they have the offsets that are missing
     /// from this leader's log.
-    #[doc(hidden)]
     pub fn awaited_replicas(&self) -> Vec<i32> {
         self.gaps().awaited_replicas.clone().unwrap_or_default()
     }
 
-    #[doc(hidden)]
     pub fn set_awaited_replicas(&self, replicas: Vec<i32>) {
         self.gaps().awaited_replicas = Some(replicas);
     }
 
     /// Returns whether a copy of the log must wait at `offsets`, because they are missing here and
     /// another replica may have them. In the copy, nothing would show that they are lost.
-    #[doc(hidden)]
     pub fn may_have_hole_in(&self, offsets: Range<i64>) -> bool {
         self.host.repairs.fills_holes.load(Ordering::Relaxed) && self.gaps().is_unverified(offsets)
     }
 
     /// Records that a repair has filled the gap before offset `end`.
-    #[doc(hidden)]
     pub fn forget_gap(&self, end: i64) {
         self.gaps().forget(end);
     }

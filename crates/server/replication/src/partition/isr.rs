@@ -63,7 +63,6 @@ impl<L: ReplicaLog> Partition<L> {
     }
 
     /// Returns whether `acks=all` waits for this follower: it is in the ISR or about to join.
-    #[doc(hidden)]
     pub fn waits_for(&self, replica_id: i32) -> bool {
         let image = self.host.image();
         let state = self.state();

@@ -5,10 +5,9 @@
 //!
 //! Invariant: a connection waits at most 50 ms per second, however many requests it misroutes.
 
-use std::sync::MutexGuard;
 use std::time::Duration;
 
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::timeout;
 
 use super::Partition;
@@ -54,7 +53,6 @@ impl<L: ReplicaLog> Partition<L> {
     }
 
     /// Waits briefly for this broker to become leader, within the connection's wait budget.
-    #[doc(hidden)]
     pub async fn await_leadership(&self, budget: &LeaderWaitBudget) -> bool {
         let (lost_leadership_ms, begun_ms) = (
             self.state().lost_leadership_ms,

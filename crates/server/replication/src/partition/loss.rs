@@ -120,13 +120,11 @@ impl<L: ReplicaLog> Partition<L> {
     }
 
     /// Returns whether this replica may have lost records, and has not been in sync since.
-    #[doc(hidden)]
     pub fn may_lack_records(&self) -> bool {
         self.state().losses.last_stop > LastStop::Crash
     }
 
     /// Returns the last election that this replica suspects of a loss.
-    #[doc(hidden)]
     pub fn last_loss(&self) -> Option<Loss> {
         self.state().losses.loss
     }

@@ -56,7 +56,6 @@ impl Partition {
     /// Returns whether a read of `bytes` has records from an older segment, which no wait for
     /// `min_bytes` could enlarge. A throttled follower gets no records, and so keeps waiting.
     /// Source: case F of `DelayedFetch.tryComplete`.
-    #[doc(hidden)]
     pub fn has_backlog(&self, bytes: usize, fetch_offset: i64, isolation: FetchIsolation) -> bool {
         bytes > 0
             && self
@@ -67,7 +66,6 @@ impl Partition {
     /// Serves an in-sync follower from the page cache during a stall, if a hand-over could
     /// otherwise lose records. It takes no lock that the disk may hold, so the high watermark
     /// does not advance.
-    #[doc(hidden)]
     #[cold]
     pub fn fetch_as_follower_while_stalled(
         &self,
@@ -98,7 +96,6 @@ impl Partition {
 
     /// Returns whether this leader has taken records with `acks=1` or `acks=0` that an in-sync
     /// follower lacks. The controller may elect any of them.
-    #[doc(hidden)]
     pub fn would_lose_records(&self, log: &Log, registration: &PartitionRegistration) -> bool {
         let Some(end_offset) = self.end_of_records_at_risk(log) else {
             return false;
@@ -140,7 +137,6 @@ impl<L: ReplicaLog> Partition<L> {
 
     /// Serves a client's fetch, without the empty batches that would break it. Unless the client
     /// `reads_followers`, fails if this broker is not the leader.
-    #[doc(hidden)]
     pub fn fetch_as_consumer(
         &self,
         params: &FetchParams,
@@ -239,7 +235,6 @@ impl<L: ReplicaLog> Partition<L> {
 
     /// Marks a caught-up follower idle until the partition changes, if the leader needs nothing
     /// more from its fetches. Returns the watch that `begin` creates.
-    #[doc(hidden)]
     pub fn mark_follower_idle(
         &self,
         follower: &FollowerFetch,
@@ -395,7 +390,6 @@ impl<L: ReplicaLog> Partition<L> {
 
     /// Returns the error code for a failed read: the retriable KAFKA_STORAGE_ERROR while repair is
     /// possible, and otherwise Kafka's code, which clients report to their user.
-    #[doc(hidden)]
     pub fn read_error_code(&self, error: &StorageError) -> ErrorCode {
         let is_only_copy = || {
             self.registration().replicas.len() == 1 && !self.log().is_ok_and(|log| log.is_tiered())

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use ottla_log::internal::stall_ended;
 use ottla_log::metadata::image::{LeaderRecoveryState, PartitionRegistration};
 use ottla_log::storage::dir_health::DirHealth;
 use ottla_log::storage::log::ReadInfo;
+use ottla_log::storage::stall_ended;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::records::Records;
 use tokio::time::timeout;
@@ -23,21 +23,18 @@ const STALL_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 impl<L: ReplicaLog> Partition<L> {
     /// Returns the health state of the partition's log directory.
-    #[doc(hidden)]
     pub fn disk(&self) -> Option<Arc<DirHealth>> {
         self.state.disk().clone()
     }
 
     /// Returns whether the partition's disk is stalled, so that accessing it may block.
     #[inline]
-    #[doc(hidden)]
     pub fn is_stalled(&self) -> bool {
         self.state.is_stalled()
     }
 
     /// Fails while the disk is stalled, so that a request's other partitions are still served.
     #[inline]
-    #[doc(hidden)]
     pub fn check_disk(&self) -> Result<(), ErrorCode> {
         if self.is_stalled() {
             self.check_not_deposed()?;
@@ -48,7 +45,6 @@ impl<L: ReplicaLog> Partition<L> {
     }
 
     /// Waits without a thread while the disk is stalled. Fails once waiting has become pointless.
-    #[doc(hidden)]
     pub async fn await_disk(&self) -> Result<(), ErrorCode> {
         while self.is_stalled() {
             self.check_worth_waiting()?;
@@ -65,7 +61,6 @@ impl<L: ReplicaLog> Partition<L> {
     }
 
     /// Serves a consumer during a stall. It gets no records, so it waits as at the end of the log.
-    #[doc(hidden)]
     pub fn fetch_while_stalled(&self) -> Result<FetchOutcome, ErrorCode> {
         self.check_worth_waiting()?;
         let log = self
@@ -98,7 +93,6 @@ impl<L: ReplicaLog> Partition<L> {
     }
 
     /// Returns the latest registration, even if a stall has kept it from being applied.
-    #[doc(hidden)]
     pub fn latest_registration(&self) -> Option<Arc<PartitionRegistration>> {
         let published = self.published_registration()?;
         let applied = self
@@ -125,7 +119,6 @@ impl<L: ReplicaLog> Partition<L> {
     }
 
     /// Stops or resumes acknowledging writes, for a leader change that cannot be applied yet.
-    #[doc(hidden)]
     pub fn set_deposed(&self, is_deposed: bool) {
         let was_deposed = self.is_deposed.swap(is_deposed, Ordering::AcqRel);
         if was_deposed != is_deposed {
@@ -134,7 +127,6 @@ impl<L: ReplicaLog> Partition<L> {
     }
 
     #[inline]
-    #[doc(hidden)]
     pub fn check_not_deposed(&self) -> Result<(), ErrorCode> {
         if self.is_deposed.load(Ordering::Acquire) {
             Err(ErrorCode::NotLeaderOrFollower)

@@ -6,12 +6,12 @@
 //! Invariant: a waiting writer blocks new readers unless the disk is stalled, so it cannot starve.
 
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, MutexGuard, OnceLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use ottla_log::internal::is_any_stalled;
 use ottla_log::storage::dir_health::DirHealth;
-use ottla_wire::internal::sync::{Mutex, RwLock};
+use ottla_log::storage::is_any_stalled;
+use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 pub(super) struct StateLock<T> {
     first: RwLock<T>,

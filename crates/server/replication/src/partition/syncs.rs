@@ -48,13 +48,11 @@ impl SyncState {
 
 impl<L: ReplicaLog> Partition<L> {
     /// Returns whether a due fsync may be outstanding.
-    #[doc(hidden)]
     pub fn awaits_sync(&self) -> bool {
         self.sync_state.get() != IDLE
     }
 
     /// Returns whether the only in-sync replica has a sync outstanding.
-    #[doc(hidden)]
     pub fn syncs_as_sole_replica(&self) -> bool {
         self.awaits_sync() && self.state().registration.isr.len() == 1
     }
@@ -75,7 +73,6 @@ impl<L: ReplicaLog> Partition<L> {
 impl Partition {
     /// Returns whether the records through `last_offset` are flushed as `flush.messages` requires.
     /// Returns the same errors as [`Partition::is_committed`].
-    #[doc(hidden)]
     pub fn is_settled(&self, last_offset: i64, leader_epoch: i32) -> Result<bool, ErrorCode> {
         let state = self.state();
         let log = state.leader_log_since(self.host.broker_id, leader_epoch)?;

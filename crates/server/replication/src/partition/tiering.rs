@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use ottla_log::internal::tier::RemoteEndState;
 use ottla_log::metadata::image::LeaderRecoveryState;
 use ottla_log::storage::errors::{AppendError, ReadError, StorageError};
 use ottla_log::storage::log::Log;
+use ottla_log::storage::log::continuation::RemoteEndState;
 use ottla_tiered_storage::backup::plan::is_restored;
 use ottla_tiered_storage::records::{METADATA_TOPIC, OWNER_TOPIC};
 use ottla_wire::protocol::batch::Batches;
@@ -33,7 +33,6 @@ pub(super) enum TierStatus {
 }
 
 /// The remote log state from which a new leader continues if its local log is empty or behind.
-#[doc(hidden)]
 pub struct RemoteLogState {
     pub log_start_offset: i64,
     /// The end of the remote log, and the markers for the transactions open there.
@@ -171,13 +170,11 @@ impl<L: ReplicaLog> State<L> {
 impl Partition {
     /// Returns whether this broker was elected but must first check remote storage for missing
     /// records.
-    #[doc(hidden)]
     pub fn awaits_remote_state(&self) -> bool {
         self.state().tier_status == TierStatus::AwaitsStore
     }
 
     /// Returns whether local state suggests that remote storage has records past the log end.
-    #[doc(hidden)]
     pub fn may_lack_log_tail(&self) -> bool {
         let state = self.state();
         state
@@ -187,14 +184,12 @@ impl Partition {
     }
 
     /// Returns whether this replica may have missed an earlier leader's log start offset update.
-    #[doc(hidden)]
     pub fn may_have_missed_start(&self) -> bool {
         let state = self.state();
         state.tier_status != TierStatus::ElectedFromIsr && state.registration.replicas.len() > 1
     }
 
     /// Starts leading in `leader_epoch`, continuing from the state in remote storage.
-    #[doc(hidden)]
     pub fn lead_from_remote_state(
         &self,
         leader_epoch: i32,
@@ -227,7 +222,6 @@ impl Partition {
     }
 
     /// Durably advances the log start offset, if this broker is the leader in `leader_epoch`.
-    #[doc(hidden)]
     pub fn expire_before(&self, leader_epoch: i32, offset: i64) -> Result<(), ErrorCode> {
         self.check_disk()?;
 
@@ -255,7 +249,6 @@ impl Partition {
     }
 
     /// Returns the lowest log start offset last reported by the in-sync replicas.
-    #[doc(hidden)]
     pub fn isr_log_start_offset(&self) -> Result<i64, ErrorCode> {
         self.check_disk()?;
         let state = self.state();
@@ -273,7 +266,6 @@ impl Partition {
 
     /// Rolls the active segment if this broker uploads the partition. Returns false while earlier
     /// segments still await upload, because rolling would only create more files.
-    #[doc(hidden)]
     pub fn roll_for_upload(&self) -> bool {
         if self.is_stalled() {
             return false;

@@ -6,14 +6,14 @@
 //! Invariant: changes to a partition never run concurrently, unless one is stuck on a failed disk.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::{Arc, MutexGuard, Weak};
+use std::sync::{Arc, Weak};
 
-use ottla_log::internal::is_any_stalled;
 use ottla_log::metadata::image::MetadataImage;
 use ottla_log::storage::config::LogConfig;
+use ottla_log::storage::is_any_stalled;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::{Replicas, assigned_directory};
 use crate::partition::Partition;
@@ -43,7 +43,6 @@ pub(super) struct Backlog {
 
 impl Replicas {
     /// Wraps `self` in an `Arc`, so that changes can run on helper threads and bypass a hung disk.
-    #[doc(hidden)]
     pub fn shared(self) -> Arc<Replicas> {
         Arc::new_cyclic(|this| Replicas {
             this: Weak::clone(this),
@@ -56,14 +55,12 @@ impl Replicas {
     }
 
     /// Returns whether the published metadata may not have been applied to a partition yet.
-    #[doc(hidden)]
     pub fn is_behind(&self, topic_partition: &TopicPartition) -> bool {
         let backlog = self.backlog();
         backlog.due.contains(topic_partition) || self.host.deferred().contains(topic_partition)
     }
 
     /// Applies the changes deferred because of a stalled disk. Called about once a second.
-    #[doc(hidden)]
     pub fn catch_up(&self) {
         if self.host.deferred().is_empty() {
             return;
@@ -98,7 +95,6 @@ impl Replicas {
     }
 
     /// Applies the deferred changes, and wakes the fetches that got no records during a stall.
-    #[doc(hidden)]
     pub fn resume_after_stall(&self) {
         self.catch_up();
         self.partitions()

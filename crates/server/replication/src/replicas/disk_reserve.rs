@@ -19,7 +19,6 @@ const MAX_RESERVED_BYTES: u64 = 2 << 30;
 
 impl Replicas {
     /// Blocks or unblocks writes to tiered partitions by free space. Called about once a second.
-    #[doc(hidden)]
     pub fn reserve_space_for_uploads(&self) {
         let mut low_disks = self.log_dirs.health_by_dir();
         let is_low = |(total, free): (u64, u64)| free < MAX_RESERVED_BYTES.min(total / 20);

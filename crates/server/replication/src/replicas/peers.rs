@@ -34,7 +34,6 @@ pub fn fetched(response: FetchResponse) -> (ErrorCode, i64, Bytes) {
 
 impl Replicas {
     /// Builds a debugging-replica Fetch, which any replica serves without affecting the ISR.
-    #[doc(hidden)]
     pub fn debug_replica_request(
         &self,
         topic_id: Uuid,
@@ -68,7 +67,6 @@ impl Replicas {
     }
 
     /// Queries the offsets of a leader or follower replica. The error names the broker.
-    #[doc(hidden)]
     pub async fn fetch_peer_offsets(
         &self,
         broker_id: i32,

@@ -14,12 +14,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use ottla_log::internal::quarantine::report::ReportedEntry;
-use ottla_log::internal::quarantine::{Marker, QuarantineEntry, ReplacedReplica};
-use ottla_log::internal::{loaded_snapshot, maybe_unclean_elections};
 use ottla_log::metadata::delta::MetadataDelta;
 use ottla_log::metadata::image::{MetadataImage, PartitionRegistration};
 use ottla_log::storage::log::Log;
+use ottla_log::storage::log_dirs::quarantined::QuarantineEntry;
+use ottla_log::storage::quarantine::report::ReportedEntry;
+use ottla_log::storage::quarantine::{Marker, ReplacedReplica};
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
 use tokio::task::spawn_blocking;
@@ -39,7 +39,7 @@ pub(super) struct UncleanElections(BTreeMap<Uuid, BTreeMap<i32, i32>>);
 impl UncleanElections {
     pub(super) fn update(&mut self, delta: &MetadataDelta, broker_id: i32) {
         // A snapshot hides earlier elections. They do not matter to a replica that is in sync.
-        if let Some(snapshot) = loaded_snapshot(delta) {
+        if let Some(snapshot) = delta.loaded_snapshot() {
             for topic in snapshot.topics.iter() {
                 for (&index, partition) in topic.partitions.iter() {
                     if !partition.isr.contains(&broker_id) {
@@ -49,7 +49,7 @@ impl UncleanElections {
             }
         }
 
-        for (&(topic_id, index), &leader_epoch) in maybe_unclean_elections(delta) {
+        for (&(topic_id, index), &leader_epoch) in delta.maybe_unclean_elections() {
             self.insert(topic_id, index, leader_epoch);
         }
 
@@ -221,7 +221,6 @@ impl Replicas {
     }
 
     /// Describes an entry of the quarantine for tools. A deleted topic's stays for `grace_ms`.
-    #[doc(hidden)]
     pub fn describe_quarantined(&self, entry: &QuarantineEntry, grace_ms: i64) -> ReportedEntry {
         let remaining_ms = self.remaining_ms(entry, grace_ms);
         let known = entry
@@ -256,7 +255,6 @@ impl Replicas {
     }
 
     /// Returns the quarantine, without the strays that are about to be deleted if `deletes_strays`.
-    #[doc(hidden)]
     pub fn retained_quarantine(&self, deletes_strays: bool) -> Vec<QuarantineEntry> {
         self.log_dirs
             .quarantine_entries()
@@ -267,7 +265,6 @@ impl Replicas {
 
     /// Deletes the entries that have been in the quarantine for their topic's `retention.ms`, or
     /// whose topic has been deleted for `grace_ms`.
-    #[doc(hidden)]
     pub fn expire_quarantine(&self, grace_ms: i64) {
         // The metadata may be outdated until it has this process's registration.
         if !self.is_loaded_and_registered() {
@@ -309,7 +306,6 @@ impl Replicas {
     }
 
     /// Deletes the strays of fully replicated partitions, for as long as `is_allowed`.
-    #[doc(hidden)]
     pub async fn delete_replaced_strays(self: &Arc<Self>, is_allowed: impl Fn() -> bool) {
         if !is_allowed() || !self.is_loaded_and_registered() {
             return;

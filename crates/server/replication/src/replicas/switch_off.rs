@@ -7,8 +7,8 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use ottla_log::internal::tier::TierConfig;
 use ottla_log::storage::log::Log;
+use ottla_log::storage::log::tier::TierConfig;
 use ottla_wire::common::topic_partition::TopicPartition;
 use tracing::warn;
 
@@ -39,7 +39,6 @@ pub(super) fn retry_backoff_ms(earlier_failures: u32, max_doublings: u32) -> u64
 }
 
 /// The state of a draining replica.
-#[doc(hidden)]
 #[derive(Clone, Default)]
 pub struct Drain {
     /// The leader epoch in which tiering was disabled, if this replica was the leader.
@@ -51,12 +50,10 @@ pub struct Drain {
 }
 
 impl Replicas {
-    #[doc(hidden)]
     pub fn drain(&self, name: &TopicPartition) -> Option<Drain> {
         self.tiers.state().draining.get(name).cloned()
     }
 
-    #[doc(hidden)]
     pub fn is_draining(&self, name: &TopicPartition) -> bool {
         self.tiers.state().draining.contains_key(name)
     }
@@ -115,7 +112,6 @@ impl Replicas {
     }
 
     /// Retries `backfill` for partitions whose tiering was disabled. Called about once a second.
-    #[doc(hidden)]
     pub fn backfill_with(&self, backfill: impl Fn(&Arc<Partition>) -> Result<(), String>) {
         if !self.loaded.load(Ordering::SeqCst) {
             return;

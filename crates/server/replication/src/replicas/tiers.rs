@@ -6,14 +6,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, MutexGuard, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use ottla_log::internal::tier::TierConfig;
 use ottla_log::metadata::image::{MetadataImage, PartitionRegistration, TopicImage};
 use ottla_log::storage::log::Log;
+use ottla_log::storage::log::tier::TierConfig;
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::timeout;
 use tracing::{error, info, warn};
 
@@ -31,7 +31,6 @@ const MAX_EPOCH_PROBES: i32 = 1000;
 const EPOCHS_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns the configs of a tiered topic in an image.
-#[doc(hidden)]
 pub type TierConfigs = Box<dyn Fn(&MetadataImage, &str) -> TierConfig + Send + Sync>;
 
 #[derive(Default)]
@@ -85,14 +84,12 @@ impl Tiers {
 }
 
 impl Replicas {
-    #[doc(hidden)]
     pub fn with_tier_configs(mut self, configs: TierConfigs) -> Replicas {
         self.tiers.configs = Some(configs);
         self
     }
 
     /// Enables tiered storage. Call after [`Replicas::fetch_with`] and before the first image.
-    #[doc(hidden)]
     pub fn tier_with(&self, remote: Arc<dyn RemoteTier>) {
         if let Some(fetchers) = self.fetchers() {
             fetchers.tier_with(Arc::clone(&remote));
@@ -101,13 +98,11 @@ impl Replicas {
     }
 
     /// Returns the number of tiered partitions that are offline because this broker cannot tier.
-    #[doc(hidden)]
     pub fn refused_partitions(&self) -> usize {
         self.tiers.state().refused.len()
     }
 
     /// Returns how often a partition entered or left the set of rejected tiered partitions.
-    #[doc(hidden)]
     pub fn refusal_changes(&self) -> u64 {
         self.tiers.state().refusal_changes
     }
@@ -251,7 +246,6 @@ impl Replicas {
     }
 
     /// Notifies the tiering service of the logs that need attention.
-    #[doc(hidden)]
     pub fn wake_tier(&self, partitions: &BTreeSet<TopicPartition>) {
         let Some(remote) = self.tiers.remote.get() else {
             return;
@@ -273,7 +267,6 @@ impl Replicas {
 
     /// Rolls the active segments whose `remote.upload.interval.ms` has passed, and those that a new
     /// follower would otherwise have to copy. Called about once a second.
-    #[doc(hidden)]
     pub fn roll_for_uploads(&self) {
         let now_ms = self.host.clock.monotonic_ms();
         self.roll_after_upload_interval(now_ms);
@@ -335,7 +328,6 @@ impl Replicas {
     }
 
     /// Recovers missing leader epochs from remote storage. Called about once a second.
-    #[doc(hidden)]
     pub async fn recover_leader_epochs(&self) {
         let Some(remote) = self.tiers.remote.get() else {
             return;

@@ -9,8 +9,8 @@ use ottla_log::metadata::image::{ConfigResource, MetadataImage, PartitionRegistr
 use ottla_log::metadata::record::{MetadataRecord, VersionedRecord};
 use ottla_log::metadata::snapshot;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::user_store::{is_marker, marker_name};
 use ottla_wire::protocol::messages::ConfigRecord;
+use ottla_wire::protocol::user_store::{is_marker, marker_name};
 
 use super::format::stored;
 use super::logs::{self, LogTail, TailsByIndex};

@@ -4,9 +4,9 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_log::internal::tier::RemoteEndState;
 use ottla_log::storage::config::LogConfig;
 use ottla_log::storage::log::Log;
+use ottla_log::storage::log::continuation::RemoteEndState;
 use ottla_log::storage::log_dirs::LogDirs;
 use ottla_wire::protocol::batch::{
     BatchBuilder, BatchError, BatchView, BatchViewMut, Batches, ControlRecord, ControlRecordType,

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use ottla_log::storage::log::Log;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
 use super::cluster::{Checkpoint, positions_folder};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_object_storage::Buffer;
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 
 use super::RemoteStorage;
 use crate::cache::{Download, EntryKind};

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use ottla_log::internal::tier::{Aborted, LocalSegment, SegmentUpload, TierConfig};
+use ottla_log::storage::log::tier::TierConfig;
+use ottla_log::storage::log::upload::{LocalSegment, SegmentUpload};
+use ottla_log::storage::txn_index::AbortedTxn as Aborted;
 use ottla_tiered_storage::records::SegmentState;
 use ottla_tiered_storage::{AbortedTxn, RemoteError, SegmentData, SegmentMetadata};
 use ottla_wire::common::file_slice::FileSlice;

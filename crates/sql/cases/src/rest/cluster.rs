@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use ottla_client::admin::NewTopic;
-use ottla_client::{
+use ottla_client_core::admin::NewTopic;
+use ottla_client_core::{
     Admin, ClientConfig, ClientKind, Consumer, Producer, ProducerRecord, TopicPartition,
 };
 use ottla_sql::TopicInfo;

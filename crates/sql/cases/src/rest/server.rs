@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 
 pub(super) const SERVICE_ID: &str = "default_";
 /// How long the process may take to delete its data before it is killed.

@@ -6,10 +6,10 @@ use ottla_cli::args::Options;
 use ottla_cli::connect::{admin_config, client_builder, connect_with_retry, describe_servers};
 use ottla_cli::session::Session;
 use ottla_cli::{local_registry, schema_registry};
-use ottla_client::ClientKind;
-use ottla_client::cluster::AutoCreate;
+use ottla_client_core::ClientKind;
+use ottla_client_core::cluster::AutoCreate;
 use ottla_record_tools::formats::{PartFormat, json_converter};
-use ottla_serdes::internal::Notices;
+use ottla_serdes_core::Notices;
 use ottla_sql::{Engine, Properties, Source, check_property, session_property};
 use ottla_sql_formats::{HttpRegistry, SchemaRegistry};
 use ottla_sql_language::ast::{Identifier, Listing, Query, SourceKind, Statement};
@@ -51,7 +51,7 @@ impl DirectBackend {
             .parsed::<std::num::NonZeroU32>("max-memory")?
             .map_or(MAX_MEMORY_MB, u32::from);
         let formats = PartFormat::from_options(options)?;
-        let config = admin_config(session, options, None)?;
+        let config = admin_config(session, options.connection(), None)?;
         let registry = match schema_registry::find(session, options, &Default::default())? {
             // Auto-detect the registry even when piped: topics with schemas need it.
             None => local_registry::find(session, options).await,
@@ -63,12 +63,11 @@ impl DirectBackend {
             .map(|registry| Arc::new(HttpRegistry::from(registry)) as Arc<dyn SchemaRegistry>);
         let reader_config = consumer_config(client_builder(
             session,
-            options,
+            options.connection(),
             ClientKind::Consumer,
-            ["command-config"],
         )?)?;
 
-        let admin: ottla_client::Admin = connect_with_retry(session, &config).await?;
+        let admin: ottla_client_core::Admin = connect_with_retry(session, &config).await?;
         let consumer = connect_with_retry(session, &reader_config).await?;
         let _notices = session.report_lost_brokers(admin.cluster());
         let mut topics = Topics::new(

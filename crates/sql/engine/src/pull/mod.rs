@@ -14,7 +14,7 @@ use ottla_sql_language::ast::{ComparisonOperator, ExprKind, Query};
 use ottla_sql_language::{
     Column, LogicalSchema, Name, Row, SqlError, SqlResult, Value, is_window_bound, quoted,
 };
-use ottla_streams::{Entry, Store, StoreReader, StreamsError};
+use ottla_streams_core::{Entry, Store, StoreReader, StreamsError};
 
 use self::access::{ALL_WINDOW_STARTS, Access, AccessPlanner};
 use crate::analysis::scope::column_name;

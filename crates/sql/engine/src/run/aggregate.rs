@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ottla_sql_language::Row;
-use ottla_streams::{BoxError, Hopping, Sessions};
+use ottla_streams_core::{BoxError, Hopping, Sessions};
 
 use super::data::{Key, Values};
 use super::flow::{Flow, repartition_through};

@@ -3,8 +3,7 @@
 
 use std::ops::RangeInclusive;
 
-use ottla_sql_formats::Format;
-use ottla_sql_formats::internal::rescale_exact;
+use ottla_sql_formats::{Format, rescale_exact};
 use ottla_sql_language::{SqlType, Value};
 
 /// The epoch days of years -9999 to 9999.

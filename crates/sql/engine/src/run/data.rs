@@ -1,7 +1,7 @@
 //! The key and row types that flow through the Streams topology.
 
 use ottla_sql_language::{Row, Value};
-use ottla_streams::{Data, Windowed};
+use ottla_streams_core::{Data, Windowed};
 
 /// The columns of a key, and its window's start and end.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]

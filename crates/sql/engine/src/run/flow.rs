@@ -1,6 +1,6 @@
 //! The data flow between steps: a stream, a table or a windowed table.
 
-use ottla_streams::{Stream, Table, Windowed};
+use ottla_streams_core::{Stream, Table, Windowed};
 
 use super::data::{Key, Values};
 use super::records;

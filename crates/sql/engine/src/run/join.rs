@@ -3,7 +3,7 @@
 use ottla_sql_functions::Meter;
 use ottla_sql_language::Value;
 use ottla_sql_language::ast::JoinKind;
-use ottla_streams::Within;
+use ottla_streams_core::Within;
 
 use super::data::{Key, Values};
 use super::flow::{Flow, with_formats};

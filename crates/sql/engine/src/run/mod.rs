@@ -17,7 +17,7 @@ use std::sync::Arc;
 use ottla_sql_functions::Meter;
 use ottla_sql_language::ast::SourceKind;
 use ottla_sql_language::{Name, Row, Value};
-use ottla_streams::{Topic, Topology};
+use ottla_streams_core::{Topic, Topology};
 
 use self::data::{Key, Values};
 use self::flow::{Flow, Rows, repartition_through};

@@ -2,7 +2,7 @@
 
 use ottla_sql_formats::{Format, Part};
 use ottla_sql_language::ast::SourceKind;
-use ottla_streams::{RecordContext, Topic, Topology};
+use ottla_streams_core::{RecordContext, Topic, Topology};
 
 use super::data::{Key, Values};
 use super::flow::Rows;

@@ -7,7 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use ottla_sql_formats::{Format as SqlFormat, RecordError, Serde};
 use ottla_sql_functions::{has_decimals, rescale_to_type};
 use ottla_sql_language::{Column, Row, Value};
-use ottla_streams::{BoxError, Format, Store, Unavailable, Windowed};
+use ottla_streams_core::{BoxError, Format, Store, Unavailable, Windowed};
 
 use super::data::{Key, Values};
 use super::{capacity, state_cache};

@@ -7,7 +7,7 @@ use std::time::Instant;
 use ottla_sql_functions::{Aggregate, Failure, Meter, OverBudget, TableFunction};
 use ottla_sql_language::ast::Expr;
 use ottla_sql_language::{Name, Namespace, Row, Value};
-use ottla_streams::{BoxError, RecordContext};
+use ottla_streams_core::{BoxError, RecordContext};
 use ottla_wire::protocol::batch::RecordHeader;
 
 use super::capacity;

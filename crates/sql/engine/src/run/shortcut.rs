@@ -12,8 +12,7 @@ use std::cell::RefCell;
 use ottla_sql_formats::{Format as SqlFormat, RowBuffer, Serde, Transcoder};
 use ottla_sql_functions::{CompiledExpr, Meter, OverBudget};
 use ottla_sql_language::ast::{Expr, ExprKind, SourceKind};
-use ottla_streams::internal::{FastPathContext, shortcut};
-use ottla_streams::{BoxError, Format, Topology};
+use ottla_streams_core::{BoxError, FastPathContext, Format, Topology, shortcut};
 
 use super::data::Key;
 use super::rows::ColumnAppender;

@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 use ottla_sql_functions::row_bytes;
 use ottla_sql_language::Column;
-use ottla_streams::{BoxError, Format};
-use ottla_wire::internal::sync::Mutex;
+use ottla_streams_core::{BoxError, Format};
+use parking_lot::Mutex;
 
 use super::data::Values;
 

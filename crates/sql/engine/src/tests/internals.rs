@@ -1,7 +1,7 @@
 //! Tests of query internals: partitioning, and the formats of stores and internal topics.
 
 use ottla_sql_language::ast::Statement;
-use ottla_streams::RawRecord;
+use ottla_streams_core::RawRecord;
 
 use super::rig::{QueryRun, TestEngine};
 

@@ -1,7 +1,7 @@
 //! Tests of the output of persistent, push and one-off queries.
 
 use ottla_sql_language::ast::Statement;
-use ottla_streams::{RawRecord, StreamsError};
+use ottla_streams_core::{RawRecord, StreamsError};
 
 use super::rig::TestEngine;
 use crate::IncidentKind;

@@ -1,7 +1,7 @@
 //! Tests of behavior that ksqlDB users have reported as surprising. Windows have size 10 and grace
 //! period 5.
 
-use ottla_streams::RawRecord;
+use ottla_streams_core::RawRecord;
 
 use super::rig::TestEngine;
 

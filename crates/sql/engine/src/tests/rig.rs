@@ -8,8 +8,8 @@ use ottla_sql_formats::{
 };
 use ottla_sql_language::SqlResult;
 use ottla_sql_language::ast::{Query, SourceKind, Statement};
-use ottla_streams::{Bytes, RawRecord, TestDriver};
-use ottla_wire::internal::sync::Mutex;
+use ottla_streams_core::{Bytes, RawRecord, TestDriver};
+use parking_lot::Mutex;
 
 use crate::processing_log::row_text;
 use crate::{

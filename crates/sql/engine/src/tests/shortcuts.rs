@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_sql_functions::Budget;
-use ottla_streams::{Bytes, Counters, RawRecord, RecordHeader, TestDriver};
+use ottla_streams_core::{Bytes, Counters, RawRecord, RecordHeader, TestDriver};
 use ottla_wire::common::random::Random;
 
 use super::rig::{TestEngine, capturing_log};

@@ -10,7 +10,7 @@ use ottla_data::json::DIALECT;
 use ottla_java::json::{self, Dialect};
 use ottla_schema::protobuf::outline::resolve_message_types;
 use ottla_schema::{CodecOptions, Schema, SchemaType};
-use ottla_serdes::internal::{
+use ottla_serdes_core::{
     Decoded, Framed, Notices, Part, RecordReader, SchemaId, unknown_fields_notice,
 };
 use ottla_wire::protocol::batch::RecordHeader;

@@ -12,7 +12,7 @@ mod shape;
 use std::sync::Arc;
 
 use ottla_java::json::Json;
-use ottla_serdes::internal::Part;
+use ottla_serdes_core::Part;
 use ottla_sql_language::{Column, SqlError, SqlResult, SqlType};
 use ottla_wire::protocol::batch::RecordHeader;
 

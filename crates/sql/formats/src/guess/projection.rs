@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use ottla_data::json::{DIALECT, decode_text};
 use ottla_java::json::{Json, Parser};
-use ottla_serdes::internal::Part;
+use ottla_serdes_core::Part;
 use ottla_sql_language::times::parse_count;
 use ottla_sql_language::{Entries, SqlType, Value, is_system_column};
 use ottla_wire::protocol::batch::RecordHeader;

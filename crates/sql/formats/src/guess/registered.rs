@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ottla_java::json::Json;
 use ottla_schema::SchemaType;
-use ottla_serdes::internal::Part;
+use ottla_serdes_core::Part;
 use ottla_sql_language::SqlType;
 use ottla_wire::protocol::batch::RecordHeader;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use ottla_java::json::Json;
-use ottla_serdes::internal::Part;
+use ottla_serdes_core::Part;
 use ottla_sql_language::{Column, Namespace, SqlType, is_system_column};
 use ottla_wire::protocol::batch::RecordHeader;
 

@@ -7,7 +7,7 @@ use std::fmt::{self, Display};
 use ottla_java::decimal::long_value;
 use ottla_java::json::{Json, Members, is_integer};
 use ottla_sql_language::{Entries, Field, SqlType, Value};
-use ottla_wire::internal::java::number::parse_double;
+use ottla_wire::common::java::number::parse_double;
 
 use crate::decimals;
 use crate::layout::{from_base64, iso_time, java_map, time};

@@ -3,7 +3,7 @@
 use ottla_data::registry::{self, Options};
 use ottla_data::{Field, Schema, Type};
 use ottla_schema::{SchemaType, Strictness};
-use ottla_serdes::internal::SchemaText;
+use ottla_serdes_core::SchemaText;
 use ottla_sql_language::{Column, SqlError, SqlResult, SqlType};
 
 use crate::format::{AVRO_NAMESPACE, Format, FormatSpec, property};

@@ -5,10 +5,11 @@ use std::sync::{Arc, OnceLock};
 
 use ottla_schema::protobuf::outline::has_message;
 use ottla_schema::{SchemaType, limits};
-use ottla_serdes::SerdesError;
-use ottla_serdes::internal::{Cache, Framed, Part, SchemaId, SchemaText, WriterSchemaCache};
+use ottla_serdes_core::{
+    Cache, Framed, Part, SchemaId, SchemaText, SerdesError, WriterSchemaCache,
+};
 use ottla_sql_language::{Column, Row, SqlError, SqlResult, SqlType, Value};
-use ottla_wire::internal::sync::RwLock;
+use parking_lot::RwLock;
 
 use super::from_columns::{
     generate_schema, is_bare_message, message_name, options_of, root_type, unregistered_schema,

@@ -7,7 +7,7 @@ use ottla_data::registry::{self, Options, ValueCodec};
 use ottla_data::{SchemaRef, Value};
 use ottla_schema::protobuf::outline::has_message;
 use ottla_schema::{CodecOptions, SchemaType};
-use ottla_serdes::internal::Frame;
+use ottla_serdes_core::Frame;
 
 use crate::error::RecordError;
 use crate::registry::{SchemaRegistry, StoredSchema};

@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::{OnceLock, mpsc};
 
-use ottla_serdes::SerdesError;
-use ottla_serdes::internal::{
+use ottla_serdes_core::{
     BoxedFuture, IdLocation, NoWriteRules, Notices, RegisteredSchema, Registry, RegistryConfig,
-    SchemaId, SchemaText, URL, Version, registry_properties, warn_about_other_topic,
+    SchemaId, SchemaText, SerdesError, URL, Version, registry_properties, warn_about_other_topic,
     warn_about_read_rules,
 };
 use tokio::runtime::{Builder, Handle, RuntimeFlavor};

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use ottla_schema::{Dependency, Strictness};
-use ottla_serdes::internal::{Notices, SchemaId, SchemaText};
-use ottla_wire::internal::sync::Mutex;
+use ottla_serdes_core::{Notices, SchemaId, SchemaText};
+use parking_lot::Mutex;
 
 use super::model::{SchemaRegistry, StoredSchema};
 use crate::error::RegistryError;

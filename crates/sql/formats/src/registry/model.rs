@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ottla_schema::{Dependency, SchemaError, Strictness};
-use ottla_serdes::internal::{Part, SchemaId, SchemaText};
+use ottla_serdes_core::{Part, SchemaId, SchemaText};
 
 use crate::error::RegistryError;
 

@@ -1,7 +1,7 @@
 //! Tests that a record of a changed schema is read, or stops its reader, and is never skipped.
 
 use ottla_schema::{CodecOptions, Strictness};
-use ottla_serdes::internal::Frame;
+use ottla_serdes_core::Frame;
 use ottla_sql_language::{Field, SqlType};
 
 use super::registered::text;

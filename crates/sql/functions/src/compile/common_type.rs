@@ -2,7 +2,7 @@
 
 use ottla_sql_language::ast::ExprKind;
 use ottla_sql_language::{Field, SqlError, SqlResult, SqlType, Value};
-use ottla_wire::internal::java::trim;
+use ottla_wire::common::java::trim;
 
 use super::node::Node;
 use crate::cast::{self, Mode};

@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 
 use bigdecimal::{BigDecimal, RoundingMode, Signed};
 use ottla_sql_language::{MAX_PRECISION, Value};
-use ottla_wire::internal::java::trim;
+use ottla_wire::common::java::trim;
 
 use crate::arguments::Arguments;
 use crate::failure::{Failure, Outcome, fail};

@@ -1,7 +1,7 @@
 //! Regular expression functions, using Java's regex syntax.
 
 use ottla_sql_language::Value;
-use ottla_wire::internal::java::regex::{MissingGroup, Regex, RegexMatch};
+use ottla_wire::common::java::regex::{MissingGroup, Regex, RegexMatch};
 
 use crate::arguments::Arguments;
 use crate::cache::Cache;

@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use bytes::Bytes;
 use ottla_sql_language::{SqlType, Value};
-use ottla_wire::internal::java::trim;
+use ottla_wire::common::java::trim;
 use regex::Regex;
 
 use crate::arguments::{Arguments, int_from_usize};

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use ottla_sql_language::{SqlError, SqlResult, Value};
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 
 use super::Context;
 use crate::expression::Expr;

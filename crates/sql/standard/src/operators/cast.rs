@@ -10,7 +10,7 @@ use ottla_sql_language::ast::ExprKind;
 use ottla_sql_language::standard::CastType;
 use ottla_sql_language::times::{DAY_US, parse_instant, time_of_day, time_value, timestamp_value};
 use ottla_sql_language::{Name, SqlError, SqlResult, SqlType, Value, double_text};
-use ottla_wire::internal::java::{number, trim};
+use ottla_wire::common::java::{number, trim};
 
 use super::decimals::{self, ANY_DECIMAL, exact, nearest_integer};
 use super::epoch_times::as_epoch_count;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ottla_java::decimal;
 use ottla_sql_language::{Name, Value};
-use ottla_wire::internal::java::trim;
+use ottla_wire::common::java::trim;
 
 use super::decimals;
 use super::epoch_times::as_epoch_count;

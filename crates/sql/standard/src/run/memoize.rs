@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 use rusqlite::functions::Context;
 use rusqlite::types::{Value as Stored, ValueRef};
 

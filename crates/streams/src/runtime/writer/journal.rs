@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::ops::Range;
 
-use ottla_client::ProducerRecord;
+use ottla_client_core::ProducerRecord;
 
 use crate::record::{Destination, Output, Outputs};
 use crate::runtime::status::TaskId;

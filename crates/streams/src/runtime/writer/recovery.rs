@@ -8,7 +8,7 @@
 
 use std::ops::Range;
 
-use ottla_client::ClientError;
+use ottla_client_core::ClientError;
 
 use super::journal::SendState;
 use super::{ProducerResult, Tasks, Writer};

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Failure, Usage};
-use ottla_client::admin::{AccessControlEntry, AclBindingFilter, ResourcePattern};
+use ottla_client_core::admin::{AccessControlEntry, AclBindingFilter, ResourcePattern};
 use ottla_security::acl::Resource;
 use ottla_wire::common::suggest;
 use ottla_wire::protocol::acls::{AclOperation, AclPermissionType, PatternType, ResourceType};

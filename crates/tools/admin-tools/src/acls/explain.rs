@@ -11,12 +11,12 @@ use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Usage};
 use ottla_cli::output::{Format, Tone, paint, print_json, printable};
 use ottla_cli::session::Session;
-use ottla_client::admin::{
+use ottla_client_core::admin::{
     AccessControlEntry, AclBinding, AclBindingFilter, Admin, ResourcePattern,
 };
-use ottla_client::internal::matches_networks;
+use ottla_client_core::matches_networks;
 use ottla_security::acl::{Acl, Authorizer, Decision, Resource, WILDCARD, host_text};
-use ottla_security::internal::why_cidr_never_matches;
+use ottla_security::network::why_cidr_never_matches;
 use ottla_security::principal::Principal;
 use ottla_wire::common::escape::shell_word;
 use ottla_wire::common::suggest;

@@ -18,12 +18,11 @@ use ottla_cli::output::{Elide, Format, Table, TableCell, Tone, print_json, print
 use ottla_cli::propagation::CommittedChanges;
 use ottla_cli::session::Session;
 use ottla_cli::tool::{Parser, Tool};
-use ottla_client::ClientError;
-use ottla_client::admin::{
+use ottla_client_core::admin::{
     AccessControlEntry, AclBinding, AclBindingFilter, Admin, ResourcePattern,
 };
-use ottla_client::internal::matches_networks;
-use ottla_security::internal::why_cidr_never_matches;
+use ottla_client_core::{ClientError, matches_networks};
+use ottla_security::network::why_cidr_never_matches;
 use ottla_wire::protocol::acls::{AclPermissionType, PatternType};
 use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::Value;
@@ -97,15 +96,21 @@ fn execute(session: &mut Session, options: &Options, action: Action) -> anyhow::
         Action::List => {
             let resources = entries::parse_resources(options)?;
             let principals = entries::parse_principals(options, "principal")?;
-            connect::with_admin(session, options, "describeAcls", async |session, admin| {
-                list(session, admin, &resources, &principals).await
-            })
+            connect::with_admin(
+                session,
+                options.connection(),
+                "describeAcls",
+                async |session, admin| list(session, admin, &resources, &principals).await,
+            )
         }
         Action::Explain => {
             let questions = explain::parse_queries(options)?;
-            connect::with_admin(session, options, "describeAcls", async |session, admin| {
-                explain::explain(session, admin, &questions).await
-            })
+            connect::with_admin(
+                session,
+                options.connection(),
+                "describeAcls",
+                async |session, admin| explain::explain(session, admin, &questions).await,
+            )
         }
         Action::Add => {
             let pattern_type = options::pattern_type(options)?;
@@ -124,12 +129,17 @@ fn execute(session: &mut Session, options: &Options, action: Action) -> anyhow::
                 return Err(Usage::new(text).into());
             }
 
-            connect::with_admin(session, options, "describeAcls", async |session, admin| {
-                if !session.compat() {
-                    check_networks(session, options, admin, &entries).await?;
-                }
-                add(session, admin, &entries, dry_run).await
-            })
+            connect::with_admin(
+                session,
+                options.connection(),
+                "describeAcls",
+                async |session, admin| {
+                    if !session.compat() {
+                        check_networks(session, options, admin, &entries).await?;
+                    }
+                    add(session, admin, &entries, dry_run).await
+                },
+            )
         }
         Action::Remove => {
             let entries = entries::entries(options)?;
@@ -140,12 +150,15 @@ fn execute(session: &mut Session, options: &Options, action: Action) -> anyhow::
                 || (session.is_script_on_terminal()
                     && session.has_console()
                     && !uses_non_kafka_options);
-            connect::with_admin(session, options, "deleteAcls", async |session, admin| {
-                match asks_as_kafka {
+            connect::with_admin(
+                session,
+                options.connection(),
+                "deleteAcls",
+                async |session, admin| match asks_as_kafka {
                     true => remove_as_kafka(session, admin, &entries, force).await,
                     false => remove(session, admin, &entries, force, dry_run).await,
-                }
-            })
+                },
+            )
         }
     }
 }

@@ -178,7 +178,7 @@ pub(super) fn parse_action(session: &Session, options: &Options) -> Result<Actio
 
     connect::require_servers_or(
         session,
-        options,
+        options.connection(),
         "One of --bootstrap-server or --bootstrap-controller must be specified",
     )?;
     options.conflict("explain", &["list", "add", "remove"])?;

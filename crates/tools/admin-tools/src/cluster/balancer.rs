@@ -9,7 +9,7 @@ use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Failure, Usage};
 use ottla_cli::output::{Elide, Format, Table, TableCell, number, print_json, printable, text};
 use ottla_cli::session::Session;
-use ottla_client::admin::{
+use ottla_client_core::admin::{
     Admin, AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType,
 };
 use serde_json::Value;

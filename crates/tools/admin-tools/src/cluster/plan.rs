@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_cli::brokers::RegisteredBrokers;
 use ottla_cli::exit::Failure;
 use ottla_cli::session::Session;
-use ottla_client::admin::{Admin, ConfigSource, PartitionReassignment};
+use ottla_client_core::admin::{Admin, ConfigSource, PartitionReassignment};
 use ottla_wire::common::topic_partition::TopicPartition;
 
 use super::throttles::{self, Throttles};

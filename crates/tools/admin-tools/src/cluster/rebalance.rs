@@ -30,7 +30,7 @@ use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
 use ottla_cli::signals::Signals;
 use ottla_cli::time;
-use ottla_client::admin::{Admin, ElectionType};
+use ottla_client_core::admin::{Admin, ElectionType};
 use ottla_wire::common::pattern::Pattern;
 
 use super::resize::RESUME_HINT;

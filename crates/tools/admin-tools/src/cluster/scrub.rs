@@ -7,8 +7,9 @@ use std::time::Duration;
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::output::{Format, Table, TableCell, number, print_json, printable};
 use ottla_cli::session::Session;
-use ottla_client::admin::Admin;
-use ottla_log::internal::damage::report::{self, DamageReport};
+use ottla_client_core::admin::Admin;
+use ottla_log::storage::damage::report;
+use ottla_log::storage::damage::report::DamageReport;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::{
     AlterReplicaLogDirsRequest, DescribeLogDirsRequest, DescribeLogDirsResponse,

@@ -15,8 +15,8 @@ use ottla_balance::throttle_markers::{
 use ottla_cli::brokers::{RegisteredBrokers, down};
 use ottla_cli::exit::Failure;
 use ottla_cli::session::Session;
-use ottla_client::ClientError;
-use ottla_client::admin::{
+use ottla_client_core::ClientError;
+use ottla_client_core::admin::{
     Admin, AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType, ConfigSource,
     TopicPartitionReplica,
 };

@@ -5,9 +5,7 @@ use std::io::Write;
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
-use ottla_client::ClientError;
-use ottla_client::admin::Admin;
-use ottla_wire::protocol::error_code::LaterErrorCode;
+use ottla_client_core::admin::Admin;
 use serde_json::json;
 
 use crate::feature_levels::require_controller_unregistration;
@@ -50,10 +48,7 @@ pub(super) async fn run(
             return Err(Failure::new(format!("controller {id} is not registered")).into());
         }
     } else if session.confirm(&format!("Unregister controller {id}?"), false)? {
-        admin
-            .unregister_controller(id)
-            .await
-            .map_err(add_exception_name)?;
+        admin.unregister_controller(id).await?;
     } else {
         return Ok(Exit::FAILURE);
     }
@@ -68,18 +63,4 @@ pub(super) async fn run(
     }
 
     Ok(Exit::SUCCESS)
-}
-
-/// Adds Kafka's exception name for an unknown id. The client keeps only the text of newer errors.
-fn add_exception_name(error: ClientError) -> anyhow::Error {
-    let text = error.to_string();
-    if !text.contains("is not currently registered") {
-        return error.into();
-    }
-    Failure::new(text)
-        .with_java_exception(format!(
-            "org.apache.kafka.common.errors.{}",
-            LaterErrorCode::ControllerIdNotRegistered.exception()
-        ))
-        .into()
 }

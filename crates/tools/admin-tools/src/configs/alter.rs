@@ -6,15 +6,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 
 use ottla_cli::exit::{Exit, Failure};
+use ottla_cli::java_exception::CausedBy;
 use ottla_cli::outcome::Outcome;
-use ottla_cli::propagation;
 use ottla_cli::session::Session;
-use ottla_cli::{brokers, java_exception};
-use ottla_client::ClientError;
-use ottla_client::admin::{
+use ottla_cli::{brokers, java_exception, propagation};
+use ottla_client_core::ClientError;
+use ottla_client_core::admin::{
     Admin, AlterConfigOp, AlterConfigOpType, ConfigEntry, ConfigResource, ConfigResourceType,
 };
-use ottla_log::internal::unapplied;
+use ottla_log::unapplied;
 use ottla_wire::common::suggest;
 use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::{Map, Value, json};

@@ -2,8 +2,8 @@
 //! and only log the problem when the first record is rejected.
 
 use ottla_cli::session::Session;
-use ottla_client::ClientError;
-use ottla_client::admin::{Admin, ConfigEntry, ConfigResource, ConfigResourceType};
+use ottla_client_core::ClientError;
+use ottla_client_core::admin::{Admin, ConfigEntry, ConfigResource, ConfigResourceType};
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::changes::Changes;

@@ -8,8 +8,8 @@ use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::output::{Elide, Format, TableCell, Tone, paint, print_json, printable, text};
 use ottla_cli::session::Session;
 use ottla_cli::{java_exception, select};
-use ottla_client::ClientError;
-use ottla_client::admin::{
+use ottla_client_core::ClientError;
+use ottla_client_core::admin::{
     Admin, ConfigEntry, ConfigResource, ConfigResourceType, ConfigSource, ListGroupsFilter,
 };
 use ottla_log::metadata::config::{documentation, synonyms};
@@ -473,7 +473,7 @@ fn row(type_: EntityType, entry: &ConfigEntry) -> Row {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_client::admin::{ConfigSynonym, ConfigType};
+    use ottla_client_core::admin::{ConfigSynonym, ConfigType};
 
     fn entry(
         name: &str,

@@ -1,6 +1,6 @@
 //! The entity types of `kafka-configs`.
 
-use ottla_client::admin::ConfigResourceType;
+use ottla_client_core::admin::ConfigResourceType;
 
 /// A value of `--entity-type`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

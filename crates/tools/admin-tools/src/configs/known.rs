@@ -3,8 +3,8 @@
 //! A newer cluster may know more configs, and a broker accepts configs of plugins under any name,
 //! so the cluster makes the final decision.
 
-use ottla_log::internal::settings;
 use ottla_log::metadata::config::{self, ConfigDef, ConfigType, Definition};
+use ottla_log::settings;
 
 use super::entity::EntityType;
 

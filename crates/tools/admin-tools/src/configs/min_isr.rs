@@ -2,7 +2,7 @@
 //! replicas (KIP-966) of a partition that has no leader.
 
 use ottla_cli::session::Session;
-use ottla_client::admin::Admin;
+use ottla_client_core::admin::Admin;
 
 use super::changes::Changes;
 

@@ -87,7 +87,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 }
 
 fn execute(session: &mut Session, options: &Options, request: &Request) -> anyhow::Result<Exit> {
-    let config = connect::admin_config(session, options, None)?;
+    let config = connect::admin_config(session, options.connection(), None)?;
     let is_quota = request.type_().resource_type().is_none();
     let changes = match request.action {
         Action::Alter => Changes::read(session, options, request.type_())?,

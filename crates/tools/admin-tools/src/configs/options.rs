@@ -316,7 +316,7 @@ fn parse_entity_types(session: &Session, options: &Options) -> anyhow::Result<Ve
 }
 
 fn check_connection(session: &Session, options: &Options) -> anyhow::Result<()> {
-    if options.has("bootstrap-controller") || connect::has_servers(session, options) {
+    if options.has("bootstrap-controller") || connect::has_servers(session, options.connection()) {
         return Ok(());
     }
     Err(arg_error(

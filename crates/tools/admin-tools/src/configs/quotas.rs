@@ -10,14 +10,14 @@ use ottla_cli::java_exception;
 use ottla_cli::outcome::Outcome;
 use ottla_cli::output::{Format, print_json, text};
 use ottla_cli::session::Session;
-use ottla_client::admin::{
+use ottla_client_core::admin::{
     Admin, ClientQuotaAlteration, ClientQuotaEntity, ClientQuotaFilter, ClientQuotaMatch,
     ScramCredentialInfo, UserScramCredentialAlteration,
 };
-use ottla_client::{ApiError, ClientError};
+use ottla_client_core::{ApiError, ClientError};
+use ottla_wire::common::java::number as java_number;
 use ottla_wire::common::scram::Mechanism;
 use ottla_wire::common::{java_hash, suggest};
-use ottla_wire::internal::java::number as java_number;
 use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::{Map, Value, json};
 

@@ -7,8 +7,8 @@ use ottla_cli::args::Options;
 use ottla_cli::exit::Failure;
 use ottla_cli::session::Session;
 use ottla_cli::{java_exception, secret};
-use ottla_client::ApiError;
-use ottla_client::admin::UserScramCredentialAlteration;
+use ottla_client_core::ApiError;
+use ottla_client_core::admin::UserScramCredentialAlteration;
 use ottla_wire::common::scram::Mechanism;
 use ottla_wire::protocol::error_code::ErrorCode;
 

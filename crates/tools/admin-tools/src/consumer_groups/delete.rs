@@ -3,7 +3,7 @@
 use ottla_cli::args::Options;
 use ottla_cli::exit::Exit;
 use ottla_cli::session::Session;
-use ottla_client::admin::Admin;
+use ottla_client_core::admin::Admin;
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use crate::group_tools::behavior::Behavior;

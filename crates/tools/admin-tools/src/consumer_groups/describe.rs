@@ -9,7 +9,7 @@ use ottla_cli::args::Options;
 use ottla_cli::exit::Exit;
 use ottla_cli::output::Format;
 use ottla_cli::session::Session;
-use ottla_client::admin::{Admin, ConsumerGroupDescription};
+use ottla_client_core::admin::{Admin, ConsumerGroupDescription};
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::report::{print_lag, print_members, print_states};

@@ -13,9 +13,9 @@ use ottla_cli::exit::{Exit, Usage, is_broken_pipe, one_line};
 use ottla_cli::output::printable;
 use ottla_cli::session::Session;
 use ottla_cli::time;
-use ottla_client::admin::Admin;
-use ottla_client::internal::lag::Position;
-use ottla_client::internal::with_latency_allowance;
+use ottla_client_core::admin::Admin;
+use ottla_client_core::lag::Position;
+use ottla_client_core::with_latency_allowance;
 use ottla_wire::common::topic_partition::TopicPartition;
 use tokio::time::{Instant, sleep_until, timeout_at};
 

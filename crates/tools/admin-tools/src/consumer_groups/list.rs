@@ -3,7 +3,7 @@
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Usage};
 use ottla_cli::session::Session;
-use ottla_client::admin::{Admin, GroupType, ListGroupsFilter};
+use ottla_client_core::admin::{Admin, GroupType, ListGroupsFilter};
 
 use super::rows;
 use crate::group_tools::behavior::Behavior;

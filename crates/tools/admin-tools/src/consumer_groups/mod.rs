@@ -25,7 +25,7 @@ use ottla_cli::exit::{Exit, Usage};
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
 use ottla_cli::tool::{Parser, Tool};
-use ottla_client::admin::Admin;
+use ottla_client_core::admin::Admin;
 use serde_json::json;
 
 use super::group_tools::behavior::Behavior;

@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use ottla_cli::args::Options;
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
-use ottla_client::admin::GroupState;
+use ottla_client_core::admin::GroupState;
 
 use super::rows::{self, GroupMembers, GroupOffsets};
 use super::selection::STATUS_FLAGS;

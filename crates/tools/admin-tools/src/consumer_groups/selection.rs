@@ -11,8 +11,8 @@ use ottla_cli::exit::Failure;
 use ottla_cli::java_exception;
 use ottla_cli::output::Format;
 use ottla_cli::session::Session;
-use ottla_client::ClientError;
-use ottla_client::admin::{Admin, ConsumerGroupDescription};
+use ottla_client_core::ClientError;
+use ottla_client_core::admin::{Admin, ConsumerGroupDescription};
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;
 

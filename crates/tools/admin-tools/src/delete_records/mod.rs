@@ -18,9 +18,9 @@ use ottla_cli::output::{Elide, Format, Table, TableCell, Tone, number, print_jso
 use ottla_cli::session::{Session, runtime};
 use ottla_cli::tool::{Parser, Tool};
 use ottla_cli::{connect, java_exception};
-use ottla_client::ClientError;
-use ottla_client::admin::{Admin, Results};
-use ottla_client::conn::RequestError;
+use ottla_client_core::ClientError;
+use ottla_client_core::admin::{Admin, Results};
+use ottla_client_core::conn::RequestError;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::{Value, json};
@@ -96,7 +96,7 @@ fn command() -> Command {
 }
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
-    connect::require_servers(session, options)?;
+    connect::require_servers(session, options.connection())?;
     if session.compat() {
         if let Some(ottla_only_flag) = [
             "topic",
@@ -124,7 +124,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 
 fn execute(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let request = Request::read(session, options)?;
-    let config = connect::admin_config(session, options, None)?;
+    let config = connect::admin_config(session, options.connection(), None)?;
     let servers = connect::describe_servers(&config);
     runtime()?.block_on(async {
         let admin = match connect::admin(session, &config, "deleteRecords(api=METADATA)").await {

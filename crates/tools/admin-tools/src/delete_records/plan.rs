@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_cli::exit::{Exit, Failure};
+use ottla_cli::java_exception::CausedBy;
 use ottla_cli::select;
 use ottla_cli::session::Session;
-use ottla_client::ClientError;
-use ottla_client::admin::{Admin, ConfigEntry, ConfigResource, IsolationLevel, OffsetSpec};
+use ottla_client_core::ClientError;
+use ottla_client_core::admin::{Admin, ConfigEntry, ConfigResource, IsolationLevel, OffsetSpec};
 use ottla_wire::common::escape::shell_word;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;

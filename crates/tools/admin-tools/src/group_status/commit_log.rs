@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use bytes::Buf;
-use ottla_client::ConsumerRecord;
-use ottla_client::admin::{Admin, IsolationLevel};
-use ottla_client::internal::lag::Scanner;
+use ottla_client_core::ConsumerRecord;
+use ottla_client_core::admin::{Admin, IsolationLevel};
+use ottla_client_core::lag::Scanner;
+use ottla_wire::common::java::hash::hash_code;
 use ottla_wire::common::topic_name::CONSUMER_OFFSETS;
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::java::hash::hash_code;
 
 use super::commits::{CommitTimes, MIN_COMMITS_FOR_INTERVAL};
 use super::group::GroupStatus;

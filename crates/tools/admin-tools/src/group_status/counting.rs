@@ -8,8 +8,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use ottla_client::admin::{Admin, IsolationLevel};
-use ottla_client::internal::lag::{Fetcher, NextRecord};
+use ottla_client_core::admin::{Admin, IsolationLevel};
+use ottla_client_core::lag::{Fetcher, NextRecord};
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::batch::Batches;
 use ottla_wire::protocol::messages::fetch_request::FetchPartition;

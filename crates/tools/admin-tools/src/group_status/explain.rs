@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use ottla_cli::output::{Tone, or_dash};
-use ottla_client::admin::GroupState;
-use ottla_client::internal::lag::{NextRecord, Position};
+use ottla_client_core::admin::GroupState;
+use ottla_client_core::lag::{NextRecord, Position};
 use serde::Serialize;
 use serde_json::{Value, json};
 

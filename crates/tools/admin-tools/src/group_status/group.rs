@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use ottla_client::admin::{ConsumerGroupDescription, GroupState, GroupType};
-use ottla_client::internal::lag::{LogOffsets, Position};
+use ottla_client_core::admin::{ConsumerGroupDescription, GroupState, GroupType};
+use ottla_client_core::lag::{LogOffsets, Position};
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::topic_partition::TopicPartition;
 

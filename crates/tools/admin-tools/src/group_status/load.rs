@@ -3,13 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_client::ClientError;
-use ottla_client::admin::{
+use ottla_client_core::admin::{
     Admin, GroupState, GroupType, IsolationLevel, ListGroupsFilter, ListedOffset, OffsetSpec,
     Results,
 };
-use ottla_client::internal::lag::{LogOffsets, Position};
-use ottla_client::internal::offsets_of_groups;
+use ottla_client_core::lag::{LogOffsets, Position};
+use ottla_client_core::{ClientError, offsets_of_groups};
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;
 

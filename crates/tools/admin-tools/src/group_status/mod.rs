@@ -33,7 +33,7 @@ pub use status::Status;
 pub use trend::Rates;
 pub use update::{DetailLevel, GroupSampler, LookupLimits, update};
 
-use ottla_client::admin::{Admin, ConsumerGroupDescription};
+use ottla_client_core::admin::{Admin, ConsumerGroupDescription};
 
 /// Returns the status of every group that consumes these topics, restricted to those topics.
 pub async fn load_for_topics(admin: &Admin, topics: &[String]) -> anyhow::Result<Vec<GroupStatus>> {

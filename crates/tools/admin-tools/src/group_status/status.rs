@@ -1,7 +1,7 @@
 //! The rules that decide a group's status.
 
-use ottla_client::admin::GroupType;
-use ottla_client::internal::lag::NextRecord;
+use ottla_client_core::admin::GroupType;
+use ottla_client_core::lag::NextRecord;
 use ottla_wire::common::topic_partition::TopicPartition;
 
 use super::commits::MIN_TIMEOUT_MS;

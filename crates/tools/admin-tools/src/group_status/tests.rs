@@ -1,8 +1,8 @@
 //! Tests for status and trend, on samples with a simulated clock.
 
 use ottla_cli::output::Tone;
-use ottla_client::admin::{GroupState, GroupType};
-use ottla_client::internal::lag::{LogOffsets, NextRecord, Position, UnreadRecord};
+use ottla_client_core::admin::{GroupState, GroupType};
+use ottla_client_core::lag::{LogOffsets, NextRecord, Position, UnreadRecord};
 use ottla_wire::common::topic_partition::TopicPartition;
 
 use super::{GroupStatus, Member, PartitionStatus, Status, duration_text};

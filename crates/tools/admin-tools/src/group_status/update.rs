@@ -4,10 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use ottla_client::ClientError;
-use ottla_client::admin::{Admin, GroupType, IsolationLevel, ListTransactionsFilter, OffsetSpec};
-use ottla_client::internal::lag::{NextRecord, Position, Scanner};
-use ottla_client::internal::with_latency_allowance;
+use ottla_client_core::admin::{
+    Admin, GroupType, IsolationLevel, ListTransactionsFilter, OffsetSpec,
+};
+use ottla_client_core::lag::{NextRecord, Position, Scanner};
+use ottla_client_core::{ClientError, with_latency_allowance};
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::topic_name::CONSUMER_OFFSETS;
 use ottla_wire::common::topic_partition::TopicPartition;

@@ -38,7 +38,7 @@ pub(crate) fn require_servers(
     behavior: Behavior,
     options: &Options,
 ) -> Result<(), Usage> {
-    if connect::has_servers(session, options) {
+    if connect::has_servers(session, options.connection()) {
         return Ok(());
     }
 

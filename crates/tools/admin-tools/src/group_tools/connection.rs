@@ -5,8 +5,8 @@ use ottla_cli::connect;
 use ottla_cli::exit::Exit;
 use ottla_cli::java_exception::{self, KafkaFailure};
 use ottla_cli::session::{Session, runtime};
-use ottla_client::admin::Admin;
-use ottla_client::{ClientConfig, ClientError};
+use ottla_client_core::admin::Admin;
+use ottla_client_core::{ClientConfig, ClientError};
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::behavior::Behavior;
@@ -25,7 +25,7 @@ pub(crate) fn with_admin(
     action: impl AsyncFnOnce(&mut Session, &Admin, &str) -> anyhow::Result<Exit>,
 ) -> anyhow::Result<Exit> {
     let timeout_ms = options.parsed("timeout")?.unwrap_or(TIMEOUT_MS);
-    let config = connect::admin_config(session, options, Some(timeout_ms))?;
+    let config = connect::admin_config(session, options.connection(), Some(timeout_ms))?;
     let servers = connect::describe_servers(&config);
 
     let runtime = runtime()?;

@@ -13,8 +13,8 @@ use ottla_cli::output::{
     Elide, Format, Table, TableCell, Tone, max_width, number, or_dash, pad, print_json, text,
 };
 use ottla_cli::session::Session;
-use ottla_client::ClientError;
-use ottla_client::admin::{Admin, Results};
+use ottla_client_core::ClientError;
+use ottla_client_core::admin::{Admin, Results};
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::{Value, json};

@@ -11,8 +11,8 @@ use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::java_exception::exception;
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
-use ottla_client::ClientError;
-use ottla_client::admin::Admin;
+use ottla_client_core::ClientError;
+use ottla_client_core::admin::Admin;
 use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::json;
 

@@ -5,9 +5,10 @@ use std::io::Write;
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Failure, Usage};
 use ottla_cli::java_exception;
+use ottla_cli::java_exception::CausedBy;
 use ottla_cli::output::{Elide, Format, Table, TableCell, Tone, max_width, pad, print_json, text};
 use ottla_cli::session::Session;
-use ottla_client::admin::{Admin, GroupState, GroupType, ListGroupsFilter};
+use ottla_client_core::admin::{Admin, GroupState, GroupType, ListGroupsFilter};
 use serde::Serialize;
 
 use super::Kind;

@@ -24,9 +24,10 @@ use ottla_cli::args::Options;
 use ottla_cli::connect::ConnectError;
 use ottla_cli::exit::{Exit, Failure, Usage, is_broken_pipe};
 use ottla_cli::java_exception;
+use ottla_cli::java_exception::CausedBy;
 use ottla_cli::session::Session;
-use ottla_client::ClientError;
-use ottla_client::admin::{
+use ottla_client_core::ClientError;
+use ottla_client_core::admin::{
     Admin, ConsumerGroupDescription, GroupState, GroupType, ListGroupsFilter, Results,
 };
 use ottla_wire::common::pattern::Pattern;

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use anyhow::Context;
 use ottla_cli::args::Options;
 use ottla_cli::exit::Failure;
-use ottla_client::ClientError;
-use ottla_client::admin::{Admin, OffsetAndMetadata, Results};
+use ottla_client_core::ClientError;
+use ottla_client_core::admin::{Admin, OffsetAndMetadata, Results};
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;
 

@@ -9,8 +9,10 @@ use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Failure, Usage};
 use ottla_cli::session::Session;
 use ottla_cli::{java_exception, time};
-use ottla_client::ApiError;
-use ottla_client::admin::{Admin, IsolationLevel, ListGroupsFilter, OffsetAndMetadata, OffsetSpec};
+use ottla_client_core::ApiError;
+use ottla_client_core::admin::{
+    Admin, IsolationLevel, ListGroupsFilter, OffsetAndMetadata, OffsetSpec,
+};
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::suggest;
 use ottla_wire::common::topic_partition::TopicPartition;

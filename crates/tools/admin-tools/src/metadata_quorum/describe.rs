@@ -7,7 +7,7 @@ use ottla_cli::output::{
     Format, Table, TableCell, Tone, format_tab_table, number, print_json, text,
 };
 use ottla_cli::session::Session;
-use ottla_client::admin::{Admin, QuorumInfo, QuorumReplica};
+use ottla_client_core::admin::{Admin, QuorumInfo, QuorumReplica};
 use ottla_wire::common::clock::{Clock, SystemClock};
 use serde::Serialize;
 
@@ -333,7 +333,7 @@ pub(super) async fn status(session: &mut Session, admin: &Admin) -> anyhow::Resu
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_client::admin::QuorumListener;
+    use ottla_client_core::admin::QuorumListener;
     use ottla_wire::common::uuid::Uuid;
 
     fn replica(replica_id: i32, log_end_offset: i64, caught_up: Option<i64>) -> QuorumReplica {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use ottla_cli::exit::Failure;
 use ottla_cli::session::Session;
-use ottla_client::admin::{Admin, QuorumInfo, QuorumReplica};
+use ottla_client_core::admin::{Admin, QuorumInfo, QuorumReplica};
 
 /// A leader holds a fetch for up to 500 ms and may timestamp it again on responding. Only a fetch
 /// timestamp more than this after the first DescribeQuorum proves that the voter is alive.

@@ -103,7 +103,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     options.check_bootstrap_flags()?;
     connect::require_servers_or(
         session,
-        options,
+        options.connection(),
         "one of the arguments --bootstrap-server --bootstrap-controller is required",
     )?;
 
@@ -147,7 +147,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 
             connect::with_admin(
                 session,
-                options,
+                options.connection(),
                 call,
                 async |session, admin| match replication {
                     true => describe::replication(session, admin, human_readable).await,

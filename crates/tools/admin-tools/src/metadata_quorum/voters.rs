@@ -10,7 +10,7 @@ use ottla_cli::connect::{self, ConnectError};
 use ottla_cli::exit::{Exit, Failure, Usage};
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
-use ottla_client::admin::{Admin, QuorumInfo, QuorumListener, QuorumReplica};
+use ottla_client_core::admin::{Admin, QuorumInfo, QuorumListener, QuorumReplica};
 use ottla_wire::common::config_providers;
 use ottla_wire::common::uuid::Uuid;
 use serde_json::json;
@@ -183,7 +183,7 @@ pub(super) fn add(session: &mut Session, options: &Options) -> anyhow::Result<Ex
     }
 
     // Most of these are controller properties, so do not warn about unknown client properties.
-    let config = connect::admin_builder(session, options, properties)?
+    let config = connect::admin_builder(session, options.connection(), properties)?
         .build()
         .map_err(ConnectError::from)?;
     connect::with_client(session, &config, async |session, admin| {
@@ -217,7 +217,9 @@ fn choose_credentials(
     properties: &mut BTreeMap<String, String>,
 ) -> anyhow::Result<()> {
     const PROTOCOL: &str = "security.protocol";
-    if properties.contains_key(PROTOCOL) || options.client_properties()?.contains_key(PROTOCOL) {
+    if properties.contains_key(PROTOCOL)
+        || options.connection().properties()?.contains_key(PROTOCOL)
+    {
         return Ok(());
     }
 
@@ -395,7 +397,7 @@ pub(super) fn remove(
 
     connect::with_admin(
         session,
-        options,
+        options.connection(),
         "removeRaftVoter",
         async |session, admin| {
             if unregisters {

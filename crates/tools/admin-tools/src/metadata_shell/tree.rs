@@ -12,8 +12,8 @@ use ottla_log::metadata::image::{
     ControllerRegistration, DelegationToken, Endpoint, LeaderRecoveryState, MetadataImage,
     PartitionRegistration, Provenance, ScramCredential, TopicImage,
 };
+use ottla_wire::common::java::number as java_number;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::java::number as java_number;
 
 const FINALIZED: &str = "finalized_";
 const MECHANISMS: [(&str, i8); 2] = [("SCRAM-SHA-256", 1), ("SCRAM-SHA-512", 2)];

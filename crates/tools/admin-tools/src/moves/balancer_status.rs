@@ -1,8 +1,8 @@
 //! Fetches the balancer's status from the active controller.
 
 use ottla_balance::json::STATUS_TAG;
-use ottla_client::admin::Admin;
-use ottla_client::{ApiError, ClientError};
+use ottla_client_core::admin::Admin;
+use ottla_client_core::{ApiError, ClientError};
 use ottla_wire::protocol::codec::{TaggedField, TaggedFields};
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::{

@@ -6,7 +6,7 @@ use ottla_balance::Volume;
 use ottla_cli::brokers::RegisteredBrokers;
 use ottla_cli::exit::Failure;
 use ottla_cli::session::Session;
-use ottla_client::admin::{Admin, LogDirDescription};
+use ottla_client_core::admin::{Admin, LogDirDescription};
 use ottla_wire::common::topic_partition::TopicPartition;
 
 use super::Sizes;
@@ -158,7 +158,7 @@ fn capacity(directories: &BTreeMap<String, LogDirDescription>) -> (State, Option
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_client::admin::ReplicaInfo;
+    use ottla_client_core::admin::ReplicaInfo;
 
     fn capacity_of_dirs(directories: &[(i64, i64, bool)]) -> (State, Option<u64>) {
         let directory = |&(total, usable, is_cordoned): &(i64, i64, bool)| LogDirDescription {

@@ -15,8 +15,8 @@
 
 use ottla_cli::brokers::RegisteredBrokers;
 use ottla_cli::exit::Failure;
-use ottla_client::ClientError;
-use ottla_client::admin::Admin;
+use ottla_client_core::ClientError;
+use ottla_client_core::admin::Admin;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use indicatif::{HumanBytes, HumanDuration, ProgressBar, ProgressStyle};
 use ottla_cli::session::Session;
-use ottla_client::admin::TopicPartitionReplica;
+use ottla_client_core::admin::TopicPartitionReplica;
 use ottla_wire::common::topic_partition::TopicPartition;
 use tokio::time::Instant;
 

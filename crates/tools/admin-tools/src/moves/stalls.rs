@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_cli::session::Session;
-use ottla_client::admin::{Admin, ConfigResource};
+use ottla_client_core::admin::{Admin, ConfigResource};
 
 use super::summary::Move;
 

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ottla_client::ClientError;
-use ottla_client::admin::Admin;
+use ottla_client_core::ClientError;
+use ottla_client_core::admin::Admin;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;
 use tokio::time::{Instant, sleep};

@@ -13,7 +13,7 @@ use ottla_cli::output::{Format, print_json};
 use ottla_cli::select::{self, Candidate};
 use ottla_cli::session::Session;
 use ottla_cli::{java_exception, java_json};
-use ottla_client::admin::Admin;
+use ottla_client_core::admin::Admin;
 use ottla_wire::common::placement::{UsableBroker, place};
 use ottla_wire::common::random::Random;
 use ottla_wire::common::topic_partition::TopicPartition;

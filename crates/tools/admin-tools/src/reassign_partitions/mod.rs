@@ -24,8 +24,8 @@ use ottla_cli::output::{Elide, Format, Table, TableCell, number, print_json, tex
 use ottla_cli::session::{Session, runtime};
 use ottla_cli::tool::{Parser, Tool};
 use ottla_cli::{connect, java_exception};
-use ottla_client::ClientError;
-use ottla_client::admin::{Admin, PartitionReassignment};
+use ottla_client_core::ClientError;
+use ottla_client_core::admin::{Admin, PartitionReassignment};
 use ottla_wire::common::topic_partition::TopicPartition;
 use serde_json::{Value, json};
 
@@ -134,7 +134,7 @@ fn run_action(session: &mut Session, options: &Options, action: Action) -> anyho
         _ => None,
     };
     let request = generate::Request::read(session, options, action)?;
-    let config = connect::admin_config(session, options, None)?;
+    let config = connect::admin_config(session, options.connection(), None)?;
 
     runtime()?.block_on(async {
         let call = if action == Action::Generate {

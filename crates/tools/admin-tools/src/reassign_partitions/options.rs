@@ -224,7 +224,8 @@ pub(super) fn parse_action(session: &Session, options: &Options) -> Result<Actio
         ));
     }
 
-    if !options.has("bootstrap-controller") && !connect::has_servers(session, options) {
+    if !options.has("bootstrap-controller") && !connect::has_servers(session, options.connection())
+    {
         return Err(Usage::new(
             "Please specify either --bootstrap-server or --bootstrap-controller",
         ));

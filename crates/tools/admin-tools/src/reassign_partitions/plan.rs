@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_cli::exit::Failure;
-use ottla_client::admin::TopicPartitionReplica;
+use ottla_client_core::admin::TopicPartitionReplica;
 use ottla_wire::common::topic_partition::TopicPartition;
 use serde_json::{Value, json};
 

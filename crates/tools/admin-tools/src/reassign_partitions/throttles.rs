@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_cli::brokers::{RegisteredBrokers, down};
 use ottla_cli::java_exception;
 use ottla_cli::session::Session;
-use ottla_client::ClientError;
-use ottla_client::admin::{
+use ottla_client_core::ClientError;
+use ottla_client_core::admin::{
     Admin, AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType,
     PartitionReassignment,
 };

@@ -11,7 +11,7 @@ use ottla_cli::exit::Exit;
 use ottla_cli::java_exception;
 use ottla_cli::output::{Elide, Format, Table, TableCell, Tone, number, print_json, text};
 use ottla_cli::session::Session;
-use ottla_client::admin::{Admin, TopicPartitionReplica};
+use ottla_client_core::admin::{Admin, TopicPartitionReplica};
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::{Value, json};

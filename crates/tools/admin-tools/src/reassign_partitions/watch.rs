@@ -7,8 +7,8 @@ use ottla_cli::brokers::RegisteredBrokers;
 use ottla_cli::exit::Exit;
 use ottla_cli::session::Session;
 use ottla_cli::signals::Signals;
-use ottla_client::ClientError;
-use ottla_client::admin::{Admin, PartitionReassignment, TopicPartitionReplica};
+use ottla_client_core::ClientError;
+use ottla_client_core::admin::{Admin, PartitionReassignment, TopicPartitionReplica};
 use ottla_wire::common::topic_partition::TopicPartition;
 
 use super::plan::{self, Plan};

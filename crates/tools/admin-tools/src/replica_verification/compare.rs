@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use ottla_client::admin::ReplicaRecords;
+use ottla_client_core::admin::ReplicaRecords;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::batch::{BatchHeader, Batches};
 

@@ -18,16 +18,17 @@ use jiff::tz::TimeZone;
 use ottla_cli::args::{self, Options, file, flag, value};
 use ottla_cli::brokers::{self, RegisteredBrokers};
 use ottla_cli::exit::{Exit, Failure, Usage, is_broken_pipe};
+use ottla_cli::java_exception::CausedBy;
 use ottla_cli::output::Format;
 use ottla_cli::select::{self, Candidate};
 use ottla_cli::session::{Session, runtime};
 use ottla_cli::signals::Signals;
 use ottla_cli::tool::{Parser, Tool};
 use ottla_cli::{connect, java_exception, time};
-use ottla_client::admin::{
+use ottla_client_core::admin::{
     Admin, IsolationLevel, OffsetSpec, ReplicaFetch, ReplicaRecords, Results,
 };
-use ottla_client::{ClientConfig, ClientKind};
+use ottla_client_core::{ClientConfig, ClientKind};
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::batch::{BatchError, Batches};
@@ -154,10 +155,10 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         "WARN",
         "This tool is deprecated and may be removed in a future major release.",
     )?;
-    if !options.has("broker-list") && !connect::has_servers(session, options) {
+    if !options.has("broker-list") && !connect::has_servers(session, options.connection()) {
         options.require("broker-list")?;
     }
-    connect::check_addresses(session, options, "broker-list")?;
+    connect::check_addresses(session, options.value("broker-list")?)?;
     match execute(session, options) {
         Err(error) if session.compat() && !is_broken_pipe(&error) => {
             Err(java_exception::with_kafka_message(&error))
@@ -174,7 +175,7 @@ fn config(session: &mut Session, options: &Options) -> anyhow::Result<ClientConf
     if let Some(path) = options.value("command-config")? {
         builder = builder.file(connect::properties_file(session, path)?);
     }
-    builder = connect::with_properties(builder, &options.client_properties()?);
+    builder = connect::with_properties(builder, &options.connection().properties()?);
     if let Some(servers) = options.value("broker-list")? {
         builder = builder.flag("bootstrap.servers", servers);
     }

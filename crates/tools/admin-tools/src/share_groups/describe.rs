@@ -10,7 +10,7 @@ use ottla_cli::exit::Exit;
 use ottla_cli::java_exception;
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
-use ottla_client::admin::{Admin, GroupState, ShareGroupDescription};
+use ottla_client_core::admin::{Admin, GroupState, ShareGroupDescription};
 
 use super::rows::{self, Group, GroupOffsets, Member, PartitionOffset};
 use crate::group_tools::behavior::Behavior;

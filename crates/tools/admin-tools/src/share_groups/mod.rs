@@ -15,7 +15,7 @@ use ottla_cli::args::Options;
 use ottla_cli::exit::Exit;
 use ottla_cli::session::Session;
 use ottla_cli::tool::{Parser, Tool};
-use ottla_client::admin::Admin;
+use ottla_client_core::admin::Admin;
 
 use super::group_tools::arguments::Action;
 use super::group_tools::behavior::Behavior;

@@ -8,11 +8,11 @@ use std::path::Path;
 use anyhow::Context;
 use ottla_cli::exit::Failure;
 use ottla_cli::session::Session;
-use ottla_log::internal::settings::TypedValues;
 use ottla_log::metadata::config::{self, ConfigValues, formatting};
+use ottla_log::settings::TypedValues;
 use ottla_security::secret::Secret;
+use ottla_wire::common::address::{BracketMode, split_host_port};
 use ottla_wire::common::{config_providers, properties};
-use ottla_wire::internal::address::{BracketMode, split_host_port};
 
 #[derive(Clone, Debug)]
 pub struct NodeConfig {

@@ -15,9 +15,9 @@ use ottla_log::metadata::format::{Formatting, NewDirectory};
 use ottla_log::metadata::record::{MetadataRecord, VersionedRecord};
 use ottla_log::raft::voters::{KRAFT_VERSIONS, ReplicaKey, Voter, VoterEndpoint, VoterSet};
 use ottla_wire::common::clock::{Clock, SystemClock};
+use ottla_wire::common::java::hash::sort_in_java_hash_map_order;
 use ottla_wire::common::random::Random;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::java::hash::sort_in_java_hash_map_order;
 use ottla_wire::protocol::messages::FeatureLevelRecord;
 use serde_json::json;
 

@@ -17,13 +17,13 @@ use std::io::Write;
 use ottla_cli::args::Options;
 use ottla_cli::connect::ConnectError;
 use ottla_cli::exit::{Exit, Failure, Usage, one_line};
+use ottla_cli::java_exception::CausedBy;
 use ottla_cli::output::{Elide, Format, Table, TableCell, print_json, text};
-use ottla_cli::propagation;
 use ottla_cli::session::{Session, runtime};
 use ottla_cli::tool::{Parser, Tool};
-use ottla_cli::{connect, java_exception};
-use ottla_client::admin::{Admin, ListGroupsFilter, MemberToRemove, OffsetAndMetadata};
-use ottla_client::{ClientConfig, ClientKind};
+use ottla_cli::{connect, java_exception, propagation};
+use ottla_client_core::admin::{Admin, ListGroupsFilter, MemberToRemove, OffsetAndMetadata};
+use ottla_client_core::{ClientConfig, ClientKind};
 use ottla_wire::common::suggest;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -82,18 +82,16 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 }
 
 fn config(session: &mut Session, options: &Options) -> anyhow::Result<ClientConfig> {
-    let builder = connect::client_builder(
-        session,
-        options,
-        ClientKind::Admin,
-        ["command-config", "config-file"],
-    )?;
+    let mut builder = connect::client_builder(session, options.connection(), ClientKind::Admin)?;
+    if let Some(path) = options.value("config-file")? {
+        builder = builder.file(connect::properties_file(session, path)?);
+    }
     let config = match builder.clone().build() {
         // Kafka's tool uses its default address even if the config file sets `bootstrap.servers`.
         _ if session.compat() && !options.has("bootstrap-server") => {
             builder.flag("bootstrap.servers", DEFAULT_SERVER).build()
         }
-        Err(ottla_client::ConfigError::Missing { .. }) => {
+        Err(ottla_client_core::ConfigError::Missing { .. }) => {
             builder.flag("bootstrap.servers", DEFAULT_SERVER).build()
         }
         built => built,

@@ -7,7 +7,7 @@ use std::io::Write;
 
 use ottla_cli::exit::Failure;
 use ottla_cli::session::Session;
-use ottla_client::admin::{Admin, IsolationLevel, OffsetSpec};
+use ottla_client_core::admin::{Admin, IsolationLevel, OffsetSpec};
 use ottla_wire::common::topic_partition::TopicPartition;
 
 use crate::group_tools::resets::NewOffsets;

@@ -10,8 +10,8 @@ use ottla_cli::exit::Exit;
 use ottla_cli::java_exception;
 use ottla_cli::output::Format;
 use ottla_cli::session::Session;
-use ottla_client::ClientError;
-use ottla_client::admin::{Admin, StreamsGroupDescription};
+use ottla_client_core::ClientError;
+use ottla_client_core::admin::{Admin, StreamsGroupDescription};
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::offsets::{committed_in_inputs, input_topics, subtopologies};

@@ -9,8 +9,8 @@ use ottla_cli::exit::Exit;
 use ottla_cli::java_exception;
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
-use ottla_client::admin::{Admin, GroupState, StreamsGroupDescription};
-use ottla_client::internal::{StreamsGroupDetails, streams_group_details};
+use ottla_client_core::admin::{Admin, GroupState, StreamsGroupDescription};
+use ottla_client_core::{StreamsGroupDetails, streams_group_details};
 
 use super::rows::{self, Group, GroupOffsets, Member};
 use super::{offsets, topology};

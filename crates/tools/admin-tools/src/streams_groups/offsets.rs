@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_cli::java_exception;
-use ottla_client::admin::{
+use ottla_client_core::admin::{
     Admin, IsolationLevel, OffsetSpec, StreamsGroupDescription, StreamsMemberDescription,
     StreamsSubtopology,
 };

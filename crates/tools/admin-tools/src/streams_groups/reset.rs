@@ -10,8 +10,8 @@ use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Failure, Usage};
 use ottla_cli::java_exception;
 use ottla_cli::session::Session;
-use ottla_client::ClientError;
-use ottla_client::admin::{Admin, GroupState, StreamsGroupDescription};
+use ottla_client_core::ClientError;
+use ottla_client_core::admin::{Admin, GroupState, StreamsGroupDescription};
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;
 

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use ottla_cli::output::{Elide, Table, TableCell, Tone, max_width, number, or_dash, pad, text};
-use ottla_client::admin::{StreamsMemberDescription, StreamsTasks};
+use ottla_client_core::admin::{StreamsMemberDescription, StreamsTasks};
 use serde::Serialize;
 
 use crate::group_tools::columns::member_columns;

@@ -8,8 +8,8 @@ use std::io::Write;
 use ottla_cli::exit::Exit;
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
-use ottla_client::admin::Admin;
-use ottla_client::internal::{StreamsGroupDetails, streams_group_details};
+use ottla_client_core::admin::Admin;
+use ottla_client_core::{StreamsGroupDetails, streams_group_details};
 use ottla_wire::protocol::messages::streams_group_describe_response::{
     TopologyDescription, TopologyDescriptionNode,
 };

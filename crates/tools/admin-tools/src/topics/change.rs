@@ -11,8 +11,10 @@ use ottla_cli::output::Format;
 use ottla_cli::propagation::{self, CommittedChanges, ExpectedTopic};
 use ottla_cli::select::Selection;
 use ottla_cli::session::Session;
-use ottla_client::admin::{Admin, ConfigResource, CreatedTopic, NewPartitions, NewTopic, Results};
-use ottla_client::{ApiError, ClientError};
+use ottla_client_core::admin::{
+    Admin, ConfigResource, CreatedTopic, NewPartitions, NewTopic, Results,
+};
+use ottla_client_core::{ApiError, ClientError};
 use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::json;
 

@@ -7,7 +7,7 @@ use ottla_cli::exit::Failure;
 use ottla_cli::outcome::Outcome;
 use ottla_cli::propagation;
 use ottla_cli::session::Session;
-use ottla_client::admin::{
+use ottla_client_core::admin::{
     Admin, AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigSource, Results,
 };
 use serde_json::{Value, json};

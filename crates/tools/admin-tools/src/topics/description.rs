@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 
 use ottla_cli::output::{Table, TableCell, Tone, number, paint, printable, text};
-use ottla_client::admin::{self, Admin, ConfigEntry};
-use ottla_client::{ClientError, TopicPartition};
+use ottla_client_core::admin::{self, Admin, ConfigEntry};
+use ottla_client_core::{ClientError, TopicPartition};
 use ottla_wire::protocol::error_code::ErrorCode;
 use serde::Serialize;
 

@@ -1,8 +1,9 @@
 //! Adds advice to errors about rejected topic creations, and unknown or unreadable configs.
 
 use ottla_cli::exit::Failure;
-use ottla_client::ClientError;
-use ottla_client::admin::Admin;
+use ottla_cli::java_exception::CausedBy;
+use ottla_client_core::ClientError;
+use ottla_client_core::admin::Admin;
 use ottla_log::metadata::config;
 use ottla_wire::protocol::error_code::ErrorCode;
 

@@ -29,9 +29,8 @@ use ottla_cli::select::{self, Candidate, Selection};
 use ottla_cli::session::{Session, runtime};
 use ottla_cli::tool::{Parser, Tool};
 use ottla_cli::{connect, java_exception};
-use ottla_client::admin::Admin;
-use ottla_client::internal::with_latency_allowance;
-use ottla_client::{ClientConfig, ClientError};
+use ottla_client_core::admin::Admin;
+use ottla_client_core::{ClientConfig, ClientError, with_latency_allowance};
 use ottla_wire::common::uuid::Uuid;
 
 use super::data_loss;
@@ -60,7 +59,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         confirms_data_loss: data_loss::can_prompt(session, options),
         ..Request::read(action, options, Mode::Native)?
     };
-    let config = connect::admin_config(session, options, None)?;
+    let config = connect::admin_config(session, options.connection(), None)?;
 
     execute(session, action, &request, config)
 }
@@ -69,7 +68,8 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 /// values of its arguments, and prints any later error on standard output.
 fn run_compat(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let action = options::parse_action(session, options, Mode::Compat)?;
-    let config = connect::admin_config(session, options, None).map_err(connect::to_kafka_error)?;
+    let config = connect::admin_config(session, options.connection(), None)
+        .map_err(connect::to_kafka_error)?;
 
     let result = Request::read(action, options, Mode::Compat)
         .and_then(|request| execute(session, action, &request, config));

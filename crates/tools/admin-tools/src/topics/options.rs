@@ -181,7 +181,7 @@ pub(super) fn parse_action(
         }
     }
 
-    if !connect::has_servers(session, options) {
+    if !connect::has_servers(session, options.connection()) {
         let alternatives = match mode {
             Mode::Native => {
                 " (or KAFKA_BOOTSTRAP_SERVERS, or bootstrap.servers in the --command-config file)"

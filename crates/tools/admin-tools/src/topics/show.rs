@@ -6,10 +6,10 @@ use std::io::{self, Write};
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::output::{Elide, Format, Table, TableCell, Tone, number, print_json, text};
 use ottla_cli::session::Session;
-use ottla_client::admin::{self, Admin, ConfigEntry, ConfigResource, Results};
-use ottla_client::metadata::Metadata;
+use ottla_client_core::admin::{self, Admin, ConfigEntry, ConfigResource, Results};
+use ottla_client_core::metadata::Metadata;
+use ottla_wire::common::topic_owner::TopicOwner;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::topic_owner::TopicOwner;
 use ottla_wire::protocol::error_code::ErrorCode;
 use serde::Serialize;
 

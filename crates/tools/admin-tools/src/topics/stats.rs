@@ -9,9 +9,8 @@ use std::time::Duration;
 
 use indicatif::{HumanBytes, HumanCount, HumanDuration};
 use ottla_cli::output::{Column, TableCell, number, or_dash, printable};
-use ottla_client::TopicPartition;
-use ottla_client::admin::{Admin, OffsetSpec};
-use ottla_client::internal::with_latency_allowance;
+use ottla_client_core::admin::{Admin, OffsetSpec};
+use ottla_client_core::{TopicPartition, with_latency_allowance};
 use ottla_wire::common::clock::{Clock, SystemClock};
 use serde::Serialize;
 use tokio::time::Instant;

@@ -6,7 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_cli::exit::Exit;
 use ottla_cli::session::Session;
-use ottla_client::admin::{Admin, ListTransactionsFilter, ProducerState, TransactionDescription};
+use ottla_client_core::admin::{
+    Admin, ListTransactionsFilter, ProducerState, TransactionDescription,
+};
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;

@@ -16,15 +16,16 @@ use clap::Command;
 use ottla_cli::args::{self, Commands, Options, ToolCommand, connection_args, flag, value};
 use ottla_cli::connect::ConnectError;
 use ottla_cli::exit::{Exit, Failure, Usage};
+use ottla_cli::java_exception::CausedBy;
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::{Session, runtime};
 use ottla_cli::tool::{Parser, Tool};
 use ottla_cli::{connect, java_exception, time};
-use ottla_client::admin::{
+use ottla_client_core::admin::{
     AbortTransactionSpec, Admin, ListTransactionsFilter, ProducerState, Results,
     TransactionDescription, TransactionListing,
 };
-use ottla_client::{ApiError, ClientError};
+use ottla_client_core::{ApiError, ClientError};
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -189,12 +190,12 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             .into());
     }
 
-    if !connect::has_servers(session, options) {
+    if !connect::has_servers(session, options.connection()) {
         return Err(Usage::new("argument --bootstrap-server is required").into());
     }
 
     let action = Action::read(session, options, command)?;
-    let config = match connect::admin_config(session, options, None) {
+    let config = match connect::admin_config(session, options.connection(), None) {
         Err(error) if session.compat() => return Err(client_creation_error(&error)),
         config => config?,
     };

@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use ottla_cli::exit::Usage;
-use ottla_client::share_consumer::AcknowledgeType;
-use ottla_wire::internal::sync::Mutex;
+use ottla_client_core::share_consumer::AcknowledgeType;
+use parking_lot::Mutex;
 
 type NamedType = (&'static str, AcknowledgeType);
 

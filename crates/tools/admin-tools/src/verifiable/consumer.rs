@@ -14,10 +14,10 @@ use ottla_cli::exit::{Exit, Usage};
 use ottla_cli::session::Session;
 use ottla_cli::signals::Signals;
 use ottla_cli::tool::{Parser, Tool};
-use ottla_client::consumer::{
+use ottla_client_core::consumer::{
     Consumer, ConsumerError, ConsumerRecord, OffsetAndMetadata, RebalanceEvent,
 };
-use ottla_client::{ClientConfig, ClientKind};
+use ottla_client_core::{ClientConfig, ClientKind};
 use ottla_wire::common::topic_partition::TopicPartition;
 use serde_json::{Value, json};
 
@@ -166,12 +166,8 @@ impl Request {
                 .map(|id| ("group.instance.id", id.to_owned())),
         );
 
-        let mut builder = connect::client_builder(
-            session,
-            options,
-            ClientKind::Consumer,
-            ["command-config", "consumer.config"],
-        )?;
+        let mut builder =
+            connect::client_builder(session, options.connection(), ClientKind::Consumer)?;
         for (name, value) in settings {
             builder = builder.flag(name, value);
         }

@@ -18,13 +18,13 @@ use ottla_cli::java_json;
 use ottla_cli::session::Session;
 use ottla_cli::signals::Signals;
 use ottla_cli::tool::{Parser, Tool};
-use ottla_client::cluster::AutoCreate;
-use ottla_client::consumer::{
+use ottla_client_core::cluster::AutoCreate;
+use ottla_client_core::consumer::{
     CLOSE_TIMEOUT, Consumer, ConsumerGroupMetadata, ConsumerRecord, OffsetAndMetadata,
     RebalanceEvent,
 };
-use ottla_client::producer::{Producer, ProducerRecord};
-use ottla_client::{ClientConfig, ClientError, ClientKind, TransactionError};
+use ottla_client_core::producer::{Producer, ProducerRecord};
+use ottla_client_core::{ClientConfig, ClientError, ClientKind, TransactionError};
 use ottla_wire::common::random::Random;
 use ottla_wire::common::topic_partition::TopicPartition;
 use serde_json::json;
@@ -132,14 +132,14 @@ impl Request {
         let size: i32 = options.parsed("transaction-size")?.unwrap_or(200);
         let timeout_ms: i32 = options.parsed("transaction-timeout")?.unwrap_or(60_000);
         let producer =
-            connect::client_builder(session, options, ClientKind::Producer, ["command-config"])?
+            connect::client_builder(session, options.connection(), ClientKind::Producer)?
                 .flag("transactional.id", &transactional_id)
                 .flag("transaction.timeout.ms", timeout_ms.to_string())
                 // Use small batches so that each transaction has several requests in flight.
                 .flag("batch.size", "512");
 
         let consumer =
-            connect::client_builder(session, options, ClientKind::Consumer, ["command-config"])?
+            connect::client_builder(session, options.connection(), ClientKind::Consumer)?
                 .flag("group.id", &group)
                 .flag("group.protocol", "classic")
                 .flag("isolation.level", "read_committed")

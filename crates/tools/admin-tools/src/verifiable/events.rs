@@ -4,12 +4,12 @@
 //! in Kafka's tools, and killing the tool loses no emitted event.
 
 use std::io::{self, Write};
-use std::sync::{Arc, MutexGuard, OnceLock};
+use std::sync::{Arc, OnceLock};
 
 use ottla_cli::java_json;
 use ottla_cli::session::Session;
 use ottla_wire::common::clock::{Clock, SystemClock};
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::{Map, Value, json};
 
 /// Owns standard output while the client is running.

@@ -17,7 +17,7 @@ use ottla_cli::args::Options;
 use ottla_cli::connect;
 use ottla_cli::exit::Usage;
 use ottla_cli::session::Session;
-use ottla_client::consumer::ConsumerRecord;
+use ottla_client_core::consumer::ConsumerRecord;
 use serde_json::json;
 
 use events::Emitter;
@@ -42,7 +42,7 @@ fn require(session: &Session, options: &Options, names: &[&str]) -> Result<(), U
 fn require_servers(session: &Session, options: &Options) -> Result<(), Usage> {
     if session.compat() {
         require(session, options, &["bootstrap-server"])
-    } else if connect::has_servers(session, options) {
+    } else if connect::has_servers(session, options.connection()) {
         Ok(())
     } else {
         options.require("bootstrap-server")

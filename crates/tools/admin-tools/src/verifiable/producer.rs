@@ -14,9 +14,9 @@ use ottla_cli::exit::{Exit, Usage};
 use ottla_cli::session::Session;
 use ottla_cli::signals::Signals;
 use ottla_cli::tool::{Parser, Tool};
-use ottla_client::config::Source;
-use ottla_client::producer::{Producer, ProducerRecord, RecordMetadata};
-use ottla_client::{ClientConfig, ClientError, ClientKind};
+use ottla_client_core::config::Source;
+use ottla_client_core::producer::{Producer, ProducerRecord, RecordMetadata};
+use ottla_client_core::{ClientConfig, ClientError, ClientKind};
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::json;
@@ -128,12 +128,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     }
 
     super::check_deprecated_config(session, options, "producer.config")?;
-    let mut builder = connect::client_builder(
-        session,
-        options,
-        ClientKind::Producer,
-        ["command-config", "producer.config"],
-    )?;
+    let mut builder = connect::client_builder(session, options.connection(), ClientKind::Producer)?;
 
     if options.has("acks") {
         // In Kafka's tool the config file overrides the flag.

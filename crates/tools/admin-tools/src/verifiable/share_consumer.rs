@@ -18,11 +18,11 @@ use ottla_cli::exit::{Exit, Usage};
 use ottla_cli::session::Session;
 use ottla_cli::signals::Signals;
 use ottla_cli::tool::{Parser, Tool};
-use ottla_client::admin::{
+use ottla_client_core::admin::{
     Admin, AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType,
 };
-use ottla_client::share_consumer::{ShareConsumer, ShareConsumerError, ShareRecord};
-use ottla_client::{ClientConfig, ClientError, ClientKind};
+use ottla_client_core::share_consumer::{ShareConsumer, ShareConsumerError, ShareRecord};
+use ottla_client_core::{ClientConfig, ClientError, ClientKind};
 use ottla_record_tools::console_share_consumer::unwrap_client_error;
 use serde_json::{Value, json};
 use tokio::sync::Notify;
@@ -142,8 +142,7 @@ impl Request {
             .filter(|reset| !reset.is_empty())
             .map(str::to_lowercase);
         let group = options.value("group-id")?.unwrap_or_default().to_owned();
-        let builder =
-            connect::client_builder(session, options, ClientKind::Consumer, ["command-config"])?;
+        let builder = connect::client_builder(session, options.connection(), ClientKind::Consumer)?;
         let builder = if pattern.is_some() {
             builder.flag("share.acknowledgement.mode", "explicit")
         } else {

@@ -1,12 +1,12 @@
-//! ottla-only connection syntax: `--connect-to`, `-X`, and shorthands such as `-b localhost` and
-//! `--timeout 5s`, which are expanded to Kafka's syntax before a tool reads them.
+//! The flags of a connection. ottla adds `--connect-to`, `-X`, and shorthands like `-b localhost`
+//! and `--timeout 5s`, which are expanded to Kafka's syntax before a tool reads them.
 
 use std::collections::BTreeMap;
 
 use clap::{Arg, Command};
-use ottla_client::internal::{AddressMap, with_default_port};
+use ottla_client_core::{AddressMap, with_default_port};
 
-use super::Options;
+use super::{FORMER_COMMAND_CONFIG, Options};
 use crate::exit::Usage;
 use crate::{advertised, time};
 
@@ -80,20 +80,99 @@ pub(super) fn expand(command: &Command, words: &mut [String]) {
     }
 }
 
-impl Options {
+/// The flags that select a cluster and configure its clients.
+///
+/// A mistake in a flag is reported when its value is used, in the order of Kafka's tools.
+#[derive(Clone, Debug)]
+pub struct Connection {
+    pub(crate) servers: SingleValue,
+    pub(crate) controllers: SingleValue,
+    pub(crate) config_file: SingleValue,
+    /// The name and the value of the tool's deprecated alias for `--command-config`.
+    pub(crate) former_config_file: (String, SingleValue),
+    /// `--consumer.config` and its like, which take precedence over `--command-config`.
+    pub(crate) client_files: Vec<SingleValue>,
+    properties: Result<BTreeMap<String, String>, Usage>,
+    /// Every properties file and typed property that may contain an address.
+    pub(crate) address_files: Vec<String>,
+    pub(crate) typed_keys: Vec<String>,
+    pub(crate) has_profile: bool,
+}
+
+type SingleValue = Result<Option<String>, Usage>;
+
+impl Connection {
+    /// Returns the value of `--bootstrap-server`.
+    pub fn servers(&self) -> Result<Option<&str>, Usage> {
+        borrowed(&self.servers)
+    }
+
+    /// Returns the value of `--bootstrap-controller`.
+    pub fn controllers(&self) -> Result<Option<&str>, Usage> {
+        borrowed(&self.controllers)
+    }
+
+    /// Returns the value of `--command-config`.
+    pub fn config_file(&self) -> Result<Option<&str>, Usage> {
+        borrowed(&self.config_file)
+    }
+
     /// Returns the properties of the [`CLIENT_PROPERTY`] flag. Tools that have the flag in Kafka
     /// read it themselves, by Kafka's rules.
-    pub fn client_properties(&self) -> Result<BTreeMap<String, String>, Usage> {
-        let mut properties = BTreeMap::new();
-        for pair in self.values_if_defined(CLIENT_PROPERTY) {
-            // The text may be a password without its name, so the error does not repeat it.
-            let (key, value) = pair
-                .split_once('=')
-                .filter(|(key, _)| !key.trim().is_empty())
-                .ok_or_else(|| Usage::new("-X and --command-property take NAME=VALUE"))?;
-            properties.insert(key.trim().to_owned(), value.to_owned());
+    pub fn properties(&self) -> Result<BTreeMap<String, String>, Usage> {
+        self.properties.clone()
+    }
+}
+
+fn borrowed(value: &SingleValue) -> Result<Option<&str>, Usage> {
+    value.as_ref().map(Option::as_deref).map_err(Usage::clone)
+}
+
+fn parse_property(pair: &str) -> Result<(String, String), Usage> {
+    // The text may be a password without its name, so the error does not repeat it.
+    let (key, value) = pair
+        .split_once('=')
+        .filter(|(key, _)| !key.trim().is_empty())
+        .ok_or_else(|| Usage::new("-X and --command-property take NAME=VALUE"))?;
+    Ok((key.trim().to_owned(), value.to_owned()))
+}
+
+impl Options {
+    /// Returns the connection flags, which every request carries.
+    pub fn connection(&self) -> &Connection {
+        self.connection.get_or_init(|| self.read_connection())
+    }
+
+    fn read_connection(&self) -> Connection {
+        let single = |name| Ok(self.value_if_defined(name)?.map(str::to_owned));
+        let former = self.long_name(FORMER_COMMAND_CONFIG);
+        let files = [
+            "command-config",
+            "consumer.config",
+            "consumer-config",
+            former,
+        ];
+        let typed = self.occurrences(&["command-property", "consumer-property"]);
+        let properties = self.values_if_defined(CLIENT_PROPERTY);
+
+        Connection {
+            servers: single("bootstrap-server"),
+            controllers: single("bootstrap-controller"),
+            config_file: single("command-config"),
+            former_config_file: (former.to_owned(), single(FORMER_COMMAND_CONFIG)),
+            client_files: ["consumer.config", "producer.config"].map(single).into(),
+            properties: properties.into_iter().map(parse_property).collect(),
+            address_files: self
+                .occurrences(&files)
+                .into_iter()
+                .map(|(_, path)| path.to_owned())
+                .collect(),
+            typed_keys: typed
+                .into_iter()
+                .filter_map(|(_, pair)| Some(pair.split_once('=')?.0.trim().to_owned()))
+                .collect(),
+            has_profile: self.profile().is_some(),
         }
-        Ok(properties)
     }
 
     /// Returns all values of `--connect-to` or `--to-connect-to`, separated by commas.

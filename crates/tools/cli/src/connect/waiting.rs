@@ -10,13 +10,13 @@ use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::time::Duration;
 
-use ottla_client::admin::Admin;
-use ottla_client::conn::{ConnectError, RequestError};
-use ottla_client::consumer::{Consumer, ConsumerError};
-use ottla_client::producer::Producer;
-use ottla_client::share_consumer::{ShareConsumer, ShareConsumerError};
-use ottla_client::{ClientConfig, ClientError, ClientKind, Cluster};
-use ottla_wire::internal::Backoff;
+use ottla_client_core::admin::Admin;
+use ottla_client_core::conn::{ConnectError, RequestError};
+use ottla_client_core::consumer::{Consumer, ConsumerError};
+use ottla_client_core::producer::Producer;
+use ottla_client_core::share_consumer::{ShareConsumer, ShareConsumerError};
+use ottla_client_core::{ClientConfig, ClientError, ClientKind, Cluster};
+use ottla_wire::common::backoff::Backoff;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::connect_error::has_no_address;
@@ -33,7 +33,6 @@ const GRACE_PERIOD: Duration = Duration::from_secs(1);
 
 /// A client type that a tool can connect: admin, producer, consumer or share consumer.
 // Hidden, so that rustdoc does not list it among the traits of the public clients.
-#[doc(hidden)]
 pub trait Client: Sized + 'static {
     type Error: From<ClientError>;
 
@@ -56,7 +55,7 @@ impl Client for Admin {
     fn open(config: &ClientConfig) -> BoxedFuture<'_, Result<Admin, ClientError>> {
         Box::pin(async move {
             let admin = Admin::connect(config).await?;
-            Ok(ottla_client::internal::pin_to_cluster(&admin))
+            Ok(ottla_client_core::pin_to_cluster(&admin))
         })
     }
 
@@ -268,7 +267,7 @@ fn run_credential_command(
     deadline: Option<Instant>,
 ) -> BoxedFuture<'_, Result<(), ClientError>> {
     Box::pin(async move {
-        let prepared = ottla_client::internal::prepare_login(config);
+        let prepared = ottla_client_core::prefetch_credentials(config);
         let Some(deadline) = deadline else {
             return Ok(prepared.await?);
         };

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 
-use ottla_serdes::internal::RegistryUrl;
+use ottla_serdes_core::RegistryUrl;
 
 use crate::client_properties::BOOTSTRAP_PROPERTIES;
 

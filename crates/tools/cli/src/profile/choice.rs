@@ -15,11 +15,11 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
-use ottla_client::internal::{CONNECT_TO, CONNECT_TO_OVERRIDES};
-use ottla_client::{ChangeGuard, Profile, ProfileChooser};
-use ottla_serdes::internal::{self as serdes, RegistryUrl};
-use ottla_wire::internal::sync::Mutex;
-use ottla_wire::protocol::api_key::Api;
+use ottla_client_core::{CONNECT_TO, CONNECT_TO_OVERRIDES, ChangeGuard, Profile, ProfileChooser};
+use ottla_serdes_core as serdes;
+use ottla_serdes_core::RegistryUrl;
+use ottla_wire::protocol::api_key::ApiKey;
+use parking_lot::Mutex;
 
 use super::addresses::{self, Addresses};
 use super::clusters::{ClusterCache, ClusterInfo, NON_UNIQUE_CLUSTER_IDS};
@@ -93,7 +93,7 @@ impl KnownProfile {
         )
     }
 
-    fn allows(&self, api: Api, consent: &Consent) -> Result<(), String> {
+    fn allows(&self, api: ApiKey, consent: &Consent) -> Result<(), String> {
         self.allows_change(
             format_args!("{} would change the cluster", api.name()),
             consent,
@@ -592,7 +592,7 @@ impl ProfileSelection {
         let reached_in_guard = Arc::clone(&reached);
         let first_id_in_guard = Arc::clone(&first_id);
 
-        let guard = ChangeGuard::by_api(move |api| {
+        let guard = ChangeGuard::new(move |api| {
             profile.allows(api, &consent)?;
             // The connection may lead to a cluster that another profile guards.
             let find_other_profile = |cluster: &ClusterInfo| {
@@ -681,9 +681,9 @@ impl ProfileSelection {
         let consent = Arc::clone(&self.consent);
         let has_no_profile = self.chosen.is_none();
 
-        let guard = ChangeGuard::by_api(move |api| {
+        let guard = ChangeGuard::new(move |api| {
             // Creating a topic destroys nothing, so allow it when no profile is selected.
-            if has_no_profile && api == Api::CreateTopics {
+            if has_no_profile && api == ApiKey::CreateTopics {
                 return Ok(());
             }
             let allows = |profile: &KnownProfile| profile.allows(api, &consent);
@@ -724,7 +724,7 @@ fn cluster_info(id: Option<&str>, mut nodes: Vec<String>) -> ClusterInfo {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_client::{ClientConfig, ClientKind};
+    use ottla_client_core::{ClientConfig, ClientKind};
 
     const PROFILES: &str = r#"{"profiles": {
         "far": {"properties": {"bootstrap.servers": "far:1"}},

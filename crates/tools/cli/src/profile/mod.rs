@@ -5,7 +5,7 @@
 //! precedence over the profile's properties.
 //!
 //! Invariant: changes that a profile forbids are rejected where requests are sent
-//! ([`ChangeGuard`](ottla_client::ChangeGuard)), whichever tool sends them.
+//! ([`ChangeGuard`](ottla_client_core::ChangeGuard)), whichever tool sends them.
 
 mod addresses;
 mod choice;
@@ -13,8 +13,8 @@ mod clusters;
 mod services;
 mod store;
 
-use ottla_client::ProfileChooser;
-use ottla_security::internal::http_client::split_urls;
+use ottla_client_core::ProfileChooser;
+use ottla_security::http::split_urls;
 
 use crate::args::Options;
 use crate::client_properties::{BOOTSTRAP_PROPERTIES, read_properties};
@@ -61,7 +61,7 @@ pub fn service(
         .map(read_properties)
         .transpose()?
         .unwrap_or_default();
-    file.extend(options.client_properties()?);
+    file.extend(options.connection().properties()?);
     if let Some(service) = ProfileService::from_properties(&file, name) {
         return Ok(Some(service));
     }

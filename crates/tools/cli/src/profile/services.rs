@@ -6,8 +6,9 @@
 use std::collections::BTreeMap;
 
 use anyhow::anyhow;
-use ottla_security::internal::http_client::split_urls;
-use ottla_security::internal::{service_url_property, user_and_password};
+use ottla_security::certificates::service_url_property;
+use ottla_security::http::split_urls;
+use ottla_security::sasl::user_and_password;
 use ottla_wire::common::config_providers;
 
 use super::choice::ChosenProfile;

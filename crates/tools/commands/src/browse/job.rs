@@ -8,9 +8,9 @@ use std::pin::Pin;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-use ottla_client::admin::{Admin, IsolationLevel};
+use ottla_client_core::admin::{Admin, IsolationLevel};
 use ottla_record_tools::formats::PartFormat;
-use ottla_serdes::internal::Registry;
+use ottla_serdes_core::Registry;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, oneshot, watch};
 

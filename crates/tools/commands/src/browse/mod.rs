@@ -32,11 +32,11 @@ use ottla_cli::exit::{Exit, Failure, Usage, one_line};
 use ottla_cli::session::{Session, runtime};
 use ottla_cli::signals::{EXIT_SIGHUP, Signals};
 use ottla_cli::{connect, schema_registry};
-use ottla_client::ClientConfig;
-use ottla_client::admin::{Admin, IsolationLevel};
-use ottla_client::cluster::AutoCreate;
+use ottla_client_core::ClientConfig;
+use ottla_client_core::admin::{Admin, IsolationLevel};
+use ottla_client_core::cluster::AutoCreate;
 use ottla_record_tools::formats::PartFormat;
-use ottla_serdes::internal::Registry;
+use ottla_serdes_core::Registry;
 use ottla_wire::common::suggest;
 use ottla_wire::protocol::error_code::ErrorCode;
 
@@ -97,7 +97,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     let topic = check(session, &options)?;
     let formats = PartFormat::from_options(&options)?;
     session.set_wait_limit(options.wait_limit()?);
-    let config = connect::admin_config(session, &options, None)?
+    let config = connect::admin_config(session, options.connection(), None)?
         .with_call_timeout(session.wait_limit().unwrap_or(CALL_TIMEOUT));
 
     let registry = match schema_registry::find(session, &options, &BTreeMap::new()) {

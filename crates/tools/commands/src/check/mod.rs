@@ -36,12 +36,11 @@ use indicatif::{ProgressBar, ProgressStyle};
 use ottla_cli::args::{self, Options, flag, with_general_args};
 use ottla_cli::exit::{Exit, Failure, Usage};
 use ottla_cli::session::Session;
-use ottla_log::internal::accept_loss;
 use ottla_log::storage::check::{
     CheckedLog, Checker, Finding, Repair, repair, repair_checkpoints, restore, set_aside,
 };
-use ottla_log::storage::fs;
 use ottla_log::storage::log_dirs::CLUSTER_METADATA_DIR;
+use ottla_log::storage::{accept_loss, fs};
 use ottla_record_tools::remote_options::{self, RemoteOptions};
 
 use nodes::Node;

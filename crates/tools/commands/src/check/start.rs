@@ -9,7 +9,7 @@ use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Failure, Usage};
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
-use ottla_log::internal::{StartCheck, StartFinding};
+use ottla_log::start_check::{StartCheck, StartFinding};
 use ottla_wire::common::escape;
 use serde_json::{Value, json};
 

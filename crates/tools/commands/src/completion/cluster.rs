@@ -11,8 +11,8 @@ use ottla_admin_tools::group_tools;
 use ottla_cli::args::{self, FORMER_COMMAND_CONFIG, Options};
 use ottla_cli::session::{Session, runtime};
 use ottla_cli::{connect, schema_registry};
-use ottla_client::ClientConfig;
-use ottla_client::admin::{
+use ottla_client_core::ClientConfig;
+use ottla_client_core::admin::{
     AclBindingFilter, Admin, ClientQuotaFilter, ClientQuotaMatch, ConfigResource,
     ConfigResourceType, ListTransactionsFilter,
 };
@@ -131,7 +131,8 @@ impl ConnectionArgs {
             .transpose()
             .ok()?;
         let mut builder =
-            connect::admin_builder(&session, &options, file.unwrap_or_default()).ok()?;
+            connect::admin_builder(&session, options.connection(), file.unwrap_or_default())
+                .ok()?;
         for (key, value) in options
             .values("command-property")
             .iter()

@@ -6,7 +6,7 @@
 
 use clap::{Arg, ValueHint};
 use ottla_admin_tools::group_tools;
-use ottla_client::ClientKind;
+use ottla_client_core::ClientKind;
 use ottla_record_tools::console_producer::{QUICKSTARTS, SERIALIZERS};
 
 use super::cluster::NameKind;

@@ -1,7 +1,7 @@
 //! Completes `NAME=VALUE`: first the name, and after the `=` the values, if there are only a few.
 
 use ottla_admin_tools::{client_metrics, configs};
-use ottla_client as client;
+use ottla_client_core as client;
 use ottla_log::metadata::config::{self, ConfigType, Definition, Validator, documentation};
 use ottla_log::metadata::features::{FEATURES, METADATA_VERSION, MetadataVersion};
 use ottla_record_tools::console_consumer::{deserializer, formatter};
@@ -26,7 +26,7 @@ pub(super) fn names(scope: PropertyScope, entity_type: &str) -> Vec<Candidate> {
             .described()
             .map(|definition| definition.name)
             .collect(),
-        PropertyScope::Client(kind) => client::internal::properties(kind)
+        PropertyScope::Client(kind) => client::properties(kind)
             .into_iter()
             .map(|(name, _)| name)
             .collect(),
@@ -62,7 +62,7 @@ pub(super) fn values(scope: PropertyScope, entity_type: &str, name: &str) -> Vec
         PropertyScope::Entity => config_choices(configs::config_definition(entity_type, name)),
         PropertyScope::Node => config_choices(config::broker().get(name)),
         PropertyScope::Client(kind) => {
-            client::internal::properties(kind)
+            client::properties(kind)
                 .into_iter()
                 .find(|(known, _)| *known == name)
                 .unwrap_or_default()

@@ -2,9 +2,9 @@
 
 use ottla_admin_tools::config_values::{Configs, topic_overrides, values};
 use ottla_cli::time;
-use ottla_client::admin::ConfigEntry;
+use ottla_client_core::admin::ConfigEntry;
 use ottla_record_tools::relay::Description;
-use ottla_wire::internal::validation_configs;
+use ottla_wire::common::validation_configs;
 
 pub(super) const TIMESTAMP_TYPE: &str = "message.timestamp.type";
 /// The configs that control which records a topic accepts and retains. The target gets the source's

@@ -9,7 +9,7 @@ use ottla_admin_tools::group_tools::partitions::no_such_topic;
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Failure, one_line};
 use ottla_cli::session::Session;
-use ottla_client::admin::{IsolationLevel, OffsetSpec};
+use ottla_client_core::admin::{IsolationLevel, OffsetSpec};
 use ottla_record_tools::relay::archive::Archive;
 use ottla_record_tools::relay::{
     Description, PartitionRange, Period, Source, Topic, deleted_offsets_error,

@@ -9,7 +9,7 @@ use ottla_cli::args::Options;
 use ottla_cli::exit::{Failure, Usage};
 use ottla_cli::select;
 use ottla_cli::session::Session;
-use ottla_client::admin::Admin;
+use ottla_client_core::admin::Admin;
 use ottla_tiered_storage::records::is_tiering_topic;
 use ottla_wire::common::pattern::{Pattern, PatternError};
 use ottla_wire::common::topic_name;

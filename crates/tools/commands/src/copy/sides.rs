@@ -10,8 +10,8 @@ use ottla_cli::exit::Usage;
 use ottla_cli::lost_brokers::NoticeGuard;
 use ottla_cli::profile;
 use ottla_cli::session::Session;
-use ottla_client::admin::{Admin, ConfigEntry, ConfigResource};
-use ottla_client::{ClientConfig, ClientError, ClientKind};
+use ottla_client_core::admin::{Admin, ConfigEntry, ConfigResource};
+use ottla_client_core::{ClientConfig, ClientError, ClientKind};
 use ottla_record_tools::relay::{Description, Topic};
 use ottla_wire::protocol::error_code::ErrorCode;
 
@@ -46,7 +46,7 @@ impl ClusterConnection {
         session: &mut Session,
         options: &Options,
     ) -> anyhow::Result<ClusterConnection> {
-        let config = connect::admin_config(session, options, None)?;
+        let config = connect::admin_config(session, options.connection(), None)?;
         ClusterConnection::connect(session, &config, false).await
     }
 

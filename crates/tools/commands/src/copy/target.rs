@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::Context;
 use ottla_admin_tools::config_values::Configs;
 use ottla_cli::exit::Failure;
-use ottla_client::admin::{
+use ottla_client_core::admin::{
     AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType, CreatedTopic, NewTopic,
 };
-use ottla_client::{ApiError, ClientError};
+use ottla_client_core::{ApiError, ClientError};
 use ottla_record_tools::relay::{Description, JournalMeta, RetryBackoff, Topic, TopicSink};
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::describe_configs_request::DescribeConfigsResource;

@@ -10,7 +10,7 @@ use ottla_cli::args::{Options, join_names};
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::propagation::{CommittedChanges, ExpectedTopic};
 use ottla_cli::session::Session;
-use ottla_client::admin::IsolationLevel;
+use ottla_client_core::admin::IsolationLevel;
 use ottla_record_tools::relay::{
     Description, Journal, JournalMeta, RetryBackoff, Sink, Topic, TopicSink, WriteOptions,
 };

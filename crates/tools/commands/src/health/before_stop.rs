@@ -7,8 +7,8 @@
 use std::collections::BTreeSet;
 use std::pin::Pin;
 
-use ottla_client::ClientConfig;
-use ottla_wire::internal::notices::ABOUT_TO_STOP;
+use ottla_client_core::ClientConfig;
+use ottla_wire::protocol::notices::ABOUT_TO_STOP;
 use tokio::time::{Instant, sleep};
 
 use super::facts::{Broker, Snapshot, Unreachable};

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use indicatif::HumanBytes;
 use ottla_admin_tools::counts::{pluralize, pluralize_with_commas};
 use ottla_tiered_storage::report::{PartitionReport, Unrestorable};
-use ottla_wire::internal::notices::USERS_NOT_BACKED_UP;
+use ottla_wire::protocol::notices::USERS_NOT_BACKED_UP;
 
 use super::facts::{Broker, Snapshot, Upload};
 use super::report::{AffectedItems, Check, Status};

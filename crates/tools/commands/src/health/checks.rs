@@ -7,8 +7,8 @@ use indicatif::HumanBytes;
 use ottla_admin_tools::counts::pluralize;
 use ottla_cli::exit::excerpt;
 use ottla_cli::time::utc_text;
-use ottla_log::internal::quarantine::QuarantineEntry;
-use ottla_wire::internal::notices::{
+use ottla_log::storage::log_dirs::quarantined::QuarantineEntry;
+use ottla_wire::protocol::notices::{
     CONFIG_OVERRIDDEN, COPY_FAILED, LISTENER_EXPIRED, MIN_ISR_IGNORED, UNCLEAN_ELECTION,
 };
 

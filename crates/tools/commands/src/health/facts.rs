@@ -2,16 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_log::internal::damage::report::DamageReport;
-use ottla_log::internal::quarantine::report::ReportedEntry;
+use ottla_log::storage::damage::report::DamageReport;
+use ottla_log::storage::quarantine::report::ReportedEntry;
 use ottla_security::tls::CertificateInfo;
 use ottla_tiered_storage::report::TierReport;
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::notices::Notice;
-use ottla_wire::internal::service_report::ServiceReport;
 use ottla_wire::protocol::messages::describe_log_dirs_response::DescribeLogDirsTopic;
 use ottla_wire::protocol::messages::describe_quorum_response::{PartitionData, ReplicaState};
 use ottla_wire::protocol::messages::metadata_response::MetadataResponsePartition;
+use ottla_wire::protocol::notices::Notice;
+use ottla_wire::protocol::service_report::ServiceReport;
 use serde_json::Value;
 
 pub(super) const DAY_MS: i64 = 86_400_000;

@@ -9,22 +9,22 @@ use std::time::Duration;
 use ottla_admin_tools::moves::balancer_status;
 use ottla_cli::advertised;
 use ottla_cli::exit::Failure;
-use ottla_client::conn::{
+use ottla_client_core::conn::{
     AuthenticationError, Connection, ConnectionOptions, Credentials, RequestError,
 };
-use ottla_client::{ClientConfig, ClientError, Cluster};
-use ottla_log::internal::damage::report::{self, DamageReport};
-use ottla_log::internal::quarantine::report::{self as quarantine, ReportedEntry};
-use ottla_security::internal::CERTIFICATE_EXPIRED;
+use ottla_client_core::{ClientConfig, ClientError, Cluster};
+use ottla_log::storage::damage::report;
+use ottla_log::storage::damage::report::DamageReport;
+use ottla_log::storage::quarantine::report as quarantine;
+use ottla_log::storage::quarantine::report::ReportedEntry;
 use ottla_security::tls::{CertificateInfo, ClientTls};
 use ottla_security::transport::TlsStream;
+use ottla_security::x509::CERTIFICATE_EXPIRED;
 use ottla_tiered_storage::records::METADATA_TOPIC;
 use ottla_tiered_storage::report::TierReport;
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::topic_name::CLUSTER_METADATA;
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::notices::{self, Notice};
-use ottla_wire::internal::service_report::{self, ServiceReport};
 use ottla_wire::protocol::acls::AclOperation;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::describe_quorum_request::{PartitionData, TopicData};
@@ -33,6 +33,9 @@ use ottla_wire::protocol::messages::{
     DescribeClusterRequest, DescribeLogDirsRequest, DescribeQuorumRequest,
     ListPartitionReassignmentsRequest, MetadataRequest, MetadataResponse,
 };
+use ottla_wire::protocol::notices::Notice;
+use ottla_wire::protocol::service_report::ServiceReport;
+use ottla_wire::protocol::{notices, service_report};
 use serde_json::Value;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
@@ -88,7 +91,7 @@ pub(super) async fn collect_snapshot(
     let (source, metadata) = match probes.newest_metadata(&quorum).await {
         Ok(found) => found,
         Err(unreachable) => {
-            let problem = ottla_client::internal::reachability(&cluster).diagnosis();
+            let problem = ottla_client_core::reachability(&cluster).diagnosis();
             return Ok(Err(Unreachable {
                 advice: problem.map(|problem| advertised::explain(&problem, advertised::FLAG)),
                 ..unreachable
@@ -380,7 +383,7 @@ impl BrokerConnector {
                 ..Default::default()
             });
         };
-        let connected = ottla_client::internal::connect(
+        let connected = ottla_client_core::connect_to_node(
             &self.cluster,
             (&self.host, port),
             &self.options,
@@ -405,7 +408,7 @@ impl BrokerConnector {
             .await
         };
         match tokio::time::timeout(self.options.setup_timeout, handshake).await {
-            Ok(Ok(stream)) => Ok(ottla_security::internal::certificates(&stream, tls)),
+            Ok(Ok(stream)) => Ok(ottla_security::transport::certificates(&stream, tls)),
             Ok(Err(error)) => Err(DataGap::transient(format!(
                 "a handshake with {} failed: {error}",
                 connection.peer()

@@ -7,8 +7,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_client::admin::IsolationLevel;
-use ottla_client::conn::Connection;
+use ottla_client_core::admin::IsolationLevel;
+use ottla_client_core::conn::Connection;
 use ottla_wire::common::topic_name::TRANSACTION_STATE;
 use ottla_wire::common::topic_partition::{TopicPartition, by_topic};
 use ottla_wire::protocol::error_code::ErrorCode;

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ottla_client::conn::Connection;
+use ottla_client_core::conn::Connection;
 use ottla_wire::protocol::messages::describe_transactions_response::TransactionState;
 use ottla_wire::protocol::messages::{DescribeTransactionsRequest, ListTransactionsRequest};
 use tokio::task::JoinSet;

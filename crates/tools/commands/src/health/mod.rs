@@ -38,7 +38,7 @@ use ottla_cli::exit::{Exit, Usage, is_broken_pipe};
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::{Session, runtime};
 use ottla_cli::{connect, time};
-use ottla_client::ClientConfig;
+use ottla_client_core::ClientConfig;
 use report::{Report, Status};
 pub(crate) use request::DENIED_PREFIX;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -124,7 +124,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     };
 
     let health_args = HealthArgs::read(&options)?;
-    let config = connect::admin_config(session, &options, None)?
+    let config = connect::admin_config(session, options.connection(), None)?
         .with_call_timeout(health_args.answer_within);
     session.log_to_stderr();
     let runtime = runtime()?;

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use ottla_admin_tools::counts::pluralize;
-use ottla_wire::internal::topic_owner::TopicOwner;
+use ottla_wire::common::topic_owner::TopicOwner;
 
 use super::can_stop::outage;
 use super::facts::{Quorum, Snapshot, Topic};

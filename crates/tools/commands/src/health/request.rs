@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_client::conn::Connection;
+use ottla_client_core::conn::Connection;
 use ottla_wire::protocol::codec::Request;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::DescribeConfigsRequest;

@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_admin_tools::counts::pluralize;
 use ottla_cli::exit::excerpt;
 use ottla_cli::time::utc_text;
-use ottla_wire::internal::notices::EXPECTED_SERVICES;
-use ottla_wire::internal::service_report::{DROPPING, NEXT_ATTEMPT, ServiceReport, State};
+use ottla_wire::protocol::notices::EXPECTED_SERVICES;
+use ottla_wire::protocol::service_report::{DROPPING, NEXT_ATTEMPT, ServiceReport, State};
 
 use super::facts::{DAY_MS, DataGap, Snapshot};
 use super::report::{AffectedItems, Check, Status};

@@ -1,16 +1,16 @@
 use std::collections::BTreeMap;
 
-use ottla_log::internal::damage::report::DamageReport;
-use ottla_log::internal::quarantine::report::ReportedEntry;
+use ottla_log::storage::damage::report::DamageReport;
+use ottla_log::storage::quarantine::report::ReportedEntry;
 use ottla_security::tls::CertificateInfo;
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::notices::{ABOUT_TO_STOP, EXPECTED_SERVICES};
-use ottla_wire::internal::service_report::{DROPPING, ServiceReport, State};
 use ottla_wire::protocol::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsTopic,
 };
 use ottla_wire::protocol::messages::describe_quorum_response::{PartitionData, ReplicaState};
 use ottla_wire::protocol::messages::metadata_response::MetadataResponsePartition;
+use ottla_wire::protocol::notices::{ABOUT_TO_STOP, EXPECTED_SERVICES};
+use ottla_wire::protocol::service_report::{DROPPING, ServiceReport, State};
 
 use super::before_stop::{Decision, decide};
 use super::facts::{

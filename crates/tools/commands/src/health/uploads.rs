@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_client::conn::Connection;
+use ottla_client_core::conn::Connection;
 use ottla_wire::common::topic_partition::{TopicPartition, by_topic};
 use ottla_wire::protocol::messages::ListOffsetsRequest;
 use ottla_wire::protocol::messages::list_offsets_request::{

@@ -8,9 +8,9 @@ use bytes::Bytes;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE};
 use hyper::{Method, Request, StatusCode};
 use ottla_cli::session::Session;
-use ottla_security::internal::http_client::{HttpClient, Limits};
-use ottla_security::internal::read_text;
+use ottla_security::http::{HttpClient, Limits};
 use ottla_security::settings::Settings;
+use ottla_security::text_file::read_text;
 use ottla_security::tls::ClientTls;
 use serde_json::Value;
 

@@ -3,10 +3,11 @@
 //! Invariant: a stored value never changes, except the nodes' certificate, which each run renews.
 
 use anyhow::{Context, bail};
-use ottla_security::certificates::{Issued, Validity};
-use ottla_security::internal::{
-    NODE_USER, authority_from, lifetime_days, new_root_certificate, random_hex, validate_host_name,
+use ottla_security::certificates::{
+    Issued, Validity, authority_from, lifetime_days, new_root_certificate, random_hex,
+    validate_host_name,
 };
+use ottla_security::sasl::NODE_USER;
 use ottla_tiered_storage::generate_private_key;
 use ottla_wire::common::random::Random;
 use ottla_wire::common::uuid::Uuid;

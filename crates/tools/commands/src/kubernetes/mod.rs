@@ -26,8 +26,8 @@ use ottla_cli::brokers::RegisteredBrokers;
 use ottla_cli::connect;
 use ottla_cli::exit::{Exit, Usage};
 use ottla_cli::session::{Session, runtime};
-use ottla_client::{Admin, ClientConfig, ClientError};
-use ottla_log::internal::CONFIG_CHECK;
+use ottla_client_core::{Admin, ClientConfig, ClientError};
+use ottla_log::start_check::CONFIG_CHECK;
 use ottla_sys::process::executable_path;
 
 use api::Api;
@@ -108,7 +108,7 @@ async fn prepare(session: &mut Session, options: &Options) -> anyhow::Result<()>
     }
 
     if current["spec"]["replicas"].as_i64() > Some(i64::from(release.replicas)) {
-        let config = connect::admin_config(session, options, None)?;
+        let config = connect::admin_config(session, options.connection(), None)?;
         let (_, brokers) = connect_and_list(&config)
             .await
             .context("scaling down needs a running cluster, to move the replicas")?;
@@ -122,7 +122,7 @@ async fn prepare(session: &mut Session, options: &Options) -> anyhow::Result<()>
 async fn finish(session: &mut Session, options: &Options) -> anyhow::Result<()> {
     let api = Api::in_pod(session)?;
     let release = &Release::from_environment(session)?;
-    let config = connect::admin_config(session, options, None)?;
+    let config = connect::admin_config(session, options.connection(), None)?;
 
     let ca = release
         .ca_file

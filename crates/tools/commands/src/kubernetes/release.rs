@@ -2,7 +2,7 @@
 
 use anyhow::{Context, bail};
 use ottla_cli::session::Session;
-use ottla_log::internal::ConfigCheck;
+use ottla_log::start_check::ConfigCheck;
 use ottla_wire::common::properties;
 use serde::Deserialize;
 

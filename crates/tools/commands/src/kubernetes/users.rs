@@ -6,9 +6,10 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, bail};
-use ottla_client::Admin;
-use ottla_client::admin::UserScramCredentialAlteration as Alteration;
-use ottla_security::internal::{content_hash, escape_property, password_entry, random_hex};
+use ottla_client_core::Admin;
+use ottla_client_core::admin::UserScramCredentialAlteration as Alteration;
+use ottla_security::certificates::{content_hash, escape_property, random_hex};
+use ottla_security::jaas::password_entry;
 use ottla_wire::common::scram::Mechanism;
 
 use super::api::Api;

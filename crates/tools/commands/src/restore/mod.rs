@@ -167,14 +167,14 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     let remote_config = options.value("remote-config")?.or(options.value("config")?);
     let remote = RemoteOptions::from_url(session, options.value("from")?, remote_config)?;
     if let Some(name) = options.value("topic")? {
-        let config = connect::admin_config(session, &options, None)?;
+        let config = connect::admin_config(session, options.connection(), None)?;
         return connect::with_client(session, &config, async |session, admin| {
             let store = Store::new(remote.open(session).await?);
             topic::run(session, &options, admin, &store, name).await
         });
     }
 
-    ottla_log::internal::privacy::protect_new_files();
+    ottla_log::storage::privacy::protect_new_files();
 
     let target = nodes::Target::read(&options, properties)?;
     runtime()?.block_on(async {

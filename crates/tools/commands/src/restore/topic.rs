@@ -9,7 +9,7 @@ use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::propagation::{CommittedChanges, ExpectedTopic};
 use ottla_cli::session::Session;
 use ottla_cli::time::utc_text;
-use ottla_client::admin::{Admin, NewTopic, OffsetAndMetadata};
+use ottla_client_core::admin::{Admin, NewTopic, OffsetAndMetadata};
 use ottla_tiered_storage::backup::Store;
 use ottla_tiered_storage::backup::cluster::{Backup, DeletedTopic};
 use ottla_tiered_storage::backup::partition::check_backups;

@@ -5,7 +5,7 @@ use ottla_cli::exit::{Exit, Usage};
 use ottla_cli::schema_registry;
 use ottla_cli::session::Session;
 use ottla_schema::compatibility::Policy;
-use ottla_serdes::internal::{SchemaFile, SharedFile, Side};
+use ottla_serdes_core::{SchemaFile, SharedFile, Side};
 
 use super::assessment::{Assessment, CheckResult};
 use super::breaks::{self, NamedSchema};

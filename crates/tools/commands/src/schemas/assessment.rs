@@ -3,10 +3,8 @@
 
 use ottla_cli::exit::Failure;
 use ottla_schema::compatibility::{Level, Policy};
-use ottla_serdes::SerdesError;
-use ottla_serdes::internal::{
-    self as serdes, LocalSchema, PublishMode, Registry, SchemaText, Version,
-};
+use ottla_serdes_core as serdes;
+use ottla_serdes_core::{LocalSchema, PublishMode, Registry, SchemaText, SerdesError, Version};
 
 use super::breaks::{self, BreakingChange, NamedSchema};
 use super::file::{self, InvalidFile};

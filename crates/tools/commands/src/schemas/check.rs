@@ -6,7 +6,7 @@ use ottla_cli::args::{Options, join_names};
 use ottla_cli::exit::{Exit, Usage, is_broken_pipe};
 use ottla_cli::output::{Format, Tone, paint, print_json, printable};
 use ottla_cli::session::Session;
-use ottla_serdes::internal::Registry;
+use ottla_serdes_core::Registry;
 use serde_json::json;
 
 use super::assessment::{Assessment, Candidate, CheckResult};

@@ -1,6 +1,6 @@
 //! The logic of `ottla schemas` without its I/O, for the console.
 
-use ottla_serdes::internal::{LocalSchema, Registry, Version};
+use ottla_serdes_core::{LocalSchema, Registry, Version};
 
 use super::assessment::{self, Candidate, CheckResult};
 use super::{breaks, delete, diff, registry};

@@ -8,7 +8,7 @@ use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Failure, Usage};
 use ottla_cli::output::{Format, or_dash, print_json, printable};
 use ottla_cli::session::Session;
-use ottla_serdes::internal::{Registry, Version};
+use ottla_serdes_core::{Registry, Version};
 use serde_json::{Value, json};
 
 use super::options;

@@ -11,7 +11,7 @@ use ottla_cli::output::{Format, Tone, paint, print_json, printable};
 use ottla_cli::session::Session;
 use ottla_schema::Schema;
 use ottla_schema::compatibility::Level;
-use ottla_serdes::internal::{Reference, Registry};
+use ottla_serdes_core::{Reference, Registry};
 use serde_json::json;
 use similar::{ChangeTag, TextDiff};
 

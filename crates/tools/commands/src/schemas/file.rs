@@ -7,7 +7,7 @@ use ottla_cli::exit::Usage;
 use ottla_cli::session::Session;
 use ottla_schema::names::{is_context, is_reserved, qualify_reference};
 use ottla_schema::{SchemaType, Strictness};
-use ottla_serdes::internal::{LocalSchema, Reference, Registry, SchemaFile, Version};
+use ottla_serdes_core::{LocalSchema, Reference, Registry, SchemaFile, Version};
 
 use super::{options, registry};
 

@@ -9,8 +9,7 @@ use ottla_cli::output::{
     Elide, Format, Table, TableCell, Tone, number, or_dash, print_json, printable, text,
 };
 use ottla_cli::session::Session;
-use ottla_serdes::SerdesError;
-use ottla_serdes::internal::{RegisteredSchema, Registry, Version};
+use ottla_serdes_core::{RegisteredSchema, Registry, SerdesError, Version};
 use serde_json::{Value, json};
 
 use super::registry::{

@@ -29,8 +29,7 @@ use std::ffi::OsString;
 use ottla_cli::args::{self, Options};
 use ottla_cli::exit::{Exit, Failure, Usage};
 use ottla_cli::session::{Session, runtime};
-use ottla_serdes::SerdesError;
-use ottla_serdes::internal::Registry;
+use ottla_serdes_core::{Registry, SerdesError};
 
 pub(super) use options::{ACTIONS, command};
 pub(super) use registry::find as find_registry;

@@ -5,7 +5,7 @@ use ottla_cli::args::{self, Options, file, flag, value};
 use ottla_cli::exit::Usage;
 use ottla_cli::schema_registry;
 use ottla_schema::compatibility::Level;
-use ottla_serdes::internal::Version;
+use ottla_serdes_core::Version;
 use ottla_wire::common::suggest;
 
 pub(crate) struct Action {

@@ -6,8 +6,7 @@ use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::output::{Format, or_dash, print_json, printable};
 use ottla_cli::session::Session;
-use ottla_serdes::SerdesError;
-use ottla_serdes::internal::{PublishMode, Registry, has_metadata};
+use ottla_serdes_core::{PublishMode, Registry, SerdesError, has_metadata};
 use serde_json::json;
 
 use super::assessment::{Candidate, CheckResult};

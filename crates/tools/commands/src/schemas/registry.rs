@@ -6,8 +6,7 @@ use ottla_cli::args::Options;
 use ottla_cli::exit::Failure;
 use ottla_cli::session::Session;
 use ottla_cli::{connect, local_registry, schema_registry};
-use ottla_serdes::SerdesError;
-use ottla_serdes::internal::{RegisteredSchema, Registry, URL, Version};
+use ottla_serdes_core::{RegisteredSchema, Registry, SerdesError, URL, Version};
 use ottla_wire::common::suggest;
 use serde_json::{Value, json};
 
@@ -27,7 +26,7 @@ pub(crate) fn find(session: &mut Session, options: &Options) -> anyhow::Result<(
         .or(session.variable("KAFKA_PROFILE"))
         .is_some_and(|name| !name.trim().is_empty());
     let mut fallback = BTreeMap::new();
-    let has_url = options.client_properties()?.contains_key(URL);
+    let has_url = options.connection().properties()?.contains_key(URL);
     if !has_profile && !has_url && !options.has("command-config") {
         fallback.extend(
             [(URL, local_registry::URL), ("max.retries", "0")]

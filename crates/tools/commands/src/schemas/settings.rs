@@ -13,7 +13,7 @@ use ottla_schema::names::{
     DEFAULT_CONTEXT, GLOBAL_CONTEXT, context_of, has_context, is_context, normalize,
     prefix_of_context, without_context,
 };
-use ottla_serdes::internal::Registry;
+use ottla_serdes_core::Registry;
 use serde_json::{Value, json};
 
 use super::delete::confirm_hard_delete;

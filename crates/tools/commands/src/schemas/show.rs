@@ -8,7 +8,7 @@ use ottla_cli::exit::{Exit, Failure, Usage};
 use ottla_cli::output::{Format, Tone, paint, print_json, printable};
 use ottla_cli::session::Session;
 use ottla_schema::identity::Guid;
-use ottla_serdes::internal::{Reference, RegisteredSchema, Registry, Rule, SchemaId, has_metadata};
+use ottla_serdes_core::{Reference, RegisteredSchema, Registry, Rule, SchemaId, has_metadata};
 use serde_json::{Value, json};
 
 use super::options;

@@ -7,7 +7,7 @@ use std::fmt::Display;
 use ottla_schema::SchemaError;
 use ottla_schema::compatibility::{Level, Policy};
 use ottla_schema::hazards::{self, Direction, Hazard, Tags};
-use ottla_serdes::internal::Rule;
+use ottla_serdes_core::Rule;
 use serde_json::{Map, Value, json};
 
 use super::breaks::{NamedSchema, insert_schema_names};

@@ -4,7 +4,7 @@ use clap::Arg;
 use ottla_cli::args::{flag, join_names, value};
 use ottla_cli::exit::Usage;
 use ottla_security::acl::host_text;
-use ottla_security::internal::Network;
+use ottla_security::network::Network;
 use ottla_wire::common::{suggest, topic_name};
 
 use super::definition::{Flags, Operand, OperandKind, ShortCommand};

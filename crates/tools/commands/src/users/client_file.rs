@@ -7,10 +7,10 @@ use anyhow::{Context, bail};
 use ottla_cli::args::Options;
 use ottla_cli::connect;
 use ottla_cli::session::Session;
-use ottla_security::internal::http_client::split_urls;
-use ottla_security::internal::{
-    escape_property, password_entry, read_text, service_lines, service_url_property,
-};
+use ottla_security::certificates::{escape_property, service_lines, service_url_property};
+use ottla_security::http::split_urls;
+use ottla_security::jaas::password_entry;
+use ottla_security::text_file::read_text;
 use ottla_wire::common::config_providers;
 
 type Properties = BTreeMap<String, String>;
@@ -30,7 +30,7 @@ pub(super) fn properties(
     user: &str,
     password: &str,
 ) -> anyhow::Result<Properties> {
-    let mut caller = connect::resolve_profile(session, options)?.properties;
+    let mut caller = connect::resolve_profile(session, options.connection())?.properties;
     config_providers::resolve(&mut caller)?;
     let mut file = caller.clone();
     let services = ["schema-registry", "connect", "sql", "ui"].map(service_url_property);

@@ -16,12 +16,14 @@ use ottla_cli::output::{Format, Table, print_json, text};
 use ottla_cli::propagation::CommittedChanges;
 use ottla_cli::session::Session;
 use ottla_cli::{connect, secret};
-use ottla_client::Admin;
-use ottla_client::admin::{
+use ottla_client_core::Admin;
+use ottla_client_core::admin::{
     AclBinding, AclBindingFilter, ClientQuotaAlteration, ClientQuotaFilter, ClientQuotaMatch,
     UserScramCredentialAlteration as Alteration,
 };
-use ottla_security::internal::{PASSWORD_COMMAND, random_password, user_and_password};
+use ottla_security::command::PASSWORD_COMMAND;
+use ottla_security::os_random::random_password;
+use ottla_security::sasl::user_and_password;
 use ottla_wire::common::escape::{escaped, shell_word};
 use ottla_wire::common::scram::Mechanism;
 use serde_json::{Value, json};
@@ -72,7 +74,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
 
     connect::with_admin(
         session,
-        &options,
+        options.connection(),
         "describeUserScramCredentials",
         async |session, admin| {
             let mut users: BTreeMap<String, Credentials> = BTreeMap::new();
@@ -327,7 +329,9 @@ async fn set_password(
 
 /// Returns the user and password that the caller's settings now have.
 async fn own_login(session: &mut Session, options: &Options) -> Option<(String, String)> {
-    let mut properties = connect::resolve_profile(session, options).ok()?.properties;
+    let mut properties = connect::resolve_profile(session, options.connection())
+        .ok()?
+        .properties;
     // A password command may prompt, so do not run it again.
     properties.remove(PASSWORD_COMMAND);
     user_and_password(properties.into_iter().collect())
@@ -357,7 +361,7 @@ fn stage_file(session: &mut Session, path: &Path, content: &str) -> anyhow::Resu
 }
 
 /// Removes the quotas of `user`, including those for one of the user's client ids.
-async fn remove_quotas(admin: &Admin, user: &str) -> Result<(), ottla_client::ClientError> {
+async fn remove_quotas(admin: &Admin, user: &str) -> Result<(), ottla_client_core::ClientError> {
     let filter = ClientQuotaFilter {
         components: vec![("user".to_owned(), ClientQuotaMatch::Exact(user.to_owned()))],
         strict: false,
@@ -384,7 +388,7 @@ async fn remove(
     credentials: &[(Mechanism, i32)],
 ) -> anyhow::Result<()> {
     let mut acls = match admin.describe_acls(&AclBindingFilter::ANY).await {
-        Err(error) if error.is(ottla_client::ErrorCode::SecurityDisabled) => Vec::new(),
+        Err(error) if error.is(ottla_client_core::ErrorCode::SecurityDisabled) => Vec::new(),
         acls => acls?,
     };
     acls.retain(|acl| acl.entry.principal.strip_prefix("User:") == Some(user));
@@ -428,11 +432,12 @@ async fn remove(
 
     if options.has("acls") {
         match remove_quotas(admin, user).await {
-            Err(error) if error.is(ottla_client::ErrorCode::ClusterAuthorizationFailed) => session
-                .warn(
+            Err(error) if error.is(ottla_client_core::ErrorCode::ClusterAuthorizationFailed) => {
+                session.warn(
                     "any quotas of the user remain; removing them needs DescribeConfigs and \
                  AlterConfigs on the cluster",
-                ),
+                )
+            }
             result => result?,
         }
     }

@@ -9,9 +9,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use ottla_client::ClientError;
-use ottla_client::admin::{Admin, GroupState};
-use ottla_client::consumer::{Consumer, RebalanceEvent};
+use ottla_client_core::ClientError;
+use ottla_client_core::admin::{Admin, GroupState};
+use ottla_client_core::consumer::{Consumer, RebalanceEvent};
 use ottla_wire::common::topic_partition::TopicPartition;
 use tokio::time::Instant;
 

@@ -4,8 +4,7 @@
 //! registry is unavailable, consumption stops before the record, so the group does not skip it.
 
 use ottla_cli::session::Session;
-use ottla_serdes::SerdesError;
-use ottla_serdes::internal::{Decoded, Decoder, Notice, SchemaId, unknown_fields_notice};
+use ottla_serdes_core::{Decoded, Decoder, Notice, SchemaId, SerdesError, unknown_fields_notice};
 
 use super::filter::Filter;
 use super::format_error::FormatError;

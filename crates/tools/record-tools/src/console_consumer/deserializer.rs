@@ -9,7 +9,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ottla_cli::exit::Failure;
 use ottla_java::text::{exact_text, mixed_text};
-use ottla_wire::internal::java::number as java_number;
+use ottla_wire::common::java::number as java_number;
 
 use super::format_error::FormatError;
 use crate::readable;

@@ -248,7 +248,7 @@ fn matches_all(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_client::consumer::{RecordHeader, TimestampType};
+    use ottla_client_core::consumer::{RecordHeader, TimestampType};
 
     fn passes(
         flags: &[&str],

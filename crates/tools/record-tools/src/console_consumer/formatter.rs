@@ -325,7 +325,7 @@ impl Formatter {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_client::consumer::{ConsumerRecord, RecordHeader, TimestampType};
+    use ottla_client_core::consumer::{ConsumerRecord, RecordHeader, TimestampType};
 
     fn record() -> ConsumerRecord {
         let header = |key: &'static str, value: Option<&'static str>| RecordHeader {

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Failure, Usage};
 use ottla_cli::session::Session;
-use ottla_client::consumer::ConsumerRecord;
+use ottla_client_core::consumer::ConsumerRecord;
 use ottla_wire::common::topic_partition::TopicPartition;
 
 use super::progress::record_count;

@@ -54,8 +54,8 @@ use ottla_cli::exit::Exit;
 use ottla_cli::session::Session;
 use ottla_cli::signals::exit_if_stuck;
 use ottla_cli::tool::{Parser, Tool};
-use ottla_client::ClientConfig;
-use ottla_client::consumer::Consumer;
+use ottla_client_core::ClientConfig;
+use ottla_client_core::consumer::Consumer;
 use ottla_schema::SchemaType;
 
 use decoding::RecordDecoder;

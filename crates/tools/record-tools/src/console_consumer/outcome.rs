@@ -5,8 +5,8 @@ use std::io::{self, Write};
 use ottla_cli::connect;
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::session::Session;
-use ottla_client::ClientError;
-use ottla_client::consumer::ConsumerError;
+use ottla_client_core::ClientError;
+use ottla_client_core::consumer::ConsumerError;
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::format_error::FormatError;

@@ -5,11 +5,10 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use ottla_cli::exit::Failure;
-use ottla_client::admin::OffsetSpec;
-use ottla_client::cluster::{AutoCreate, Topics};
-use ottla_client::consumer::Consumer;
-use ottla_client::internal::{KeyHash, with_latency_allowance};
-use ottla_client::{ApiError, ClientError};
+use ottla_client_core::admin::OffsetSpec;
+use ottla_client_core::cluster::{AutoCreate, Topics};
+use ottla_client_core::consumer::Consumer;
+use ottla_client_core::{ApiError, ClientError, KeyHash, with_latency_allowance};
 use ottla_wire::common::pattern::Pattern;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::{suggest, topic_name};

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use ottla_cli::session::Session;
-use ottla_client::consumer::ConsumerRecord;
+use ottla_client_core::consumer::ConsumerRecord;
 use tokio::time::Instant;
 
 use super::decoding::RecordDecoder;

@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use ottla_cli::exit::Failure;
 use ottla_cli::session::Session;
-use ottla_client::consumer::Consumer;
+use ottla_client_core::consumer::Consumer;
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::topic_partition::TopicPartition;
 use tokio::time::Instant;

@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::session::Session;
-use ottla_client::consumer::ConsumerRecord;
+use ottla_client_core::consumer::ConsumerRecord;
 use ottla_tiered_storage::backup::Store;
 use ottla_tiered_storage::{History, RemoteError, RemoteStorage};
 

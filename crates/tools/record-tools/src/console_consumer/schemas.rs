@@ -8,7 +8,7 @@ use ottla_cli::exit::{Usage, one_line};
 use ottla_cli::session::{Session, runtime};
 use ottla_cli::{local_registry, schema_registry};
 use ottla_schema::{CodecOptions, SchemaType};
-use ottla_serdes::internal::{Decoder, Notices, Registry, URL};
+use ottla_serdes_core::{Decoder, Notices, Registry, URL};
 
 use super::decoding::{ErrorPolicy, RecordDecoder};
 use super::formatter::Formatter;

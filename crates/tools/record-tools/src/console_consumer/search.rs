@@ -10,7 +10,7 @@ use bytes::Bytes;
 use ottla_cli::args::{Options, flag, value};
 use ottla_cli::exit::Usage;
 use ottla_cli::session::Session;
-use ottla_client::consumer::RecordHeader;
+use ottla_client_core::consumer::RecordHeader;
 
 use super::decoding::RecordDecoder;
 use super::deserializer::Deserializer;

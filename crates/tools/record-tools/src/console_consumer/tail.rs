@@ -8,7 +8,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 use std::time::Duration;
 
-use ottla_client::consumer::{Consumer, ConsumerRecord};
+use ottla_client_core::consumer::{Consumer, ConsumerRecord};
 use ottla_wire::common::topic_partition::TopicPartition;
 
 use super::decoding::RecordDecoder;
@@ -265,7 +265,7 @@ impl ScanPass {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_client::consumer::TimestampType;
+    use ottla_client_core::consumer::TimestampType;
 
     fn record(partition: i32, offset: i64, timestamp: i64) -> ConsumerRecord {
         ConsumerRecord {

@@ -5,16 +5,15 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Range;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, MutexGuard};
 
-use ottla_client::Cluster;
-use ottla_client::admin::IsolationLevel;
-use ottla_client::internal::{PeekRequest, peek};
+use ottla_client_core::admin::IsolationLevel;
+use ottla_client_core::{Cluster, PeekRequest, peek};
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::batch::{BatchView, ControlRecordType};
 use ottla_wire::protocol::messages::fetch_response::PartitionData;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::to_print::PrintableRecord;
 

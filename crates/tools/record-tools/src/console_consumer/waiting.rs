@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use ottla_cli::session::Session;
-use ottla_client::consumer::Consumer;
+use ottla_client_core::consumer::Consumer;
 use tokio::time::Instant;
 
 use super::options::ConsumerArgs;

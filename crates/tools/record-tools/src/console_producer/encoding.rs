@@ -8,13 +8,12 @@ use std::sync::Arc;
 use anyhow::Context;
 use ottla_cli::exit::{Failure, Usage, excerpt};
 use ottla_cli::session::Session;
-use ottla_client::producer::ProducerRecord;
+use ottla_client_core::producer::ProducerRecord;
 use ottla_schema::{Schema, SchemaType};
-use ottla_serdes::internal::{
+use ottla_serdes_core::{
     Encoder, Framed, LocalSchema, NoWriteRules, Part, PublishMode, References, RegisteredSchema,
-    Registry, SchemaId, SchemaText, Version, subject_name,
+    Registry, SchemaId, SchemaText, SerdesError, SubjectNameStrategy, Version, subject_name,
 };
-use ottla_serdes::{SerdesError, SubjectNameStrategy};
 use ottla_wire::protocol::batch::RecordHeader;
 
 use super::schemas::{SchemaChoice, SchemaIdMode, Schemas, Source};

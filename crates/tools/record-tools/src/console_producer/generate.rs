@@ -13,7 +13,7 @@ use ottla_generator::quickstarts::{self, Quickstart};
 use ottla_generator::{Generator, UnionEncoding};
 use ottla_schema::SchemaType;
 use ottla_schema::limits::TEXT_BYTES;
-use ottla_serdes::internal::{LocalSchema, References};
+use ottla_serdes_core::{LocalSchema, References};
 use ottla_wire::common::random::Random;
 use ottla_wire::common::text;
 

@@ -11,10 +11,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use ottla_cli::session::Session;
-use ottla_client::admin::{Admin, IsolationLevel, OffsetSpec};
-use ottla_client::cluster::{AutoCreate, Cluster};
-use ottla_client::internal::{KeyPartitioner, PeekRequest, peek, with_latency_allowance};
-use ottla_client::{ClientConfig, ClientError, ErrorCode, TopicPartition};
+use ottla_client_core::admin::{Admin, IsolationLevel, OffsetSpec};
+use ottla_client_core::cluster::{AutoCreate, Cluster};
+use ottla_client_core::{
+    ClientConfig, ClientError, ErrorCode, KeyPartitioner, PeekRequest, TopicPartition, peek,
+    with_latency_allowance,
+};
 use tokio::time::timeout;
 
 use super::options::{Input, ProducerArgs};

@@ -15,8 +15,8 @@ use ottla_cli::connect::{self, ConnectError};
 use ottla_cli::exit::{Failure, Usage};
 use ottla_cli::session::Session;
 use ottla_cli::time;
-use ottla_client::producer::ProducerRecord;
-use ottla_client::{ClientConfig, ClientKind, Profile};
+use ottla_client_core::producer::ProducerRecord;
+use ottla_client_core::{ClientConfig, ClientKind, Profile};
 use ottla_schema::SchemaType;
 use ottla_wire::common::suggest;
 use ottla_wire::protocol::batch::RecordHeader;
@@ -152,7 +152,7 @@ pub(super) fn check_flags(
         print_deprecation(session, behavior, notice)?;
     }
 
-    connect::check_addresses(session, options, "bootstrap-server")?;
+    connect::check_addresses(session, options.value("bootstrap-server")?)?;
     check_input_flags(options)
 }
 
@@ -575,12 +575,7 @@ pub(super) fn producer_config(
     options: &Options,
     behavior: Behavior,
 ) -> anyhow::Result<ClientConfig> {
-    let mut builder = connect::client_builder(
-        session,
-        options,
-        ClientKind::Producer,
-        ["command-config", "producer.config"],
-    )?;
+    let mut builder = connect::client_builder(session, options.connection(), ClientKind::Producer)?;
     for (name, value) in properties(options, "command-property", "producer-property") {
         builder = builder.property(name, value);
     }

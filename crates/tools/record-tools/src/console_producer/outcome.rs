@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use ottla_cli::exit::{Exit, Failure};
-use ottla_client::ClientError;
-use ottla_wire::internal::sync::Mutex;
+use ottla_cli::java_exception::CausedBy;
+use ottla_client_core::ClientError;
 use ottla_wire::protocol::error_code::ErrorCode;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::options::ProducerArgs;

@@ -12,10 +12,9 @@ use ottla_cli::session::{Session, runtime};
 use ottla_cli::{local_registry, schema_registry};
 use ottla_schema::names::qualify_reference;
 use ottla_schema::{CodecOptions, SchemaType};
-use ottla_serdes::SubjectNameStrategy;
-use ottla_serdes::internal::{
-    IdLocation, LocalSchema, Part, PublishMode, RULES_DISABLED, Reference, Registry, Version,
-    is_registry_property, strategy_of_class,
+use ottla_serdes_core::{
+    IdLocation, LocalSchema, Part, PublishMode, RULES_DISABLED, Reference, Registry,
+    SubjectNameStrategy, Version, is_registry_property, strategy_of_class,
 };
 
 use super::generate::GeneratorSource;

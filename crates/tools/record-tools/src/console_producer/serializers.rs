@@ -4,7 +4,7 @@
 use clap::Arg;
 use ottla_cli::args::{Options, value};
 use ottla_cli::exit::{Usage, excerpt};
-use ottla_serdes::internal::Part;
+use ottla_serdes_core::Part;
 
 use crate::console_consumer::deserializer::Deserializer;
 use crate::schema_options::flag_name;

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use memchr::memmem::Finder;
 use ottla_cli::exit::{Failure, Usage, excerpt};
 use ottla_cli::time;
-use ottla_client::producer::ProducerRecord;
+use ottla_client_core::producer::ProducerRecord;
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::protocol::batch::RecordHeader;
 

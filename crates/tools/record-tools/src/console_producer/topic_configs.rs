@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use ottla_cli::propagation::CommittedChanges;
 use ottla_cli::session::Session;
-use ottla_client::ClientError;
-use ottla_client::admin::{
+use ottla_client_core::ClientError;
+use ottla_client_core::admin::{
     Admin, AlterConfigOp, AlterConfigOpType, ConfigEntry, ConfigResource, ConfigSource,
 };
-use ottla_wire::internal::validation_configs;
+use ottla_wire::common::validation_configs;
 
 /// Returns a topic's configs, or `None` if it does not exist or access is denied.
 async fn describe(admin: &Admin, topic: &str) -> Option<Vec<ConfigEntry>> {

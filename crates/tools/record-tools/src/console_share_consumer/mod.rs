@@ -21,12 +21,12 @@ use ottla_cli::exit::{Exit, Failure, one_line};
 use ottla_cli::session::Session;
 use ottla_cli::signals::exit_if_stuck;
 use ottla_cli::tool::{Parser, Tool};
-use ottla_client::admin::Admin;
-use ottla_client::cluster::{AutoCreate, Topics};
-use ottla_client::internal::with_latency_allowance;
-use ottla_client::share_consumer::{
+use ottla_client_core::admin::Admin;
+use ottla_client_core::cluster::{AutoCreate, Topics};
+use ottla_client_core::share_consumer::{
     AcknowledgeType, ShareConsumer, ShareConsumerError, ShareRecord,
 };
+use ottla_client_core::with_latency_allowance;
 use ottla_wire::common::escape::shell_word;
 use ottla_wire::common::suggest;
 use ottla_wire::protocol::error_code::ErrorCode;

@@ -10,8 +10,8 @@ use ottla_cli::args::{self, Options, connection_args, file, flag, value};
 use ottla_cli::connect::{self, ConnectError};
 use ottla_cli::exit::Usage;
 use ottla_cli::session::Session;
-use ottla_client::share_consumer::AcknowledgeType;
-use ottla_client::{ClientConfig, ClientKind};
+use ottla_client_core::share_consumer::AcknowledgeType;
+use ottla_client_core::{ClientConfig, ClientKind};
 
 use crate::console_consumer::decoding::RecordDecoder;
 use crate::console_consumer::formatter::{self, Formatter};
@@ -195,7 +195,7 @@ impl ShareConsumerArgs {
             .into());
         }
 
-        if !connect::has_servers(session, options) {
+        if !connect::has_servers(session, options.connection()) {
             options.require("bootstrap-server")?;
         }
 

@@ -23,10 +23,10 @@ use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
 use ottla_cli::signals::Signals;
 use ottla_cli::tool::{Parser, Tool};
-use ottla_client::consumer::{Consumer, RebalanceEvent};
+use ottla_client_core::consumer::{Consumer, RebalanceEvent};
+use ottla_wire::common::java::number::fixed;
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::java::number::fixed;
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::latencies::rounded;

@@ -8,7 +8,7 @@ use clap::Command;
 use ottla_cli::args::{self, Options, connection_args, flag, value};
 use ottla_cli::connect::{self, ConnectError};
 use ottla_cli::session::Session;
-use ottla_client::ClientConfig;
+use ottla_client_core::ClientConfig;
 use ottla_wire::common::random::Random;
 
 use super::common::options::{
@@ -77,7 +77,7 @@ pub(super) struct PerfArgs {
 
 impl PerfArgs {
     pub(super) fn read(session: &mut Session, options: &Options) -> anyhow::Result<PerfArgs> {
-        if !connect::has_servers(session, options) {
+        if !connect::has_servers(session, options.connection()) {
             options.require("bootstrap-server")?;
         }
         require_exactly_one(options, ["include", "topic"])?;

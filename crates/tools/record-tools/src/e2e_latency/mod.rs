@@ -22,11 +22,11 @@ use ottla_cli::propagation::{CommittedChanges, ExpectedTopic};
 use ottla_cli::session::Session;
 use ottla_cli::signals::Signals;
 use ottla_cli::tool::{Parser, Tool};
-use ottla_client::admin::{Admin, NewTopic};
-use ottla_client::consumer::{Consumer, ConsumerError, ConsumerRecord, RecordHeader};
-use ottla_client::producer::{Producer, ProducerRecord};
+use ottla_client_core::admin::{Admin, NewTopic};
+use ottla_client_core::consumer::{Consumer, ConsumerError, ConsumerRecord, RecordHeader};
+use ottla_client_core::producer::{Producer, ProducerRecord};
+use ottla_wire::common::java::number::{double, fixed};
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::java::number::{double, fixed};
 use serde_json::json;
 
 use super::latencies::{Latencies, milliseconds};
@@ -285,7 +285,7 @@ fn print(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_client::consumer::TimestampType;
+    use ottla_client_core::consumer::TimestampType;
 
     fn record(
         key: Option<&'static str>,

@@ -10,7 +10,7 @@ use ottla_cli::args::{self, Options, connection_args, optional_value, value};
 use ottla_cli::connect::{self, ConnectError};
 use ottla_cli::exit::{Failure, Usage};
 use ottla_cli::session::Session;
-use ottla_client::{ClientConfig, ClientKind};
+use ottla_client_core::{ClientConfig, ClientKind};
 use ottla_wire::common::clock::{Clock, SystemClock};
 
 const REQUIRED: [&str; 5] = [
@@ -171,7 +171,8 @@ impl LatencyArgs {
         }
 
         for name in REQUIRED {
-            let known = name == "bootstrap-server" && connect::has_servers(session, options);
+            let known =
+                name == "bootstrap-server" && connect::has_servers(session, options.connection());
             if values.get(name)?.is_none() && !known {
                 return Err(options
                     .mistake(
@@ -227,7 +228,7 @@ impl LatencyArgs {
         let servers = values.get("bootstrap-server")?;
         let environment = connect::env_servers_unless_compat(session);
         let profile = connect::profile(session)?;
-        let typed = options.client_properties()?;
+        let typed = options.connection().properties()?;
 
         let config = |kind, fixed: &[(&str, &str)]| {
             let mut builder = ClientConfig::builder(kind)

@@ -13,7 +13,7 @@ mod options;
 mod report;
 
 use std::io::Write;
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
@@ -21,16 +21,17 @@ use indicatif::{ProgressBar, ProgressStyle};
 use ottla_cli::args::Options;
 use ottla_cli::connect;
 use ottla_cli::exit::{Exit, Failure};
+use ottla_cli::java_exception::CausedBy;
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::retry_notices::{self, RetryKind};
 use ottla_cli::session::Session;
 use ottla_cli::signals::Signals;
 use ottla_cli::tool::{Parser, Tool};
-use ottla_client::producer::{Producer, ProducerRecord};
-use ottla_client::{ClientConfig, ClientError, TransactionError};
+use ottla_client_core::producer::{Producer, ProducerRecord};
+use ottla_client_core::{ClientConfig, ClientError, TransactionError};
 use ottla_wire::common::clock::{Clock, SystemClock};
-use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::error_code::ErrorCode;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::metrics::{self, Metric};
 use super::payload::{RandomPayloads, SplittableRandom};

@@ -15,7 +15,7 @@ use ottla_cli::connect::{self, ConnectError};
 use ottla_cli::exit::{Failure, Usage};
 use ottla_cli::output::Format;
 use ottla_cli::session::Session;
-use ottla_client::{ClientConfig, ClientKind};
+use ottla_client_core::{ClientConfig, ClientKind};
 use ottla_wire::common::pattern::Pattern;
 use ottla_wire::common::random::Random;
 use ottla_wire::common::text::Utf8Reader;
@@ -444,12 +444,7 @@ fn config(
     wants_transactions: bool,
 ) -> anyhow::Result<ClientConfig> {
     let compat = session.compat();
-    let mut builder = connect::client_builder(
-        session,
-        options,
-        ClientKind::Producer,
-        ["command-config", "producer.config"],
-    )?;
+    let mut builder = connect::client_builder(session, options.connection(), ClientKind::Producer)?;
 
     for property in options
         .values("command-property")

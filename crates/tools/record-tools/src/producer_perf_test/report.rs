@@ -5,7 +5,7 @@
 
 use std::time::{Duration, Instant};
 
-use ottla_wire::internal::java::number::fixed;
+use ottla_wire::common::java::number::fixed;
 use serde_json::{Value, json};
 
 use crate::latencies::{Latencies, milliseconds, rounded};

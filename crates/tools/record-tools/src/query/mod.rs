@@ -80,7 +80,6 @@ impl Query {
     }
 
     /// Returns the fields of the value that the filter names, each as a jq path.
-    #[doc(hidden)]
     pub fn field_paths(&self) -> Vec<String> {
         let paths = self.compiled.reach.paths.iter();
         paths.map(|path| tally::format_path(path)).collect()

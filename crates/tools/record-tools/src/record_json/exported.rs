@@ -7,7 +7,7 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use ottla_client::producer::ProducerRecord;
+use ottla_client_core::producer::ProducerRecord;
 use ottla_wire::protocol::batch::RecordHeader;
 
 /// The fast-path parser, whose buffers are reused across lines.

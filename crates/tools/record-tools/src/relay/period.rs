@@ -5,7 +5,7 @@
 
 use std::ops::Range;
 
-use ottla_client::admin::{IsolationLevel, OffsetSpec};
+use ottla_client_core::admin::{IsolationLevel, OffsetSpec};
 use ottla_wire::protocol::batch::{BatchError, BatchView, DecompressionLimits};
 
 use super::description::{Description, PartitionRange};

@@ -5,9 +5,8 @@ use std::ops::Range;
 
 use anyhow::Context;
 use ottla_cli::exit::Failure;
-use ottla_client::ApiError;
-use ottla_client::admin::{IsolationLevel, OffsetSpec};
-use ottla_client::internal::FetchOrder;
+use ottla_client_core::admin::{IsolationLevel, OffsetSpec};
+use ottla_client_core::{ApiError, FetchOrder};
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::archive::Archive;

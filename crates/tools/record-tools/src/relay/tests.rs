@@ -3,7 +3,7 @@ use std::fs;
 
 use bytes::Bytes;
 use ottla_wire::common::random::Random;
-use ottla_wire::internal::validation_configs;
+use ottla_wire::common::validation_configs;
 use ottla_wire::protocol::batch::{BatchBuilder, BatchView, ControlRecord, Record};
 use ottla_wire::protocol::compression::Compression;
 

@@ -22,10 +22,10 @@ use std::ops::Range;
 use anyhow::Context;
 use bytes::Bytes;
 use ottla_cli::exit::Failure;
-use ottla_client::admin::{IsolationLevel, OffsetSpec};
-use ottla_client::pool::Use;
-use ottla_client::{ApiError, ClientError};
-use ottla_serdes::internal::validation;
+use ottla_client_core::admin::{IsolationLevel, OffsetSpec};
+use ottla_client_core::pool::Use;
+use ottla_client_core::{ApiError, ClientError};
+use ottla_serdes_core::validation;
 use ottla_wire::protocol::batch::{
     BatchError, BatchHeader, BatchViewMut, Batches, NO_PARTITION_LEADER_EPOCH, NO_TIMESTAMP,
     TimestampType,

@@ -8,7 +8,7 @@ mod protobuf;
 mod tests;
 
 use ottla_java::text::{as_text, binary_integer};
-use ottla_serdes::internal::Envelope;
+use ottla_serdes_core::Envelope;
 
 /// Limits memory use, because one byte can become a much larger value.
 const MAX_BYTES: usize = 2 << 20;

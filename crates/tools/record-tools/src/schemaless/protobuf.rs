@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use ottla_java::text::{as_text, hex_text};
 use ottla_schema::limits;
 use ottla_schema::protobuf::codec::WireValue;
-use ottla_serdes::internal::{Framed, Part};
+use ottla_serdes_core::{Framed, Part};
 use serde_json::Value;
 
 const MAX_DEPTH: usize = 16;

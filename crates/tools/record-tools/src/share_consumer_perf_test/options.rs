@@ -9,7 +9,7 @@ use ottla_cli::args::{self, Options, connection_args, flag, value};
 use ottla_cli::connect::{self, ConnectError};
 use ottla_cli::exit::Usage;
 use ottla_cli::session::Session;
-use ottla_client::ClientConfig;
+use ottla_client_core::ClientConfig;
 
 use crate::consumer_perf_test::common::options::{
     ConfigTemplate, Limits, ReportOptions, consumer_args, test_args, timeout_arg,
@@ -77,7 +77,7 @@ pub(super) struct PerfArgs {
 impl PerfArgs {
     pub(super) fn read(session: &mut Session, options: &Options) -> anyhow::Result<PerfArgs> {
         options.require("topic")?;
-        if !connect::has_servers(session, options) {
+        if !connect::has_servers(session, options.connection()) {
             options.require("bootstrap-server")?;
         }
 

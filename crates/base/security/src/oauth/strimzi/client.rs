@@ -203,7 +203,7 @@ fn retriever_for_grant(
     match &file {
         // Read the file now only to report a wrong path early.
         Some((_, path)) => drop(
-            text_file::read(path)
+            text_file::read_text(path)
                 .map_err(|problem| options.error(credential, &format!("is wrong: {problem}")))?,
         ),
         None => fields.push((field, value)),

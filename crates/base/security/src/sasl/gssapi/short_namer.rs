@@ -6,7 +6,7 @@
 //! rejected, whereas Java treats it as a separator.
 
 use ottla_kerberos::Principal;
-use ottla_wire::internal::java::regex::{MissingGroup, Regex, Replacement, TooSlow};
+use ottla_wire::common::java::regex::{MissingGroup, Regex, Replacement, TooSlow};
 
 use crate::quote::quote;
 use crate::x509::mapping_rules::case_converter;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use ottla_wire::common::scram::Mechanism;
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 use ring::hmac;
 use subtle::ConstantTimeEq;
 

@@ -14,7 +14,7 @@ use std::sync::LazyLock;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use ottla_wire::common::scram::Mechanism;
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 
 use super::keys::{Keys, derive_salt, is_valid_proof, sign};
 use super::messages::{ClientFinal, ClientFirst};

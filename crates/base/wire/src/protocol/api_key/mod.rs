@@ -1,7 +1,4 @@
 //! Kafka's APIs, with their version ranges, header versions and listeners.
-//!
-//! [`Api`] covers all APIs and grows with Kafka. [`ApiKey`] is frozen at Kafka 4.3, because
-//! downstream code may match on it exhaustively.
 
 use super::codec::VersionRange;
 
@@ -17,18 +14,24 @@ struct Facts {
     controller: bool,
 }
 
-/// Defines both enums from the generated table.
+/// Defines the enum from the generated table.
 macro_rules! apis {
-    (with_key { $($name:ident = $code:literal => $facts:expr,)* } later { $($later:tt)* }) => {
-        /// An API that Kafka 4.3 has. [`Api`] also has those of later releases.
+    ($($name:ident = $code:literal => $facts:expr,)*) => {
+        /// An API of Kafka's protocol.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
         #[repr(i16)]
+        #[non_exhaustive]
         pub enum ApiKey {
             $($name = $code,)*
         }
 
         impl ApiKey {
-            /// Returns the key with this number, or `None` if Kafka 4.3 does not have it.
+            /// Returns all APIs in the order of their numbers.
+            pub fn all() -> impl Iterator<Item = ApiKey> {
+                [$(ApiKey::$name,)*].iter().copied()
+            }
+
+            /// Returns the API with this number, or `None` if it is unknown.
             pub fn from_code(code: i16) -> Option<ApiKey> {
                 match code {
                     $($code => Some(ApiKey::$name),)*
@@ -36,59 +39,16 @@ macro_rules! apis {
                 }
             }
 
-            /// Returns the API with this key.
-            pub const fn api(self) -> Api {
-                match self {
-                    $(ApiKey::$name => Api::$name,)*
-                }
-            }
-        }
-
-        impl Api {
-            /// Returns the API's key, which is [`ApiKey::LATER`] if Kafka 4.3 does not have it.
-            pub const fn key(self) -> ApiKey {
-                match self {
-                    $(Api::$name => ApiKey::$name,)*
-                    _ => ApiKey::LATER,
-                }
-            }
-        }
-
-        apis! { $($name = $code => $facts,)* $($later)* }
-    };
-    ($($name:ident = $code:literal => $facts:expr,)*) => {
-        /// An API of Kafka's protocol.
-        #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
-        #[repr(i16)]
-        #[non_exhaustive]
-        pub enum Api {
-            $($name = $code,)*
-        }
-
-        impl Api {
-            /// Returns all APIs in the order of their numbers.
-            pub fn all() -> impl Iterator<Item = Api> {
-                [$(Api::$name,)*].iter().copied()
-            }
-
-            /// Returns the API with this number, or `None` if it is unknown.
-            pub fn from_code(code: i16) -> Option<Api> {
-                match code {
-                    $($code => Some(Api::$name),)*
-                    _ => None,
-                }
-            }
-
             /// Returns the request's name without `Request`.
             pub fn name(self) -> &'static str {
                 match self {
-                    $(Api::$name => stringify!($name),)*
+                    $(ApiKey::$name => stringify!($name),)*
                 }
             }
 
             pub(super) fn facts(self) -> &'static Facts {
                 match self {
-                    $(Api::$name => &$facts,)*
+                    $(ApiKey::$name => &$facts,)*
                 }
             }
         }
@@ -97,9 +57,9 @@ macro_rules! apis {
 
 mod table;
 
-pub use table::{Api, ApiKey};
+pub use table::ApiKey;
 
-impl Api {
+impl ApiKey {
     /// Returns the API's number in the protocol.
     pub fn code(self) -> i16 {
         self as i16
@@ -112,7 +72,7 @@ impl Api {
     }
 
     /// Returns the versions that the client negotiates by default. The range stops before any
-    /// version that replaces a field which existing callers use.
+    /// version that replaces a field which the client still uses.
     pub fn default_versions(self) -> VersionRange {
         let versions = self.versions();
         VersionRange::new(versions.min, versions.max.min(self.facts().opt_in - 1))
@@ -145,98 +105,6 @@ impl Api {
     /// Returns the version of a response's header. For ApiVersions it is always 0, so that a client
     /// can read the response even if the broker does not know the requested version (KIP-511).
     pub fn response_header_version(self, version: i16) -> i16 {
-        i16::from(self != Api::ApiVersions && version >= self.facts().response_flexible)
-    }
-}
-
-impl ApiKey {
-    /// A placeholder `ApiKey` for any API added after Kafka 4.3.
-    ///
-    /// This is an alias of `Envelope`, which has the same header versions and counts as a modifying
-    /// request. Brokers do not serve it, so sending it by mistake is harmless.
-    pub const LATER: ApiKey = ApiKey::Envelope;
-
-    /// Returns all keys in ascending order.
-    pub fn all() -> impl Iterator<Item = ApiKey> {
-        Api::all().filter_map(|api| ApiKey::from_code(api.code()))
-    }
-
-    /// Returns the key's number in the protocol.
-    pub fn code(self) -> i16 {
-        self as i16
-    }
-
-    /// See [`Api::default_versions`].
-    pub fn versions(self) -> VersionRange {
-        self.api().default_versions()
-    }
-
-    /// See [`Api::name`].
-    pub fn name(self) -> &'static str {
-        self.api().name()
-    }
-
-    /// See [`Api::all_versions`].
-    pub fn all_versions(self) -> VersionRange {
-        self.api().all_versions()
-    }
-
-    /// See [`Api::on_broker_listener`].
-    pub fn on_broker_listener(self) -> bool {
-        self.api().on_broker_listener()
-    }
-
-    /// See [`Api::on_controller_listener`].
-    pub fn on_controller_listener(self) -> bool {
-        self.api().on_controller_listener()
-    }
-
-    /// See [`Api::request_header_version`].
-    pub fn request_header_version(self, version: i16) -> i16 {
-        self.api().request_header_version(version)
-    }
-
-    /// See [`Api::response_header_version`].
-    pub fn response_header_version(self, version: i16) -> i16 {
-        self.api().response_header_version(version)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn every_key_gives_the_headers_of_its_api() {
-        for api in Api::all() {
-            for version in api.all_versions().min..=api.all_versions().max {
-                assert_eq!(
-                    api.key().request_header_version(version),
-                    api.request_header_version(version),
-                    "{api:?}"
-                );
-                assert_eq!(
-                    api.key().response_header_version(version),
-                    api.response_header_version(version),
-                    "{api:?}"
-                );
-            }
-        }
-    }
-
-    #[test]
-    fn the_keys_end_with_kafka_4_3() {
-        assert_eq!(ApiKey::all().last(), Some(ApiKey::DeleteShareGroupOffsets));
-        assert_eq!(
-            (ApiKey::from_code(94), Api::from_code(94)),
-            (None, Some(Api::UnregisterController))
-        );
-        assert_eq!(
-            (
-                ApiKey::TxnOffsetCommit.versions().max,
-                Api::TxnOffsetCommit.versions().max
-            ),
-            (5, 6)
-        );
+        i16::from(self != ApiKey::ApiVersions && version >= self.facts().response_flexible)
     }
 }

@@ -393,7 +393,6 @@ impl<'a> BatchViewMut<'a> {
 
     /// Removes the delete horizon, so that the cleaner sets a new one. Record timestamps stay
     /// relative to the old value.
-    #[doc(hidden)]
     pub fn clear_delete_horizon(&mut self) {
         let attributes = i16_at(self.batch, ATTRIBUTES_POS);
         if attributes & DELETE_HORIZON_MASK != 0 {

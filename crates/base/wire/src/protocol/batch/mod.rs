@@ -23,7 +23,6 @@ use crate::protocol::error_code::ErrorCode;
 mod builder;
 mod control;
 mod header;
-#[doc(hidden)]
 pub mod old_message;
 mod record;
 mod survey;

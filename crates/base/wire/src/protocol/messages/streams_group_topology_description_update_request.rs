@@ -272,8 +272,7 @@ impl TopologyDescriptionSubtopology {
 }
 
 impl Request for StreamsGroupTopologyDescriptionUpdateRequest {
-    const KEY: crate::protocol::api_key::ApiKey = crate::protocol::api_key::ApiKey::LATER;
-    const API: crate::protocol::api_key::Api =
-        crate::protocol::api_key::Api::StreamsGroupTopologyDescriptionUpdate;
+    const KEY: crate::protocol::api_key::ApiKey =
+        crate::protocol::api_key::ApiKey::StreamsGroupTopologyDescriptionUpdate;
     type Response = super::StreamsGroupTopologyDescriptionUpdateResponse;
 }

@@ -49,7 +49,7 @@ impl Message for UnregisterControllerRequest {
 }
 
 impl Request for UnregisterControllerRequest {
-    const KEY: crate::protocol::api_key::ApiKey = crate::protocol::api_key::ApiKey::LATER;
-    const API: crate::protocol::api_key::Api = crate::protocol::api_key::Api::UnregisterController;
+    const KEY: crate::protocol::api_key::ApiKey =
+        crate::protocol::api_key::ApiKey::UnregisterController;
     type Response = super::UnregisterControllerResponse;
 }

@@ -4,8 +4,8 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
+use ottla_wire::common::java::hash::{bucket, capacity};
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::java::hash::{bucket, capacity};
 
 use super::{NO_GENERATION, OwnershipClaims, PreviousAssignment, Racks};
 use crate::consumer::assignors::{Assignment, Member, TopicRacks};

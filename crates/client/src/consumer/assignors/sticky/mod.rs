@@ -14,8 +14,8 @@ mod general;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use bytes::{BufMut, Bytes, BytesMut};
+use ottla_wire::common::java::hash::sort_in_java_hash_map_order;
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::java::hash::sort_in_java_hash_map_order;
 use ottla_wire::protocol::codec::{DecodeError, Reader};
 
 use super::{Assignment, Member, TopicRacks, is_rack_aware};

@@ -2,7 +2,7 @@
 //!
 //! Source: the config classes of Debezium 0.9, 1.2, 1.9, 2.7 and 3.6.
 
-use ottla_client::ClientKind::{Consumer, Producer};
+use ottla_client_core::ClientKind::{Consumer, Producer};
 use ottla_connect_api::Properties;
 use ottla_connect_rest::ConfigCompat;
 

@@ -3,7 +3,7 @@
 //! Source: `ReplaceField`, `MirrorSourceConfig` and `MirrorCheckpointConfig` of Kafka 3, and
 //! `ConfigUtils.translateDeprecatedConfigs`, which prefers a new key to an old one.
 
-use ottla_client::ClientKind::{Admin, Consumer, Producer};
+use ottla_client_core::ClientKind::{Admin, Consumer, Producer};
 
 use super::KeyPolicy::{ClientPrefix, ConnectionPrefix, Ignored, NoEffect};
 use super::{JAVA_TUNING, JavaPluginRules, NO_JMX, Rule, rename_rule};

@@ -10,7 +10,7 @@ mod debezium;
 pub(super) mod drivers;
 mod kafka;
 
-use ottla_client::ClientKind;
+use ottla_client_core::ClientKind;
 
 pub(super) use self::debezium::{OLD_CLASSES, note_implicit_settings, old_defaults};
 

@@ -10,10 +10,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use ottla_client::admin::MemberToRemove;
-use ottla_client::cluster::CoordinatorKind;
-use ottla_client::internal::GroupSettings;
-use ottla_client::{Admin, ApiError, ClientError, Cluster, ErrorCode};
+use ottla_client_core::admin::MemberToRemove;
+use ottla_client_core::cluster::CoordinatorKind;
+use ottla_client_core::{Admin, ApiError, ClientError, Cluster, ErrorCode, GroupSettings};
 use ottla_wire::protocol::messages::HeartbeatRequest;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until};

@@ -10,8 +10,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_client::internal::{BoxFuture, Group, GroupProtocol, JoinInterruption, NextStep};
-use ottla_client::{ClientError, ErrorCode};
+use ottla_client_core::{
+    BoxFuture, ClientError, ErrorCode, Group, GroupProtocol, JoinInterruption, NextStep,
+};
 use ottla_connect_core::storage::Job;
 use ottla_wire::protocol::codec::EncodeError;
 use ottla_wire::protocol::messages::JoinGroupResponse;
@@ -299,7 +300,7 @@ impl<'a> Member<'a> {
 }
 
 fn to_client_error(error: EncodeError) -> ClientError {
-    ClientError::Api(ottla_client::ApiError::new(
+    ClientError::Api(ottla_client_core::ApiError::new(
         ErrorCode::InvalidRequest,
         Some(error.to_string()),
     ))

@@ -8,8 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::{Method, Response, StatusCode};
-use ottla_connect_api::internal::UNKNOWN_KEY;
-use ottla_connect_api::{JsonMap, Properties};
+use ottla_connect_api::{JsonMap, Properties, UNKNOWN_KEY};
 use ottla_connect_core::config::{RUNTIME_KEY, missing_plugins, validate};
 use ottla_connect_core::plugins::PluginType;
 use ottla_connect_rest::bodies::{NewConnector, TargetState};

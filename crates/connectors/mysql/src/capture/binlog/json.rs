@@ -6,7 +6,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use ottla_wire::internal::java::number::double;
+use ottla_wire::common::java::number::double;
 
 use super::cursor::{CORRUPT_EVENT, Cursor, Decoded};
 use super::numbers;

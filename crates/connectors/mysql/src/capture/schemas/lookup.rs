@@ -5,8 +5,7 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::time::{Duration, Instant};
 
-use ottla_connect_api::internal::Discrepancy;
-use ottla_connect_api::{ConnectError, Result};
+use ottla_connect_api::{ConnectError, Discrepancy, Result};
 use ottla_connector_capture::{Events, TableId};
 use ottla_wire::common::escape;
 

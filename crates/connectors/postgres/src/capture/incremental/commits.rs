@@ -11,7 +11,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use ottla_connect_api::{ConnectError, Result};
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use crate::capture::reader::malformed;

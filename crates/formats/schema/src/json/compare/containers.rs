@@ -2,7 +2,7 @@
 
 use fancy_regex::{Expr, RegexBuilder};
 use indexmap::IndexMap;
-use ottla_wire::internal::java::hash::sort_in_java_hash_map_order;
+use ottla_wire::common::java::hash::sort_in_java_hash_map_order;
 
 use super::Comparison;
 use crate::excerpt::excerpt;

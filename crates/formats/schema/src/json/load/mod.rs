@@ -7,7 +7,7 @@ mod rules;
 use std::collections::HashMap;
 
 use indexmap::IndexMap;
-use ottla_wire::internal::java::hash::sort_in_java_hash_map_order;
+use ottla_wire::common::java::hash::sort_in_java_hash_map_order;
 
 use crate::excerpt::excerpt;
 use crate::json::documents::{Documents, Draft, RefTarget};

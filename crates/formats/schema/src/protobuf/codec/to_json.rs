@@ -1,6 +1,6 @@
 //! Prints a Protobuf record directly from its bytes as one line of JSON, in field number order.
 
-use ottla_wire::internal::java::number;
+use ottla_wire::common::java::number;
 use prost_reflect::prost_types::{Duration, Timestamp};
 
 use super::fault::{CodecResult, check_depth};

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ottla_log::internal::unapplied::{DROPPED_CONFIGS_WARNING, PROVIDERS, is_provider_reference};
 use ottla_log::metadata::config::ConfigError;
 use ottla_log::metadata::image::{ConfigResource, MetadataImage};
+use ottla_log::unapplied::{DROPPED_CONFIGS_WARNING, PROVIDERS, is_provider_reference};
 
 use super::DynamicConfig;
 use crate::config::{BrokerConfig, Properties, fallbacks};

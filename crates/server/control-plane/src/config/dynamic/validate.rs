@@ -5,8 +5,9 @@
 use std::collections::BTreeMap;
 
 use ottla_controller::config_names::BALANCER_CONFIGS;
-use ottla_log::internal::settings::{self, needs_restart};
 use ottla_log::metadata::config::{self, ConfigError, UpdateMode, rules, synonyms};
+use ottla_log::settings;
+use ottla_log::settings::needs_restart;
 
 use super::DynamicConfig;
 use crate::config::references::{self, resolve_all};

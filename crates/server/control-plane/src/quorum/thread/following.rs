@@ -10,7 +10,7 @@ use ottla_log::raft::snapshot::SnapshotId;
 use ottla_log::raft::voters::{ReplicaKey, VoterEndpoint, VoterHistory, VoterSet};
 use ottla_log::storage::errors::StorageError;
 use ottla_log::storage::meta_properties::META_PROPERTIES;
-use ottla_wire::internal::Backoff;
+use ottla_wire::common::backoff::Backoff;
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::QuorumThread;

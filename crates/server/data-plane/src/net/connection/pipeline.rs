@@ -12,7 +12,7 @@ use std::task::Poll;
 use std::time::Instant;
 
 use ottla_server_common::request_context::Peer;
-use ottla_wire::protocol::api_key::Api;
+use ottla_wire::protocol::api_key::ApiKey;
 
 use super::{reject_connection, send_reply};
 use crate::dispatch::{DispatchError, Dispatcher, ThrottledReply};
@@ -62,12 +62,12 @@ pub(super) async fn serve<'a>(
             biased;
             outcome = oldest => {
                 let node = dispatcher.role.node();
-                let sent = send_reply(node, socket, peer, Some(Api::Produce), *arrived, outcome);
+                let sent = send_reply(node, socket, peer, Some(ApiKey::Produce), *arrived, outcome);
                 throttle_ms = throttle_ms.max(sent.await?);
                 waiting.pop_front();
                 continue;
             }
-            frame = socket.read_frame_if_api(Api::Produce),
+            frame = socket.read_frame_if_api(ApiKey::Produce),
                 if reads_ahead && has_room && throttle_ms == 0 => frame,
         };
 

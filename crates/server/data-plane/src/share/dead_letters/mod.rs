@@ -14,13 +14,13 @@ mod queue;
 pub mod writer;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, MutexGuard};
 
 use ottla_log::metadata::delta::MetadataDelta;
 use ottla_log::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
 use ottla_service::exposition::{Exposition, Labels};
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Semaphore;
 
 /// The maximum concurrent writes per group, so that one slow queue cannot take all permits.

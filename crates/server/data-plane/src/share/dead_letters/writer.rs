@@ -15,7 +15,7 @@ use ottla_log::metadata::image::ConfigResource;
 use ottla_log::storage::log::Log;
 use ottla_server_common::tasks::boxed;
 use ottla_server_common::warning_limiter::WarningLimiter;
-use ottla_wire::internal::Backoff;
+use ottla_wire::common::backoff::Backoff;
 use ottla_wire::protocol::batch::Batches;
 use ottla_wire::protocol::error_code::ErrorCode;
 use tokio::sync::Semaphore;

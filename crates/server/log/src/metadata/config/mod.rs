@@ -1,9 +1,7 @@
 //! The definitions of broker, topic, group and client metrics configs: names, types, defaults,
 //! validators, update modes and synonyms. Their tables are in the crate `ottla-config`.
 
-#[doc(hidden)]
 pub mod container;
-#[doc(hidden)]
 pub mod directory_names;
 
 pub use ottla_config::*;

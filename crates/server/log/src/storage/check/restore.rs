@@ -22,7 +22,6 @@ use crate::storage::{fs, log_dirs, partition_metadata};
 
 /// Restores the truncated records in `stray` as the tail of their log in `logs`. Quarantines the
 /// records that they replace, and keeps `stray`. Returns the new log end offset.
-#[doc(hidden)]
 pub fn restore(stray: &Path, logs: &[CheckedLog]) -> Result<i64, StorageError> {
     let (checked, cut) = find_log_to_restore(stray, logs)?;
     let topic_partition = &checked.topic_partition;

@@ -12,10 +12,9 @@
 //! Invariant: truncation lowers `cleaned_to` to at most the new log end.
 
 use std::collections::BTreeMap;
-use std::sync::{Condvar, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 #[derive(Default)]
 struct CleaningState {
@@ -84,11 +83,8 @@ impl Cleaning {
 
     /// Sleeps for `duration`, or until the cleaning is aborted.
     pub(in crate::storage) fn sleep(&self, duration: Duration) {
-        let state = self.state();
-        drop(
-            self.changed
-                .wait_timeout_while(state, duration, |state| !state.abort),
-        );
+        self.changed
+            .wait_while_for(&mut self.state(), |state| !state.abort, duration);
     }
 
     /// Stops the running cleaning, waits for its end, and prevents others. The caller must not hold
@@ -98,11 +94,8 @@ impl Cleaning {
         state.pauses += 1;
         state.abort = true;
         self.changed.notify_all();
-        drop(
-            self.changed
-                .wait_while(state, |state| state.is_running)
-                .unwrap_or_else(PoisonError::into_inner),
-        );
+        self.changed
+            .wait_while(&mut state, |state| state.is_running);
         Paused(self)
     }
 

@@ -1,7 +1,7 @@
 //! Limits the I/O of all cleaner threads together (`log.cleaner.io.max.bytes.per.second`). Source:
 //! `Throttler`.
 
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 
 /// The minimum throttle delay. Shorter delays accumulate until they reach it.
 const SHORTEST_WAIT_MS: f64 = 50.0;

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use ottla_sys::files::OpenFileName;
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 
 use crate::storage::errors::StorageError;
 

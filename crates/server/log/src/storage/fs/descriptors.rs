@@ -18,7 +18,6 @@ pub(in crate::storage) fn limit() -> usize {
 }
 
 /// Returns whether the descriptor is in the top range, reserved for brief use by logs.
-#[doc(hidden)]
 pub fn is_reserved(descriptor: &impl Descriptor) -> bool {
     let limit = limit() as u64;
     let reserved_count = (limit / 8).clamp(16, 256);
@@ -30,7 +29,6 @@ pub(in crate::storage) fn set_close_idle(close_idle: fn() -> bool) {
 }
 
 /// Closes the files of logs that are not in use. Returns whether there were any.
-#[doc(hidden)]
 pub fn close_idle_files() -> bool {
     CLOSE_IDLE_FILES_HOOK
         .get()

@@ -14,7 +14,7 @@ use std::io::{self, ErrorKind};
 use std::path::Path;
 
 use ottla_sys::files::may_be_in_use;
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 
 use super::sync_rule::block_for_sync;
 use super::{

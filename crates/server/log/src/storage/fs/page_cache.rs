@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use ottla_sys::files::{CacheError, FileId, PositionalIo, read_cached};
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 
 use super::calls::Call;
 use crate::storage::errors::StorageError;

@@ -129,7 +129,6 @@ impl Log {
     }
 
     /// Returns whether [`BatchInspection::Trusted`] saves decompressing a batch with this header.
-    #[doc(hidden)]
     pub fn can_skip_decompression(&self, header: &BatchHeader) -> bool {
         let config = self.config();
         let validator = self.validator(&config, AppendOrigin::Client, -1, BatchInspection::Trusted);
@@ -156,7 +155,6 @@ impl Log {
 
     /// Like [`Log::append_as_leader`], for a client batch that was already inspected.
     /// `is_awaited` is false if its producer does not wait for the high watermark.
-    #[doc(hidden)]
     pub fn append_inspected(
         &self,
         records: &[u8],
@@ -191,7 +189,6 @@ impl Log {
         )
     }
 
-    #[doc(hidden)]
     #[deprecated(note = "use append_as_leader with a LeaderAppend")]
     pub fn append_in_transaction(
         &self,

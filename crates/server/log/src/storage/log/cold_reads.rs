@@ -18,8 +18,8 @@ use std::cell::Cell;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::records::Records;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::Log;
@@ -224,7 +224,6 @@ impl Log {
     }
 
     /// Returns whether a read could wait for a lock, which a stalled disk may never release.
-    #[doc(hidden)]
     pub fn has_locked_indexes(&self) -> bool {
         self.epochs.try_lock().is_none()
             || self.segments().values().any(|segment| segment.is_locked())
@@ -246,7 +245,6 @@ impl Log {
 
     /// Has the pool load and verify up to `max_bytes` of the records of `read`, but at least one
     /// batch, unless it already does.
-    #[doc(hidden)]
     pub fn start_load(self: Arc<Log>, mut read: ColdRead, max_bytes: usize) -> Arc<Load> {
         let mut loads = self.loads.0.get_or_init(Box::default).lock();
         if let Some(load) = self.find_load(&mut loads, &read) {
@@ -297,7 +295,6 @@ impl Log {
     }
 
     /// Runs a lookup on this thread if its data is cached, and otherwise in the pool.
-    #[doc(hidden)]
     pub async fn look_up<T: Send + 'static, E: Send + 'static>(
         self: &Arc<Log>,
         lookup: impl Fn(&Log) -> Result<T, E> + Send + 'static,

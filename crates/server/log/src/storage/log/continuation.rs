@@ -82,7 +82,6 @@ pub fn epochs_ascend(epochs: &[(i32, i64)]) -> bool {
 impl Log {
     /// Empties the log, which then starts at `log_start_offset` and continues after `end`, durably.
     /// Changes nothing if the files in `end` are unusable.
-    #[doc(hidden)]
     pub fn continue_after(
         &self,
         log_start_offset: i64,
@@ -187,7 +186,6 @@ impl Log {
 
     /// Restores lost epoch entries for remote records. `earlier` is a remote segment's epoch
     /// history, which must extend to the first local epoch.
-    #[doc(hidden)]
     pub fn complete_epochs(&self, earlier: &[(i32, i64)]) -> Result<(), StorageError> {
         let writer = self.lock_writer_if_open()?;
         let start = self.log_start_offset();

@@ -16,10 +16,10 @@
 //! point. Recovery rebuilds both from the records.
 
 use std::ops::Range;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
-use std::sync::{Arc, MutexGuard};
 
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::{Log, WriterState};
 use crate::storage::config::LogConfig;
@@ -107,14 +107,12 @@ pub(super) fn requires_syncs(config: &LogConfig) -> bool {
 
 impl Log {
     /// Returns whether `flush.messages` or `flush.ms` is set.
-    #[doc(hidden)]
     pub fn has_flush_settings(&self) -> bool {
         requires_syncs(&self.config())
     }
 
     /// Sets whether this replica leads with no other in the ISR. Its earlier records then get a
     /// sync too, because the replicas that have left may never be elected.
-    #[doc(hidden)]
     pub fn set_sole_replica(&self, is_sole: bool) {
         let was_sole = self.syncs.is_sole_replica.swap(is_sole, Ordering::AcqRel);
         if is_sole
@@ -126,7 +124,6 @@ impl Log {
     }
 
     /// Delegates the due syncs, and those of `flush.ms`, to `syncer`.
-    #[doc(hidden)]
     pub fn set_syncer(&self, syncer: Arc<dyn Syncer>) {
         // The lock excludes appends that are syncing inline.
         let _writer = self.writer();
@@ -202,7 +199,6 @@ impl Log {
     }
 
     /// Returns the offset below which `flush.messages` lets the leader acknowledge records.
-    #[doc(hidden)]
     pub fn settled_end_offset(&self) -> i64 {
         let unsynced = self.unsynced_offsets();
         if self.reaches_flush_messages(&unsynced) {
@@ -213,7 +209,6 @@ impl Log {
     }
 
     /// Like [`Log::maybe_increment_high_watermark`], but stops at records that await a sync.
-    #[doc(hidden)]
     #[inline]
     pub fn maybe_commit(&self, offset: i64) -> bool {
         let waits_for_sync = self.syncs.flush_messages.load(Ordering::Acquire) != NEVER_FLUSH
@@ -240,7 +235,6 @@ impl Log {
 
     /// Syncs the records if that is due. Appends continue meanwhile. After an
     /// error the log is closed or its directory is offline.
-    #[doc(hidden)]
     pub fn sync_if_due(&self) -> Result<(), StorageError> {
         if self.is_sync_due() {
             self.sync_records()

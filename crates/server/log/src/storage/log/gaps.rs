@@ -18,7 +18,6 @@ impl Log {
     /// Returns the offset gap before the last batch of a recovered log. The CRC does not cover the
     /// base offset, so only a comparison with the leader can rule out corruption. That does not
     /// work for compacted logs, whose gaps differ between replicas.
-    #[doc(hidden)]
     pub fn gap_before_last_batch(&self) -> Option<Range<i64>> {
         let gap = self
             .all_segments()
@@ -32,7 +31,6 @@ impl Log {
     }
 
     /// Returns whether a read from `offset` would skip a gap that remote storage may cover.
-    #[doc(hidden)]
     pub fn is_in_unchecked_gap(&self, offset: i64) -> bool {
         if !self.has_unchecked_gaps() || self.config().cleanup_policy.compact {
             return false;
@@ -59,7 +57,6 @@ impl Log {
 
     /// Returns the gaps between segments that local compaction did not cause, in offset order. Each
     /// is either lost data or was replicated from a compacted leader.
-    #[doc(hidden)]
     pub fn unexplained_gaps(&self) -> Result<Vec<Range<i64>>, StorageError> {
         if self.config().cleanup_policy.compact {
             return Ok(Vec::new());
@@ -83,7 +80,6 @@ impl Log {
 
     /// Records as damage each unexplained gap that `source` can fill.
     /// Fails if some gap could not be compared.
-    #[doc(hidden)]
     pub fn find_holes(&self, source: &dyn Source) -> Result<(), RepairError> {
         let truncations = self.truncations();
         let mut holes = Vec::new();
@@ -110,7 +106,6 @@ impl Log {
     }
 
     /// Reverts [`Log::find_holes`], so that readers skip the gaps again.
-    #[doc(hidden)]
     pub fn forget_holes(&self) {
         self.all_segments()
             .iter()
@@ -119,7 +114,6 @@ impl Log {
 
     /// Returns whether the disk lacks the space to fetch the log again from its first hole, while
     /// the records after it stay in quarantine. As for a rebuild, 25% headroom is required.
-    #[doc(hidden)]
     pub fn lacks_space_to_refetch(&self) -> bool {
         let mut first_hole_end = i64::MAX;
         let mut missing_offsets = 0;

@@ -33,7 +33,6 @@ impl Log {
     }
 
     /// Returns the last offset whose local deletion only awaits [`Log::confirm_remote`].
-    #[doc(hidden)]
     pub fn offset_awaiting_confirmation(&self) -> Option<i64> {
         let tier = self.tier_config()?;
         let segments = self.all_segments();
@@ -49,7 +48,6 @@ impl Log {
 
     /// Deletes local segments through the last corrupt one that is uploaded, so that reads use
     /// remote storage. Returns whether there is such a segment.
-    #[doc(hidden)]
     pub fn delete_damaged_if_uploaded(&self) -> bool {
         let segments = self.all_segments();
         let is_uploaded = segments[..self.count_uploaded(&segments, i64::MAX)]
@@ -65,7 +63,6 @@ impl Log {
     }
 
     /// Deletes the local segments that end by `offset`. They must be uploaded.
-    #[doc(hidden)]
     pub fn delete_local_before(&self, offset: i64) -> Result<(), StorageError> {
         let _files = self.files.lock();
         self.check_open()?;

@@ -16,13 +16,11 @@ pub(in crate::storage) fn write_marker(dir: &Path) -> Result<(), StorageError> {
 
 impl Log {
     /// Returns whether the log may lack records that no crash or power failure would have lost.
-    #[doc(hidden)]
     pub fn has_lost_records(&self) -> bool {
         fs::exists(&self.dir().join(LOST_RECORDS_FILE))
     }
 
     /// Call this once the controller knows of the loss.
-    #[doc(hidden)]
     pub fn forget_lost_records(&self) {
         // A stale marker only makes one more election wait for all replicas.
         let _ = fs::remove_file(&self.dir().join(LOST_RECORDS_FILE));

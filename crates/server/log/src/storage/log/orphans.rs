@@ -13,7 +13,6 @@ pub const ORPHAN_MARKER_VERSION: i16 = i16::MAX;
 
 impl Log {
     /// Watches all open transactions. Returns those without an append since the previous call.
-    #[doc(hidden)]
     pub fn watch_open_transactions(&self) -> Vec<ActiveProducer> {
         if self.offsets().first_unstable.is_none() {
             return Vec::new();
@@ -26,7 +25,6 @@ impl Log {
     }
 
     /// Watches and returns the producer's open transaction, if it has an epoch below `epoch`.
-    #[doc(hidden)]
     pub fn watch_earlier_transaction(
         &self,
         producer_id: i64,

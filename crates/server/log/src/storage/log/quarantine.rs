@@ -22,7 +22,6 @@ struct SegmentTail {
 
 impl Log {
     /// Like [`Log::truncate_to`], but first quarantines the tail if it has committed records.
-    #[doc(hidden)]
     pub fn quarantine_and_truncate(&self, offset: i64) -> Result<bool, StorageError> {
         let offset = self.note(self.gap_start_offset(offset))?;
         match self.quarantine_committed(offset) {

@@ -257,7 +257,6 @@ impl Log {
     }
 
     /// Like [`Log::read`], but leaves out empty batches where they would break a client.
-    #[doc(hidden)]
     pub fn read_for_consumer(
         &self,
         fetch_offset: i64,
@@ -274,19 +273,16 @@ impl Log {
 
     /// Returns whether `offset` lies before the segment in which the readable records end. A read
     /// stops at the end of a segment, so no append can enlarge a read from there.
-    #[doc(hidden)]
     pub fn is_in_older_segment(&self, offset: i64, isolation: FetchIsolation) -> bool {
         offset < readable_end(&self.offsets(), isolation).segment_base_offset
     }
 
     /// Reads complete, verified batches from `offset` for internal readers. Returns up to
     /// `max_bytes`, but always at least one batch if there is any.
-    #[doc(hidden)]
     pub fn read_verified(&self, offset: i64, max_bytes: usize) -> Result<Bytes, ReadError> {
         self.read_verified_up_to(offset, max_bytes, FetchIsolation::LogEnd)
     }
 
-    #[doc(hidden)]
     pub fn read_verified_up_to(
         &self,
         offset: i64,
@@ -529,7 +525,6 @@ impl Log {
 
     /// Returns the aborted transactions that overlap `[from, to)` and whose markers are on the
     /// disk.
-    #[doc(hidden)]
     pub fn aborted_transactions(
         &self,
         from: i64,

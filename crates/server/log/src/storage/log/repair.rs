@@ -114,7 +114,6 @@ fn read_intact_batches(
 
 impl Log {
     /// Returns the known corrupt ranges, except those in deleted records.
-    #[doc(hidden)]
     pub fn damage(&self) -> Vec<Damage> {
         let damaged: Vec<Arc<Segment>> = self
             .segments()
@@ -131,7 +130,6 @@ impl Log {
     }
 
     /// Returns whether [`Log::damage`] may be non-empty, without blocking on the disk.
-    #[doc(hidden)]
     pub fn has_damage(&self) -> bool {
         self.segments()
             .values()
@@ -143,19 +141,16 @@ impl Log {
     }
 
     /// Makes reads verify all bytes that were written before the previous call.
-    #[doc(hidden)]
     pub fn age(&self) {
         self.active().age();
     }
 
     /// Returns whether `source` has an intact batch of this log at `offset`.
-    #[doc(hidden)]
     pub fn can_read_from(&self, source: &dyn Source, offset: i64) -> bool {
         intact_batches(self, &[source], offset, |_| true).is_ok()
     }
 
     /// Retries unreadable blocks. If some still fail, a test write checks for a dead disk.
-    #[doc(hidden)]
     pub fn retry_bad_blocks(&self) {
         let segments: Vec<Arc<Segment>> = self
             .all_segments()
@@ -171,7 +166,6 @@ impl Log {
     }
 
     /// Rebuilds the unreadable transaction indexes from the batches, and returns how many.
-    #[doc(hidden)]
     pub fn rebuild_txn_indexes(&self) -> Result<u64, RepairError> {
         let mut count = 0;
         for segment in self.all_segments() {
@@ -245,7 +239,6 @@ impl Log {
 
     /// Quarantines the corrupt bytes and replaces them with batches from `sources`. Returns the
     /// repaired ranges: all of a segment with bad blocks, or none if `damage` was already fixed.
-    #[doc(hidden)]
     pub fn repair(
         &self,
         damage: &Damage,

@@ -26,7 +26,6 @@ impl Log {
 
     /// Returns whether an append of `records` is likely to create a segment's files, which takes
     /// many times as long as the write.
-    #[doc(hidden)]
     pub fn would_create_segment(&self, records: &[u8]) -> bool {
         let Ok(first) = BatchHeader::parse(records) else {
             return false;

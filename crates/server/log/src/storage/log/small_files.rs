@@ -50,7 +50,6 @@ impl Log {
         Ok(())
     }
 
-    #[doc(hidden)]
     pub fn has_unsynced_id(&self) -> bool {
         self.topic_id_is_unsynced.load(Ordering::Acquire)
     }
@@ -82,7 +81,6 @@ impl Log {
     }
 
     /// Makes `partition.metadata` and the leader epochs durable if they have changed.
-    #[doc(hidden)]
     pub fn sync_topic_id_and_epochs(&self) -> Result<(), StorageError> {
         if self.has_unsynced_id_or_epochs() {
             Log::sync_small_files(&[self])?;

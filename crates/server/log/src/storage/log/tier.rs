@@ -12,9 +12,9 @@
 //! Invariant: the leader epochs reach back to the log start, unless their file was lost.
 //! Invariant: the highest remote offset is unknown after each truncation.
 
-use std::sync::{MutexGuard, OnceLock};
+use std::sync::OnceLock;
 
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::Log;
 use crate::storage::errors::{StorageError, ignore_disk_full};
@@ -140,19 +140,16 @@ impl LazyTierState {
 }
 
 impl Log {
-    #[doc(hidden)]
     pub fn tier_config(&self) -> Option<TierConfig> {
         self.tier.get().config
     }
 
-    #[doc(hidden)]
     pub fn is_tiered(&self) -> bool {
         self.tier_config().is_some()
     }
 
     /// Sets whether and how the log is tiered. With `None` the log start moves to the local start
     /// permanently, so the caller's metadata must be current.
-    #[doc(hidden)]
     pub fn set_tier_config(&self, config: Option<TierConfig>) -> Result<(), StorageError> {
         if config.is_none() {
             self.set_lost_end(false)?;
@@ -209,29 +206,24 @@ impl Log {
     }
 
     /// On a node without remote storage, blocks retention, moves and rebuilds until tiering ends.
-    #[doc(hidden)]
     pub fn freeze(&self) {
         self.tier.lock().is_frozen = true;
     }
 
-    #[doc(hidden)]
     pub fn is_frozen(&self) -> bool {
         self.tier.get().is_frozen
     }
 
     /// Returns whether remote storage may have records past the log end. The flag is persisted.
-    #[doc(hidden)]
     pub fn has_lost_end(&self) -> bool {
         self.tier.get().markers.has_lost_end
     }
 
     /// Returns whether the log is tiered, or was when its node last ran.
-    #[doc(hidden)]
     pub fn was_tiered(&self) -> bool {
         self.tier.get().markers.was_tiered
     }
 
-    #[doc(hidden)]
     pub fn set_lost_end(&self, has_lost_end: bool) -> Result<(), StorageError> {
         if self.has_lost_end() != has_lost_end {
             let _writer = self.lock_writer_if_open()?;
@@ -245,13 +237,11 @@ impl Log {
     }
 
     /// Returns whether the log has, or may have, records that exist only in remote storage.
-    #[doc(hidden)]
     pub fn relies_on_store(&self) -> bool {
         self.earliest_start() < self.local_log_start_offset()
     }
 
     /// Returns the first offset that can be read from the disk.
-    #[doc(hidden)]
     pub fn local_log_start_offset(&self) -> i64 {
         self.first_segment_base_offset()
             .max(self.log_start_offset())
@@ -265,18 +255,15 @@ impl Log {
             .unwrap_or_else(|| self.log_start_offset())
     }
 
-    #[doc(hidden)]
     pub fn has_unchecked_gaps(&self) -> bool {
         let tier = self.tier.get();
         tier.config.is_some() && !tier.has_checked_gaps
     }
 
-    #[doc(hidden)]
     pub fn mark_gaps_checked(&self) {
         self.tier.lock().has_checked_gaps = true;
     }
 
-    #[doc(hidden)]
     pub fn history(&self) -> ReplicaHistory {
         let segments = self.segments();
         let epochs = self.epochs();
@@ -301,7 +288,6 @@ impl Log {
     }
 
     /// Returns the last offset that is uploaded, -1 if there is none, or `None` if that is unknown.
-    #[doc(hidden)]
     pub fn highest_remote_offset(&self) -> Option<i64> {
         self.tier
             .get()
@@ -312,7 +298,6 @@ impl Log {
 
     /// Marks the records from the local start up to `offset` as uploaded. Returns false if the log
     /// is not tiered, or was truncated after `history` was captured.
-    #[doc(hidden)]
     pub fn set_highest_remote_offset(&self, history: &ReplicaHistory, offset: Option<i64>) -> bool {
         let offsets = self.offsets();
         let mut tier = self.tier.lock();
@@ -328,7 +313,6 @@ impl Log {
     /// Confirms that the uploads up to `through` exist in remote storage, so local retention may
     /// delete them. Returns false if the log is not tiered, or was truncated after `history` was
     /// captured.
-    #[doc(hidden)]
     pub fn confirm_remote(&self, history: &ReplicaHistory, through: i64) -> bool {
         let offsets = self.offsets();
         let mut tier = self.tier.lock();

@@ -20,7 +20,6 @@ impl Log {
     }
 
     /// Like [`Log::delete_records_before`], but leaves the checkpoint to the caller.
-    #[doc(hidden)]
     pub fn advance_log_start_offset(&self, offset: i64) -> Result<i64, ReadError> {
         let mut writer = self.lock_writer_if_open()?;
         let offsets = *self.offsets();
@@ -48,7 +47,6 @@ impl Log {
     }
 
     /// Makes the log start offset durable.
-    #[doc(hidden)]
     pub fn sync_log_start_offset(&self) -> Result<(), StorageError> {
         let _files = self.files.lock();
         self.check_open()?;
@@ -268,7 +266,6 @@ impl Log {
     /// Like [`Log::truncate_fully_and_start_at`], for a log that is about to be filled again, so
     /// its files are not kept for `file.delete.delay.ms`. Returns false, and does nothing, while
     /// the log is being compacted or moved to another directory, which would keep the old records.
-    #[doc(hidden)]
     pub fn clear_for_refill(&self, offset: i64) -> Result<bool, StorageError> {
         let Some(_exclusive) = self.cleaning.begin() else {
             return Ok(false);

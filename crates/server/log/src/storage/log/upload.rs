@@ -55,7 +55,6 @@ pub struct SegmentUpload {
 
 impl Log {
     /// Returns the segments on the disk, oldest first.
-    #[doc(hidden)]
     pub fn local_segments(&self) -> Result<Vec<LocalSegment>, StorageError> {
         self.dir_health.check()?;
         let segments = self.all_segments();
@@ -75,7 +74,6 @@ impl Log {
 
     /// Returns the segment at `base_offset` for its upload, or `None` if it is gone, active, or not
     /// wholly below the last stable offset. Fails if it is damaged.
-    #[doc(hidden)]
     pub fn prepare_upload(&self, base_offset: i64) -> Result<Option<SegmentUpload>, StorageError> {
         let mut writer = self.lock_writer_if_open()?;
         let segment = self.segments().get(&base_offset).cloned();

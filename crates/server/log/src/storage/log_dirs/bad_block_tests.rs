@@ -10,13 +10,13 @@ use super::damage_tests::{
 };
 use super::tests::tp;
 use super::*;
-use crate::internal::{RepairError, Scrub, Source};
 use crate::storage::check::{self, Checker, Finding, Repair};
 use crate::storage::cleaner::tests::{clean_within, committed};
 use crate::storage::fs::faults::{self, BadSector};
 use crate::storage::log::tests::{START_MS, plain_batch, produce, records_from};
 use crate::storage::log::{AppendOrigin, FetchIsolation};
 use crate::storage::padding::ALIGNMENT_BYTES;
+use crate::storage::{RepairError, Scrub, Source};
 
 const BLOCK_BYTES: u64 = 4096;
 const BATCH_COUNT: i64 = 150;

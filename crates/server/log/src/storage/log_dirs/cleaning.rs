@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use ottla_wire::common::topic_name;
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::sync::{Mutex, RwLock};
+use parking_lot::{Mutex, RwLock};
 
 use super::{HostedLog, LogDirs};
 use crate::storage::checkpoint::CLEANER_OFFSET_CHECKPOINT;
@@ -160,7 +160,6 @@ impl LogDirs {
 
     /// Delays the compaction of the coordinators' logs and of those with transactions. A restore
     /// aborts transactions and rewinds offsets, and then needs the values that they replaced.
-    #[doc(hidden)]
     pub fn hold_history(&self, held_ms: i64) {
         self.history_ms.store(held_ms, Ordering::Relaxed);
     }
@@ -241,7 +240,6 @@ impl LogDirs {
     }
 
     /// Returns the partitions whose last compaction had no space.
-    #[doc(hidden)]
     pub fn blocked_compactions(&self) -> Vec<String> {
         let mut logs = self.compacted();
         logs.retain(|hosted| hosted.log.cleaning().space_wait().is_some());

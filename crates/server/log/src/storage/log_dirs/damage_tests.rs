@@ -8,7 +8,6 @@ use ottla_wire::protocol::batch::Batches;
 
 use super::tests::{Node, tp};
 use super::*;
-use crate::internal::{RepairError, Scrub, Source, accept_loss};
 use crate::storage::check::{Checker, Finding};
 use crate::storage::cleaner::tests::{
     DAY_MS, batch, clean_within, committed, end_transaction, last_values,
@@ -18,6 +17,7 @@ use crate::storage::errors::ReadError;
 use crate::storage::log::FetchIsolation;
 use crate::storage::log::tests::{START_MS, bytes_of, plain_batch, produce};
 use crate::storage::segment::Segment;
+use crate::storage::{RepairError, Scrub, Source, accept_loss};
 
 const BATCH_COUNT: i64 = 60;
 

@@ -49,7 +49,6 @@ impl Dir {
 
 impl LogDirs {
     /// Returns how the last run has ended. Call it after the logs are loaded.
-    #[doc(hidden)]
     pub fn last_stop(&self) -> LastStop {
         *self.last_stop.lock()
     }
@@ -66,7 +65,6 @@ impl LogDirs {
 
     /// Takes a directory that shows no earlier run for a lost one, if `may_lack_logs`. Only the
     /// metadata can tell it from one that was added. Call it after the logs are loaded.
-    #[doc(hidden)]
     pub fn judge_blank_directories(&self, may_lack_logs: impl FnOnce() -> bool) {
         let is_loaded = |index: &usize| self.dirs[*index].health.is_online();
         let mut loaded = (0..self.dirs.len()).filter(is_loaded);
@@ -77,7 +75,6 @@ impl LogDirs {
 
     /// Makes the coming stop count as unclean if the last one still needs action, so that the next
     /// start finds it again.
-    #[doc(hidden)]
     pub fn carry_last_stop_over(&self) {
         let is_recorded = self.has_recorded_page_cache.load(Ordering::Acquire);
         self.withholds_broker_epoch
@@ -86,7 +83,6 @@ impl LogDirs {
 
     /// Records this run's page cache, once `is_recovered` says that the last stop needs no further
     /// action. Call it periodically.
-    #[doc(hidden)]
     pub fn record_page_cache(&self, is_recovered: impl FnOnce() -> bool) {
         if self.has_recorded_page_cache.load(Ordering::Acquire)
             || (self.last_stop() > LastStop::Crash && !is_recovered())

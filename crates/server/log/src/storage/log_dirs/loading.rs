@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 
 use super::{
     CLEANER_OFFSET_CHECKPOINT, CLUSTER_METADATA_DIR, DELETE_DIR_SUFFIX, Dir, FUTURE_DIR_SUFFIX,
@@ -65,7 +65,6 @@ impl LogDirs {
 
     /// Like [`LogDirs::load`], before the broker has the cluster metadata. Call [`LogDirs::settle`]
     /// once the replica assignments are known.
-    #[doc(hidden)]
     pub fn load_before_metadata(&self, config: TopicConfigLookup<'_>) {
         // Without it, nothing shows which logs a directory had.
         let lacks_checkpoint = |dir: &&Dir| !fs::exists(&dir.path.join(RECOVERY_POINT_CHECKPOINT));

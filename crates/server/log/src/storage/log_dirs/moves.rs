@@ -18,12 +18,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, MutexGuard};
 
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::{
     DELETE_DIR_SUFFIX, FUTURE_DIR_SUFFIX, HostedLog, LogDirs, LogDirsError, LogsByPartition,
@@ -281,7 +281,6 @@ impl LogDirs {
     }
 
     /// Marks future logs without a current log as stray, unless `is_assigned` accepts them.
-    #[doc(hidden)]
     pub fn mark_abandoned_futures_stray(
         &self,
         is_assigned: impl Fn(&TopicPartition, Uuid) -> bool,
@@ -460,7 +459,6 @@ impl LogDirs {
 
     /// Syncs a copy that has nearly caught up, and returns the id of its directory. The caller
     /// tells the controller before it calls [`LogDirs::promote_future`].
-    #[doc(hidden)]
     pub fn prepare_future_promotion(
         &self,
         topic_partition: &TopicPartition,
@@ -476,7 +474,6 @@ impl LogDirs {
 
     /// Returns the directory to report to the controller: the destination of an announced move that
     /// can still complete, or else the current log's directory.
-    #[doc(hidden)]
     pub fn announced_directory_of(&self, topic_partition: &TopicPartition) -> Option<Uuid> {
         let is_announced = self.moves.announced().contains(topic_partition);
         if is_announced

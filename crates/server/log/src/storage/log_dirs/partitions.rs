@@ -13,12 +13,13 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
+use parking_lot::MutexGuard;
 
 use super::{DELETE_DIR_SUFFIX, Dir, HostedLog, LogDirs, LogDirsError, STRAY_DIR_SUFFIX};
 use crate::storage::config::LogConfig;
@@ -196,7 +197,6 @@ impl LogDirs {
     /// Returns whether this directory id may belong to an offline directory. Any id that is not
     /// online qualifies, because the id of a directory that failed to open is unknown.
     /// Source: `Partition.createLogInAssignedDirectoryId`.
-    #[doc(hidden)]
     pub fn may_be_offline(&self, directory: Option<Uuid>) -> bool {
         let is_online = |id| {
             self.dirs
@@ -206,7 +206,6 @@ impl LogDirs {
         self.has_offline_directory() && directory.is_some_and(|id| !is_online(id))
     }
 
-    #[doc(hidden)]
     pub fn has_offline_directory(&self) -> bool {
         self.dirs.iter().any(|dir| !dir.health.is_online())
     }

@@ -32,7 +32,6 @@ impl QuarantineEntry {
 
 impl LogDirs {
     /// Lists the quarantine, except in offline and stalled directories. Blocks on disk I/O.
-    #[doc(hidden)]
     pub fn quarantine_entries(&self) -> Vec<QuarantineEntry> {
         let mut all = Vec::new();
         for dir in self
@@ -98,7 +97,6 @@ impl LogDirs {
     }
 
     /// Returns how long ago data was last added to an entry.
-    #[doc(hidden)]
     pub fn quarantine_age_ms(&self, entry: &QuarantineEntry) -> i64 {
         self.options
             .clock
@@ -109,7 +107,6 @@ impl LogDirs {
 
     /// Renames an entry like a deleted partition, so that a crash cannot leave a part of it.
     /// [`LogDirs::remove_deleted`] then removes the files.
-    #[doc(hidden)]
     pub fn delete_quarantined(
         &self,
         entry: &QuarantineEntry,

@@ -56,7 +56,6 @@ fn repair_error(reason: impl std::fmt::Display) -> RepairError {
 
 impl LogDirs {
     /// Begins rebuilding `log`. A compacted log uses only the first of `sources`.
-    #[doc(hidden)]
     pub fn begin_rebuild<'a>(
         &'a self,
         log: &Arc<Log>,
@@ -162,7 +161,6 @@ impl LogDirs {
 
     /// Like [`LogDirs::begin_rebuild`], but also backfills the offsets from `start` to the log
     /// start.
-    #[doc(hidden)]
     pub fn begin_backfill<'a>(
         &'a self,
         log: &Arc<Log>,

@@ -33,7 +33,6 @@ const DAMAGE_CHECKPOINT: &str = "damage-checkpoint";
 
 impl LogDirs {
     /// Stores where the logs in a partition's directory are corrupt.
-    #[doc(hidden)]
     pub fn checkpoint_damage(&self, topic_partition: &TopicPartition) {
         let Some(dir) = self.hosted().get(topic_partition).map(|hosted| hosted.dir) else {
             return;
@@ -49,7 +48,6 @@ impl LogDirs {
     }
 
     /// Reads the offsets that were corrupt before a restart, which reports those that still are.
-    #[doc(hidden)]
     pub fn verify_checkpointed_damage(&self) {
         for dir in &self.dirs {
             let offsets = checkpoint::read_offsets(&dir.path.join(DAMAGE_CHECKPOINT));

@@ -2,10 +2,9 @@
 //!
 //! Invariant: nothing is deleted here, and the topic id takes precedence over a log's content.
 
-use std::sync::MutexGuard;
-
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
+use parking_lot::MutexGuard;
 
 use super::{HostedLog, LogDirs, STRAY_DIR_SUFFIX};
 use crate::storage::fs;
@@ -28,7 +27,6 @@ impl LogDirs {
 
     /// Reconciles the loaded logs with the metadata. Keeps at most one log per partition, with the
     /// `expected` topic id, and marks the rest as stray. A directory goes offline on error.
-    #[doc(hidden)]
     pub fn settle(&self, expected: &dyn Fn(&TopicPartition) -> Option<Uuid>) {
         self.forget_clean_shutdown();
 
@@ -99,7 +97,6 @@ impl LogDirs {
     }
 
     /// Returns the number of directories with committed records that followers truncated.
-    #[doc(hidden)]
     pub fn truncated_record_dir_count(&self) -> usize {
         self.dirs
             .iter()

@@ -25,7 +25,6 @@ impl LogDirs {
     }
 
     /// Returns the health of every directory, including a metadata-only directory.
-    #[doc(hidden)]
     pub fn health_by_dir(&self) -> Vec<(PathBuf, Arc<DirHealth>)> {
         self.all_dirs()
             .map(|dir| (dir.path.clone(), dir.health.clone()))
@@ -34,7 +33,6 @@ impl LogDirs {
 
     /// Takes removed or unmounted directories offline. Otherwise appends to open files would
     /// succeed but be lost at the next restart.
-    #[doc(hidden)]
     pub fn fail_missing_dirs(&self) {
         for dir in self.all_dirs().filter(|dir| dir.health.is_online()) {
             // `note` takes the directory offline on failure.
@@ -44,7 +42,6 @@ impl LogDirs {
 
     /// Returns whether a directory has room, and writes and syncs a test file in time. However
     /// often this is called, a hung disk blocks one thread.
-    #[doc(hidden)]
     pub async fn is_writable(&self, path: &Path) -> bool {
         let test = async {
             let dir = self.all_dirs().find(|dir| {
@@ -71,14 +68,12 @@ impl LogDirs {
     }
 
     /// Returns whether any directory is stalled but may still recover.
-    #[doc(hidden)]
     pub fn has_stalled_directory(&self) -> bool {
         self.dirs.iter().any(|dir| dir.health.is_stalled())
     }
 
     /// Returns whether work on a partition's log, or its creation in `directory`, would wait for a
     /// stalled disk.
-    #[doc(hidden)]
     pub fn would_stall(&self, topic_partition: &TopicPartition, directory: Option<Uuid>) -> bool {
         let online = || self.dirs.iter().filter(|dir| dir.health.is_online());
         let known = self

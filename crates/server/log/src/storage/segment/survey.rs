@@ -7,10 +7,9 @@
 
 use std::fs::File;
 use std::ops::Range;
-use std::sync::MutexGuard;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::Segment;
 use super::walk::{

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_client::TopicPartition;
-use ottla_client::internal::lag::{LogOffsets, Position};
+use ottla_client_core::TopicPartition;
+use ottla_client_core::lag::{LogOffsets, Position};
 use ottla_coordinator::group::GroupType;
 use ottla_data_plane::context::Broker;
 use ottla_data_plane::coordinators::group::GroupSummary;

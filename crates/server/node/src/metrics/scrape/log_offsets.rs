@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_client::admin::IsolationLevel;
-use ottla_client::internal::lag::LogOffsets;
+use ottla_client_core::admin::IsolationLevel;
+use ottla_client_core::lag::LogOffsets;
 use ottla_data_plane::context::Broker;
 use ottla_data_plane::inter_broker::LeaderLocation;
 use ottla_wire::protocol::error_code::ErrorCode;

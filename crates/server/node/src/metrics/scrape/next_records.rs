@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_client::admin::IsolationLevel;
-use ottla_client::internal::BoxFuture;
-use ottla_client::internal::lag::{
+use ottla_client_core::BoxFuture;
+use ottla_client_core::admin::IsolationLevel;
+use ottla_client_core::lag::{
     Fetcher, Fetches, PartitionFetches, Position, Scanner, fetch_request, join_until,
 };
 use ottla_data_plane::context::Broker;

@@ -60,7 +60,7 @@ pub(super) fn write_identity(out: &mut Exposition, node: &Node) {
 }
 
 pub(super) fn write_corruption_count(out: &mut Exposition) {
-    let found = ottla_log::internal::damage::subscribe_to_damage()
+    let found = ottla_log::storage::damage::subscribe_to_damage()
         .borrow()
         .count;
     out.count(
@@ -163,7 +163,7 @@ pub(super) fn write_idle_ratio(
     earlier: &CounterSnapshot,
 ) {
     // The runtime of `Workers` has a spare worker, which is usually parked.
-    let spare = usize::from(ottla_log::internal::Workers::current().is_some());
+    let spare = usize::from(ottla_log::workers::Workers::current().is_some());
     let threads = (tokio::runtime::Handle::current().metrics().num_workers() - spare) as f64;
     let busy = now.busy.saturating_sub(earlier.busy).as_secs_f64()
         / (now.seconds_since(earlier) * threads);

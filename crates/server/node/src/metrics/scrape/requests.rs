@@ -7,7 +7,7 @@ use ottla_data_plane::metrics::topics;
 use ottla_log::metadata::image::MetadataImage;
 use ottla_service::exposition::{Distribution, Exposition, Labels};
 use ottla_wire::common::histogram::Observations;
-use ottla_wire::protocol::api_key::Api;
+use ottla_wire::protocol::api_key::ApiKey;
 
 pub(super) fn write_requests(
     out: &mut Exposition,
@@ -89,7 +89,7 @@ pub(super) fn write_requests(
 }
 
 pub(super) fn write_waiting_requests(out: &mut Exposition, broker: &Broker) {
-    let waiting = [Api::Produce, Api::Fetch, Api::ShareFetch].map(|key| {
+    let waiting = [ApiKey::Produce, ApiKey::Fetch, ApiKey::ShareFetch].map(|key| {
         (
             Labels::one("delayedOperation", key.name()),
             broker.metrics.requests.waiting(key) as f64,

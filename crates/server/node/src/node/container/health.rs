@@ -12,8 +12,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, ensure};
 use ottla_control_plane::config::endpoint::is_wildcard;
 use ottla_control_plane::config::{BrokerConfig, Endpoint, SecurityProtocol};
+use ottla_wire::common::address::{BracketMode, split_host_port};
 use ottla_wire::common::config_providers;
-use ottla_wire::internal::address::{BracketMode, split_host_port};
 
 /// The properties that determine a node's listener addresses.
 const ADDRESS_PROPERTIES: [&str; 11] = [

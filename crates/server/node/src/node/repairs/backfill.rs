@@ -4,9 +4,8 @@
 use std::sync::Arc;
 
 use ottla_data_plane::context::Broker;
-use ottla_log::internal::{RepairError, Source};
-use ottla_log::storage::fs;
 use ottla_log::storage::log::Log;
+use ottla_log::storage::{RepairError, Source, fs};
 use ottla_replication::partition::Partition;
 use ottla_replication::tier::is_tiered;
 use ottla_wire::protocol::batch::Batches;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use ottla_data_plane::context::Broker;
-use ottla_log::internal::damage::Damage;
+use ottla_log::storage::damage::Damage;
 use ottla_log::storage::log::Log;
 use ottla_server_common::tasks::spawn_blocking;
 use ottla_wire::common::topic_partition::TopicPartition;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_data_plane::context::Broker;
-use ottla_log::internal::Source;
+use ottla_log::storage::Source;
 use ottla_replication::partition::Partition;
 use ottla_replication::peer_offsets::PeerOffsets;
 use ottla_replication::replicas::peers::fetched;

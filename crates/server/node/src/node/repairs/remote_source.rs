@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use ottla_data_plane::context::Broker;
-use ottla_log::internal::Source;
+use ottla_log::storage::Source;
 use ottla_log::storage::log::Log;
 use ottla_tiered_storage::RemoteStorage;
 use ottla_tiered_storage::list::SegmentSpan;

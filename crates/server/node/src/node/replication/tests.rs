@@ -30,7 +30,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 
 struct Cluster {
     servers: Vec<Server>,
-    image: ottla_wire::internal::sync::Mutex<Arc<MetadataImage>>,
+    image: parking_lot::Mutex<Arc<MetadataImage>>,
     _dirs: Vec<tempfile::TempDir>,
 }
 
@@ -84,7 +84,7 @@ impl Cluster {
 
         let cluster = Arc::new(Cluster {
             servers,
-            image: ottla_wire::internal::sync::Mutex::default(),
+            image: parking_lot::Mutex::default(),
             _dirs: dirs,
         });
         let mut records: Vec<MetadataRecord> = cluster.servers.iter().map(registration).collect();

@@ -10,12 +10,12 @@ use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint, value_parser};
 use ottla_control_plane::config::METRICS_LISTENER;
 use ottla_control_plane::config::endpoint::is_wildcard;
 use ottla_controller::topic_policy;
-use ottla_log::internal::settings::is_secret;
+use ottla_log::settings::is_secret;
 use ottla_service::colocated::ColocatedService;
 use ottla_service::rest_config::listeners::default_host;
 use ottla_sys::dirs;
+use ottla_wire::common::address::{BracketMode, split_host_port};
 use ottla_wire::common::properties::{self, PropertiesFile};
-use ottla_wire::internal::address::{BracketMode, split_host_port};
 
 use super::services::{self, ChosenService};
 use super::{listener_names, remote};
@@ -53,7 +53,7 @@ pub(super) struct Options {
 }
 
 /// Returns the clap definition of `ottla serve`, also used for completions and the manual.
-pub fn command() -> Command {
+pub(super) fn command() -> Command {
     Command::new("serve")
         .about("Run a Kafka broker")
         .long_about(

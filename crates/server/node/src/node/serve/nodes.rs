@@ -21,7 +21,7 @@ use ottla_wire::common::escape::shell_word;
 use ottla_wire::common::properties;
 use ottla_wire::common::random::Random;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::service_report;
+use ottla_wire::protocol::service_report;
 use tokio::io::AsyncWriteExt;
 use tokio::process::ChildStdin;
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};

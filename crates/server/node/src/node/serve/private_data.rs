@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use ottla_control_plane::config::BrokerConfig;
-use ottla_log::internal::privacy;
+use ottla_log::storage::privacy;
 use ottla_sys::files::others_may_enter;
 use tracing::warn;
 

@@ -133,7 +133,7 @@ impl RemoteStartup<'_> {
                 );
             }
             // An empty directory is not yet a store, so this cannot hide a missing mount.
-            ottla_wire::internal::ownership::create_dirs(Path::new(url), 0o777)
+            ottla_sys::files::create_dirs(Path::new(url), 0o777)
                 .and_then(|()| tempfile::tempfile_in(url))
                 .with_context(|| format!("cannot write in {url}"))?;
         }

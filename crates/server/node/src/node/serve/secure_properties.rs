@@ -9,9 +9,8 @@ use std::path::Path;
 use anyhow::bail;
 use ottla_control_plane::config::BrokerConfig;
 use ottla_security::acl::SUPER_USERS;
-use ottla_security::internal::{
-    INITIAL_USERS_FILE, NODE_USER, escape_property, node_security_properties,
-};
+use ottla_security::certificates::{escape_property, node_security_properties};
+use ottla_security::sasl::{INITIAL_USERS_FILE, NODE_USER};
 use ottla_wire::common::properties;
 
 use super::command_line::Options;

@@ -6,12 +6,12 @@ use std::sync::LazyLock;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ottla_schema::{Schema, SchemaType, Strictness};
-use ottla_serdes::internal::resolve_avro;
-use ottla_serdes::prost::Message;
-use ottla_serdes::prost_reflect::prost_types::FileDescriptorProto;
-use ottla_serdes::prost_reflect::{
+use ottla_serdes_core::prost::Message;
+use ottla_serdes_core::prost_reflect::prost_types::FileDescriptorProto;
+use ottla_serdes_core::prost_reflect::{
     DescriptorPool, DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, ReflectMessage, Value,
 };
+use ottla_serdes_core::resolve_avro;
 
 use super::model::{Case, Datum, SYMBOLS, Type, as_message, decimal_bytes};
 use super::parts::{Discrepancy, Reader, Writer};

@@ -6,10 +6,11 @@ use anyhow::Context;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ottla_log::metadata::config::formatting::{CLUSTER_ID, INITIAL_CONTROLLERS, SCRAM_CREDENTIALS};
-use ottla_security::certificates::{ADMIN, Directory};
-use ottla_security::internal::{
-    NODE_USER, escape_property, node_security_properties, service_lines, service_url_property,
+use ottla_security::certificates::{
+    ADMIN, Directory, escape_property, node_security_properties, service_lines,
+    service_url_property,
 };
+use ottla_security::sasl::NODE_USER;
 use ottla_wire::common::escape::posix_word;
 use ottla_wire::common::scram::Mechanism;
 

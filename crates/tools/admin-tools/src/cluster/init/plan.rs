@@ -6,10 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use ottla_cli::exit::Usage;
-use ottla_security::internal::{random_hex, validate_host_name};
+use ottla_security::certificates::{random_hex, validate_host_name};
+use ottla_wire::common::address::{BracketMode, split_host_port};
 use ottla_wire::common::random::Random;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::address::{BracketMode, split_host_port};
 use serde::{Deserialize, Serialize};
 
 /// The first hosts are the voters. Further hosts are only brokers, so the quorum stays odd.

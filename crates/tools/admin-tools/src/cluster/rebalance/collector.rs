@@ -12,8 +12,10 @@ use ottla_balance::{
     Broker, Cause, Cluster, Directory, Partition, PartitionName, ProduceRateMeter, StoredReplica,
 };
 use ottla_cli::brokers::RegisteredBrokers;
-use ottla_client::ClientError;
-use ottla_client::admin::{Admin, ConfigResource, IsolationLevel, LogDirDescription, OffsetSpec};
+use ottla_client_core::ClientError;
+use ottla_client_core::admin::{
+    Admin, ConfigResource, IsolationLevel, LogDirDescription, OffsetSpec,
+};
 use ottla_wire::common::pattern::Pattern;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;

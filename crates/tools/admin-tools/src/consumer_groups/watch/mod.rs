@@ -19,7 +19,7 @@ use ottla_cli::session::Session;
 use ottla_cli::signals::Signals;
 use ottla_cli::terminal::mark_trusted_bytes;
 use ottla_cli::time::utc_text;
-use ottla_client::admin::Admin;
+use ottla_client_core::admin::Admin;
 use ottla_wire::common::clock::{Clock, SystemClock};
 
 use super::selection::GroupSelection;

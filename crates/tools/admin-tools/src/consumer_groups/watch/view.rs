@@ -236,7 +236,7 @@ fn rate_text(rate: Option<f64>) -> String {
 mod tests {
     use super::*;
     use crate::group_status::tests::{self as samples, finish_sample};
-    use ottla_client::admin::GroupState;
+    use ottla_client_core::admin::GroupState;
 
     /// Returns a test group consuming topic `t`, whose partitions all have end offset `end`.
     fn group(name: &str, committed: &[Option<i64>], end: i64) -> GroupStatus {

@@ -13,8 +13,8 @@ use ottla_cli::exit::{Exit, Failure, excerpt, is_broken_pipe};
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
 use ottla_cli::tool::Tool;
-use ottla_client::ClientError;
-use ottla_client::admin::Admin;
+use ottla_client_core::ClientError;
+use ottla_client_core::admin::Admin;
 use serde_json::json;
 
 use super::file::{self, TopicSpec};
@@ -71,7 +71,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let result = specs.map_err(anyhow::Error::from).and_then(|specs| {
         connect::with_admin(
             session,
-            options,
+            options.connection(),
             "describeTopics",
             async |session, admin| apply(session, options, admin, &specs).await,
         )

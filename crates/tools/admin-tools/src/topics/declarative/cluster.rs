@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::Context;
-use ottla_client::admin::{Admin, ConfigResource, ConfigResourceType};
+use ottla_client_core::admin::{Admin, ConfigResource, ConfigResourceType};
 use ottla_log::metadata::config::{self, synonyms};
 use ottla_wire::protocol::error_code::ErrorCode;
 use serde::Serialize;

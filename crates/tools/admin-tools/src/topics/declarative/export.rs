@@ -10,7 +10,7 @@ use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
 use ottla_cli::tool::Tool;
 use ottla_cli::{connect, select};
-use ottla_wire::internal::topic_owner::TopicOwner;
+use ottla_wire::common::topic_owner::TopicOwner;
 
 use super::cluster::{self, TopicState};
 use crate::topics::candidates;
@@ -31,55 +31,60 @@ fn command() -> Command {
 }
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
-    connect::with_admin(session, options, "listTopics", async |session, admin| {
-        let all = candidates(session, admin).await?;
-        let metadata = admin.cluster().metadata();
-        let exists = |name: &str| metadata.topic(name).is_some();
+    connect::with_admin(
+        session,
+        options.connection(),
+        "listTopics",
+        async |session, admin| {
+            let all = candidates(session, admin).await?;
+            let metadata = admin.cluster().metadata();
+            let exists = |name: &str| metadata.topic(name).is_some();
 
-        let mut names: Vec<String> = options
-            .values("topic")
-            .into_iter()
-            .map(str::to_owned)
-            .collect();
-        if let Some(missing) = names.iter().find(|name| !exists(name)) {
-            return Err(select::unlisted_topic_error(admin, missing, &all, false)
-                .await
-                .into());
-        }
+            let mut names: Vec<String> = options
+                .values("topic")
+                .into_iter()
+                .map(str::to_owned)
+                .collect();
+            if let Some(missing) = names.iter().find(|name| !exists(name)) {
+                return Err(select::unlisted_topic_error(admin, missing, &all, false)
+                    .await
+                    .into());
+            }
 
-        // By default, export the topics that belong neither to the brokers nor to a service.
-        if let Some(expression) = options.value_if_defined("include")? {
-            names = select::include(&all, expression, true, false)?.names;
-        } else if names.is_empty() {
-            for topic in all.into_iter().filter(|topic| !topic.internal) {
-                // For most topics the name alone shows that no service owns them, which saves a
-                // request.
-                if TopicOwner::from_name(&topic.name, &exists).is_none()
-                    || admin.topic_owner(&topic.name).await?.is_none()
-                {
-                    names.push(topic.name);
+            // By default, export the topics that belong neither to the brokers nor to a service.
+            if let Some(expression) = options.value_if_defined("include")? {
+                names = select::include(&all, expression, true, false)?.names;
+            } else if names.is_empty() {
+                for topic in all.into_iter().filter(|topic| !topic.internal) {
+                    // For most topics the name alone shows that no service owns them, which saves a
+                    // request.
+                    if TopicOwner::from_name(&topic.name, &exists).is_none()
+                        || admin.topic_owner(&topic.name).await?.is_none()
+                    {
+                        names.push(topic.name);
+                    }
                 }
             }
-        }
 
-        let topics = session
-            .with_progress("Describing topics", cluster::topics(admin, &names))
-            .await?;
+            let topics = session
+                .with_progress("Describing topics", cluster::topics(admin, &names))
+                .await?;
 
-        let mut topics: Vec<TopicState> = topics.into_values().collect();
-        for topic in &mut topics {
-            topic
-                .overrides
-                .retain(|name, _| !cluster::is_throttle(name));
-        }
+            let mut topics: Vec<TopicState> = topics.into_values().collect();
+            for topic in &mut topics {
+                topic
+                    .overrides
+                    .retain(|name, _| !cluster::is_throttle(name));
+            }
 
-        let file = BTreeMap::from([("topics", topics)]);
-        match session.format() {
-            Format::Json => print_json(session, &file)?,
-            Format::Plain | Format::Table => session
-                .out
-                .write_all(serde_saphyr::to_string(&file)?.as_bytes())?,
-        }
-        Ok(Exit::SUCCESS)
-    })
+            let file = BTreeMap::from([("topics", topics)]);
+            match session.format() {
+                Format::Json => print_json(session, &file)?,
+                Format::Plain | Format::Table => session
+                    .out
+                    .write_all(serde_saphyr::to_string(&file)?.as_bytes())?,
+            }
+            Ok(Exit::SUCCESS)
+        },
+    )
 }

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use ottla_cli::propagation::{CommittedChanges, ExpectedTopic};
-use ottla_client::ClientError;
-use ottla_client::admin::{
+use ottla_client_core::ClientError;
+use ottla_client_core::admin::{
     Admin, AlterConfigOp, AlterConfigOpType, ConfigResource, NewPartitions, NewTopic, Results,
 };
 use ottla_wire::protocol::error_code::ErrorCode;

@@ -7,8 +7,7 @@ use std::fs::File;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use ottla_client::ErrorCode;
-use ottla_client::internal::PeekRequest;
+use ottla_client_core::{ErrorCode, PeekRequest};
 use ottla_record_tools::record_json::write_line;
 use ottla_sys::files;
 use tempfile::TempPath;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use ottla_admin_tools::group_status::{DetailLevel, GroupSampler, GroupStatus, load};
 use ottla_admin_tools::group_tools::Kind;
-use ottla_client::admin::Admin;
+use ottla_client_core::admin::Admin;
 use tokio::sync::watch;
 use tokio::time::Instant;
 

@@ -8,9 +8,8 @@ use tokio::time::{Instant, sleep};
 use super::row::Row;
 pub(in crate::browse) use super::scan::Direction;
 use ottla_admin_tools::rate_meter::Meter;
-use ottla_client::admin::OffsetSpec;
-use ottla_client::internal::PeekRequest;
-use ottla_client::{ErrorCode, TopicPartition};
+use ottla_client_core::admin::OffsetSpec;
+use ottla_client_core::{ErrorCode, PeekRequest, TopicPartition};
 use ottla_wire::common::uuid::Uuid;
 
 use super::scan::{MAX_PAGE_ROWS, Scan};

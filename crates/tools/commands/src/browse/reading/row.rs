@@ -5,10 +5,10 @@
 
 use bytes::Bytes;
 use ottla_cli::exit::excerpt;
-use ottla_client::consumer::TimestampType;
-use ottla_client::{ConsumerRecord, RecordHeader};
+use ottla_client_core::consumer::TimestampType;
+use ottla_client_core::{ConsumerRecord, RecordHeader};
 use ottla_record_tools::lens::RecordInspector;
-use ottla_serdes::internal::SchemaId;
+use ottla_serdes_core::SchemaId;
 
 /// The maximum bytes that a list row keeps of a key, a value, and a header's name or value.
 const MAX_KEPT_BYTES: [usize; 3] = [256, 1024, 96];

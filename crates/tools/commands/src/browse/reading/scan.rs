@@ -10,7 +10,7 @@ use std::cmp::Reverse;
 use std::collections::VecDeque;
 use std::ops::Range;
 
-use ottla_client::internal::{PeekRequest, PeekedBatches};
+use ottla_client_core::{PeekRequest, PeekedBatches};
 
 use super::row::Row;
 use super::source::{FETCH_BYTES, Offsets, Ranges, Source};

@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use ottla_client::admin::OffsetSpec;
-use ottla_client::cluster::AutoCreate;
-use ottla_client::internal::{PeekRequest, PeekedBatches, peek};
-use ottla_client::{ClientError, ConsumerRecord, TopicPartition};
+use ottla_client_core::admin::OffsetSpec;
+use ottla_client_core::cluster::AutoCreate;
+use ottla_client_core::{
+    ClientError, ConsumerRecord, PeekRequest, PeekedBatches, TopicPartition, peek,
+};
 use ottla_record_tools::lens::{RecordInspector, Search};
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::error_code::ErrorCode;

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use ottla_admin_tools::offset_ranges::offset_ranges;
 use ottla_admin_tools::rate_meter::Meter;
-use ottla_client::admin::Admin;
-use ottla_client::{ClientError, TopicPartition};
+use ottla_client_core::admin::Admin;
+use ottla_client_core::{ClientError, TopicPartition};
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::MetadataRequest;
 use tokio::sync::watch;

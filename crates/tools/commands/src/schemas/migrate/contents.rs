@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Context;
 use ottla_schema::names::resolve_relative;
-use ottla_serdes::internal::{RegisteredSchema, Registry, Version};
+use ottla_serdes_core::{RegisteredSchema, Registry, Version};
 use ottla_wire::common::text;
 use serde_json::Value;
 use tokio::task::JoinSet;

@@ -16,7 +16,7 @@ use ottla_cli::exit::{Exit, Failure, Usage};
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
 use ottla_schema::names::{context_of, join};
-use ottla_serdes::internal::{RegisteredSchema, Registry, RegistryConfig, URL};
+use ottla_serdes_core::{RegisteredSchema, Registry, RegistryConfig, URL};
 use serde_json::json;
 
 use self::contents::{Contents, Entry, VersionKey};

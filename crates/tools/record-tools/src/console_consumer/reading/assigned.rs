@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_cli::session::Session;
-use ottla_client::consumer::{ConsumerRecord, LentRecord, RecordHeader};
+use ottla_client_core::consumer::{ConsumerRecord, LentRecord, RecordHeader};
 use ottla_wire::common::topic_partition::TopicPartition;
 
 use super::{EndReason, ReadLoop, now_ms};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use ottla_cli::exit::Failure;
 use ottla_cli::session::Session;
-use ottla_client::internal::with_latency_allowance;
+use ottla_client_core::with_latency_allowance;
 use ottla_wire::common::topic_partition::TopicPartition;
 use tokio::time::{Instant, timeout};
 

@@ -9,8 +9,8 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use ottla_cli::session::Session;
-use ottla_client::admin::{Admin, OffsetSpec};
-use ottla_client::internal::{observe_fetches, with_latency_allowance};
+use ottla_client_core::admin::{Admin, OffsetSpec};
+use ottla_client_core::{observe_fetches, with_latency_allowance};
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;
 use tokio::time::timeout;

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_cli::exit::Failure;
 use ottla_cli::session::Session;
-use ottla_client::admin::OffsetSpec;
-use ottla_client::cluster::CoordinatorKind;
-use ottla_client::pool::Use;
+use ottla_client_core::admin::OffsetSpec;
+use ottla_client_core::cluster::CoordinatorKind;
+use ottla_client_core::pool::Use;
 use ottla_wire::common::topic_partition::TopicPartition;
 use tokio::time::Instant;
 

@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 
 use ottla_cli::session::Session;
-use ottla_client::consumer::ConsumerRecord;
+use ottla_client_core::consumer::ConsumerRecord;
 use ottla_tiered_storage::backup::Store;
 use ottla_tiered_storage::backup::partition::RestoredPartition;
 use ottla_wire::protocol::batch::Batches;

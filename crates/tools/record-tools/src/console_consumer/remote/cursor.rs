@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use bytes::Bytes;
-use ottla_client::consumer::ConsumerRecord;
+use ottla_client_core::consumer::ConsumerRecord;
 use ottla_tiered_storage::{AbortedTxn, History, RemoteError, RemoteStorage};
 use ottla_wire::protocol::batch::{BatchHeader, BatchView, Batches};
 

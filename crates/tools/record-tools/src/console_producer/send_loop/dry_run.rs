@@ -5,7 +5,7 @@ use std::io::Write;
 use ottla_cli::exit::Failure;
 use ottla_cli::output::Format;
 use ottla_cli::session::Session;
-use ottla_client::producer::ProducerRecord;
+use ottla_client_core::producer::ProducerRecord;
 
 use super::{Input, SendLoop};
 use crate::readable::{self, Layout};

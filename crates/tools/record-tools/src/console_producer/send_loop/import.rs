@@ -2,7 +2,7 @@
 
 use ottla_cli::exit::Failure;
 use ottla_cli::session::Session;
-use ottla_client::producer::ProducerRecord;
+use ottla_client_core::producer::ProducerRecord;
 use ottla_wire::common::text;
 
 use super::{JsonRecordSplitter, ProducerArgs, SendLoop};

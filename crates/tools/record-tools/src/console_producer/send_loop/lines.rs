@@ -4,7 +4,7 @@ use anyhow::Context;
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::lost_brokers::OutageNotices;
 use ottla_cli::session::Session;
-use ottla_client::producer::ProducerRecord;
+use ottla_client_core::producer::ProducerRecord;
 use ottla_wire::common::clock::Clock;
 use ottla_wire::common::text::Utf8Reader;
 

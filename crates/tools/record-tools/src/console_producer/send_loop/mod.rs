@@ -15,10 +15,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use anyhow::Context;
 use ottla_cli::exit::Failure;
+use ottla_cli::java_exception::CausedBy;
 use ottla_cli::session::Session;
-use ottla_client::internal::KeyPartitioner;
-use ottla_client::producer::{Producer, ProducerRecord};
-use ottla_client::{ApiError, ClientConfig, ClientError, TransactionError};
+use ottla_client_core::producer::{Producer, ProducerRecord};
+use ottla_client_core::{ApiError, ClientConfig, ClientError, KeyPartitioner, TransactionError};
 use ottla_wire::common::clock::SystemClock;
 use ottla_wire::protocol::batch::RecordHeader;
 use ottla_wire::protocol::error_code::ErrorCode;

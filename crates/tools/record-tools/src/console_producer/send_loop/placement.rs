@@ -5,7 +5,7 @@
 
 use ottla_cli::exit::{Failure, excerpt};
 use ottla_cli::session::Session;
-use ottla_client::producer::ProducerRecord;
+use ottla_client_core::producer::ProducerRecord;
 
 use super::{SendLoop, import};
 use crate::console_producer::destination::sent_so_far;

@@ -8,8 +8,9 @@ use std::io::{Seek, SeekFrom};
 use std::sync::atomic::Ordering;
 
 use ottla_cli::exit::Failure;
+use ottla_cli::java_exception::CausedBy;
 use ottla_cli::session::Session;
-use ottla_client::producer::ProducerRecord;
+use ottla_client_core::producer::ProducerRecord;
 
 use super::{Input, PendingRecord, SendLoop};
 use crate::console_producer::source;

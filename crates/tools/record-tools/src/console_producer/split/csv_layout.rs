@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use anyhow::bail;
 use csv::{ByteRecord, Reader, ReaderBuilder};
-use ottla_wire::internal::sync::Mutex;
+use parking_lot::Mutex;
 
 use super::stream::Stream;
 

@@ -10,7 +10,7 @@ use anyhow::Context;
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::session::Session;
 use ottla_cli::signals::Signals;
-use ottla_client::ClientError;
+use ottla_client_core::ClientError;
 use ottla_wire::protocol::error_code::ErrorCode;
 
 pub(crate) const POLL_TIMEOUT: Duration = Duration::from_millis(100);

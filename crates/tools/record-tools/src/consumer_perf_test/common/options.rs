@@ -7,7 +7,7 @@ use ottla_cli::args::{Options, file, flag, optional_value, value};
 use ottla_cli::connect::{self, ConnectError};
 use ottla_cli::exit::{Failure, Usage};
 use ottla_cli::session::Session;
-use ottla_client::{ClientConfig, ClientConfigBuilder, ClientKind};
+use ottla_client_core::{ClientConfig, ClientConfigBuilder, ClientKind};
 use ottla_java::time::SimpleDateFormat;
 
 const TIMEOUT_MS: i64 = 10_000;
@@ -168,8 +168,8 @@ impl ConfigTemplate {
         default_group: &str,
         fetch_size_property: &'static str,
     ) -> anyhow::Result<ConfigTemplate> {
-        let files = ["command-config", "consumer.config"];
-        let mut builder = connect::client_builder(session, options, ClientKind::Consumer, files)?;
+        let mut builder =
+            connect::client_builder(session, options.connection(), ClientKind::Consumer)?;
         for property in options.values("command-property") {
             let (name, value) = property.split_once('=').unwrap_or((property, ""));
             builder = builder.property(name, value);

@@ -19,7 +19,7 @@ use ottla_control_plane::config::BrokerConfig;
 use ottla_security::certificates::Directory;
 use ottla_service::colocated::ServiceContext;
 use ottla_service::loggers::LogFormat;
-use ottla_wire::internal::service_report::State;
+use ottla_wire::protocol::service_report::State;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;

@@ -14,10 +14,11 @@ use anyhow::bail;
 use ottla_control_plane::config::{Endpoint, SecurityProtocol};
 use ottla_security::acl::{ALLOW_EVERYONE_IF_NO_ACL_FOUND, SUPER_USERS};
 use ottla_security::certificates::ADMIN;
-use ottla_security::internal::{NODE_USER, random_password, read_text};
-use ottla_security::sasl::SaslClient;
+use ottla_security::os_random::random_password;
+use ottla_security::sasl::{NODE_USER, SaslClient};
 use ottla_security::secret::Secret;
 use ottla_security::settings::Settings;
+use ottla_security::text_file::read_text;
 use ottla_service::cluster_users::with_user_credentials;
 use ottla_service::colocated::{Security, ServiceContext};
 

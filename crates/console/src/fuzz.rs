@@ -1,9 +1,9 @@
 //! Exposes the console's parsers to property tests and the fuzzer. They need no cluster.
 
 use bytes::Bytes;
-use ottla_client::ConsumerRecord;
+use ottla_client_core::ConsumerRecord;
 use ottla_record_tools::lens::RecordInspector;
-use ottla_wire::internal::topic_owner::TopicOwner;
+use ottla_wire::common::topic_owner::TopicOwner;
 use ottla_wire::protocol::batch::TimestampType;
 use serde_json::Value;
 
