@@ -261,12 +261,21 @@ async fn a_saved_offsets_file_is_parsed_correctly_or_rejected() {
         broker.address
     );
 
-    let utf16: Vec<u8> = "\u{feff}t\t0\t0\r\nt\t1\t0\r\n"
+    let utf16: Vec<u8> = "\u{feff}t,0,0\r\nt,1,0\r\n"
         .encode_utf16()
         .flat_map(u16::to_le_bytes)
         .collect();
-    let files: [(&[u8], &str); 5] = [
-        ("\u{feff}t;0;0\r\nt;1;0\r\n".as_bytes(), "t,0,0\nt,1,0\n\n"),
+    let files: [(&[u8], &str); 6] = [
+        (
+            "\u{feff}sep=;\r\nt;0;0\r\nt;1;0\r\n".as_bytes(),
+            "t,0,0\nt,1,0\n\n",
+        ),
+        (
+            "\u{feff}t;0;0\r\nt;1;0\r\n".as_bytes(),
+            "! kafka-consumer-groups: FILE, line 1: not [GROUP,]TOPIC,PARTITION,OFFSET: t;0;0; its \
+             columns are separated by semicolons; use commas, or make sep=; the first line\nexit \
+             code 1\n",
+        ),
         (&utf16, "t,0,0\nt,1,0\n\n"),
         (
             b"t,1\n",

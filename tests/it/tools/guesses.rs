@@ -267,7 +267,7 @@ async fn a_file_of_offsets_is_applied_whole_or_not_at_all() {
 
     let export = "kafka-consumer-groups --group g --reset-offsets --dry-run --export|--from-file";
     assert_eq!(
-        run_ok(with(export, "Offset;Note;Partition;Topic\n2;;0;t\n")).await,
+        run_ok(with(export, "sep=;\nOffset;Note;Partition;Topic\n2;;0;t\n")).await,
         "t,0,2\n\n"
     );
     assert_eq!(run_ok(with(export, "t,0,2\nt,0,2\n")).await, "t,0,2\n\n");

@@ -14,7 +14,7 @@ use ottla_connect_cli::{
     encode_segment, has_only_references, is_connection_key, is_named_as_secret, ledger_entries,
     mask_url_passwords, sink_group_id, snapshots_of, state_of,
 };
-use ottla_tools::group_status::Lag;
+use ottla_operations::groups::status::Lag;
 use ottla_wire::common::escape::shell_word;
 use serde_json::{Map, Value, json};
 use tokio::time::timeout;

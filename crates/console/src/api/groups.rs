@@ -5,10 +5,13 @@ use std::time::Duration;
 
 use ottla_client_core::TopicPartition;
 use ottla_client_core::admin::{
-    GroupState, GroupType, IsolationLevel, ListGroupsFilter, OffsetSpec,
+    Admin, GroupState, GroupType, IsolationLevel, ListGroupsFilter, OffsetSpec,
 };
-use ottla_tools::group_status::{GroupStatus, LookupLimits, PartitionStatus};
-use ottla_tools::{OffsetResetPlan, ResetTo, committed_offsets, plan_reset};
+use ottla_operations::groups::partitions::Topics;
+use ottla_operations::groups::reset::{Notice, Reset, ResetPlan, Scope, changeable_offsets};
+use ottla_operations::groups::status::{GroupStatus, LookupLimits, PartitionStatus};
+use ottla_operations::groups::target::ResetTarget;
+use ottla_operations::groups::{GroupError, Kind, offsets};
 use ottla_wire::common::topic_partition::by_topic;
 use serde_json::{Value, json};
 
@@ -75,6 +78,27 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
 
 fn group_not_found(name: &str) -> Problem {
     Cause::NotFound.because(format!("there is no group '{name}' that this user may see"))
+}
+
+fn group_is_active(name: &str, state: GroupState) -> Problem {
+    Cause::Failed
+        .because(format!(
+            "group '{name}' is active: its state is {}",
+            state.name()
+        ))
+        .advise("stop its members first")
+}
+
+impl From<GroupError> for Problem {
+    fn from(error: GroupError) -> Problem {
+        match error {
+            GroupError::NothingToShift(_) => {
+                let advice = "reset it to the earliest or latest offset, or to a given one";
+                error.failure().advise(advice).into()
+            }
+            error => error.into_general().into(),
+        }
+    }
 }
 
 /// Returns a group's offsets, lag, members and history.
@@ -192,12 +216,7 @@ async fn require_inactive_unless(
     if let Some(state) = group.state.filter(|state| {
         !exempt.contains(&kind) && !matches!(state, GroupState::Empty | GroupState::Dead)
     }) {
-        return Err(Cause::Failed
-            .because(format!(
-                "group '{name}' is active: its state is {}",
-                state.name()
-            ))
-            .advise("stop its members first"));
+        return Err(group_is_active(name, state));
     }
 
     Ok(kind)
@@ -227,7 +246,7 @@ pub(crate) async fn reset(call: &ApiCall) -> Result<ChangePlan<'_>> {
 
     let (to, target) = reset_target(call)?;
     let kind = require_inactive(call, name).await?;
-    if kind == GroupType::Share && matches!(to, ResetTo::Offset(_) | ResetTo::ShiftBy(_)) {
+    if kind == GroupType::Share && matches!(to, ResetTarget::Offset(_) | ResetTarget::ShiftBy(_)) {
         return Err(invalid_field(
             "to",
             "earliest, latest or time for a share group",
@@ -235,11 +254,9 @@ pub(crate) async fn reset(call: &ApiCall) -> Result<ChangePlan<'_>> {
     }
 
     let (named, scope) = reset_scope(call, kind).await?;
-    let OffsetResetPlan {
-        old,
-        new: planned,
-        notices,
-    } = plan_reset(admin, name, kind, named, to).await?;
+    let (mut plan, notices) = plan_reset(admin, name, kind.into(), named, to).await?;
+    let old = plan.old.remove(name).unwrap_or_default();
+    let planned = plan.new.remove(name).unwrap_or_default();
 
     let mut new = BTreeMap::<TopicPartition, i64>::new();
     let mut capped = BTreeMap::new();
@@ -314,20 +331,7 @@ pub(crate) async fn reset(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let effect = format!("Group '{name}' will get new offsets in {count}.");
 
     let apply = async move {
-        require_all_ok(match kind {
-            GroupType::Share => admin.alter_share_group_offsets(name, &new).await,
-            _ => {
-                admin
-                    .alter_group_offsets(
-                        name,
-                        &new.into_iter()
-                            .map(|(partition, offset)| (partition, offset.into()))
-                            .collect(),
-                    )
-                    .await
-            }
-        })?;
-
+        require_all_ok(offsets::commit(admin, kind.into(), name, &new).await)?;
         Ok(format!("Group '{name}' has new offsets in {count}."))
     };
 
@@ -349,22 +353,66 @@ pub(crate) async fn reset(call: &ApiCall) -> Result<ChangePlan<'_>> {
         .pin_offsets(shown))
 }
 
+/// Returns the plan that the tools would make, and its warnings.
+async fn plan_reset(
+    admin: &Admin,
+    name: &str,
+    kind: Kind,
+    named: Option<BTreeSet<TopicPartition>>,
+    to: ResetTarget,
+) -> Result<(ResetPlan, Vec<String>)> {
+    // The tool also resets repartition topics, but the console offers only inputs.
+    if let (Kind::Streams, Some(named)) = (kind, &named) {
+        let inputs = changeable_offsets(admin, kind, name).await?;
+        if let Some(foreign) = named.iter().find(|it| !inputs.contains_key(it)) {
+            return Err(Cause::Failed
+                .because(format!("{foreign} is not an input of group '{name}'"))
+                .advise("choose a topic that it reads"));
+        }
+    }
+
+    let scope = named.map_or(Scope::All, |partitions| {
+        Scope::Topics(Topics {
+            partitions,
+            ..Topics::default()
+        })
+    });
+    let mut notices = Vec::new();
+    let reset = Reset::of_group(kind, name, scope, to);
+    let plan = reset
+        .plan(admin, reset.groups.named(), &mut notices)
+        .await?;
+
+    let mut warnings = Vec::new();
+    for notice in notices {
+        match notice {
+            Notice::Adjusted(adjustment) => warnings.push(adjustment.to_string()),
+            // A member has joined since the group was listed.
+            Notice::Active { state, .. } => return Err(group_is_active(name, state)),
+            // The other notices are about files, several groups or internal topics.
+            _ => {}
+        }
+    }
+    warnings.extend(plan.warnings(admin).await);
+    Ok((plan, warnings))
+}
+
 /// Returns where a reset goes, and the tool's flag for that.
-fn reset_target(call: &ApiCall) -> Result<(ResetTo, String)> {
+fn reset_target(call: &ApiCall) -> Result<(ResetTarget, String)> {
     let target = match call.word("to", &["earliest", "latest", "offset", "shift", "time"])? {
-        "earliest" => (ResetTo::Earliest, " --to-earliest".to_owned()),
-        "latest" => (ResetTo::Latest, " --to-latest".to_owned()),
+        "earliest" => (ResetTarget::Earliest, " --to-earliest".to_owned()),
+        "latest" => (ResetTarget::Latest, " --to-latest".to_owned()),
         "offset" => call
             .offset("value")
-            .map(|offset| (ResetTo::Offset(offset), flag("to-offset", offset)))?,
+            .map(|offset| (ResetTarget::Offset(offset), flag("to-offset", offset)))?,
         "shift" => call
             .maybe_long("value")?
-            .map(|by| (ResetTo::ShiftBy(by), flag("shift-by", by)))
+            .map(|by| (ResetTarget::ShiftBy(by), flag("shift-by", by)))
             .ok_or_else(|| invalid_field("value", "given"))?,
         // For "time", the value is a timestamp in milliseconds.
         _ => call.offset("value").map(|time| {
             (
-                ResetTo::Since(time),
+                ResetTarget::Since(time),
                 flag("to-datetime", ottla_cli::time::TimeFormat::Utc.text(time)),
             )
         })?,
@@ -432,7 +480,7 @@ pub(crate) async fn delete_offsets(call: &ApiCall) -> Result<ChangePlan<'_>> {
         }
     }
 
-    let offsets = committed_offsets(admin, name, kind)
+    let offsets = changeable_offsets(admin, kind.into(), name)
         .await?
         .into_iter()
         .filter(|(partition, _)| partition.topic == topic);

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use hyper::Method;
 use ottla_connect_cli::{ledger_entries, state_of};
-use ottla_tools::group_status::Status;
+use ottla_operations::groups::status::Status;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use ottla_client_core::admin::{ConfigResource, IsolationLevel, OffsetSpec};
 use ottla_client_core::lag::LogOffsets;
 use ottla_client_core::{Admin, ErrorCode, TopicPartition};
-use ottla_tools::group_status;
-use ottla_tools::group_status::{GroupStatus, LookupLimits, load};
+use ottla_operations::groups::status;
+use ottla_operations::groups::status::{GroupStatus, LookupLimits, load};
 use ottla_wire::common::topic_owner::TopicOwner;
 
 use super::denials::Denials;
@@ -243,7 +243,7 @@ async fn update_groups(
         max_bytes: LOOKUP_BYTES,
         denied: std::mem::take(&mut new.denials.records),
     };
-    group_status::update(admin, groups, &logs, &previous, Some(&mut lookups)).await;
+    status::update(admin, groups, &logs, &previous, Some(&mut lookups)).await;
     new.denials.records = lookups.denied;
 }
 

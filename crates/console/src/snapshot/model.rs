@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use ottla_client_core::admin::GroupType;
 use ottla_client_core::metadata::TopicMetadata;
-use ottla_tools::group_status::{GroupStatus, Status};
+use ottla_operations::groups::status::{GroupStatus, Status};
 use ottla_wire::common::topic_owner;
 use ottla_wire::common::topic_owner::TopicOwner;
 use serde_json::{Value, json};

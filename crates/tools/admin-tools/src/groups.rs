@@ -7,18 +7,18 @@ use std::io::Write;
 
 use clap::Command;
 use ottla_cli::args::{self, Options, connection_args, flag, value};
-use ottla_cli::connect::{self, ConnectError};
-use ottla_cli::exit::{Exit, Failure, Usage, is_broken_pipe, one_line};
-use ottla_cli::java_exception::CausedBy;
-use ottla_cli::output::{Elide, Format, Table, TableCell, max_width, pad, print_json, text};
+use ottla_cli::connect::{self, ConnectError, Connection};
+use ottla_cli::exit::{Exit, Usage, is_broken_pipe, one_line};
+use ottla_cli::output::{Elide, Format, max_width, pad, text};
+use ottla_cli::report::Report;
 use ottla_cli::session::{Session, runtime};
 use ottla_cli::tool::{Parser, Tool};
 use ottla_client_core::ClientError;
 use ottla_client_core::admin::{Admin, GroupListing, GroupState, GroupType, ListGroupsFilter};
-use serde::Serialize;
+use ottla_operations::groups::select::{self, Listing, NameFilter};
 
-use super::group_tools::list::state_tone;
-use super::group_tools::{TIMEOUT_MS, included};
+use super::group_tools::arguments::TIMEOUT_MS;
+use super::group_tools::list::{report_failed_broker, state_cell};
 
 pub const TOOL: Tool = Tool {
     name: "kafka-groups",
@@ -71,8 +71,16 @@ struct Filter {
     of_consumers: bool,
 }
 
-impl Filter {
-    fn read(session: &Session, options: &Options) -> Result<Filter, Usage> {
+struct Request {
+    connection: Connection,
+    filter: Filter,
+    names: NameFilter,
+    /// Whether a broker that cannot be queried ends the command.
+    stops_at_first_error: bool,
+}
+
+impl Request {
+    fn parse(session: &Session, options: &Options) -> Result<Request, Usage> {
         if !connect::has_servers(session, options.connection()) {
             let alternatives = if session.compat() {
                 ""
@@ -109,16 +117,30 @@ impl Filter {
         }
 
         let type_flags = [("share", GroupType::Share), ("streams", GroupType::Streams)];
-        Ok(Filter {
+        let filter = Filter {
             type_: type_.or(type_flags
                 .into_iter()
                 .find(|(name, _)| options.has(name))
                 .map(|(_, type_)| type_)),
             protocol: options.value("protocol")?.map(str::to_owned),
             of_consumers: options.has("consumer"),
+        };
+
+        // Only the short command has `--include`.
+        let patterns = options
+            .occurrences(&["include"])
+            .into_iter()
+            .map(|(_, pattern)| pattern);
+        Ok(Request {
+            connection: options.connection().clone(),
+            filter,
+            names: NameFilter::new(patterns).map_err(|error| Usage(error.to_string()))?,
+            stops_at_first_error: session.compat(),
         })
     }
+}
 
+impl Filter {
     fn passes(&self, group: &GroupListing) -> bool {
         if self.of_consumers {
             return matches!(group.protocol.as_str(), "consumer" | "")
@@ -132,11 +154,9 @@ impl Filter {
     }
 }
 
-#[derive(Clone, Debug, Serialize)]
 struct Row {
     group: String,
     /// Empty if the broker is too old to return the type.
-    #[serde(rename = "type")]
     group_type: String,
     protocol: String,
     state: Option<String>,
@@ -157,8 +177,8 @@ impl From<GroupListing> for Row {
 }
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
-    let filter = Filter::read(session, options)?;
-    match list(session, options, &filter) {
+    let request = Request::parse(session, options)?;
+    match list(session, &request).and_then(|listing| print(session, &request, listing)) {
         // File read errors are excluded, because Kafka's tool reads the file outside its try block.
         Err(error)
             if session.compat()
@@ -193,50 +213,50 @@ fn kafka_message(error: &anyhow::Error) -> String {
     }
 }
 
-/// Prints the groups that pass `filter`. A broker that cannot be queried is reported and sets the
-/// exit code, or is fatal in compatibility mode.
-fn list(session: &mut Session, options: &Options, filter: &Filter) -> anyhow::Result<Exit> {
-    let config = connect::admin_config(session, options.connection(), Some(TIMEOUT_MS))?;
+fn list(session: &mut Session, request: &Request) -> anyhow::Result<Listing> {
+    let config = connect::admin_config(session, &request.connection, Some(TIMEOUT_MS))?;
     let runtime = runtime()?;
-    let listed = runtime.block_on(async {
+    let listing = runtime.block_on(async {
         let admin = connect::connect_with_retry::<Admin>(session, &config).await?;
         // Filter on the client, because brokers before Kafka 3.8 do not support group types.
+        let all = ListGroupsFilter::default();
         session
-            .with_progress(
-                "Listing groups",
-                admin.list_groups(&ListGroupsFilter::default()),
-            )
+            .with_progress("Listing groups", select::list(&admin, &all))
             .await
     });
 
     // Do not wait for pending DNS lookups, so that Ctrl-C exits immediately.
     runtime.shutdown_background();
+    Ok(listing?)
+}
 
-    let listed = listed?;
+/// Prints the selected groups. A broker that cannot be queried is reported and sets the exit code.
+fn print(session: &mut Session, request: &Request, listing: Listing) -> anyhow::Result<Exit> {
     let mut exit = Exit::SUCCESS;
-    for (broker, error) in listed.errors {
-        if session.compat() {
+    for (broker, error) in listing.failed_brokers {
+        if request.stops_at_first_error {
             return Err(error.into());
         }
-        exit = session.report(
-            &Failure::new(format!("cannot query broker {broker}: {error}"))
-                .caused_by(&error)
-                .into(),
-        );
+        exit = report_failed_broker(session, broker, &error);
     }
 
-    let rows: Vec<Row> = included(options, listed.groups, |group| &group.group_id)?
-        .into_iter()
-        .filter(|group| filter.passes(group))
-        .map(Row::from)
-        .collect();
+    let mut groups = request
+        .names
+        .apply(listing.groups, |group| &group.group_id)?;
+    groups.retain(|group| request.filter.passes(group));
+    let rows: Vec<Row> = groups.into_iter().map(Row::from).collect();
 
-    match session.format() {
-        Format::Json => print_json(session, &rows)?,
-        Format::Table => table(&rows).print(session)?,
-        Format::Plain => session.out.write_all(format_plain(&rows).as_bytes())?,
+    if session.format() == Format::Plain {
+        session.out.write_all(format_plain(&rows).as_bytes())?;
+    } else {
+        Report::new(&rows)
+            .column("group", text("GROUP").cut(Elide::Middle), |row| &row.group)
+            .column("type", text("TYPE"), |row| &row.group_type)
+            .column("protocol", text("PROTOCOL").optional(), |row| &row.protocol)
+            .column("state", text("STATE").optional(), |row| &row.state)
+            .shown_as(|row| state_cell(row.state.as_deref().unwrap_or_default()))
+            .print(session)?;
     }
-
     Ok(exit)
 }
 
@@ -258,25 +278,6 @@ fn format_plain(rows: &[Row]) -> String {
         lines += " \n";
     }
     lines
-}
-
-fn table(rows: &[Row]) -> Table {
-    let mut table = Table::new([
-        text("GROUP").cut(Elide::Middle),
-        text("TYPE"),
-        text("PROTOCOL").optional(),
-        text("STATE").optional(),
-    ]);
-    for row in rows {
-        let state = row.state.as_deref().unwrap_or_default();
-        table.row([
-            TableCell::from(&row.group),
-            row.group_type.as_str().into(),
-            row.protocol.as_str().into(),
-            TableCell::with_tone(state, state_tone(state)),
-        ]);
-    }
-    table
 }
 
 #[cfg(test)]

@@ -5,8 +5,8 @@
 
 use std::ops::Range;
 
-use ottla_cli::args::Options;
 use ottla_cli::exit::Usage;
+use ottla_operations::groups::partitions::Topics;
 use ottla_wire::common::topic_partition::TopicPartition;
 
 /// The maximum range length. No topic has this many partitions, so a longer range is a typo.
@@ -83,11 +83,23 @@ pub(crate) fn parse_range(text: &str) -> Option<Range<i32>> {
     }
 }
 
+/// Parses arguments of the form `TOPIC` or `TOPIC:PARTITIONS`.
+pub fn parse_topics(arguments: &[&str], is_like_kafka: bool) -> Result<Topics, Usage> {
+    let mut topics = Topics::default();
+    for argument in arguments {
+        if argument.contains(':') {
+            topics
+                .partitions
+                .extend(topic_partitions(argument, is_like_kafka)?);
+        } else {
+            topics.whole.push((*argument).to_owned());
+        }
+    }
+    Ok(topics)
+}
+
 /// Parses `TOPIC:0,2`, and also `TOPIC:0-3`, which Kafka's tool does not support.
-pub(crate) fn topic_partitions(
-    options: &Options,
-    argument: &str,
-) -> Result<Vec<TopicPartition>, Usage> {
+fn topic_partitions(argument: &str, is_like_kafka: bool) -> Result<Vec<TopicPartition>, Usage> {
     let kafka_message = match parse_as_kafka(argument) {
         Ok(partitions) => return Ok(partitions),
         Err(error) => error.0,
@@ -95,7 +107,7 @@ pub(crate) fn topic_partitions(
     let usage = Usage(format!(
         "'{argument}' is not TOPIC or TOPIC:PARTITION,..., as in orders:0,1"
     ));
-    if options.uses_kafka_errors() {
+    if is_like_kafka {
         return Err(Usage(kafka_message));
     }
     let (topic, partitions) = argument.split_once(':').ok_or_else(|| usage.clone())?;
@@ -130,11 +142,9 @@ fn parse_as_kafka(argument: &str) -> Result<Vec<TopicPartition>, Usage> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_cli::args;
 
     fn parse_to_strings(argument: &str, is_compat: bool) -> Result<Vec<String>, String> {
-        let options = Options::parse(args::command("t", ""), &[], is_compat).unwrap();
-        let partitions = topic_partitions(&options, argument).map_err(|error| error.0)?;
+        let partitions = topic_partitions(argument, is_compat).map_err(|error| error.0)?;
         Ok(partitions.iter().map(ToString::to_string).collect())
     }
 

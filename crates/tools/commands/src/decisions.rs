@@ -1,7 +1,7 @@
 //! Tool logic without argument parsing or output, shared so that the web console matches the CLI.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::ops::Range;
 use std::rc::Rc;
@@ -11,18 +11,14 @@ pub use crate::schemas::decisions::{
     SchemaVerdict, assess_schema, level_of_subject, preview_schema_deletion, schema_diff,
 };
 use ottla_admin_tools::acls::explain;
-use ottla_admin_tools::group_tools::behavior::Behavior;
-use ottla_admin_tools::group_tools::partitions::check_partitions;
-use ottla_admin_tools::group_tools::target::{self, CommittedOffsets, ResetTarget};
 use ottla_admin_tools::moves::guard::{self, Placement};
 use ottla_admin_tools::moves::stalls;
 use ottla_admin_tools::moves::summary::Move;
-use ottla_admin_tools::streams_groups::offsets::committed_in_inputs;
 use ottla_cli::brokers::RegisteredBrokers;
 use ottla_cli::exit::Failure;
 use ottla_cli::session::Session;
 use ottla_client_core::admin::{
-    AclBinding, Admin, ElectionType, GroupType, ProducerState, TopicPartitionInfo,
+    AclBinding, Admin, ElectionType, ProducerState, TopicPartitionInfo,
 };
 use ottla_client_core::{ClientConfig, TopicPartition};
 use ottla_security::acl::Resource;
@@ -91,131 +87,6 @@ pub async fn filter_hanging(
         open,
     )
     .await
-}
-
-#[derive(Clone, Copy, Debug)]
-pub enum ResetTo {
-    Earliest,
-    Latest,
-    Offset(i64),
-    ShiftBy(i64),
-    Since(i64),
-}
-
-/// The plan of `--reset-offsets`.
-pub struct OffsetResetPlan {
-    pub old: BTreeMap<TopicPartition, i64>,
-    pub new: BTreeMap<TopicPartition, i64>,
-    pub notices: Vec<String>,
-}
-
-/// Plans an offset reset. Without `named`, covers all partitions with a committed offset (for a
-/// streams group, only input topics).
-pub async fn plan_reset(
-    admin: &Admin,
-    group: &str,
-    kind: GroupType,
-    named: Option<BTreeSet<TopicPartition>>,
-    to: ResetTo,
-) -> anyhow::Result<OffsetResetPlan> {
-    let committed = committed_offsets(admin, group, kind).await?;
-    if let Some(foreign) = named
-        .iter()
-        .flatten()
-        .find(|partition| kind == GroupType::Streams && !committed.contains_key(partition))
-    {
-        return Err(
-            Failure::new(format!("{foreign} is not an input of group '{group}'"))
-                .advise("choose a topic that it reads")
-                .into(),
-        );
-    }
-
-    let target = match to {
-        ResetTo::Earliest => ResetTarget::Earliest,
-        ResetTo::Latest => ResetTarget::Latest,
-        ResetTo::Offset(offset) => ResetTarget::Offset(offset),
-        ResetTo::ShiftBy(by) => ResetTarget::ShiftBy(by),
-        ResetTo::Since(moment) => ResetTarget::Since(moment),
-    };
-
-    let notices = StderrCapture::default();
-    let partitions = named.unwrap_or_else(|| committed.keys().cloned().collect());
-    let mut session = notices.session();
-    let behavior = Behavior::of(&session);
-    check_partitions(behavior, admin, &partitions).await?;
-
-    let new = target::new_offsets(
-        &mut session,
-        behavior,
-        admin,
-        group,
-        &partitions,
-        &target,
-        &committed,
-    )
-    .await?;
-
-    if matches!(kind, GroupType::Classic | GroupType::Consumer) {
-        let described = admin.describe_consumer_groups(&[group.to_owned()]).await;
-        ottla_admin_tools::group_status::reset_warnings(
-            admin,
-            described.into_values().flatten().collect(),
-        )
-        .await
-        .iter()
-        .for_each(|warning| session.warn(warning));
-    }
-
-    let old = committed
-        .into_iter()
-        .filter_map(|(partition, committed)| Some((partition, committed?.offset)))
-        .collect();
-    Ok(OffsetResetPlan {
-        old,
-        new,
-        notices: notices.lines(),
-    })
-}
-
-/// Returns a group's offsets. For a streams group, only those of its input topics.
-pub async fn committed_offsets(
-    admin: &Admin,
-    group: &str,
-    kind: GroupType,
-) -> anyhow::Result<CommittedOffsets> {
-    let mut committed = CommittedOffsets::new();
-    match kind {
-        GroupType::Share => {
-            for offsets in admin
-                .list_share_group_offsets(&[(group.to_owned(), None)].into())
-                .await
-                .into_values()
-            {
-                committed.extend(offsets?.into_iter().map(|(partition, result)| {
-                    (
-                        partition,
-                        result
-                            .ok()
-                            .flatten()
-                            .map(|offset| offset.start_offset.into()),
-                    )
-                }));
-            }
-        }
-        GroupType::Streams => {
-            for description in admin
-                .describe_streams_groups(&[group.to_owned()])
-                .await
-                .into_values()
-            {
-                committed = committed_in_inputs(admin, &description?).await?;
-            }
-        }
-        _ => committed = target::fetch_committed(admin, group).await?,
-    }
-
-    Ok(committed)
 }
 
 /// Returns the offsets that `kafka-delete-records` would remove. -1 stands for a partition's end.

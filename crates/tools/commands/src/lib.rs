@@ -190,10 +190,6 @@ pub use ottla_admin_tools::topics::declarative::startup::read_topics_file;
 pub use ottla_admin_tools::units::resolve as resolve_unit;
 pub use ottla_log::metadata::features::{METADATA_VERSION, MetadataVersion};
 
-pub mod group_status {
-    pub use ottla_admin_tools::group_status::*;
-}
-
 /// Splits a partial command line as bash, zsh, fish and PowerShell do, for tests and fuzzers.
 pub fn words_in_each_shell(line: &str, variables: &BTreeMap<String, String>) -> Vec<Vec<String>> {
     completion::words_in_each_shell(line, variables)

@@ -5,3 +5,6 @@
 //! two operations: one plans it, and the other applies the plan.
 //!
 //! Invariant: nothing here knows of flags, terminals, output formats or `KAFKA_CLI_COMPAT`.
+
+pub mod counts;
+pub mod groups;

@@ -1,85 +1,105 @@
-//! Runs `--describe`, which shows a group's offsets and lag, its members, or its state.
+//! Describes consumer groups: their offsets and lag, their members, or their state.
 //!
 //! Source: `ConsumerGroupService.collectGroupsOffsets`, `collectGroupsMembers`,
 //! `collectGroupsState`.
 
-use std::collections::BTreeSet;
-
-use ottla_cli::args::Options;
 use ottla_cli::exit::Exit;
 use ottla_cli::output::Format;
 use ottla_cli::session::Session;
-use ottla_client_core::admin::{Admin, ConsumerGroupDescription};
-use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_client_core::admin::ConsumerGroupDescription;
+use ottla_operations::groups::describe::describe_leniently;
+use ottla_operations::groups::lag::LagSampler;
+use ottla_operations::groups::select::Groups;
 
-use super::report::{print_lag, print_members, print_states};
+use super::report::{print_lag, print_members, print_states, print_status};
+use super::request::{Sampling, View};
 use super::rows::{self, GroupMembers, Member};
-use super::selection::GroupSelection;
-use crate::group_tools::behavior::Behavior;
-use crate::group_tools::{Kind, collect_descriptions, describe_existing, group_ids};
+use super::{lag_check, watch};
+use crate::group_tools::connection::Connected;
+use crate::group_tools::request::Describe;
 
 pub(super) async fn run(
     session: &mut Session,
-    behavior: Behavior,
-    options: &Options,
-    admin: &Admin,
+    tool: Connected<'_>,
+    request: &Describe<View>,
 ) -> anyhow::Result<Exit> {
-    let ids = group_ids(session, options, admin, Kind::Consumer).await?;
-    let describe = async {
-        if behavior.stops_at_first_error {
-            admin.describe_consumer_groups(&ids).await
-        } else {
-            describe_existing(admin, &ids).await
+    let (behavior, verbose) = (tool.behavior, request.verbose);
+    let lag = match &request.view {
+        View::Lag(lag) => lag,
+        View::Members => {
+            let (groups, exit) = describe(session, tool, &request.groups).await?;
+            let groups: Vec<_> = groups.into_iter().map(members).collect();
+            return print_members(session, behavior, &groups, verbose).map(|()| exit);
+        }
+        View::State => {
+            let (groups, exit) = describe(session, tool, &request.groups).await?;
+            let groups: Vec<_> = groups.into_iter().map(state).collect();
+            return print_states(session, behavior, &groups, verbose).map(|()| exit);
         }
     };
-    let mut results = session.with_progress("Describing groups", describe).await;
 
-    for (id, result) in &mut results {
-        if let Err(error) = result
-            && error.is(ErrorCode::UnknownServerError)
-            && !behavior.stops_at_first_error
-            && let Some(group) = describe_without_assignments(admin, id).await
-        {
-            session.warn(format_args!(
-                "group '{id}': {error}; omitting the partition assignments"
-            ));
-            *result = Ok(group);
+    let mut sampler = LagSampler::new(tool.admin, &request.groups, &lag.query).await?;
+    match lag.sampling {
+        Sampling::Watch(interval) => {
+            watch::run(session, behavior, sampler, lag.layout, verbose, interval).await
+        }
+        Sampling::Check { limits, wait } => {
+            let (groups, verdict) = lag_check::run(session, tool, sampler, limits, wait).await?;
+            print_status(session, behavior, lag, &groups, verbose)?;
+            Ok(verdict.print(session))
+        }
+        Sampling::Once if lag.query.includes_all_kinds => {
+            let groups = session
+                .with_progress("Reading offsets", sampler.sample())
+                .await?;
+            print_status(session, behavior, lag, &groups, verbose)?;
+
+            if groups.is_empty() && !session.quiet() {
+                session.warn(if lag.query.topics.is_empty() {
+                    "there are no groups"
+                } else {
+                    "no group reads this topic"
+                });
+            }
+            Ok(Exit::SUCCESS)
+        }
+        Sampling::Once => {
+            let (groups, exit) = describe(session, tool, &request.groups).await?;
+            let sampling = sampler.sample_groups(groups);
+            let groups = session.with_progress("Reading offsets", sampling).await?;
+            print_lag(session, behavior, lag, &groups, verbose)?;
+
+            let has_none = groups.is_empty() && exit == Exit::SUCCESS;
+            if has_none && session.format() == Format::Table && !session.quiet() {
+                session.warn("there are no consumer groups");
+            }
+            Ok(exit)
         }
     }
-    let (groups, exit) =
-        collect_descriptions(session, behavior, admin, Kind::Consumer, results).await?;
-
-    let verbose = options.has("verbose");
-    if options.has("members") {
-        let groups: Vec<GroupMembers> = groups.into_iter().map(members).collect();
-        print_members(session, behavior, &groups, verbose)?;
-    } else if options.has("state") {
-        let groups: Vec<rows::GroupState> = groups.into_iter().map(state).collect();
-        print_states(session, behavior, &groups, verbose)?;
-    } else {
-        let mut selection = GroupSelection::new(session, behavior, options, admin);
-        let groups = session
-            .with_progress("Reading offsets", selection.sample_groups(groups))
-            .await?;
-        print_lag(session, behavior, options, &groups)?;
-        if ids.is_empty() && session.format() == Format::Table && !session.quiet() {
-            session.warn("there are no consumer groups");
-        }
-    }
-
-    Ok(exit)
 }
 
-/// Fallback that describes a group whose member assignments cannot be decoded. Returns `None` if it
-/// is not a consumer group or the request fails.
-async fn describe_without_assignments(admin: &Admin, id: &str) -> Option<ConsumerGroupDescription> {
-    let mut described = admin.describe_classic_groups(&[id.to_owned()]).await;
-    let group = described.remove(id)?.ok()?;
-    if group.protocol != "consumer" {
-        return None;
-    }
+/// Describes the selected groups, and reports those that cannot be described.
+async fn describe(
+    session: &mut Session,
+    tool: Connected<'_>,
+    groups: &Groups,
+) -> anyhow::Result<(Vec<ConsumerGroupDescription>, Exit)> {
+    let ids = tool.ids(session, groups).await?;
+    let describing = async {
+        if tool.behavior.stops_at_first_error {
+            (tool.admin.describe_consumer_groups(&ids).await, Vec::new())
+        } else {
+            describe_leniently(tool.admin, &ids).await
+        }
+    };
+    let (results, incomplete) = session.with_progress("Describing groups", describing).await;
 
-    group.into_consumer_group(|_| Ok(BTreeSet::new())).ok()
+    for (id, error) in incomplete {
+        session.warn(format_args!(
+            "group '{id}': {error}; omitting the partition assignments"
+        ));
+    }
+    tool.collect(session, results).await
 }
 
 fn members(group: ConsumerGroupDescription) -> GroupMembers {

@@ -1,4 +1,9 @@
 //! `kafka-consumer-groups` lists, describes and deletes consumer groups, and resets their offsets.
+//! `ottla groups` and `ottla lag` reach the same parser.
+//!
+//! [`options`] turns the arguments into a [`Command`]. Each action then calls
+//! `ottla_operations::groups`, and [`report`] and [`rows`] print the result. The actions that the
+//! share and streams groups tools have too are in `group_tools`.
 //!
 //! Differs from Kafka's tool unless `KAFKA_CLI_COMPAT` is set: a failure is printed on standard
 //! error and the exit code is 1, groups that exist are shown even if others do not, all output is
@@ -6,34 +11,23 @@
 //! `org.apache.kafka.tools.consumer.group.ConsumerGroupCommand`,
 //! `org.apache.kafka.tools.OffsetsUtils`.
 
-mod delete;
 mod describe;
 mod lag_check;
-mod list;
 mod options;
-mod regex_check;
 mod report;
-mod reset;
+mod request;
 mod rows;
-mod selection;
 mod watch;
-
-use std::io::Write;
 
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Usage};
-use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
 use ottla_cli::tool::{Parser, Tool};
-use ottla_client_core::admin::Admin;
-use serde_json::json;
+use ottla_operations::groups::{Kind, subscription};
 
-use super::group_tools::behavior::Behavior;
-use super::group_tools::partitions::{check_existence, named_partitions};
-use super::group_tools::target::ResetTarget;
-use super::group_tools::{self, Kind, connection};
-use lag_check::LagLimits;
-use options::Action;
+use super::group_tools::request::{Action, Request};
+use super::group_tools::{connection, delete_offsets, deletion, errors, list, reset};
+use request::{Command, View};
 
 pub const TOOL: Tool = Tool {
     name: "kafka-consumer-groups",
@@ -43,113 +37,34 @@ pub const TOOL: Tool = Tool {
 };
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
-    let behavior = Behavior::of(session);
-    let action = options::parse_action(session, behavior, options)?;
-    if action == Action::ValidateRegex {
-        return validate_regex(session, behavior, options);
-    }
+    let result = match options::parse(session, options) {
+        Ok(Command::Groups(request)) => execute(session, &request),
+        Ok(Command::ValidateRegex(pattern)) => {
+            report::print_validation(session, &pattern, subscription::check(&pattern).err())
+        }
+        Err(error) => Err(error),
+    };
+    errors::conclude(session, Kind::Consumer, result)
+}
 
-    let limits = LagLimits::read(options)?;
-    let is_check = limits.is_some();
-    match execute(session, behavior, action, options, limits) {
+fn execute(session: &mut Session, request: &Request<View>) -> anyhow::Result<Exit> {
+    let result = connection::with_admin(session, request, async |session, tool| {
+        match &request.action {
+            Action::List(it) => list::run(session, tool, it).await,
+            Action::Describe(it) => describe::run(session, tool, it).await,
+            Action::Delete(it) => deletion::run(session, tool, it).await,
+            Action::DeleteOffsets(it) => delete_offsets::run(session, tool, it).await,
+            Action::ResetOffsets(it) => reset::run(session, tool, it).await,
+        }
+    });
+
+    // A check that could not be made must not look like one that has failed.
+    let is_check = matches!(&request.action, Action::Describe(it) if it.view.is_check());
+    match result {
         Err(error) if is_check && !error.is::<Usage>() => {
             session.report(&error);
             Ok(lag_check::EXIT_UNKNOWN)
         }
-        result => {
-            group_tools::to_exit_code(session, behavior, Kind::Consumer, Exit::SUCCESS, result)
-        }
-    }
-}
-
-fn execute(
-    session: &mut Session,
-    behavior: Behavior,
-    action: Action,
-    options: &Options,
-    limits: Option<LagLimits>,
-) -> anyhow::Result<Exit> {
-    // Parse these values before connecting, so that a mistake is reported without a cluster.
-    let filter = if action == Action::List {
-        list::parse_filter(options)?
-    } else {
-        Kind::Consumer.filter()
-    };
-    let target = if action == Action::ResetOffsets {
-        ResetTarget::read(session, behavior, options)?
-    } else {
-        None
-    };
-
-    let run_action = async |session: &mut Session, admin: &Admin, servers: &str| match action {
-        Action::List => list::run(session, behavior, options, admin, &filter).await,
-        Action::Describe => describe(session, behavior, options, admin, limits).await,
-        Action::Delete => delete::groups(session, behavior, options, admin, servers).await,
-        Action::DeleteOffsets => delete::offsets(session, behavior, options, admin).await,
-        Action::ResetOffsets => {
-            reset::run(session, behavior, options, admin, target.as_ref()).await
-        }
-        // `run` handles this action without connecting.
-        Action::ValidateRegex => Ok(Exit::SUCCESS),
-    };
-    connection::with_admin(session, behavior, options, Kind::Consumer, run_action)
-}
-
-/// Runs the form of `--describe` that the flags select.
-async fn describe(
-    session: &mut Session,
-    behavior: Behavior,
-    options: &Options,
-    admin: &Admin,
-    limits: Option<LagLimits>,
-) -> anyhow::Result<Exit> {
-    // A misspelled topic would otherwise look like one that no group reads.
-    if options.has("topic") {
-        let named = named_partitions(behavior, options, admin, &options.values("topic")).await?;
-        check_existence(behavior, admin, &named).await?;
-    }
-
-    if options.has("watch") {
-        watch::run(session, behavior, options, admin).await
-    } else if selection::wants_status(options) {
-        lag_check::run(session, behavior, options, admin, limits).await
-    } else {
-        describe::run(session, behavior, options, admin).await
-    }
-}
-
-fn validate_regex(
-    session: &mut Session,
-    behavior: Behavior,
-    options: &Options,
-) -> anyhow::Result<Exit> {
-    let expression = options.value("validate-regex")?.unwrap_or_default();
-    let problem = regex_check::check(expression).err();
-
-    let is_json = session.format() == Format::Json;
-    if is_json {
-        let result = json!({
-            "expression": expression,
-            "valid": problem.is_none(),
-            "reason": problem,
-        });
-        print_json(session, &result)?;
-    } else if let Some(reason) = problem {
-        writeln!(
-            session.out,
-            "The regular expression `{expression}` is invalid: {reason}."
-        )?;
-    } else {
-        writeln!(
-            session.out,
-            "The regular expression `{expression}` is valid."
-        )?;
-    }
-
-    // Kafka's tool exits with 0 even if the expression is invalid.
-    if problem.is_none() || (!behavior.reports_failure_in_exit_code && !is_json) {
-        Ok(Exit::SUCCESS)
-    } else {
-        Ok(Exit::FAILURE)
+        result => result,
     }
 }

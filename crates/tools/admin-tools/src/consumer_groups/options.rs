@@ -1,19 +1,26 @@
-//! Defines the arguments of `kafka-consumer-groups` and checks which of them can be combined.
+//! Defines the arguments of `kafka-consumer-groups`, and turns them into a request.
 //!
 //! Source: `ConsumerGroupCommandOptions`.
 
-use clap::Command;
+use std::time::Duration;
+
 use ottla_cli::args::{self, Options, connection_args, flag, optional_value, value};
 use ottla_cli::exit::Usage;
+use ottla_cli::output::Format;
 use ottla_cli::session::Session;
+use ottla_cli::time;
+use ottla_operations::groups::Kind;
+use ottla_operations::groups::lag::LagQuery;
+use ottla_operations::groups::lag_check::LagLimits;
+use ottla_operations::groups::status::DetailLevel;
 
-use super::selection::STATUS_FLAGS;
+use super::request::{Command, LagView, Layout, Sampling, View};
 use crate::group_tools::arguments::{
-    check_delete_offsets, check_describe, check_exclusive, reject_dry_run, require_groups,
-    require_reset_target, require_servers, selected_action,
+    self, ACTIONS, MISPLACED_DRY_RUN, RESET_TARGETS, check_actions, check_exclusive,
 };
 use crate::group_tools::behavior::Behavior;
 use crate::group_tools::reset_flags;
+use crate::topic_partitions::parse_topics;
 
 const EXAMPLES: &str = r"Examples:
   kafka-consumer-groups --bootstrap-server localhost:9092 --describe --group readers
@@ -21,7 +28,7 @@ const EXAMPLES: &str = r"Examples:
   kafka-consumer-groups --bootstrap-server localhost:9092 --group readers --topic orders \
       --reset-offsets --to-datetime -2h --execute";
 
-pub(crate) fn command() -> Command {
+pub(crate) fn command() -> clap::Command {
     let about = "List, describe and delete consumer groups, and reset their offsets";
     let command = args::command("kafka-consumer-groups", about)
         .long_about(
@@ -50,11 +57,7 @@ pub(crate) fn command() -> Command {
                 "Set the offsets of a group without members",
             ),
             flag("delete-offsets", "Delete a group's offsets for --topic"),
-            value(
-                "validate-regex",
-                "REGEX",
-                "Check a subscription pattern (RE2 syntax)",
-            ),
+            value("validate-regex", "REGEX", "Check a subscription pattern"),
         ])
         .next_help_heading("Groups and topics")
         .args([
@@ -149,50 +152,11 @@ pub(crate) fn command() -> Command {
     args::with_general_args(command)
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Action {
-    List,
-    Describe,
-    Delete,
-    ResetOffsets,
-    DeleteOffsets,
-    ValidateRegex,
-}
+/// The flags that print a group's status even in a pipe.
+const STATUS_FLAGS: [&str; 5] = ["status", "max", "max-age", "wait", "catch-up"];
 
-const ACTIONS: [(&str, Action); 6] = [
-    ("list", Action::List),
-    ("describe", Action::Describe),
-    ("delete", Action::Delete),
-    ("reset-offsets", Action::ResetOffsets),
-    ("delete-offsets", Action::DeleteOffsets),
-    ("validate-regex", Action::ValidateRegex),
-];
-
-/// The flags that select the target offsets of a reset.
-const RESET_TARGETS: [&str; 8] = [
-    "to-offset",
-    "shift-by",
-    "to-datetime",
-    "by-duration",
-    "to-earliest",
-    "to-latest",
-    "to-current",
-    "from-file",
-];
-
-/// Kafka's warning if a reset has neither `--execute` nor `--dry-run`.
-const NO_EXECUTE_WARNING: &str = "WARN: No action will be performed as the --execute option is \
-                                  missing. In version 5.0, this command will require either \
-                                  --dry-run or --execute to be specified. You should add the \
-                                  --dry-run option explicitly if you are scripting this command \
-                                  and want to keep the current default behavior without prompting.";
-
-/// Checks the combination of flags, and returns the requested action.
-pub(super) fn parse_action(
-    session: &mut Session,
-    behavior: Behavior,
-    options: &Options,
-) -> Result<Action, Usage> {
+/// Checks the combination of flags, in the order of Kafka's tool, and builds the request.
+pub(super) fn parse(session: &mut Session, options: &Options) -> anyhow::Result<Command> {
     for name in ["members", "verbose", "offsets"] {
         options.require_used_with(name, &["describe"])?;
     }
@@ -208,91 +172,127 @@ pub(super) fn parse_action(
     options.conflict("watch", &["max", "max-age", "wait", "catch-up"])?;
     options.conflict("wait", &["catch-up"])?;
 
-    if !options.has("validate-regex") {
-        require_servers(session, behavior, options)?;
+    check_actions(session, options, Kind::Consumer)?;
+    options.conflict("watch", &["members", "state"])?;
+    if options.has("reset-offsets") {
+        check_exclusive(options, &RESET_TARGETS)?;
+        options.conflict("from-group", &RESET_TARGETS)?;
     }
-    check_action_flags(session, options)?;
 
+    if options.is_short() && options.has("group") && options.has("all-groups") {
+        return Err(Usage::new("a group and --all-groups cannot be used together").into());
+    }
     options.conflict("group", &["all-groups", "list"])?;
     options.conflict("topic", &["list"])?;
     if !options.is_short() {
         options.conflict("topic", &["describe"])?;
     }
 
-    let Some(action) = selected_action(options, &ACTIONS) else {
-        let names = ACTIONS.map(|(name, _)| format!("--{name}"));
+    let actions = [&ACTIONS[..], &["validate-regex"]].concat();
+    if actions.iter().filter(|name| options.has(name)).count() != 1 {
+        let names = actions.join(", --");
         return Err(Usage(format!(
-            "Command must include exactly one action: {}",
-            names.join(", ")
-        )));
+            "Command must include exactly one action: --{names}"
+        ))
+        .into());
+    }
+
+    if let Some(pattern) = options.value("validate-regex")? {
+        if options.has("dry-run") && Behavior::of(session).checks_arguments_early {
+            return Err(Usage::new(MISPLACED_DRY_RUN).into());
+        }
+        return Ok(Command::ValidateRegex(pattern.to_owned()));
+    }
+
+    let view = if !options.has("describe") {
+        None
+    } else if options.has("members") {
+        Some(View::Members)
+    } else if options.has("state") {
+        Some(View::State)
+    } else {
+        // Kafka's tool lacks the flags for the lag. A wrong value must not be taken for one of the
+        // errors after which that tool exits with 0.
+        let options = options.clone().with_kafka_errors(false);
+        Some(View::Lag(parse_lag(session, &options)?))
     };
-    if behavior.checks_arguments_early {
-        check_more_than_kafka(options, action)?;
-    }
-    Ok(action)
+    let request = arguments::parse(session, options, Kind::Consumer, view, &RESET_TARGETS)?;
+    Ok(Command::Groups(Box::new(request)))
 }
 
-/// Checks that each given action has the flags that it needs.
-fn check_action_flags(session: &mut Session, options: &Options) -> Result<(), Usage> {
-    if options.has("describe") {
-        require_groups(options, "describe", "[group], [all-groups]")?;
-        check_describe(options)?;
-        options.conflict("watch", &["members", "state"])?;
-    }
+/// Plain output has Kafka's values and only consumer groups, unless a flag that Kafka's tool lacks
+/// asks for the status.
+fn parse_lag(session: &Session, options: &Options) -> Result<LagView, Usage> {
+    let format = session.format();
+    let has_status_flag = STATUS_FLAGS.iter().any(|flag| options.has(flag));
+    let wants_status = has_status_flag || options.has("topic");
 
-    if options.has("delete") {
-        require_groups(options, "delete", "[group], [all-groups]")?;
-        if options.has("topic") {
-            return Err(options.mistake(
-                "The consumer does not support topic-specific offset deletion from a consumer \
-                 group.",
-                "--delete deletes whole groups; use --delete-offsets for the offsets of a topic",
-            ));
+    // Only `ottla lag` has `--by`.
+    let unit = options.value_if_defined("by")?;
+    let is_summed = matches!(unit, Some("group" | "topic"));
+    let is_overview = unit == Some("auto") && !options.has("group") && !options.has("verbose");
+    let layout = match format {
+        Format::Table if is_summed || is_overview => Layout::Totals,
+        Format::Plain if is_summed => Layout::Totals,
+        Format::Plain if has_status_flag => Layout::Status,
+        _ => Layout::Partitions,
+    };
+    let detail = if wants_status || is_summed || format != Format::Plain {
+        DetailLevel::Status
+    } else if options.is_short() {
+        DetailLevel::StartOffsets
+    } else {
+        DetailLevel::EndOffsets
+    };
+
+    let duration_ms = |flag| {
+        let parse =
+            |text| time::duration_ms(text).map_err(|reason| Usage(format!("--{flag}: {reason}")));
+        options.value(flag)?.map(parse).transpose()
+    };
+    let age_ms = duration_ms("max-age")?;
+    let (wait_ms, catch_up_ms) = (duration_ms("wait")?, duration_ms("catch-up")?);
+    // `--wait` alone waits until there is no lag.
+    let default_max = (wait_ms.is_some() && age_ms.is_none()).then_some(0);
+    let records = options.parsed("max")?.or(default_max);
+
+    let sampling = if let Some(text) = options.value("watch")? {
+        Sampling::Watch(parse_interval(text)?)
+    } else if records.is_some() || age_ms.is_some() || catch_up_ms.is_some() {
+        Sampling::Check {
+            limits: LagLimits {
+                records,
+                age_ms,
+                catches_up: catch_up_ms.is_some(),
+            },
+            wait: Duration::from_millis(wait_ms.or(catch_up_ms).unwrap_or(0).unsigned_abs()),
         }
-    }
+    } else {
+        Sampling::Once
+    };
 
-    check_delete_offsets(options)?;
-
-    if options.has("reset-offsets") {
-        check_reset(session, options)?;
-        require_groups(options, "reset-offsets", "[group], [all-groups]")?;
-        check_exclusive(options, &RESET_TARGETS)?;
-        options.conflict("from-group", &RESET_TARGETS)?;
-    }
-
-    Ok(())
+    Ok(LagView {
+        query: LagQuery {
+            includes_all_kinds: wants_status,
+            topics: parse_topics(&options.values("topic"), false)?,
+            detail,
+            stops_at_first_error: Behavior::of(session).stops_at_first_error,
+        },
+        sampling,
+        layout,
+        is_by_topic: unit == Some("topic"),
+    })
 }
 
-/// Rejects the mistakes that Kafka's tool ignores, or notices only after it has connected.
-fn check_more_than_kafka(options: &Options, action: Action) -> Result<(), Usage> {
-    match action {
-        Action::ResetOffsets => {
-            if !options.has("from-group") {
-                require_reset_target(options, &RESET_TARGETS)?;
-            }
-            if !options.has("all-topics") && !options.has("topic") && !options.has("from-file") {
-                return Err(Usage::new(
-                    "--reset-offsets needs to know which topics: --topic TOPIC, --all-topics or \
-                     --from-file FILE",
-                ));
-            }
-            Ok(())
-        }
-        Action::Delete | Action::DeleteOffsets => Ok(()),
-        Action::List | Action::Describe | Action::ValidateRegex => reject_dry_run(options),
-    }
-}
-
-fn check_reset(session: &mut Session, options: &Options) -> Result<(), Usage> {
-    if options.has("dry-run") && options.has("execute") {
-        return Err(options.mistake(
-            "Option [reset-offsets] only accepts one of [execute] and [dry-run]",
-            "--execute and --dry-run cannot be used together",
-        ));
+fn parse_interval(text: &str) -> Result<Duration, Usage> {
+    if text.is_empty() {
+        return Ok(Duration::from_secs(2));
     }
 
-    if session.prints_kafkas_notices() && !options.has("dry-run") && !options.has("execute") {
-        let _ = writeln!(session.err, "{NO_EXECUTE_WARNING}");
+    match text.trim_end_matches('s').parse::<f64>() {
+        Ok(seconds) if (0.1..=86_400.0).contains(&seconds) => Ok(Duration::from_secs_f64(seconds)),
+        _ => Err(Usage(format!(
+            "--watch takes a number of seconds from 0.1 to 86400, not '{text}'"
+        ))),
     }
-    Ok(())
 }

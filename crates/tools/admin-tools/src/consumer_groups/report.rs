@@ -1,59 +1,63 @@
-//! Prints the result of `--describe` in the chosen format, with notices about the groups' states.
+//! Prints descriptions of consumer groups in the chosen format, with notices about their states.
 
 use std::io::{self, Write};
 
-use ottla_cli::args::Options;
+use ottla_cli::exit::{Exit, is_broken_pipe};
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
 use ottla_client_core::admin::GroupState;
+use ottla_operations::groups::status::GroupStatus;
+use serde_json::json;
 
+use super::request::{LagView, Layout};
 use super::rows::{self, GroupMembers, GroupOffsets};
-use super::selection::STATUS_FLAGS;
-use crate::group_status::GroupStatus;
 use crate::group_tools::behavior::Behavior;
 
 /// Prints the lag of the groups: their totals, their status, or their partitions.
 pub(super) fn print_lag(
     session: &mut Session,
     behavior: Behavior,
-    options: &Options,
+    view: &LagView,
     groups: &[GroupStatus],
+    verbose: bool,
 ) -> anyhow::Result<()> {
-    let format = session.format();
-    let verbose = options.has("verbose");
-
-    // Only `ottla lag` has `--by`.
-    let unit = options.value_if_defined("by")?;
-    let is_by_topic = unit == Some("topic");
-    let prints_totals = match unit {
-        Some("auto") => format == Format::Table && !options.has("group") && !verbose,
-        Some("group" | "topic") => format != Format::Json,
-        _ => false,
+    let groups = if view.is_by_topic {
+        &Vec::from_iter(groups.iter().flat_map(GroupStatus::split_by_topic))
+    } else {
+        groups
     };
 
-    let parts: Vec<_>;
-    let mut groups = groups;
-    if is_by_topic {
-        parts = groups
-            .iter()
-            .flat_map(GroupStatus::split_by_topic)
-            .collect();
-        groups = &parts;
-    }
-
-    if prints_totals {
-        if !groups.is_empty() {
-            rows::totals_table(groups, is_by_topic).print(session)?;
+    match view.layout {
+        Layout::Partitions => print_offsets(session, behavior, groups, verbose)?,
+        Layout::Totals if groups.is_empty() => {}
+        Layout::Totals => rows::totals_table(groups, view.is_by_topic).print(session)?,
+        Layout::Status => {
+            for group in groups {
+                let text = rows::status_text(group, None, false);
+                session.out.write_all(text.as_bytes())?;
+            }
         }
-    } else if format == Format::Plain && STATUS_FLAGS.iter().any(|flag| options.has(flag)) {
-        for group in groups {
-            let text = rows::status_text(group, None, false);
-            session.out.write_all(text.as_bytes())?;
-        }
-    } else {
-        print_offsets(session, behavior, groups, verbose)?;
     }
     Ok(())
+}
+
+/// Like [`print_lag`], but a closed pipe, as with `head`, does not end the command. That would turn
+/// a failed check into exit code 0.
+pub(super) fn print_status(
+    session: &mut Session,
+    behavior: Behavior,
+    view: &LagView,
+    groups: &[GroupStatus],
+    verbose: bool,
+) -> anyhow::Result<()> {
+    let printed = print_lag(session, behavior, view, groups, verbose);
+    match printed.and_then(|()| Ok(session.out.flush()?)) {
+        Err(error) if is_broken_pipe(&error) => {
+            session.out = Box::new(io::sink());
+            Ok(())
+        }
+        result => result,
+    }
 }
 
 fn print_offsets(
@@ -184,4 +188,30 @@ fn print_state_notice(
         session.warn(notice);
     }
     Ok(true)
+}
+
+/// Prints whether a subscription pattern is valid. `problem` is the reason if it is not.
+pub(super) fn print_validation(
+    session: &mut Session,
+    pattern: &str,
+    problem: Option<String>,
+) -> anyhow::Result<Exit> {
+    let is_json = session.format() == Format::Json;
+    if is_json {
+        let result = json!({"expression": pattern, "valid": problem.is_none(), "reason": problem});
+        print_json(session, &result)?;
+    } else {
+        let verdict = problem
+            .as_ref()
+            .map_or("valid".to_owned(), |it| format!("invalid: {it}"));
+        writeln!(
+            session.out,
+            "The regular expression `{pattern}` is {verdict}."
+        )?;
+    }
+
+    // Kafka's tool exits with 0 even if the expression is invalid.
+    let fails =
+        problem.is_some() && (is_json || Behavior::of(session).reports_failure_in_exit_code);
+    Ok(if fails { Exit::FAILURE } else { Exit::SUCCESS })
 }

@@ -12,9 +12,9 @@ use ottla_cli::java_exception;
 use ottla_cli::session::Session;
 use ottla_client_core::ClientError;
 use ottla_client_core::admin::{Admin, ConsumerGroupDescription, GroupState, Results};
+use ottla_operations::groups::status::reset_warnings;
 use ottla_wire::protocol::error_code::ErrorCode;
 
-use crate::group_status::reset_warnings;
 use crate::group_tools::behavior::Behavior;
 use crate::group_tools::partitions::{check_partitions, named_partitions};
 use crate::group_tools::reset_report::{OldOffsets, should_print_summary};

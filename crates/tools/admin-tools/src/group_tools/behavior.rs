@@ -4,8 +4,8 @@
 
 use ottla_cli::session::Session;
 
-/// The points in which the group tools differ from Kafka's. Each tool builds it once, at the start
-/// of its `run`. Other commands build one to call the code that they share with these tools.
+/// The points in which the group tools differ from Kafka's. The parser puts it into the request,
+/// and copies what concerns an operation into that operation's input.
 #[derive(Clone, Copy, Debug)]
 pub struct Behavior {
     /// Whether to reject the mistakes in arguments that Kafka's tools ignore, or notice only after

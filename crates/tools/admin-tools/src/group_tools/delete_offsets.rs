@@ -3,78 +3,43 @@
 //!
 //! Source: `ConsumerGroupService.deleteOffsets`, `StreamsGroupService.deleteOffsets`.
 
-use std::collections::BTreeSet;
 use std::io::Write;
 
-use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::java_exception::{exception, wrap_rethrown};
 use ottla_cli::output::{
-    Elide, Format, Table, TableCell, Tone, max_width, number, or_dash, pad, print_json, text,
+    Elide, Format, TableCell, Tone, max_width, number, or_dash, pad, print_json, text,
 };
+use ottla_cli::report::Report;
 use ottla_cli::session::Session;
 use ottla_client_core::ClientError;
 use ottla_client_core::admin::{Admin, Results};
+use ottla_operations::groups::offsets::{self, fetch_committed};
+use ottla_operations::groups::streams;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::behavior::Behavior;
-use super::partitions::look_up;
-use super::target::fetch_committed;
-use super::{Kind, explain_error};
+use super::connection::Connected;
+use super::request::DeleteOffsets;
 
 /// The result for each partition. Partition -1 stands for a whole topic that does not exist.
 type Outcomes = Results<TopicPartition, ()>;
 
-/// The partitions whose offsets are to be deleted.
-pub(crate) struct Selection {
-    pub(crate) partitions: BTreeSet<TopicPartition>,
-    /// The errors of the topics that could not be described.
-    pub(crate) missing: Outcomes,
-}
-
-/// Deletes the offsets of these topics, each optionally with partitions, as in `topic:0,1,2`.
-pub(crate) async fn delete_for_topics(
+/// Deletes offsets of a consumer or streams group, and reports the missing topics with them.
+pub(crate) async fn run(
     session: &mut Session,
-    behavior: Behavior,
-    options: &Options,
-    admin: &Admin,
-    kind: Kind,
-    group: &str,
-    topics: &[&str],
+    tool: Connected<'_>,
+    request: &DeleteOffsets,
 ) -> anyhow::Result<Exit> {
-    let (partitions, errors) = look_up(options, admin, topics).await?;
-    // Partition -1 stands for a whole topic.
-    let missing = errors
-        .into_iter()
-        .map(|(topic, error)| (TopicPartition::new(topic, -1), Err(error)))
-        .collect();
-
-    let selection = Selection {
-        partitions,
-        missing,
-    };
-    delete_for_partitions(session, behavior, options, admin, kind, group, selection).await
-}
-
-/// Deletes the offsets of the selected partitions, and reports the missing topics with them.
-pub(crate) async fn delete_for_partitions(
-    session: &mut Session,
-    behavior: Behavior,
-    options: &Options,
-    admin: &Admin,
-    kind: Kind,
-    group: &str,
-    selection: Selection,
-) -> anyhow::Result<Exit> {
-    let partitions: Vec<TopicPartition> = selection.partitions.into_iter().collect();
-    if options.has("dry-run") {
-        return preview(session, admin, group, &partitions, &selection.missing).await;
+    let group = &request.group;
+    let (partitions, mut outcomes) = select(tool, request).await?;
+    if request.is_dry_run {
+        return preview(session, tool.admin, group, &partitions, &outcomes).await;
     }
 
-    let mut outcomes = selection.missing;
-    let first_error = delete(admin, group, partitions, &mut outcomes).await;
+    let (results, first_error) = offsets::delete(tool.admin, group, partitions).await;
+    outcomes.extend(results);
 
     // Kafka's summary is only for plain output. Tables and JSON show the result in each row.
     if first_error.is_none() && session.format() == Format::Plain {
@@ -85,7 +50,7 @@ pub(crate) async fn delete_for_partitions(
     }
 
     let mut exit = Exit::SUCCESS;
-    if behavior.prints_problems_to_stdout {
+    if tool.behavior.prints_problems_to_stdout {
         // Kafka's tools print the error on standard output, and exit with 0.
         if let Some(error) = first_error {
             writeln!(session.out, "\nError: {}", summarize(&error)?)?;
@@ -94,7 +59,7 @@ pub(crate) async fn delete_for_partitions(
         if let Some(error) = first_error {
             let summary = summarize(&error)?;
             if error.is(ErrorCode::GroupIdNotFound) {
-                return Err(explain_error(admin, kind, group, error).await);
+                return Err(tool.explain(group, error).await);
             }
             session.report(&anyhow::anyhow!("group '{group}': {summary}"));
         }
@@ -105,41 +70,31 @@ pub(crate) async fn delete_for_partitions(
 
     match session.format() {
         Format::Plain => print_plain(session, &outcomes)?,
-        Format::Table => outcomes_table(&outcomes).print(session)?,
-        Format::Json => {
-            let rows: Vec<_> = outcomes
-                .iter()
-                .map(|(partition, outcome)| outcome_json(group, partition, outcome.as_ref().err()))
-                .collect();
-            print_json(session, &rows)?;
-        }
+        Format::Table | Format::Json => print_report(session, group, &outcomes)?,
     }
     Ok(exit)
 }
 
-/// Sends the request, and adds the result of each partition to `outcomes`. Returns the first
-/// partition's error, which Kafka's client treats as the error of the whole call.
-async fn delete(
-    admin: &Admin,
-    group: &str,
-    partitions: Vec<TopicPartition>,
-    outcomes: &mut Outcomes,
-) -> Option<ClientError> {
-    match admin.delete_group_offsets(group, &partitions).await {
-        Ok(results) => {
-            let first_error = results
-                .values()
-                .find_map(|result| result.as_ref().err().cloned());
-            outcomes.extend(results);
-            first_error
-        }
-        Err(error) => {
-            for partition in partitions {
-                outcomes.insert(partition, Err(error.clone()));
-            }
-            Some(error)
-        }
+/// Returns the partitions of the request, and the errors of the topics that cannot be described.
+async fn select(
+    tool: Connected<'_>,
+    request: &DeleteOffsets,
+) -> anyhow::Result<(Vec<TopicPartition>, Outcomes)> {
+    if let Some(topics) = &request.topics {
+        let (partitions, errors) = topics.look_up(tool.admin).await;
+        let missing = errors
+            .into_iter()
+            .map(|(topic, error)| (TopicPartition::new(topic, -1), Err(error)));
+        return Ok((partitions.into_iter().collect(), missing.collect()));
     }
+
+    let group = match streams::describe(tool.admin, &request.group).await {
+        Ok(group) => group,
+        Err(error) if !tool.behavior.explains_problems => return Err(wrap_rethrown(error)),
+        Err(error) => return Err(tool.explain(&request.group, error).await),
+    };
+    let inputs = streams::committed_in_inputs(tool.admin, &group).await?;
+    Ok((inputs.into_keys().collect(), Outcomes::new()))
 }
 
 /// Returns Kafka's summary of an error. An error without an error code fails the command instead.
@@ -167,35 +122,32 @@ fn partition_number(partition: &TopicPartition) -> Option<i32> {
     (partition.partition >= 0).then_some(partition.partition)
 }
 
-fn outcome_json(group: &str, partition: &TopicPartition, error: Option<&ClientError>) -> Value {
-    json!({
-        "group": group,
-        "topic": partition.topic,
-        "partition": partition_number(partition),
-        "deleted": error.is_none(),
-        "error": error.map(ToString::to_string),
-    })
-}
-
-fn outcomes_table(outcomes: &Outcomes) -> Table {
-    let mut table = Table::new([
-        text("TOPIC").cut(Elide::Middle),
-        number("PARTITION").or("PART"),
-        text("OFFSET"),
-    ]);
-
-    for (partition, outcome) in outcomes {
-        let number = or_dash(&partition_number(partition));
-        let status = match outcome {
+fn print_report(session: &mut Session, group: &str, outcomes: &Outcomes) -> anyhow::Result<()> {
+    let rows = Vec::from_iter(outcomes);
+    Report::new(&rows)
+        .json_only("group", |_| group)
+        .column(
+            "topic",
+            text("TOPIC").cut(Elide::Middle),
+            |(partition, _)| &partition.topic,
+        )
+        .column(
+            "partition",
+            number("PARTITION").or("PART"),
+            |(partition, _)| partition_number(partition),
+        )
+        .column("deleted", text("OFFSET"), |(_, outcome)| outcome.is_ok())
+        .shown_as(|(_, outcome)| match outcome {
             Ok(()) => TableCell::with_tone("deleted", Tone::Good),
             Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => {
                 TableCell::with_tone("does not exist", Tone::Bad)
             }
             Err(error) => TableCell::with_tone(error, Tone::Bad),
-        };
-        table.row([TableCell::from(&partition.topic), number.into(), status]);
-    }
-    table
+        })
+        .json_only("error", |(_, outcome)| {
+            outcome.as_ref().err().map(ToString::to_string)
+        })
+        .print(session)
 }
 
 fn print_plain(session: &mut Session, outcomes: &Outcomes) -> anyhow::Result<()> {

@@ -1,23 +1,18 @@
-//! Runs `--delete`, which deletes groups and everything that the cluster stores about them.
-//!
-//! Source: `ConsumerGroupService.deleteGroups`, `ShareGroupService.deleteShareGroups`,
-//! `StreamsGroupService.deleteGroups`.
+//! Runs a deletion of groups: plans it, asks for consent, and prints the result.
 
-use std::collections::BTreeMap;
 use std::io::{self, Write};
 
-use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::java_exception::exception;
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
-use ottla_client_core::ClientError;
-use ottla_client_core::admin::Admin;
-use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_operations::groups::delete::{Deletion, Refusal, require_consumer_groups};
+use ottla_operations::groups::describe::count_members;
+use ottla_operations::groups::{Kind, stop_members_hint};
 use serde_json::json;
 
-use super::behavior::Behavior;
-use super::{Kind, explain_error, stop_members_hint};
+use super::connection::Connected;
+use super::request::Delete;
 
 pub(crate) fn quote_names<'a>(groups: impl IntoIterator<Item = &'a String>) -> String {
     groups
@@ -27,51 +22,26 @@ pub(crate) fn quote_names<'a>(groups: impl IntoIterator<Item = &'a String>) -> S
         .join(", ")
 }
 
-/// Why a group was not deleted: the error, and the message of Kafka's tool.
-struct DeleteError {
-    error: ClientError,
-    kafka: String,
-}
-
-impl From<ClientError> for DeleteError {
-    fn from(error: ClientError) -> DeleteError {
-        let kafka = exception(&error);
-        DeleteError { error, kafka }
-    }
-}
-
-pub(crate) struct DeletionResult {
-    pub(crate) deleted: Vec<String>,
-    failed: BTreeMap<String, DeleteError>,
-}
-
-/// Deletes groups after a prompt on a terminal, or with `--dry-run` prints what would be deleted.
-/// `also` describes additional deletions for the prompt.
+/// Deletes consumer or share groups, or in a dry run prints which would be deleted.
 pub(crate) async fn run(
     session: &mut Session,
-    behavior: Behavior,
-    options: &Options,
-    (admin, servers): (&Admin, &str),
-    kind: Kind,
-    ids: &[String],
-    also: &str,
+    tool: Connected<'_>,
+    request: &Delete,
 ) -> anyhow::Result<Exit> {
-    if options.has("dry-run") {
-        return preview(session, admin, kind, ids).await;
+    let ids = tool.ids(session, &request.groups).await?;
+    if request.requires_groups {
+        require_consumer_groups(tool.admin, &ids).await?;
+    }
+    if request.is_dry_run {
+        return preview(session, tool, &ids).await;
     }
 
-    match delete(
-        session,
-        behavior,
-        options,
-        (admin, servers),
-        kind,
-        ids,
-        also,
-    )
-    .await?
-    {
-        Some(deletion) => print(session, behavior, admin, kind, deletion).await,
+    let also = match tool.kind {
+        Kind::Share => "all offsets",
+        _ => "all committed offsets",
+    };
+    match delete(session, tool, request, &ids, also).await? {
+        Some(deletion) => print(session, tool, deletion).await,
         None => Ok(Exit::FAILURE),
     }
 }
@@ -80,120 +50,79 @@ pub(crate) async fn run(
 /// `also` names, for the prompt, what is deleted with the groups.
 pub(crate) async fn delete(
     session: &mut Session,
-    behavior: Behavior,
-    options: &Options,
-    (admin, servers): (&Admin, &str),
-    kind: Kind,
+    tool: Connected<'_>,
+    request: &Delete,
     ids: &[String],
     also: &str,
-) -> anyhow::Result<Option<DeletionResult>> {
-    let mut failed = BTreeMap::new();
-    if kind != Kind::Consumer || behavior.protects_other_group_types {
-        for (id, members) in kind.count_members(admin, ids).await {
-            if let Some(refusal) = refusal(kind, &id, members) {
-                failed.insert(id, refusal);
-            }
-        }
-    }
-    let ids: Vec<String> = ids
-        .iter()
-        .filter(|id| !failed.contains_key(*id))
-        .cloned()
-        .collect();
+) -> anyhow::Result<Option<Deletion>> {
+    let checks_kind = tool.kind != Kind::Consumer || tool.behavior.protects_other_group_types;
+    let plan = Deletion::plan(tool.admin, tool.kind, ids, checks_kind).await;
 
-    let is_for_all = options.has("all-groups");
-    if !ids.is_empty() && behavior.confirms_changes {
+    let is_for_all = request.groups.is_all();
+    if !plan.groups.is_empty() && tool.behavior.confirms_changes {
         if is_for_all {
-            session.announce("These groups will be deleted", &ids)?;
+            session.announce("These groups will be deleted", &plan.groups)?;
         }
-        let groups = match &ids[..] {
+        let groups = match &plan.groups[..] {
             [id] => format!("group '{id}'"),
-            _ => format!("{} groups", ids.len()),
+            ids => format!("{} groups", ids.len()),
         };
-        if !session.confirm(
-            &format!("Delete {groups} and {also} at {servers}?"),
-            is_for_all,
-        )? {
+        let question = format!("Delete {groups} and {also} at {}?", tool.servers);
+        if !session.confirm(&question, is_for_all)? {
             return Ok(None);
         }
     }
 
-    let results = session
-        .with_progress("Deleting groups", admin.delete_groups(&ids))
-        .await;
-    let mut deleted = Vec::new();
-    for (id, result) in results {
-        match result {
-            Ok(()) => deleted.push(id),
-            Err(error) => {
-                failed.insert(id, error.into());
-            }
-        }
-    }
-
-    Ok(Some(DeletionResult { deleted, failed }))
+    let deleting = plan.apply(tool.admin);
+    Ok(Some(
+        session.with_progress("Deleting groups", deleting).await,
+    ))
 }
 
-/// Returns why a group must not be deleted, given its member count or the error from describing it.
-/// DeleteGroups accepts groups of any kind, so a group of another kind counts as missing.
-fn refusal(kind: Kind, id: &str, members: Result<usize, ClientError>) -> Option<DeleteError> {
-    let is_share = kind == Kind::Share;
-    let (error, kafka) = match members {
-        Err(error)
-            if error.is(ErrorCode::GroupIdNotFound)
-                || error.is(ErrorCode::GroupAuthorizationFailed) && kind != Kind::Consumer =>
-        {
-            let reason = if is_share {
-                "is not a share group"
-            } else {
-                "does not exist or is not a streams group"
-            };
-            let kafka = format!("java.lang.IllegalArgumentException: Group '{id}' {reason}.");
-            (error, kafka)
-        }
-        // The broker decides about consumer groups, and about groups with hidden topics.
-        _ if kind == Kind::Consumer => return None,
-        Err(error) if error.is(ErrorCode::TopicAuthorizationFailed) => return None,
-        Err(error) => return Some(error.into()),
-        Ok(0) => return None,
-        Ok(_) => {
-            let title = if is_share { "Share" } else { "Streams" };
-            let kafka = format!(
-                "org.apache.kafka.common.errors.GroupNotEmptyException: {title} group '{id}' is \
-                 not EMPTY."
-            );
-            (ErrorCode::NonEmptyGroup.into(), kafka)
-        }
+/// Returns the exception with which Kafka's tool refuses to delete a group.
+fn kafka_exception(kind: Kind, id: &str, refusal: &Refusal) -> String {
+    let (title, reason) = match kind {
+        Kind::Share => ("Share", "is not a share group"),
+        _ => ("Streams", "does not exist or is not a streams group"),
     };
-
-    Some(DeleteError { error, kafka })
+    match refusal {
+        Refusal::NotOfKind(_) => {
+            format!("java.lang.IllegalArgumentException: Group '{id}' {reason}.")
+        }
+        Refusal::NotEmpty => format!(
+            "org.apache.kafka.common.errors.GroupNotEmptyException: {title} group '{id}' is not \
+             EMPTY."
+        ),
+        Refusal::Failed(error) => exception(error),
+    }
 }
 
 /// Prints which groups were deleted and why the others were not, and returns the exit code.
 pub(crate) async fn print(
     session: &mut Session,
-    behavior: Behavior,
-    admin: &Admin,
-    kind: Kind,
-    deletion: DeletionResult,
+    tool: Connected<'_>,
+    deletion: Deletion,
 ) -> anyhow::Result<Exit> {
     if session.format() == Format::Json {
         let change = |id: &String| json!({"group": id, "change": "deleted", "dryRun": false});
-        let changes: Vec<_> = deletion.deleted.iter().map(change).collect();
+        let changes: Vec<_> = deletion.groups.iter().map(change).collect();
         print_json(session, &changes)?;
     }
 
-    if behavior.prints_problems_to_stdout {
-        print_like_kafka(session, kind, deletion)?;
+    if tool.behavior.prints_problems_to_stdout {
+        print_like_kafka(session, tool.kind, deletion)?;
         Ok(Exit::SUCCESS)
     } else {
-        print_with_advice(session, admin, kind, deletion).await
+        print_with_advice(session, tool, deletion).await
     }
 }
 
 /// Prints the result as Kafka's tools do, with the failures on standard output.
-fn print_like_kafka(session: &mut Session, kind: Kind, deletion: DeletionResult) -> io::Result<()> {
-    let DeletionResult { deleted, failed } = deletion;
+fn print_like_kafka(session: &mut Session, kind: Kind, deletion: Deletion) -> io::Result<()> {
+    let Deletion {
+        groups: deleted,
+        refused: failed,
+    } = deletion;
     if failed.is_empty() {
         // Kafka's streams groups tool prints quotes even if there is no name.
         let names = if deleted.is_empty() && kind == Kind::Streams {
@@ -209,7 +138,8 @@ fn print_like_kafka(session: &mut Session, kind: Kind, deletion: DeletionResult)
         session.out,
         "\nError: Deletion of some {noun} groups failed:"
     )?;
-    for (id, DeleteError { kafka, .. }) in failed {
+    for (id, refusal) in failed {
+        let kafka = kafka_exception(kind, &id, &refusal);
         writeln!(
             session.out,
             "* Group '{id}' could not be deleted due to: {kafka}"
@@ -229,23 +159,25 @@ fn print_like_kafka(session: &mut Session, kind: Kind, deletion: DeletionResult)
 /// Prints the result with the failures on standard error, where each can get advice.
 async fn print_with_advice(
     session: &mut Session,
-    admin: &Admin,
-    kind: Kind,
-    deletion: DeletionResult,
+    tool: Connected<'_>,
+    deletion: Deletion,
 ) -> anyhow::Result<Exit> {
-    let DeletionResult { deleted, failed } = deletion;
+    let Deletion {
+        groups: deleted,
+        refused: failed,
+    } = deletion;
     if failed.is_empty() {
-        print_success(session, kind, &quote_names(&deleted))?;
+        print_success(session, tool.kind, &quote_names(&deleted))?;
         return Ok(Exit::SUCCESS);
     }
 
-    for (id, DeleteError { error, .. }) in failed {
-        session.report(&explain_error(admin, kind, &id, error).await);
+    for (id, refusal) in failed {
+        session.report(&tool.explain(&id, refusal.into()).await);
     }
 
     if !deleted.is_empty() && session.format() != Format::Json {
         let names = session.shown(&quote_names(&deleted));
-        writeln!(session.out, "{}", partial_success(kind, &names))?;
+        writeln!(session.out, "{}", partial_success(tool.kind, &names))?;
     }
     Ok(Exit::FAILURE)
 }
@@ -272,13 +204,12 @@ fn partial_success(kind: Kind, names: &str) -> String {
 /// Dry run: prints the groups that would be deleted.
 pub(crate) async fn preview(
     session: &mut Session,
-    admin: &Admin,
-    kind: Kind,
+    tool: Connected<'_>,
     ids: &[String],
 ) -> anyhow::Result<Exit> {
     let mut exit = Exit::SUCCESS;
     let mut deletable = Vec::new();
-    for (id, members) in kind.count_members(admin, ids).await {
+    for (id, members) in count_members(tool.admin, tool.kind, ids).await {
         match members {
             Ok(0) if session.format() == Format::Json => {
                 deletable.push(json!({"group": id, "change": "deleted", "dryRun": true}));
@@ -292,10 +223,7 @@ pub(crate) async fn preview(
                     .advise(stop_members_hint(members));
                 exit = session.report(&failure.into());
             }
-            Err(error) => {
-                let failure = explain_error(admin, kind, &id, error).await;
-                exit = session.report(&failure);
-            }
+            Err(error) => exit = session.report(&tool.explain(&id, error).await),
         }
     }
 

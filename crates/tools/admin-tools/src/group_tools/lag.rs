@@ -1,89 +1,33 @@
-//! Represents a lag as a number or a range, and formats the heading of a group's table.
+//! Shows a lag in its color, and formats the heading of a group's table.
 
-use ottla_cli::output::{TableCell, Tone, or_dash, paint, printable, split_by_width, wrap_words};
+use ottla_cli::output::{TableCell, Tone, paint, printable, split_by_width, wrap_words};
+use ottla_operations::groups::status::{GroupStatus, Lag, Status};
 use unicode_width::UnicodeWidthStr;
 
-/// A lower and an upper bound, which are equal if the lag is known.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Lag {
-    /// The lag of the partitions where it is known. `None` if there is no such partition.
-    pub total: Option<i64>,
-    /// `None` if there is no upper bound, as when a partition has no leader.
-    pub max: Option<i64>,
+/// A lag or a group, whose color says whether records are waiting.
+pub trait Toned {
+    fn tone(&self) -> Tone;
 }
 
-impl From<Option<i64>> for Lag {
-    fn from(lag: Option<i64>) -> Lag {
-        Lag {
-            total: lag,
-            max: lag,
-        }
-    }
-}
-
-impl Lag {
-    /// Adds up lags. The sum of none is unknown.
-    pub fn sum(lags: impl IntoIterator<Item = impl Into<Lag>>) -> Lag {
-        let mut lags = lags.into_iter().map(Into::<Lag>::into).peekable();
-        let mut min = 0_i64;
-        let mut max = lags.peek().map(|_| 0_i64);
-
-        // After a topic is recreated, the lag may be negative. That must not reduce the sum.
-        for lag in lags {
-            min = min.saturating_add(lag.min().max(0));
-            max = max.and_then(|max| Some(max.saturating_add(lag.max?.max(0))));
-        }
-
-        Lag {
-            total: (min > 0 || max == Some(0)).then_some(min),
-            max,
-        }
-    }
-
-    pub fn min(self) -> i64 {
-        self.total.unwrap_or(0)
-    }
-
-    /// Returns the lag if its bounds are equal. Estimates and charts may use only this.
-    pub fn exact(self) -> Option<i64> {
-        self.max.filter(|max| *max == self.min())
-    }
-
-    pub fn is_partial(self) -> bool {
-        self.exact().is_none()
-    }
-
-    /// Returns the value to sort by, which is the highest known bound.
-    pub fn worst(self) -> Option<i64> {
-        self.max.or(self.total)
-    }
-
-    /// Formats the lower bound for plain output: `12`, `12+` if there may be more, or a dash.
-    pub(crate) fn text(self) -> String {
-        match self.total {
-            Some(total) if self.is_partial() => format!("{total}+"),
-            total => or_dash(&total),
-        }
-    }
-
-    /// Formats both bounds for a table: `12`, `12..40`, `12+` without an upper bound, or a dash.
-    pub fn range_text(self, number: fn(i64) -> String) -> String {
-        match (self.total, self.max) {
-            (_, Some(max)) if self.is_partial() => {
-                format!("{}..{}", number(self.min()), number(max))
-            }
-            (_, Some(max)) => number(max),
-            (total, None) => or_dash(&total.map(|total| number(total) + "+")),
-        }
-    }
-
-    pub(crate) fn cell(self, tone: Tone) -> TableCell {
-        TableCell::with_tone(self.range_text(|lag| lag.to_string()), tone)
-    }
-
-    pub fn tone(self) -> Tone {
+impl Toned for Lag {
+    fn tone(&self) -> Tone {
         lag_tone(self.exact().or(self.total.filter(|total| *total > 0)))
     }
+}
+
+impl Toned for GroupStatus {
+    fn tone(&self) -> Tone {
+        match self.status() {
+            Status::CaughtUp => Tone::Good,
+            Status::Active if self.rates().seconds_to_catch_up == Some(0.0) => Tone::Good,
+            _ if self.unread().unwrap_or(0) == 0 => Tone::Quiet,
+            _ => Tone::Warning,
+        }
+    }
+}
+
+pub(crate) fn lag_cell(lag: Lag, tone: Tone) -> TableCell {
+    TableCell::with_tone(lag.range_text(|lag| lag.to_string()), tone)
 }
 
 /// Returns the color style of a lag: good for zero, otherwise a warning.
@@ -114,4 +58,27 @@ pub(crate) fn heading(group: &str, summary: &str, width: Option<usize>, color: b
         .collect();
     let summary = wrap_words(summary, width.saturating_sub(2)).join("\n  ");
     format!("{}:{gap}{summary}", name.join("\n"))
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_operations::groups::status::samples::{record, sample_every_second};
+
+    use super::*;
+
+    #[test]
+    fn a_lack_of_progress_is_a_warning_and_not_an_error() {
+        let member = sample_every_second(true, 240, |_| (10, 12, record(10, 0)));
+        let job = sample_every_second(false, 250, |second| (second.min(10), 100, record(50, 0)));
+        let mut left = member[0].clone();
+        left.members = Some(Vec::new());
+
+        for (group, status) in [
+            (&member[240], Status::Stalled),
+            (&job[250], Status::Stopped),
+            (&left, Status::Inactive),
+        ] {
+            assert_eq!((group.status(), group.tone()), (status, Tone::Warning));
+        }
+    }
 }

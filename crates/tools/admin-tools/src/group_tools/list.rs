@@ -2,136 +2,131 @@
 
 use std::io::Write;
 
-use ottla_cli::args::Options;
-use ottla_cli::exit::{Exit, Failure, Usage};
-use ottla_cli::java_exception;
+use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::java_exception::CausedBy;
-use ottla_cli::output::{Elide, Format, Table, TableCell, Tone, max_width, pad, print_json, text};
+use ottla_cli::output::{Elide, Format, TableCell, Tone, max_width, text};
+use ottla_cli::report::Report;
 use ottla_cli::session::Session;
-use ottla_client_core::admin::{Admin, GroupState, GroupType, ListGroupsFilter};
-use serde::Serialize;
+use ottla_client_core::ClientError;
+use ottla_client_core::admin::{GroupListing, GroupState, GroupType};
+use ottla_operations::groups::{GroupError, Kind, select};
 
-use super::Kind;
-use super::behavior::Behavior;
+use super::columns::pad_columns;
+use super::connection::Connected;
+use super::request::List;
 
-#[derive(Clone, Debug, Serialize)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct GroupListing {
-    pub(crate) group: String,
-    #[serde(rename = "type")]
-    pub(crate) group_type: String,
-    pub(crate) state: String,
-}
-
-/// Returns a filter for the groups of this kind, and for the states that `--state` names, if any.
-pub(crate) fn filter_by_state(options: &Options, kind: Kind) -> Result<ListGroupsFilter, Usage> {
-    let mut filter = kind.filter();
-    if let Some(text) = options.value("state")?.filter(|text| !text.is_empty()) {
-        filter.states = kind.parse_states(text)?;
-    }
-    Ok(filter)
-}
-
-/// Lists the groups, sorted by name. An unreachable broker is reported and skipped, unless the
-/// command stops at the first error.
-pub(crate) async fn groups(
-    session: &mut Session,
-    behavior: Behavior,
-    admin: &Admin,
-    filter: &ListGroupsFilter,
-) -> anyhow::Result<(Vec<GroupListing>, Exit)> {
-    let listed = session
-        .with_progress("Listing groups", admin.list_groups(filter))
-        .await
-        .map_err(java_exception::wrap_rethrown)?;
-
-    let mut exit = Exit::SUCCESS;
-    for (broker, error) in listed.errors {
-        if behavior.stops_at_first_error {
-            return Err(java_exception::wrap_rethrown(error));
-        }
-        let failure = Failure::new(format!("cannot query broker {broker}: {error}"));
-        exit = session.report(&failure.caused_by(&error).into());
-    }
-
-    let mut groups: Vec<GroupListing> = listed
-        .groups
-        .into_iter()
-        .map(|group| GroupListing {
-            group: group.group_id,
-            group_type: group.type_.unwrap_or(GroupType::Unknown).to_string(),
-            state: group.state.unwrap_or(GroupState::Unknown).to_string(),
-        })
-        .collect();
-    groups.sort_by(|a, b| a.group.cmp(&b.group));
-    Ok((groups, exit))
-}
-
-/// Runs `--list` for share and streams groups, with `--state` if it was given.
+/// An unreachable broker is reported and skipped, unless the command stops at the first error.
 pub(crate) async fn run(
     session: &mut Session,
-    behavior: Behavior,
-    options: &Options,
-    admin: &Admin,
-    kind: Kind,
+    tool: Connected<'_>,
+    request: &List,
 ) -> anyhow::Result<Exit> {
-    let filter = filter_by_state(options, kind)?;
-    let (groups, exit) = groups(session, behavior, admin, &filter).await?;
+    let listing = select::list(tool.admin, &request.filter);
+    let listing = session
+        .with_progress("Listing groups", listing)
+        .await
+        .map_err(GroupError::Request)?;
 
-    let columns = options.has("state").then(|| {
-        let width = max_width(groups.iter().map(|group| group.group.as_str()), 15);
-        let line = |group: &str, state: &str| pad(&[(group, width), (state, 0)]) + "\n";
-        let rows: String = groups
-            .iter()
-            .map(|row| line(&row.group, &row.state))
-            .collect();
-        line("GROUP", "STATE") + &rows
-    });
-    print(session, &groups, columns)?;
+    let mut exit = Exit::SUCCESS;
+    for (broker, error) in listing.failed_brokers {
+        if tool.behavior.stops_at_first_error {
+            return Err(GroupError::Request(error).into());
+        }
+        exit = report_failed_broker(session, broker, &error);
+    }
+
+    if session.format() == Format::Plain {
+        let text = list_plain(tool.kind, request, &listing.groups);
+        session.out.write_all(text.as_bytes())?;
+    } else {
+        Report::new(&listing.groups)
+            .column("group", text("GROUP").cut(Elide::Middle), |group| {
+                &group.group_id
+            })
+            .column("type", text("TYPE").optional(), type_name)
+            .column("state", text("STATE"), state_name)
+            .shown_as(|group| state_cell(state_name(group)))
+            .print(session)?;
+    }
     Ok(exit)
 }
 
-/// Prints the groups. Plain output is `columns` if it is given, and otherwise only the names.
-pub(crate) fn print(
+pub(crate) fn report_failed_broker(
     session: &mut Session,
-    groups: &[GroupListing],
-    columns: Option<String>,
-) -> anyhow::Result<()> {
-    match (session.format(), columns) {
-        (Format::Json, _) => print_json(session, &groups)?,
-        (Format::Table, _) => list_table(groups).print(session)?,
-        (Format::Plain, Some(columns)) => session.out.write_all(columns.as_bytes())?,
-        (Format::Plain, None) => {
-            for group in groups {
-                writeln!(session.out, "{}", group.group)?;
-            }
-        }
-    }
-    Ok(())
+    broker: i32,
+    error: &ClientError,
+) -> Exit {
+    let failure = Failure::new(format!("cannot query broker {broker}: {error}"));
+    session.report(&failure.caused_by(error).into())
 }
 
-pub(crate) fn state_tone(state: &str) -> Tone {
-    match state {
+fn type_name(group: &GroupListing) -> String {
+    group.type_.unwrap_or(GroupType::Unknown).to_string()
+}
+
+fn state_name(group: &GroupListing) -> &'static str {
+    group.state.unwrap_or(GroupState::Unknown).name()
+}
+
+pub(crate) fn state_cell(state: &str) -> TableCell {
+    let tone = match state {
         "Stable" => Tone::Good,
         "Empty" | "Dead" => Tone::Quiet,
         _ => Tone::Warning,
-    }
+    };
+    TableCell::with_tone(state, tone)
 }
 
-pub(crate) fn list_table(groups: &[GroupListing]) -> Table {
-    let mut table = Table::new([
-        text("GROUP").cut(Elide::Middle),
-        text("TYPE").optional(),
-        text("STATE"),
-    ]);
-
-    for group in groups {
-        let state = TableCell::with_tone(&group.state, state_tone(&group.state));
-        table.row([
-            group.group.as_str().into(),
-            group.group_type.as_str().into(),
-            state,
-        ]);
+/// Formats the list as Kafka's tools do: only the names, unless types or states were requested.
+fn list_plain(kind: Kind, request: &List, groups: &[GroupListing]) -> String {
+    let names = groups.iter().map(|group| group.group_id.as_str());
+    if !request.shows_type && !request.shows_state {
+        return names.flat_map(|name| [name, "\n"]).collect();
     }
-    table
+
+    let widths = match kind {
+        Kind::Consumer => [
+            Some(max_width(names, 15) + 10),
+            request.shows_type.then_some(20),
+            request.shows_state.then_some(20),
+        ],
+        Kind::Share | Kind::Streams => [Some(max_width(names, 15)), None, Some(0)],
+    };
+    let line = |cells: [&str; 3]| pad_columns(&cells, &widths) + "\n";
+
+    let mut lines = line(["GROUP", "TYPE", "STATE"]);
+    for group in groups {
+        lines += &line([&group.group_id, &type_name(group), state_name(group)]);
+    }
+    lines
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn list_columns_match_kafka() {
+        let groups = [GroupListing {
+            group_id: "g".into(),
+            type_: Some(GroupType::Classic),
+            protocol: String::new(),
+            state: Some(GroupState::Empty),
+        }];
+        let request = |shows_type| List {
+            filter: Kind::Consumer.filter(),
+            shows_type,
+            shows_state: true,
+        };
+
+        assert_eq!(
+            list_plain(Kind::Consumer, &request(true), &groups),
+            "GROUP                     TYPE                 STATE               \n\
+             g                         Classic              Empty               \n"
+        );
+        assert_eq!(
+            list_plain(Kind::Consumer, &request(false), &[]),
+            "GROUP                     STATE               \n"
+        );
+    }
 }

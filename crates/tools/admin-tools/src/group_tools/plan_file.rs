@@ -1,26 +1,26 @@
 //! Reads the CSV file for `--reset-offsets --from-file`. It may be `--export` output edited in a
-//! spreadsheet, so the parser accepts any encoding and line ending; comma, semicolon or tab
-//! separators; quotes; a header; and empty rows.
+//! spreadsheet, so it may have a header, empty rows and any line ending. The separator is a comma,
+//! unless Excel's first line `sep=;` declares another.
 //!
 //! Invariant: if one row cannot be understood, the whole file is rejected, so that a reset is never
 //! incomplete. Kafka's tool reads a missing number as 0, which moves a group back to the start;
 //! this tool does so only with `KAFKA_CLI_COMPAT`. Source: `OffsetsUtils.parseResetPlan`,
 //! `CsvUtils`.
 
-use std::collections::BTreeMap;
-
 use ottla_cli::exit::{Failure, excerpt};
+use ottla_operations::groups::offsets::OffsetsByGroup;
 use ottla_wire::common::escape::unescape_csv_cell;
 use ottla_wire::common::text;
 use ottla_wire::common::topic_partition::TopicPartition;
 
-use super::resets::NewOffsets;
-
-/// The new offsets of each group.
-pub(crate) type Plan = BTreeMap<String, NewOffsets>;
+const LINE_ENDS: [char; 2] = ['\r', '\n'];
 
 /// Reads a reset plan. If `groups` (from `--group`) has one entry, rows may omit the group.
-pub(crate) fn read(path: &str, groups: &[&str], like_kafka: bool) -> Result<Plan, Failure> {
+pub(crate) fn read(
+    path: &str,
+    groups: &[&str],
+    like_kafka: bool,
+) -> Result<OffsetsByGroup, Failure> {
     if like_kafka {
         let text = std::fs::read_to_string(path).map_err(|_| {
             Failure::new(format!("java.io.IOException: Unable to read file {path}"))
@@ -33,35 +33,30 @@ pub(crate) fn read(path: &str, groups: &[&str], like_kafka: bool) -> Result<Plan
     parse(&text::decode(&bytes), groups, path)
 }
 
-fn parse(text: &str, groups: &[&str], path: &str) -> Result<Plan, Failure> {
+fn parse(text: &str, groups: &[&str], path: &str) -> Result<OffsetsByGroup, Failure> {
     if text.contains('\0') {
         return Err(Failure::new(format!("{path} is not a text file"))
             .advise("export it from the spreadsheet as CSV"));
     }
 
-    let mut lines = text::lines(text).enumerate().peekable();
-    // Skip PowerShell's `#TYPE` line and Excel's `sep=` line.
-    lines.next_if(|(_, line)| line.starts_with("#TYPE "));
-    let separator = lines
-        .next_if(|(_, line)| line.starts_with("sep="))
-        .and_then(|(_, line)| line.chars().nth(4))
-        .unwrap_or_else(|| find_separator(text));
+    // Concatenated files have byte order marks in the middle.
+    let text = text.replace('\u{feff}', "");
+    let (start, separator) = skip_preamble(&text);
 
-    let mut plan = Plan::new();
+    let mut plan = OffsetsByGroup::new();
     let mut columns: Option<Columns> = None;
-    for (index, line) in lines {
-        let number = index + 1;
+    for row in rows(&text, start, separator) {
         let malformed = |cause: String| {
             let message = format!(
-                "{path}, line {number}: not [GROUP,]TOPIC,PARTITION,OFFSET: {}",
-                excerpt(line.trim())
+                "{path}, line {}: not [GROUP,]TOPIC,PARTITION,OFFSET: {}",
+                row.line_number(),
+                excerpt(row.line())
             );
-            Failure::new(message).advise(excerpt(cause))
+            let advice = other_separator_advice(row.line(), separator);
+            Failure::new(message).advise(advice.unwrap_or_else(|| excerpt(cause)))
         };
 
-        let Some(mut fields) = split_fields(line, separator) else {
-            return Err(malformed("a quote is not closed".to_owned()));
-        };
+        let mut fields = row.fields().map_err(|cause| malformed(cause.to_owned()))?;
         // `cells` still counts the empty cells at the end of the row.
         let cells = fields.len();
         while fields.pop_if(|field| field.is_empty()).is_some() {}
@@ -94,7 +89,8 @@ fn parse(text: &str, groups: &[&str], path: &str) -> Result<Plan, Failure> {
         let earlier = offsets.insert(partition.clone(), offset);
         if earlier.is_some_and(|earlier| earlier != offset) {
             let failure = Failure::new(format!(
-                "{path}, line {number}: a second offset for {}",
+                "{path}, line {}: a second offset for {}",
+                row.line_number(),
                 excerpt(partition.to_string())
             ));
             return Err(failure.advise("keep only the row with the intended offset"));
@@ -260,73 +256,116 @@ fn is_header_row(fields: &[String]) -> bool {
             .iter()
             .any(|field| field.to_lowercase().contains(word))
     };
-    has("partition") && has("offset") && !fields.iter().any(|field| field.parse::<i64>().is_ok())
+    fields.len() > 1
+        && has("partition")
+        && has("offset")
+        && !fields.iter().any(|field| field.parse::<i64>().is_ok())
 }
 
-/// Finds the separator in the first line that contains one. Spreadsheets write semicolons in
-/// languages where the comma is the decimal separator.
-fn find_separator(text: &str) -> char {
-    const SEPARATORS: [char; 3] = [',', ';', '\t'];
+/// Skips PowerShell's `#TYPE` line and Excel's `sep=` line. Returns where the rows begin, and the
+/// separator.
+fn skip_preamble(text: &str) -> (usize, u8) {
+    let mut rest = text;
+    if rest.starts_with("#TYPE ") {
+        rest = rest.trim_start_matches(|it| !LINE_ENDS.contains(&it));
+        rest = rest.trim_start_matches(LINE_ENDS);
+    }
 
-    let Some(line) = text::lines(text).find(|line| line.contains(SEPARATORS)) else {
-        return ',';
-    };
-
-    // `max_by_key` returns the last maximum, so reversing makes the earlier separator win a tie.
-    let field_count =
-        |&separator: &char| split_fields(line, separator).map_or(0, |fields| fields.len());
-    SEPARATORS
-        .into_iter()
-        .rev()
-        .max_by_key(field_count)
-        .unwrap_or(',')
-}
-
-/// Splits a line into trimmed, unquoted fields. Returns `None` for an unterminated quote.
-fn split_fields(line: &str, separator: char) -> Option<Vec<String>> {
-    let mut fields = vec![String::new()];
-    let mut is_quoted = false;
-    let mut characters = line.chars().peekable();
-    while let Some(character) = characters.next() {
-        let field = fields.last_mut()?;
-        match character {
-            '"' if is_quoted && characters.next_if_eq(&'"').is_some() => field.push('"'),
-            '"' => is_quoted = !is_quoted,
-            _ if character == separator && !is_quoted => fields.push(String::new()),
-            _ => field.push(character),
+    let start = text.len() - rest.len();
+    match rest.as_bytes() {
+        [b's', b'e', b'p', b'=', separator, b'\r' | b'\n', ..] => {
+            (start + "sep=;".len(), *separator)
         }
+        _ => (start, b','),
+    }
+}
+
+/// Says what to do if a row that cannot be read seems to have another separator.
+fn other_separator_advice(line: &str, separator: u8) -> Option<String> {
+    let has = |other: char| separator == b',' && line.matches(other).count() > 1;
+    if has(';') {
+        Some(
+            "its columns are separated by semicolons; use commas, or make sep=; the first line"
+                .to_owned(),
+        )
+    } else if has('\t') {
+        Some("its columns are separated by tabs; save it as CSV, with commas".to_owned())
+    } else {
+        None
+    }
+}
+
+/// A record of the file, with the text that errors need.
+struct Row<'a> {
+    /// The file up to this record.
+    before: &'a str,
+    text: &'a str,
+    record: csv::StringRecord,
+}
+
+impl Row<'_> {
+    fn line(&self) -> &str {
+        self.text.split(LINE_ENDS).next().unwrap_or_default().trim()
     }
 
-    if is_quoted {
-        return None;
+    fn line_number(&self) -> usize {
+        self.before.replace("\r\n", "\n").matches(LINE_ENDS).count() + 1
     }
 
-    // Concatenated files may have a byte order mark in the middle.
-    let is_blank = |character: char| character.is_whitespace() || character == '\u{feff}';
-    let trimmed = fields
-        .iter()
-        .map(|field| field.trim_matches(is_blank).to_owned());
-    Some(trimmed.collect())
+    /// Returns the trimmed fields. A stray quote is an error, because it would swallow the next
+    /// rows or become part of a name.
+    fn fields(&self) -> Result<Vec<String>, &'static str> {
+        if self.text.contains(LINE_ENDS) || self.text.matches('"').count() % 2 == 1 {
+            return Err("a quote is not closed");
+        }
+
+        let is_late_quote = |field: &str| field.starts_with(' ') && field.trim().starts_with('"');
+        if self.record.iter().any(is_late_quote) {
+            return Err("remove the space before the quote");
+        }
+        Ok(self.record.iter().map(|it| it.trim().to_owned()).collect())
+    }
+}
+
+/// Returns the records that begin at `start`.
+fn rows(text: &str, start: usize, separator: u8) -> impl Iterator<Item = Row<'_>> {
+    let mut reader = csv::ReaderBuilder::new()
+        .has_headers(false)
+        .flexible(true)
+        .delimiter(separator)
+        .from_reader(&text.as_bytes()[start..]);
+
+    let mut end = start;
+    std::iter::from_fn(move || {
+        // Reading cannot fail: the input is valid text in memory, and rows may differ in length.
+        let mut record = csv::StringRecord::new();
+        reader.read_record(&mut record).ok()?.then_some(())?;
+
+        let begin = text.len() - text[end..].trim_start_matches(LINE_ENDS).len();
+        end = start + reader.position().byte() as usize;
+        Some(Row {
+            before: &text[..begin],
+            text: text[begin..end].trim_end_matches(LINE_ENDS),
+            record,
+        })
+    })
 }
 
 /// Parses rows as Kafka's tool does, which reads missing columns as 0.
-fn parse_as_kafka(text: &str, groups: &[&str], path: &str) -> Result<Plan, Failure> {
-    let mut plan = Plan::new();
+fn parse_as_kafka(text: &str, groups: &[&str], path: &str) -> Result<OffsetsByGroup, Failure> {
+    let mut plan = OffsetsByGroup::new();
     // The first row decides whether all rows begin with a group.
     let mut has_groups = None;
 
-    for (index, line) in text.lines().enumerate() {
-        if line.trim().is_empty() {
-            continue;
-        }
+    for row in rows(text, 0, b',').filter(|row| !row.text.trim().is_empty()) {
         let malformed = || {
+            let (number, line) = (row.line_number(), row.line());
             Failure::new(format!(
-                "{path}, line {}: not [GROUP,]TOPIC,PARTITION,OFFSET: {line}",
-                index + 1
+                "{path}, line {number}: not [GROUP,]TOPIC,PARTITION,OFFSET: {line}"
             ))
         };
 
-        let fields = split_fields(line, ',').ok_or_else(malformed)?;
+        let fields = row.fields().map_err(|_| malformed())?;
         let has_groups = *has_groups.get_or_insert(fields.len() > 3);
         let (group, row) = match groups {
             [group] if !has_groups => (*group, &fields[..]),
@@ -354,7 +393,7 @@ fn parse_as_kafka(text: &str, groups: &[&str], path: &str) -> Result<Plan, Failu
 mod tests {
     use super::*;
 
-    fn format_plan(plan: &Plan) -> Vec<String> {
+    fn format_plan(plan: &OffsetsByGroup) -> Vec<String> {
         let rows = plan.iter().flat_map(|(group, offsets)| {
             offsets
                 .iter()
@@ -376,16 +415,16 @@ mod tests {
             "t,0,5\nu,1,7\n\n",
             "t,0,5\r\nu,1,7\r\n",
             "t,0,5\ru,1,7",
-            "t;0;5\nu;1;7\n",
-            "t\t0\t5\nu\t1\t7\n",
-            "\"t\",\"0\",\"5\"\n \"u\" , 1 , 7 \n",
+            "sep=;\r\nt;0;5\r\nu;1;7\r\n",
+            "sep=\t\nt\t0\t5\nu\t1\t7\n",
+            "\"t\",\"0\",\"5\"\n\"u\" , 1 , 7 \n",
             "t,0,5,\nu,1,7,,\n,,,\n",
             "TOPIC,PARTITION,NEW-OFFSET\nt,0,5\nu,1,7",
             "sep=;\nTopic;Partition;Offset\nt;0;5\nu;1;7",
             "g,t,0,5\ng,u,1,7",
             "offset,topic,partition\n5,t,0\n7,u,1",
             "#TYPE System.Object\n\"Topic\",\"Partition\",\"Offset\"\n\"t\",\"0\",\"5\"\n\u{feff}\"u\",\"1\",\"7\"",
-            "GROUP;TOPIC;PARTITION;CURRENT-OFFSET\ng;t;0;5\ng;u;1;7",
+            "sep=;\nGROUP;TOPIC;PARTITION;CURRENT-OFFSET\ng;t;0;5\ng;u;1;7",
         ] {
             assert_eq!(
                 read(text, &["g"]),
@@ -435,6 +474,41 @@ mod tests {
         assert_eq!(
             cause("PK\u{3}\u{4}\0", &["g"]),
             "off.csv is not a text file; export it from the spreadsheet as CSV"
+        );
+    }
+
+    #[test]
+    fn another_separator_is_rejected_with_the_next_step() {
+        for (text, advice) in [
+            ("t;0;5\r\nu;1;7\r\n", "make sep=; the first line"),
+            (
+                "Topic;Partition;Offset\nt;0;5\n",
+                "make sep=; the first line",
+            ),
+            ("\"g\";\"t\";0;1,5\n", "make sep=; the first line"),
+            ("t\t0\t5\n", "save it as CSV, with commas"),
+        ] {
+            let error = read(text, &["g"]).unwrap_err();
+            assert!(
+                error.starts_with("off.csv, line 1: ") && error.ends_with(advice),
+                "{error}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_stray_quote_neither_hides_rows_nor_renames_a_group() {
+        let text = "topic,partition,offset,note\r\n\r\nt,0,5,\"a\r\nu,1,7,b\"\r\n";
+        let error = read(text, &["g"]).unwrap_err();
+        assert!(
+            error.starts_with("off.csv, line 3: ") && error.ends_with("is not closed"),
+            "{error}"
+        );
+
+        let error = read(" \"g\",t,0,5", &[]).unwrap_err();
+        assert!(
+            error.ends_with("remove the space before the quote"),
+            "{error}"
         );
     }
 

@@ -1,4 +1,4 @@
-//! Defines the flags that select a reset's target offsets. [`super::target`] parses them.
+//! Defines the flags that select a reset's target offsets. [`super::arguments`] parses them.
 
 use clap::Arg;
 use ottla_cli::args::{file, flag, value};

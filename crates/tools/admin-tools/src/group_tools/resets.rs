@@ -5,23 +5,23 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-use ottla_cli::output::{Elide, Table, TableCell, max_width, number, pad, text};
+use ottla_cli::output::{Elide, max_width, number, or_dash, pad, text};
+use ottla_cli::report::Report;
+use ottla_operations::groups::Kind;
+use ottla_operations::groups::offsets::OffsetsByGroup;
 use ottla_wire::common::escape;
 use ottla_wire::common::topic_partition::TopicPartition;
-use serde::Serialize;
-
-pub(crate) type NewOffsets = BTreeMap<TopicPartition, i64>;
 
 /// Formats a reset as Kafka's tools do, with a newline before each row and at the end.
-pub(crate) fn reset_plain(groups: &BTreeMap<String, NewOffsets>) -> String {
+pub(crate) fn reset_plain(kind: Kind, groups: &OffsetsByGroup) -> String {
     let partitions = groups.values().flat_map(BTreeMap::keys);
     let group_width = max_width(groups.keys().map(String::as_str), 15);
     let topic_width = max_width(partitions.map(|partition| partition.topic.as_str()), 15);
-    reset_columns(groups, [group_width, topic_width, 10, 0])
-}
+    let widths = match kind {
+        Kind::Consumer | Kind::Share => [group_width, topic_width, 10, 0],
+        Kind::Streams => [30, 30, 10, 15],
+    };
 
-/// Does the same as [`reset_plain`] with these column widths.
-pub(crate) fn reset_columns(groups: &BTreeMap<String, NewOffsets>, widths: [usize; 4]) -> String {
     let line = |cells: [&str; 4]| {
         let columns: Vec<_> = cells.into_iter().zip(widths).collect();
         format!("\n{}", pad(&columns))
@@ -48,7 +48,7 @@ pub(crate) fn reset_columns(groups: &BTreeMap<String, NewOffsets>, widths: [usiz
 /// Formats a reset as lines of `TOPIC,PARTITION,OFFSET`. If there can be several groups, each line
 /// begins with the group. An empty line ends the text, as in Kafka.
 pub(crate) fn reset_csv(
-    groups: &BTreeMap<String, NewOffsets>,
+    groups: &OffsetsByGroup,
     single_group: bool,
     quotes_like_kafka: bool,
 ) -> String {
@@ -97,45 +97,51 @@ fn quoted(text: &str) -> String {
     format!("\"{}\"", text.replace('"', "\"\""))
 }
 
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
 pub(crate) struct ResetRow<'a> {
-    pub(crate) group: &'a str,
-    pub(crate) topic: &'a str,
-    pub(crate) partition: i32,
-    pub(crate) new_offset: i64,
+    group: &'a str,
+    partition: &'a TopicPartition,
+    old: Option<i64>,
+    new: i64,
 }
 
-pub(crate) fn reset_rows(groups: &BTreeMap<String, NewOffsets>) -> Vec<ResetRow<'_>> {
+pub(crate) fn reset_rows<'a>(new: &'a OffsetsByGroup, old: &OffsetsByGroup) -> Vec<ResetRow<'a>> {
     let mut rows = Vec::new();
-    for (group, offsets) in groups {
-        rows.extend(offsets.iter().map(|(partition, &new_offset)| ResetRow {
+    for (group, offsets) in new {
+        rows.extend(offsets.iter().map(|(partition, &new)| ResetRow {
             group,
-            topic: &partition.topic,
-            partition: partition.partition,
-            new_offset,
+            partition,
+            old: old.get(group).and_then(|old| old.get(partition)).copied(),
+            new,
         }));
     }
     rows
 }
 
-pub(crate) fn reset_table(groups: &BTreeMap<String, NewOffsets>) -> Table {
-    let mut table = Table::new([
-        text("GROUP").cut(Elide::Middle),
-        text("TOPIC").cut(Elide::Middle),
-        number("PARTITION").or("PART"),
-        number("NEW-OFFSET"),
-    ]);
+/// With `shows_changes`, the table also has the old offsets and how far they move.
+pub(crate) fn reset_report<'a>(
+    rows: &'a [ResetRow<'a>],
+    shows_changes: bool,
+) -> Report<'a, ResetRow<'a>> {
+    let change = |row: &ResetRow<'_>| {
+        or_dash(&row.old.map(|old| match row.new.saturating_sub(old) {
+            0 => "0".to_owned(),
+            change => format!("{change:+}"),
+        }))
+    };
 
-    for row in reset_rows(groups) {
-        table.row([
-            TableCell::from(row.group),
-            row.topic.into(),
-            row.partition.into(),
-            row.new_offset.into(),
-        ]);
-    }
-    table
+    Report::new(rows)
+        .column("group", text("GROUP").cut(Elide::Middle), |row| row.group)
+        .column("topic", text("TOPIC").cut(Elide::Middle), |row| {
+            &row.partition.topic
+        })
+        .column("partition", number("PARTITION").or("PART"), |row| {
+            row.partition.partition
+        })
+        .table_only(number("OLD-OFFSET").or("OLD"), |row| or_dash(&row.old))
+        .shown_if(shows_changes)
+        .column("newOffset", number("NEW-OFFSET").or("NEW"), |row| row.new)
+        .table_only(number("CHANGE").optional(), change)
+        .shown_if(shows_changes)
 }
 
 #[cfg(test)]
@@ -144,20 +150,35 @@ mod tests {
 
     #[test]
     fn reset_columns_and_csv_match_kafka() {
-        let offsets: NewOffsets = [
+        let offsets: BTreeMap<_, _> = [
             (TopicPartition::new("t", 1), 5),
             (TopicPartition::new("t", 0), 3),
         ]
         .into();
-        let groups: BTreeMap<String, NewOffsets> = [("g".to_owned(), offsets)].into();
+        let groups: OffsetsByGroup = [("g".to_owned(), offsets)].into();
         assert_eq!(
-            reset_plain(&groups),
+            reset_plain(Kind::Consumer, &groups),
             "\nGROUP           TOPIC           PARTITION  NEW-OFFSET\n\
              g               t               0          3\n\
              g               t               1          5\n"
         );
-        assert_eq!(reset_plain(&BTreeMap::new()), "\n");
+        assert_eq!(reset_plain(Kind::Consumer, &BTreeMap::new()), "\n");
         assert_eq!(reset_csv(&groups, true, false), "t,0,3\nt,1,5\n\n");
         assert_eq!(reset_csv(&groups, false, false), "g,t,0,3\ng,t,1,5\n\n");
+    }
+
+    #[test]
+    fn streams_reset_columns_match_kafka() {
+        let groups = [(
+            "g".to_owned(),
+            BTreeMap::from([(TopicPartition::new("t", 0), 3)]),
+        )]
+        .into();
+        assert_eq!(
+            reset_plain(Kind::Streams, &groups),
+            "\nGROUP                          TOPIC                          PARTITION  NEW-OFFSET     \n\
+             g                              t                              0          3              \n"
+        );
+        assert_eq!(reset_plain(Kind::Streams, &BTreeMap::new()), "\n");
     }
 }

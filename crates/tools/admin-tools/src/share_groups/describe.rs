@@ -5,39 +5,47 @@
 use std::collections::BTreeMap;
 use std::io::Write;
 
-use ottla_cli::args::Options;
 use ottla_cli::exit::Exit;
 use ottla_cli::java_exception;
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
 use ottla_client_core::admin::{Admin, GroupState, ShareGroupDescription};
+use ottla_operations::groups::status::Lag;
 
 use super::rows::{self, Group, GroupOffsets, Member, PartitionOffset};
-use crate::group_tools::behavior::Behavior;
-use crate::group_tools::lag::Lag;
-use crate::group_tools::{Kind, collect_descriptions, group_ids};
+use crate::group_tools::connection::Connected;
+use crate::group_tools::request::Describe;
+
+/// What to show of each group.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum View {
+    Offsets,
+    Members,
+    State,
+}
 
 pub(super) async fn run(
     session: &mut Session,
-    behavior: Behavior,
-    options: &Options,
-    admin: &Admin,
+    tool: Connected<'_>,
+    request: &Describe<View>,
 ) -> anyhow::Result<Exit> {
-    let ids = group_ids(session, options, admin, Kind::Share).await?;
-    let verbose = options.has("verbose");
-    let results = session
-        .with_progress("Describing groups", admin.describe_share_groups(&ids))
-        .await;
-    let (groups, exit) =
-        collect_descriptions(session, behavior, admin, Kind::Share, results).await?;
-    if options.has("members") || options.has("state") {
-        let groups: Vec<Group> = groups.into_iter().map(group).collect();
-        print_groups(session, &groups, options.has("members"), verbose)?;
+    let ids = tool.ids(session, &request.groups).await?;
+    let describing = tool.admin.describe_share_groups(&ids);
+    let results = session.with_progress("Describing groups", describing).await;
+    let (groups, exit) = tool.collect(session, results).await?;
+
+    if request.view == View::Offsets {
+        let reading = offsets(tool.admin, &groups);
+        let groups = session.with_progress("Reading offsets", reading).await?;
+        print_offsets(session, &groups, request.verbose)?;
     } else {
-        let groups = session
-            .with_progress("Reading offsets", offsets(admin, &groups))
-            .await?;
-        print_offsets(session, &groups, verbose)?;
+        let groups: Vec<Group> = groups.into_iter().map(group).collect();
+        print_groups(
+            session,
+            &groups,
+            request.view == View::Members,
+            request.verbose,
+        )?;
     }
     Ok(exit)
 }

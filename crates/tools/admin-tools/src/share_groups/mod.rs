@@ -15,11 +15,10 @@ use ottla_cli::args::Options;
 use ottla_cli::exit::Exit;
 use ottla_cli::session::Session;
 use ottla_cli::tool::{Parser, Tool};
-use ottla_client_core::admin::Admin;
+use ottla_operations::groups::Kind;
 
-use super::group_tools::arguments::Action;
-use super::group_tools::behavior::Behavior;
-use super::group_tools::{self, Kind, connection, deletion, group_ids, list};
+use super::group_tools::request::Action;
+use super::group_tools::{connection, deletion, errors, list, reset};
 
 pub const TOOL: Tool = Tool {
     name: "kafka-share-groups",
@@ -29,37 +28,16 @@ pub const TOOL: Tool = Tool {
 };
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
-    let behavior = Behavior::of(session);
-    let action = options::parse_action(session, behavior, options)?;
-    let result = execute(session, behavior, action, options);
-    group_tools::to_exit_code(session, behavior, Kind::Share, Exit::SUCCESS, result)
-}
-
-fn execute(
-    session: &mut Session,
-    behavior: Behavior,
-    action: Action,
-    options: &Options,
-) -> anyhow::Result<Exit> {
-    let run_action = async |session: &mut Session, admin: &Admin, servers: &str| match action {
-        Action::List => list::run(session, behavior, options, admin, Kind::Share).await,
-        Action::Describe => describe::run(session, behavior, options, admin).await,
-        Action::Delete => {
-            let ids = group_ids(session, options, admin, Kind::Share).await?;
-            deletion::run(
-                session,
-                behavior,
-                options,
-                (admin, servers),
-                Kind::Share,
-                &ids,
-                "all offsets",
-            )
-            .await
-        }
-        Action::ResetOffsets => offsets::reset(session, behavior, options, admin).await,
-        Action::DeleteOffsets => offsets::delete(session, behavior, options, admin).await,
-    };
-
-    connection::with_admin(session, behavior, options, Kind::Share, run_action)
+    let result = options::parse(session, options).and_then(|request| {
+        connection::with_admin(session, &request, async |session, tool| {
+            match &request.action {
+                Action::List(it) => list::run(session, tool, it).await,
+                Action::Describe(it) => describe::run(session, tool, it).await,
+                Action::Delete(it) => deletion::run(session, tool, it).await,
+                Action::DeleteOffsets(it) => offsets::delete(session, tool, it).await,
+                Action::ResetOffsets(it) => reset::run(session, tool, it).await,
+            }
+        })
+    });
+    errors::conclude(session, Kind::Share, result)
 }

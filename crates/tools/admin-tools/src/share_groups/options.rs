@@ -1,4 +1,4 @@
-//! Defines the arguments of `kafka-share-groups` and checks which of them can be combined.
+//! Defines the arguments of `kafka-share-groups` and turns them into a request.
 //!
 //! Source: `ShareGroupCommandOptions`.
 
@@ -6,12 +6,11 @@ use clap::Command;
 use ottla_cli::args::{self, Options, flag, optional_value, value};
 use ottla_cli::exit::Usage;
 use ottla_cli::session::Session;
+use ottla_operations::groups::Kind;
 
-use crate::group_tools::arguments::{
-    ACTIONS, Action, base_command, check_delete_offsets, check_describe, check_exclusive,
-    reject_dry_run, require_dry_run_or_execute, require_groups, require_servers, selected_action,
-};
-use crate::group_tools::behavior::Behavior;
+use super::describe::View;
+use crate::group_tools::arguments::{self, ACTIONS, base_command, check_actions, check_exclusive};
+use crate::group_tools::request::Request;
 use crate::group_tools::reset_flags;
 
 const EXAMPLES: &str = r"Examples:
@@ -101,86 +100,45 @@ const RESET_TARGET_FLAGS: [&str; 6] = [
     "from-file",
 ];
 
-pub(super) fn parse_action(
-    session: &mut Session,
-    behavior: Behavior,
-    options: &Options,
-) -> Result<Action, Usage> {
+/// Checks the combination of flags, in the order of Kafka's tool, and builds the request.
+pub(super) fn parse(session: &mut Session, options: &Options) -> anyhow::Result<Request<View>> {
     for name in ["members", "verbose", "offsets"] {
         options.require_used_with(name, &["describe"])?;
     }
-
     options.require_used_with("state", &["describe", "list"])?;
-    require_servers(session, behavior, options)?;
+    check_actions(session, options, Kind::Share)?;
 
-    if options.has("describe") {
-        require_groups(options, "describe", "[all-groups], [group]")?;
-        check_describe(options)?;
-    }
-
-    if options.has("delete") {
-        if !options.has("group") && !options.has("all-groups") {
-            return Err(options.mistake(
-                "Option [delete] takes the options [group] or [all-groups]",
-                "--delete needs --group GROUP or --all-groups",
-            ));
-        }
-
-        if options.has("group") && options.has("all-groups") {
-            let kafkas = "Option [delete] takes either [group] or [all-groups], not both.";
-            return Err(options.mistake(kafkas, "--group and --all-groups cannot be used together"));
-        }
-        if options.has("topic") {
-            let ours = "--delete deletes whole groups; use --delete-offsets for a topic";
-            return Err(options.mistake("Option [delete] does not take the option: [topic]", ours));
-        }
-    }
-
-    check_delete_offsets(options)?;
     if options.has("reset-offsets") {
-        check_reset(options)?;
+        if !options.has("topic") && !options.has("all-topics") && !options.has("from-file") {
+            let kafkas = "Option [reset-offsets] takes one of these options: [all-topics], [topic]";
+            let ours = "--reset-offsets needs to know which topics: --topic TOPIC, --all-topics or \
+                        --from-file FILE";
+            return Err(options.mistake(kafkas, ours).into());
+        }
+        if !RESET_TARGET_FLAGS.iter().any(|target| options.has(target)) {
+            let kafkas = "Option [reset-offsets] takes one of these options: [to-datetime], \
+                          [to-earliest], [to-latest]";
+            let ours = "--reset-offsets needs one of --to-earliest, --to-latest, --to-datetime, \
+                        --to-offset, --to-current, --from-file";
+            return Err(options.mistake(kafkas, ours).into());
+        }
+        options.conflict("from-file", &["topic", "all-topics"])?;
+        check_exclusive(options, &RESET_TARGET_FLAGS)?;
     }
 
     options.conflict("group", &["all-groups", "list"])?;
     options.conflict("topic", &["list", "describe"])?;
-    let action = selected_action(options, &ACTIONS).ok_or_else(|| {
-        let kafkas = "Command must include exactly one action: --list, --describe, --delete, \
-                      --reset-offsets, --delete-offsets.";
-        Usage::new(kafkas)
-    })?;
-    if matches!(action, Action::List | Action::Describe) && behavior.checks_arguments_early {
-        reject_dry_run(options)?;
+    if ACTIONS.iter().filter(|name| options.has(name)).count() != 1 {
+        let message = "Command must include exactly one action: --list, --describe, --delete, \
+                       --reset-offsets, --delete-offsets.";
+        return Err(Usage::new(message).into());
     }
 
-    Ok(action)
-}
-
-fn check_reset(options: &Options) -> Result<(), Usage> {
-    require_dry_run_or_execute(options)?;
-    if !options.has("group") {
-        return Err(options.mistake(
-            "Option [reset-offsets] takes the option: [group]",
-            "--reset-offsets needs --group GROUP",
-        ));
-    }
-
-    if !options.has("topic") && !options.has("all-topics") && !options.has("from-file") {
-        let kafkas = "Option [reset-offsets] takes one of these options: [all-topics], [topic]";
-        return Err(options.mistake(
-            kafkas,
-            "--reset-offsets needs to know which topics: --topic TOPIC, --all-topics or \
-             --from-file FILE",
-        ));
-    }
-
-    if !RESET_TARGET_FLAGS.iter().any(|target| options.has(target)) {
-        let kafkas = "Option [reset-offsets] takes one of these options: [to-datetime], \
-                      [to-earliest], [to-latest]";
-        let ours = "--reset-offsets needs one of --to-earliest, --to-latest, --to-datetime, \
-                    --to-offset, --to-current, --from-file";
-        return Err(options.mistake(kafkas, ours));
-    }
-
-    options.conflict("from-file", &["topic", "all-topics"])?;
-    check_exclusive(options, &RESET_TARGET_FLAGS)
+    let view = match (options.has("members"), options.has("state")) {
+        (true, _) => View::Members,
+        (_, true) => View::State,
+        _ => View::Offsets,
+    };
+    let view = options.has("describe").then_some(view);
+    arguments::parse(session, options, Kind::Share, view, &RESET_TARGET_FLAGS)
 }

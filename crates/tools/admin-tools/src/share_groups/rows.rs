@@ -3,13 +3,14 @@
 //! Source: `ShareGroupService.printOffsets`, `printStates`, `printMembers`.
 
 use ottla_cli::output::{Elide, Table, TableCell, Tone, max_width, number, or_dash, text};
+use ottla_operations::groups::status::Lag;
 use ottla_wire::common::topic_partition::TopicPartition;
 use serde::Serialize;
 
 use crate::group_tools::assignment::{as_names, assignment_text};
 use crate::group_tools::columns::{member_columns, pad_columns};
-use crate::group_tools::lag::{Lag, heading, lag_tone};
-use crate::group_tools::list::state_tone;
+use crate::group_tools::lag::{heading, lag_tone};
+use crate::group_tools::list::state_cell;
 
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -184,7 +185,7 @@ pub(super) fn state_table(groups: &[Group]) -> Table {
         table.row([
             TableCell::from(&group.group),
             format!("{} ({})", group.coordinator, group.coordinator_id).into(),
-            TableCell::with_tone(&group.state, state_tone(&group.state)),
+            state_cell(&group.state),
             group.members.len().into(),
         ]);
     }

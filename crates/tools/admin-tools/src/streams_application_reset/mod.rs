@@ -13,6 +13,7 @@ mod options;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
+use std::slice;
 
 use ottla_cli::args::Options;
 use ottla_cli::connect::ConnectError;
@@ -24,16 +25,17 @@ use ottla_cli::tool::{Parser, Tool};
 use ottla_cli::{connect, java_exception, propagation};
 use ottla_client_core::admin::{Admin, ListGroupsFilter, MemberToRemove, OffsetAndMetadata};
 use ottla_client_core::{ClientConfig, ClientKind};
+use ottla_operations::groups::internal_topics::is_internal_topic;
+use ottla_operations::groups::offsets::{NewOffsets, OffsetsByGroup};
+use ottla_operations::groups::target::ResetTarget;
+use ottla_operations::groups::{offsets_file, stop_members_hint};
 use ottla_wire::common::suggest;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::json;
 
 use super::group_tools::behavior::Behavior;
-use super::group_tools::internal_topics::is_internal_topic;
-use super::group_tools::resets::{self, NewOffsets};
-use super::group_tools::stop_members_hint;
-use super::group_tools::target::ResetTarget;
+use super::group_tools::{arguments, resets};
 use options::Request;
 
 pub const TOOL: Tool = Tool {
@@ -51,7 +53,10 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let config = config(session, options)?;
 
     // Kafka's tool parses the reset target lazily, so it reports errors in it late.
-    let target = match target(session, options) {
+    let groups = slice::from_ref(&request.application);
+    let target = arguments::parse_target(session, options, groups, false);
+    let target = match target.and_then(|target| check_target(session, target, &request.application))
+    {
         Err(error) if !session.compat() => return Err(error),
         target => target,
     };
@@ -102,28 +107,19 @@ fn config(session: &mut Session, options: &Options) -> anyhow::Result<ClientConf
     Ok(config)
 }
 
-fn target(session: &mut Session, options: &Options) -> anyhow::Result<ResetTarget> {
-    let target_flags = [
-        "to-offset",
-        "to-datetime",
-        "by-duration",
-        "to-earliest",
-        "to-latest",
-        "from-file",
-        "shift-by",
-    ];
-    if !target_flags.iter().any(|flag| options.has(flag)) {
-        return Ok(ResetTarget::Earliest);
+/// Returns the target, by default the earliest offsets, after checking the groups of a file.
+fn check_target(
+    session: &mut Session,
+    target: Option<ResetTarget>,
+    application: &str,
+) -> anyhow::Result<ResetTarget> {
+    if let Some(ResetTarget::File(file)) = &target
+        && Behavior::of(session).checks_reset_file
+        && let Some(unused) = offsets_file::check_groups(file, &[application.to_owned()], &[])?
+    {
+        session.warn(unused);
     }
-
-    let behavior = Behavior::of(session);
-    if let Some(path) = options.value("from-file")? {
-        let application = options.value("application-id")?.unwrap_or_default();
-        let target = ResetTarget::from_file(path, &[application], false)?;
-        target.check_groups(session, behavior, &[application.to_owned()], &[])?;
-        return Ok(target);
-    }
-    Ok(ResetTarget::read(session, behavior, options)?.unwrap_or(ResetTarget::Earliest))
+    Ok(target.unwrap_or(ResetTarget::Earliest))
 }
 
 fn is_plain(session: &Session) -> bool {
@@ -276,7 +272,7 @@ async fn ensure_inactive(
 ) -> anyhow::Result<()> {
     let group = &request.application;
     let described = admin
-        .describe_consumer_groups(std::slice::from_ref(group))
+        .describe_consumer_groups(slice::from_ref(group))
         .await
         .remove(group);
 
@@ -287,7 +283,7 @@ async fn ensure_inactive(
         Err(_) => {
             // The application may use the KIP-1071 protocol, whose members cannot be removed.
             let described = admin
-                .describe_streams_groups(std::slice::from_ref(group))
+                .describe_streams_groups(slice::from_ref(group))
                 .await
                 .remove(group);
             let members = described
@@ -617,7 +613,9 @@ fn print_table(session: &mut Session, request: &Request, plan: &Plan) -> anyhow:
         .map(|(partition, offset)| (partition.clone(), *offset))
         .collect::<BTreeMap<_, _>>();
     if !offsets.is_empty() {
-        resets::reset_table(&[(request.application.clone(), offsets)].into()).print(session)?;
+        let new = OffsetsByGroup::from([(request.application.clone(), offsets)]);
+        let rows = resets::reset_rows(&new, &OffsetsByGroup::new());
+        resets::reset_report(&rows, false).table().print(session)?;
     }
 
     if !plan.internal_topics.is_empty() {

@@ -8,10 +8,12 @@ use std::io::Write;
 use ottla_cli::exit::Failure;
 use ottla_cli::session::Session;
 use ottla_client_core::admin::{Admin, IsolationLevel, OffsetSpec};
+use ottla_operations::groups::offsets::{NewOffsets, fetch_committed};
+use ottla_operations::groups::target::ResetTarget;
 use ottla_wire::common::topic_partition::TopicPartition;
 
-use crate::group_tools::resets::NewOffsets;
-use crate::group_tools::target::{ResetTarget, fetch_committed};
+use crate::group_tools::behavior::Behavior;
+use crate::group_tools::errors::worded;
 
 async fn list(
     admin: &Admin,
@@ -61,7 +63,9 @@ pub(super) async fn new_offsets(
             } else {
                 0
             };
-            let committed = fetch_committed(admin, application).await?;
+            let committed = fetch_committed(admin, application)
+                .await
+                .map_err(|error| worded(Behavior::of(session), error))?;
 
             // Partitions without a committed offset default to the log end offset.
             let ends = end_offsets(admin, partitions).await?;
@@ -74,7 +78,7 @@ pub(super) async fn new_offsets(
             };
             ends.into_iter().map(position).collect::<BTreeMap<_, _>>()
         }
-        ResetTarget::Plan(plan) => {
+        ResetTarget::File(plan) => {
             let plan = plan.get(application).cloned().unwrap_or_default();
             if let Some(missing) = partitions
                 .iter()

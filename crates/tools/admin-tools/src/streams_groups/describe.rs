@@ -4,23 +4,26 @@
 
 use std::io::Write;
 
-use ottla_cli::args::Options;
 use ottla_cli::exit::Exit;
 use ottla_cli::java_exception;
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
 use ottla_client_core::admin::{Admin, GroupState, StreamsGroupDescription};
 use ottla_client_core::{StreamsGroupDetails, streams_group_details};
+use ottla_operations::groups::streams;
 
 use super::rows::{self, Group, GroupOffsets, Member};
-use super::{offsets, topology};
+use super::topology;
 use crate::group_tools::behavior::Behavior;
-use crate::group_tools::{Kind, collect_descriptions, group_ids};
+use crate::group_tools::connection::Connected;
+use crate::group_tools::request::Describe;
 
+/// What to show of each group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum View {
+pub(super) enum View {
     Offsets,
     Members,
+    Topology,
     /// The state view. Kafka 4.4's assignor column is opt-in, because it would break scripts.
     State {
         with_assignor: bool,
@@ -29,22 +32,17 @@ enum View {
 
 pub(super) async fn run(
     session: &mut Session,
-    behavior: Behavior,
-    options: &Options,
-    admin: &Admin,
+    tool: Connected<'_>,
+    request: &Describe<View>,
 ) -> anyhow::Result<Exit> {
-    let view = match (options.has("members"), options.has("state")) {
-        (true, _) => View::Members,
-        (_, true) => View::State {
-            with_assignor: options.has("assignor"),
-        },
-        _ => View::Offsets,
-    };
+    let Connected {
+        admin, behavior, ..
+    } = tool;
+    let Describe { view, verbose, .. } = *request;
 
-    let verbose = options.has("verbose");
-    let ids = group_ids(session, options, admin, Kind::Streams).await?;
-    if options.has("topology") {
-        return topology::run(session, behavior, admin, &ids).await;
+    let ids = tool.ids(session, &request.groups).await?;
+    if view == View::Topology {
+        return topology::run(session, tool, &ids).await;
     }
 
     let mut results = session
@@ -56,14 +54,9 @@ pub(super) async fn run(
 
     if behavior.stops_at_first_error {
         // Kafka's tool describes the groups in command-line order, and stops at the first failure.
-        let named: Vec<String> = options
-            .values("group")
-            .into_iter()
-            .map(str::to_owned)
-            .collect();
-
-        for id in if named.is_empty() { ids } else { named } {
-            let Some(group) = results.remove(&id) else {
+        let named = request.groups.named();
+        for id in if named.is_empty() { &ids[..] } else { named } {
+            let Some(group) = results.remove(id) else {
                 continue;
             };
             print(
@@ -80,8 +73,7 @@ pub(super) async fn run(
         return Ok(Exit::SUCCESS);
     }
 
-    let (groups, exit) =
-        collect_descriptions(session, behavior, admin, Kind::Streams, results).await?;
+    let (groups, exit) = tool.collect(session, results).await?;
     print(session, behavior, admin, groups, view, verbose).await?;
     Ok(exit)
 }
@@ -164,7 +156,7 @@ async fn print_offsets(
     let is_plain = session.format() == Format::Plain;
     let mut shown = Vec::new();
     for group in groups {
-        let reading = offsets::offsets(admin, group, !is_plain);
+        let reading = streams::offsets(admin, group, !is_plain);
         let partitions = session.with_progress("Reading offsets", reading).await?;
         let total_lag = partitions
             .iter()

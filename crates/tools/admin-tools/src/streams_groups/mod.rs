@@ -11,9 +11,7 @@
 
 mod delete;
 mod describe;
-pub mod offsets;
 mod options;
-mod reset;
 mod rows;
 mod topology;
 
@@ -21,12 +19,10 @@ use ottla_cli::args::Options;
 use ottla_cli::exit::Exit;
 use ottla_cli::session::Session;
 use ottla_cli::tool::{Parser, Tool};
-use ottla_client_core::admin::Admin;
+use ottla_operations::groups::Kind;
 
-use super::group_tools::arguments::Action;
-use super::group_tools::behavior::Behavior;
-use super::group_tools::target::ResetTarget;
-use super::group_tools::{self, Kind, connection, list};
+use super::group_tools::request::Action;
+use super::group_tools::{connection, delete_offsets, errors, list, reset};
 
 pub const TOOL: Tool = Tool {
     name: "kafka-streams-groups",
@@ -36,30 +32,16 @@ pub const TOOL: Tool = Tool {
 };
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
-    let behavior = Behavior::of(session);
-    let action = options::parse_action(session, behavior, options)?;
-    let result = execute(session, behavior, action, options);
-    group_tools::to_exit_code(session, behavior, Kind::Streams, Exit::FAILURE, result)
-}
-
-fn execute(
-    session: &mut Session,
-    behavior: Behavior,
-    action: Action,
-    options: &Options,
-) -> anyhow::Result<Exit> {
-    let target = if action == Action::ResetOffsets {
-        ResetTarget::read(session, behavior, options)?
-    } else {
-        None
-    };
-
-    let run_action = async |session: &mut Session, admin: &Admin, servers: &str| match action {
-        Action::List => list::run(session, behavior, options, admin, Kind::Streams).await,
-        Action::Describe => describe::run(session, behavior, options, admin).await,
-        Action::Delete => delete::groups(session, behavior, options, admin, servers).await,
-        Action::ResetOffsets => reset::run(session, behavior, options, admin, target).await,
-        Action::DeleteOffsets => delete::offsets(session, behavior, options, admin).await,
-    };
-    connection::with_admin(session, behavior, options, Kind::Streams, run_action)
+    let result = options::parse(session, options).and_then(|request| {
+        connection::with_admin(session, &request, async |session, tool| {
+            match &request.action {
+                Action::List(it) => list::run(session, tool, it).await,
+                Action::Describe(it) => describe::run(session, tool, it).await,
+                Action::Delete(it) => delete::run(session, tool, it).await,
+                Action::DeleteOffsets(it) => delete_offsets::run(session, tool, it).await,
+                Action::ResetOffsets(it) => reset::run(session, tool, it).await,
+            }
+        })
+    });
+    errors::conclude(session, Kind::Streams, result)
 }

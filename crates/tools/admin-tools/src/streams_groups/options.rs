@@ -1,4 +1,4 @@
-//! Defines the arguments of `kafka-streams-groups` and checks which of them can be combined.
+//! Defines the arguments of `kafka-streams-groups` and turns them into a request.
 //!
 //! Source: `StreamsGroupCommandOptions`.
 
@@ -6,12 +6,12 @@ use clap::Command;
 use ottla_cli::args::{self, Options, flag, optional_value, value};
 use ottla_cli::exit::Usage;
 use ottla_cli::session::Session;
+use ottla_operations::groups::Kind;
 
-use crate::group_tools::arguments::{
-    ACTIONS, Action, base_command, check_describe, check_exclusive, require_dry_run_or_execute,
-    require_groups, require_reset_target, require_servers, selected_action,
-};
+use super::describe::View;
+use crate::group_tools::arguments::{self, ACTIONS, base_command, check_actions, check_exclusive};
 use crate::group_tools::behavior::Behavior;
+use crate::group_tools::request::Request;
 use crate::group_tools::reset_flags;
 
 const EXAMPLES: &str = r"Examples:
@@ -109,141 +109,72 @@ const RESET_TARGET_FLAGS: [&str; 8] = [
     "from-file",
 ];
 
-pub(super) fn parse_action(
-    session: &mut Session,
-    behavior: Behavior,
-    options: &Options,
-) -> Result<Action, Usage> {
+/// Checks the combination of flags, in the order of Kafka's tool, and builds the request.
+pub(super) fn parse(session: &mut Session, options: &Options) -> anyhow::Result<Request<View>> {
     options.require_used_with("state", &["list", "describe"])?;
     for name in ["members", "offsets", "topology", "assignor", "verbose"] {
         options.require_used_with(name, &["describe"])?;
     }
-
     options.require_used_with("assignor", &["state"])?;
-    require_servers(session, behavior, options)?;
+    check_actions(session, options, Kind::Streams)?;
 
-    if options.has("describe") {
-        require_groups(options, "describe", "[all-groups], [group]")?;
-        if options.has("topology")
-            && ["members", "offsets", "state"]
-                .iter()
-                .any(|name| options.has(name))
-        {
-            return Err(options.mistake(
-                "Option [describe] takes at most one of these options: [members], [offsets], \
-                 [state], [topology]",
-                "--topology cannot be used with --members, --offsets or --state",
-            ));
-        }
-        check_describe(options)?;
-    }
-
-    if options.has("delete") {
-        require_groups(options, "delete", "[all-groups], [group]")?;
-        if options.has("input-topic") || options.has("all-input-topics") {
-            return Err(options.mistake(
-                "Kafka Streams does not support topic-specific offset deletion from a streams \
-                 group.",
-                "--delete deletes whole groups; use --delete-offsets for the offsets of a topic",
-            ));
-        }
-    }
-
-    if options.has("delete-offsets") {
-        check_delete_offsets(options)?;
-    }
-
-    if options.has("reset-offsets") {
-        require_dry_run_or_execute(options)?;
-        require_groups(options, "reset-offsets", "[all-groups], [group]")?;
+    let (resets, executes) = (options.has("reset-offsets"), options.has("execute"));
+    if resets {
         check_exclusive(options, &RESET_TARGET_FLAGS)?;
     }
 
-    check_internal_topics(options)?;
-
+    let deletes_all_topics = options.has("delete-all-internal-topics");
+    let deletes_named_topics = options.has("delete-internal-topic") && !deletes_all_topics;
     // Kafka's tool accepts `--dry-run` only with `--reset-offsets`.
-    let takes_dry_run = options.has("reset-offsets")
-        || (behavior.previews_streams_deletions
-            && (options.has("delete") || options.has("delete-offsets")));
-    if (options.has("dry-run") && !takes_dry_run)
-        || (options.has("execute") && !options.has("reset-offsets"))
-    {
-        let ours = "--execute works only with --reset-offsets, and --dry-run also with --delete \
-                    and --delete-offsets";
-        return Err(options.mistake(
+    let previews = Behavior::of(session).previews_streams_deletions
+        && (options.has("delete") || options.has("delete-offsets"));
+    let mistakes = [
+        (
+            deletes_all_topics && !resets && !options.has("delete"),
+            "Option [delete-all-internal-topics] takes one of these options: [delete], \
+             [reset-offsets]",
+            "--delete-all-internal-topics works only with --delete or --reset-offsets",
+        ),
+        (
+            deletes_all_topics && resets && !executes,
+            "Option [delete-all-internal-topics] takes [execute] when [reset-offsets] is used.",
+            "--reset-offsets deletes internal topics only with --execute",
+        ),
+        (
+            deletes_named_topics && !(resets && executes),
+            "Option [delete-internal-topic] takes [reset-offsets] when [execute] is used.",
+            "--delete-internal-topic works only with --reset-offsets and --execute",
+        ),
+        (
+            !resets && (executes || options.has("dry-run") && !previews),
             "Only Option [reset-offsets] accepts [execute] or [dry-run]",
-            ours,
-        ));
+            "--execute works only with --reset-offsets, and --dry-run also with --delete and \
+             --delete-offsets",
+        ),
+    ];
+    if let Some((_, kafkas, ours)) = mistakes.into_iter().find(|(is_made, ..)| *is_made) {
+        return Err(options.mistake(kafkas, ours).into());
     }
 
     options.conflict("list", &["members", "offsets"])?;
     options.conflict("group", &["all-groups", "list"])?;
     options.conflict("input-topic", &["list", "describe", "delete"])?;
-
-    let action = selected_action(options, &ACTIONS).ok_or_else(|| {
-        let text = "Command must include exactly one action: --list, --describe, --delete, \
-                    --reset-offsets, or --delete-offsets.";
-        Usage::new(text)
-    })?;
-    if action == Action::ResetOffsets && behavior.checks_arguments_early {
-        // Validate early. Kafka's tool detects these errors only after connecting.
-        require_reset_target(options, &RESET_TARGET_FLAGS)?;
-        if !["input-topic", "all-input-topics", "from-file"]
-            .iter()
-            .any(|scope| options.has(scope))
-        {
-            let text = "--reset-offsets needs to know which topics: --input-topic TOPIC, \
-                        --all-input-topics or --from-file FILE";
-            return Err(Usage::new(text));
-        }
+    if ACTIONS.iter().filter(|name| options.has(name)).count() != 1 {
+        let message = "Command must include exactly one action: --list, --describe, --delete, \
+                       --reset-offsets, or --delete-offsets.";
+        return Err(Usage::new(message).into());
     }
 
-    Ok(action)
-}
-
-fn check_delete_offsets(options: &Options) -> Result<(), Usage> {
-    let selects_topics = options.has("input-topic") || options.has("all-input-topics");
-    if !options.has("group") || !selects_topics {
-        return Err(options.mistake(
-            "Option [delete-offsets] takes the [group] and one of these options: \
-             [all-input-topics], [input-topic]",
-            "--delete-offsets needs --group GROUP, and --input-topic TOPIC or --all-input-topics",
-        ));
-    }
-    match options.values("group")[..] {
-        [_] => Ok(()),
-        ref groups => Err(options.mistake(
-            format!(
-                "Option [delete-offsets] supports only one [group] at a time, but found: [{}]",
-                groups.join(", ")
-            ),
-            "--delete-offsets takes one group at a time",
-        )),
-    }
-}
-
-fn check_internal_topics(options: &Options) -> Result<(), Usage> {
-    let resets = options.has("reset-offsets");
-    if options.has("delete-all-internal-topics") {
-        if !resets && !options.has("delete") {
-            return Err(options.mistake(
-                "Option [delete-all-internal-topics] takes one of these options: [delete], \
-                 [reset-offsets]",
-                "--delete-all-internal-topics works only with --delete or --reset-offsets",
-            ));
-        }
-        if resets && !options.has("execute") {
-            return Err(options.mistake(
-                "Option [delete-all-internal-topics] takes [execute] when [reset-offsets] is used.",
-                "--reset-offsets deletes internal topics only with --execute",
-            ));
-        }
-    } else if options.has("delete-internal-topic") && !(resets && options.has("execute")) {
-        return Err(options.mistake(
-            "Option [delete-internal-topic] takes [reset-offsets] when [execute] is used.",
-            "--delete-internal-topic works only with --reset-offsets and --execute",
-        ));
-    }
-
-    Ok(())
+    let view = if options.has("topology") {
+        View::Topology
+    } else if options.has("members") {
+        View::Members
+    } else if options.has("state") {
+        let with_assignor = options.has("assignor");
+        View::State { with_assignor }
+    } else {
+        View::Offsets
+    };
+    let view = options.has("describe").then_some(view);
+    arguments::parse(session, options, Kind::Streams, view, &RESET_TARGET_FLAGS)
 }

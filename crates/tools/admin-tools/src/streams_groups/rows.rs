@@ -1,30 +1,18 @@
 //! The output of `kafka-streams-groups`: Kafka's padded columns, tables and JSON.
 //!
-//! Source: `StreamsGroupService.printOffsets`, `printMembers`, `printStates`;
-//! `StreamsGroupCommand.printOffsetsToReset`.
+//! Source: `StreamsGroupService.printOffsets`, `printMembers`, `printStates`.
 
 use std::collections::BTreeMap;
 
 use ottla_cli::output::{Elide, Table, TableCell, Tone, max_width, number, or_dash, pad, text};
 use ottla_client_core::admin::{StreamsMemberDescription, StreamsTasks};
+use ottla_operations::groups::status::Lag;
+use ottla_operations::groups::streams::PartitionOffset;
 use serde::Serialize;
 
 use crate::group_tools::columns::member_columns;
-use crate::group_tools::lag::{Lag, heading, lag_tone};
-use crate::group_tools::list::state_tone;
-use crate::group_tools::resets::{NewOffsets, reset_columns};
-
-#[derive(Clone, Debug, Serialize)]
-#[serde(rename_all = "camelCase")]
-pub(super) struct PartitionOffset {
-    pub(super) topic: String,
-    pub(super) partition: i32,
-    pub(super) current_offset: Option<i64>,
-    pub(super) leader_epoch: Option<i32>,
-    pub(super) log_end_offset: i64,
-    /// If the group has committed no offset, the lag counts from the start of the partition.
-    pub(super) lag: i64,
-}
+use crate::group_tools::lag::{heading, lag_tone};
+use crate::group_tools::list::state_cell;
 
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -279,7 +267,7 @@ pub(super) fn state_table(groups: &[Group]) -> Table {
         table.row([
             TableCell::from(&group.group),
             format!("{} ({})", group.coordinator, group.coordinator_id).into(),
-            TableCell::with_tone(&group.state, state_tone(&group.state)),
+            state_cell(&group.state),
             group.members.len().into(),
             or_dash(&group.assignor).into(),
         ]);
@@ -383,15 +371,9 @@ pub(super) fn members_table(groups: &[Group]) -> Table {
     table
 }
 
-/// Formats a reset as Kafka's tool does. The columns differ from those for other groups.
-pub(super) fn reset_plain(groups: &BTreeMap<String, NewOffsets>) -> String {
-    reset_columns(groups, [30, 30, 10, 15])
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_wire::common::topic_partition::TopicPartition;
 
     fn group() -> Group {
         let tasks = |numbers: &[i32]| Tasks {
@@ -489,20 +471,5 @@ mod tests {
                  c               ACTIVE: 0:[0,1]; TARGET-ACTIVE: 0:[0]; "
             )
         );
-    }
-
-    #[test]
-    fn reset_columns_match_kafka() {
-        let groups = [(
-            "g".to_owned(),
-            NewOffsets::from([(TopicPartition::new("t", 0), 3)]),
-        )]
-        .into();
-        assert_eq!(
-            reset_plain(&groups),
-            "\nGROUP                          TOPIC                          PARTITION  NEW-OFFSET     \n\
-             g                              t                              0          3              \n"
-        );
-        assert_eq!(reset_plain(&BTreeMap::new()), "\n");
     }
 }

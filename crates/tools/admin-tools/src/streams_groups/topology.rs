@@ -8,7 +8,6 @@ use std::io::Write;
 use ottla_cli::exit::Exit;
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
-use ottla_client_core::admin::Admin;
 use ottla_client_core::{StreamsGroupDetails, streams_group_details};
 use ottla_wire::protocol::messages::streams_group_describe_response::{
     TopologyDescription, TopologyDescriptionNode,
@@ -16,7 +15,7 @@ use ottla_wire::protocol::messages::streams_group_describe_response::{
 use serde::Serialize;
 
 use crate::group_tools::behavior::Behavior;
-use crate::group_tools::{Kind, collect_descriptions};
+use crate::group_tools::connection::Connected;
 
 /// The status code for a topology description that the broker's plugin could not read.
 const STATUS_ERROR: i8 = 2;
@@ -55,10 +54,12 @@ enum NodeType {
 
 pub(super) async fn run(
     session: &mut Session,
-    behavior: Behavior,
-    admin: &Admin,
+    tool: Connected<'_>,
     ids: &[String],
 ) -> anyhow::Result<Exit> {
+    let Connected {
+        admin, behavior, ..
+    } = tool;
     let results = session
         .with_progress("Describing groups", streams_group_details(admin, ids, true))
         .await;
@@ -76,8 +77,7 @@ pub(super) async fn run(
         );
     }
 
-    let (groups, mut exit) =
-        collect_descriptions(session, behavior, admin, Kind::Streams, results).await?;
+    let (groups, mut exit) = tool.collect(session, results).await?;
     let mut topologies = Vec::new();
     for details in groups {
         let Some(description) = details.topology else {

@@ -11,13 +11,14 @@ use indicatif::{HumanBytes, HumanCount, HumanDuration};
 use ottla_cli::output::{Column, TableCell, number, or_dash, printable};
 use ottla_client_core::admin::{Admin, OffsetSpec};
 use ottla_client_core::{TopicPartition, with_latency_allowance};
+use ottla_operations::groups::status;
 use ottla_wire::common::clock::{Clock, SystemClock};
 use serde::Serialize;
 use tokio::time::Instant;
 
 use crate::counts::pluralize_with_commas;
 use crate::offset_ranges::{list, offset_ranges};
-use crate::{group_status, tiered};
+use crate::tiered;
 
 /// `--describe` omits statistics above this many topics, because each partition costs a disk read.
 pub(super) const MAX_TOPICS: usize = 50;
@@ -97,7 +98,7 @@ pub(super) async fn fetch(
         }
         let (newest, groups) = tokio::join!(
             list(admin, &online, OffsetSpec::MaxTimestamp),
-            group_status::load_for_topics(admin, names),
+            status::load_for_topics(admin, names),
         );
         (newest, groups.ok())
     };

@@ -2,9 +2,9 @@
 
 use std::collections::HashMap;
 
-use ottla_admin_tools::group_status::{GroupStatus, Member, duration_text};
-use ottla_admin_tools::group_tools::lag::Lag;
+use ottla_admin_tools::group_tools::lag::Toned;
 use ottla_cli::output::{Elide, TableCell, Tone, or_dash};
+use ottla_operations::groups::status::{GroupStatus, Lag, Member, duration_text};
 use ratatui::layout::Rect;
 use tokio::sync::watch;
 

@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use clap::ValueHint;
-use ottla_admin_tools::group_tools;
 use ottla_cli::args::{self, FORMER_COMMAND_CONFIG, Options};
 use ottla_cli::session::{Session, runtime};
 use ottla_cli::{connect, schema_registry};
@@ -16,6 +15,7 @@ use ottla_client_core::admin::{
     AclBindingFilter, Admin, ClientQuotaFilter, ClientQuotaMatch, ConfigResource,
     ConfigResourceType, ListTransactionsFilter,
 };
+use ottla_operations::groups::Kind as GroupKind;
 
 use super::cache::{self, UNCACHED_TIMEOUT, run_with_timeout};
 use super::line::UNRESOLVED_CHAR;
@@ -28,7 +28,7 @@ pub(super) enum NameKind {
     /// The partitions of one topic.
     Partitions,
     /// The groups of one type, or of all types.
-    Groups(Option<group_tools::Kind>),
+    Groups(Option<GroupKind>),
     Brokers,
     /// The loggers of one broker.
     Loggers,
@@ -251,7 +251,7 @@ async fn fetch_names(admin: &Admin, names: NameKind, owner: String) -> Option<Ve
         }
         NameKind::Groups(kind) => {
             let listed = admin
-                .list_groups(&kind.map(group_tools::Kind::filter).unwrap_or_default())
+                .list_groups(&kind.map(GroupKind::filter).unwrap_or_default())
                 .await
                 .ok()?;
             listed

@@ -5,8 +5,8 @@
 //! no entry.
 
 use clap::{Arg, ValueHint};
-use ottla_admin_tools::group_tools;
 use ottla_client_core::ClientKind;
+use ottla_operations::groups::Kind as GroupKind;
 use ottla_record_tools::console_producer::{QUICKSTARTS, SERIALIZERS};
 
 use super::cluster::NameKind;
@@ -45,7 +45,7 @@ pub(super) enum Kind {
     ConfigNames,
     /// `NAME=VALUE`.
     Pairs(PropertyScope),
-    States(group_tools::Kind),
+    States(GroupKind),
     Operations,
     /// ACL operations, and the roles `produce` and `consume`, for the short commands.
     OperationsAndRoles,
@@ -222,7 +222,7 @@ fn kind_by_name(program: &str, name: &str) -> Option<Kind> {
         "key-schema-version" => Kind::Versions("key-subject"),
         "value-schema-version" => Kind::Versions("value-subject"),
 
-        "state" => Kind::States(groups(program).unwrap_or(group_tools::Kind::Consumer)),
+        "state" => Kind::States(groups(program).unwrap_or(GroupKind::Consumer)),
         "operation" => Kind::Operations,
         "formatter" => Kind::Formatters,
         "key-deserializer" | "value-deserializer" | "headers-deserializer" => Kind::Deserializers,
@@ -278,12 +278,12 @@ pub(super) fn kind_by_value_name(program: &str, value: &str) -> Option<Kind> {
 }
 
 /// Returns the group type that a tool manages, or `None` for all types.
-pub(super) fn groups(program: &str) -> Option<group_tools::Kind> {
+pub(super) fn groups(program: &str) -> Option<GroupKind> {
     match program {
         "acls" | "configs" => None,
-        "streams-groups" => Some(group_tools::Kind::Streams),
-        _ if program.contains("share") => Some(group_tools::Kind::Share),
-        _ => Some(group_tools::Kind::Consumer),
+        "streams-groups" => Some(GroupKind::Streams),
+        _ if program.contains("share") => Some(GroupKind::Share),
+        _ => Some(GroupKind::Consumer),
     }
 }
 

@@ -1,7 +1,7 @@
 //! Determines the next operand of a short command, such as `ottla configs set topic orders`.
 
 use ottla_admin_tools::configs::TYPE_FLAGS;
-use ottla_admin_tools::group_tools;
+use ottla_operations::groups::Kind as GroupKind;
 
 use super::cluster::NameKind;
 use super::kinds::{Kind, PropertyScope};
@@ -25,7 +25,7 @@ pub(super) fn read(
             short::OperandKind::NewTopic => (Kind::Free, None),
             short::OperandKind::File => (Kind::Files, None),
             short::OperandKind::Group => (
-                Kind::Cluster(NameKind::Groups(Some(group_tools::Kind::Consumer))),
+                Kind::Cluster(NameKind::Groups(Some(GroupKind::Consumer))),
                 None,
             ),
             short::OperandKind::EntityType

@@ -5,11 +5,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_admin_tools::group_tools::other_group::{Offsets, require_all_offsets};
-use ottla_admin_tools::group_tools::stop_members_hint;
 use ottla_cli::exit::{Failure, one_line};
 use ottla_client_core::admin::{Admin, GroupType, ListGroupsFilter, OffsetAndMetadata};
 use ottla_client_core::offsets_of_groups;
+use ottla_operations::groups::offsets::{Offsets, require_all_offsets};
+use ottla_operations::groups::stop_members_hint;
 use ottla_record_tools::relay::{GroupOffset, GroupOffsets, JournalMeta, Topic, TopicSink};
 
 /// The groups whose offsets are not copied, each with the reason.

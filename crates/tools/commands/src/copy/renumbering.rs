@@ -3,9 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use ottla_admin_tools::group_status::GroupStatus;
 use ottla_cli::args::join_names;
 use ottla_client_core::lag::{LogOffsets, NextRecord, Position, Scanner};
+use ottla_operations::groups::status::GroupStatus;
 use ottla_record_tools::relay::TopicSink;
 
 use super::origin::CopySource;

@@ -4,13 +4,15 @@ use std::io::Write;
 
 use ottla_admin_tools::counts::pluralize;
 use ottla_admin_tools::group_tools::behavior::Behavior;
-use ottla_admin_tools::group_tools::other_group::{self, all_offsets};
+use ottla_admin_tools::group_tools::errors::worded;
+use ottla_admin_tools::topic_partitions::parse_topics;
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::output::{
     Elide, Format, Table, TableCell, number, or_dash, print_json, printable, text,
 };
 use ottla_cli::session::Session;
+use ottla_operations::groups::offsets::{all_offsets, offsets_to_copy};
 use serde_json::json;
 
 use super::groups;
@@ -23,14 +25,10 @@ pub(super) async fn copy(
     (source, target): (&str, &str),
     topic: Option<&str>,
 ) -> anyhow::Result<Exit> {
-    let offsets = other_group::offsets(
-        Behavior::of(session),
-        options,
-        &side.admin,
-        source,
-        topic.as_slice(),
-    )
-    .await?;
+    let topics = parse_topics(topic.as_slice(), false)?;
+    let offsets = offsets_to_copy(&side.admin, source, &topics)
+        .await
+        .map_err(|error| worded(Behavior::of(session), error))?;
 
     if let Some(reason) = groups::find_active(&side.admin, &[target.to_owned()])
         .await

@@ -9,13 +9,13 @@ use ottla_cli::output::{
     Column, Elide, MISSING, TableCell, Tone, max_width, number, or_dash, paint, printable,
     split_by_width, text, wrap_words,
 };
+use ottla_operations::groups::status::{GroupStatus, Member, PartitionStatus, duration_text};
 use ottla_wire::common::topic_partition::TopicPartition;
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::group_status::{GroupStatus, Member, PartitionStatus, duration_text};
 use crate::group_tools::columns::{pad_columns, table_of};
-use crate::group_tools::lag::heading;
+use crate::group_tools::lag::{Toned, heading, lag_cell};
 
 /// A group's offsets and lag, as Kafka's tool reports them.
 #[derive(Serialize)]
@@ -236,7 +236,7 @@ pub(crate) fn offsets_table(
             partition.partition.into(),
             or_dash(&status.position.committed).into(),
             or_dash(&status.position.log.end).into(),
-            lag.cell(lag.tone()),
+            lag_cell(lag, lag.tone()),
             or_dash(&behind_ms.map(duration_text)).into(),
             status.position.deleted().into(),
             or_dash(&status.leader_epoch).into(),
@@ -250,7 +250,7 @@ pub(crate) fn offsets_table(
         // The indexes are those of TOPIC, LAG and DELETED-UNREAD in `columns`.
         let mut total: [TableCell; 11] = Default::default();
         total[0] = TableCell::with_tone("TOTAL", Tone::Quiet);
-        total[4] = group.lag().cell(group.lag().tone());
+        total[4] = lag_cell(group.lag(), group.lag().tone());
         total[6] = group.deleted().into();
         cells.push(total);
     }
@@ -261,7 +261,7 @@ pub(crate) fn offsets_table(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::group_status::tests::group;
+    use ottla_operations::groups::status::samples::group;
 
     fn table(group: &GroupStatus, width: Option<usize>) -> String {
         offsets_table(group, &partitions(group, false), false, width, false)

@@ -1,12 +1,11 @@
 //! Shows the states of groups.
 //!
-//! Source: `ConsumerGroupCommand.printStates`, `printGroupInfo`.
+//! Source: `ConsumerGroupCommand.printStates`.
 
 use ottla_cli::output::{Elide, MISSING, Table, TableCell, Tone, max_width, number, or_dash, text};
 use serde::Serialize;
 
 use crate::group_tools::columns::pad_columns;
-use crate::group_tools::list::GroupListing;
 
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -20,23 +19,6 @@ pub(crate) struct GroupState {
     pub(crate) group_epoch: Option<i32>,
     pub(crate) target_assignment_epoch: Option<i32>,
     pub(crate) member_count: usize,
-}
-
-/// Formats the list of groups as Kafka's tool does, with their types or states if requested.
-pub(crate) fn list_plain(groups: &[GroupListing], with_type: bool, with_state: bool) -> String {
-    let group_width = max_width(groups.iter().map(|group| group.group.as_str()), 15) + 10;
-    let widths = [
-        Some(group_width),
-        with_type.then_some(20),
-        with_state.then_some(20),
-    ];
-    let line = |cells: [&str; 3]| pad_columns(&cells, &widths) + "\n";
-
-    let mut lines = line(["GROUP", "TYPE", "STATE"]);
-    for group in groups {
-        lines.push_str(&line([&group.group, &group.group_type, &group.state]));
-    }
-    lines
 }
 
 /// Formats a group's state as Kafka's tool does, with a newline before each row and at the end.
@@ -138,24 +120,6 @@ mod tests {
             state_plain(&state, true),
             "\nGROUP           COORDINATOR (ID)          ASSIGNMENT-STRATEGY  STATE                GROUP-EPOCH     TARGET-ASSIGNMENT-EPOCH   #MEMBERS\n\
              g               localhost:9092  (1)       -                    Empty                -               3                         0\n"
-        );
-    }
-
-    #[test]
-    fn list_columns_match_kafka() {
-        let groups = [GroupListing {
-            group: "g".into(),
-            group_type: "Classic".into(),
-            state: "Empty".into(),
-        }];
-        assert_eq!(
-            list_plain(&groups, true, true),
-            "GROUP                     TYPE                 STATE               \n\
-             g                         Classic              Empty               \n"
-        );
-        assert_eq!(
-            list_plain(&[], false, true),
-            "GROUP                     STATE               \n"
         );
     }
 }

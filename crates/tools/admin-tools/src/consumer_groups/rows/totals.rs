@@ -3,9 +3,10 @@
 use std::cmp::Reverse;
 
 use ottla_cli::output::{Elide, Table, number, text};
+use ottla_operations::groups::status::GroupStatus;
 
-use crate::group_status::GroupStatus;
 use crate::group_tools::columns::table_of;
+use crate::group_tools::lag::{Toned, lag_cell};
 
 /// With `is_by_topic`, each of the groups must be restricted to one topic.
 pub(crate) fn totals_table(groups: &[GroupStatus], is_by_topic: bool) -> Table {
@@ -34,7 +35,7 @@ pub(crate) fn totals_table(groups: &[GroupStatus], is_by_topic: bool) -> Table {
             group.topics().next().unwrap_or_default().into(),
             group.label().into(),
             group.members().len().into(),
-            group.lag().cell(group.tone()),
+            lag_cell(group.lag(), group.tone()),
             group.behind_text().into(),
             group.deleted().into(),
             group.idle_text().unwrap_or_default().into(),

@@ -12,18 +12,18 @@ use std::time::Duration;
 
 use crossterm::event::KeyCode;
 use crossterm::{cursor, queue, terminal};
-use ottla_cli::args::Options;
-use ottla_cli::exit::{Exit, Usage, one_line};
+use ottla_cli::exit::{Exit, one_line};
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
 use ottla_cli::signals::Signals;
 use ottla_cli::terminal::mark_trusted_bytes;
 use ottla_cli::time::utc_text;
-use ottla_client_core::admin::Admin;
+use ottla_operations::groups::lag::LagSampler;
 use ottla_wire::common::clock::{Clock, SystemClock};
 
-use super::selection::GroupSelection;
+use super::request::Layout;
 use crate::group_tools::behavior::Behavior;
+use crate::group_tools::errors::worded;
 use crate::screen::{Event, Screen};
 use view::View;
 
@@ -33,12 +33,12 @@ const SLOW_REFRESH_TIME: Duration = Duration::from_secs(3);
 pub(super) async fn run(
     session: &mut Session,
     behavior: Behavior,
-    options: &Options,
-    admin: &Admin,
+    mut sampler: LagSampler<'_>,
+    layout: Layout,
+    verbose: bool,
+    interval: Duration,
 ) -> anyhow::Result<Exit> {
-    let interval = parse_interval(options)?;
     let is_full_screen = session.terminals.stdout && session.format() == Format::Table;
-    let mut selection = GroupSelection::new(session, behavior, options, admin);
     let clock = SystemClock::new();
     let mut signals = Signals::listen()?;
 
@@ -47,13 +47,13 @@ pub(super) async fn run(
     let mut screen: Option<Screen> = None;
     let mut view = View::default();
     view.kafkas_order = behavior.orders_partitions_by_member;
-    view.verbose = options.has("verbose");
+    view.verbose = verbose;
 
     loop {
-        selection.suggests_names = view.is_new();
+        sampler.suggests_names = view.is_new();
         let mut next_sample = pin!(async {
             ticks.tick().await;
-            selection.sample().await
+            sampler.sample().await.map_err(|it| worded(behavior, it))
         });
         let mut slow_timer = pin!(tokio::time::sleep(interval + SLOW_REFRESH_TIME));
         let mut is_slow = false;
@@ -105,18 +105,18 @@ pub(super) async fn run(
             }
             draw(session, screen.as_ref(), &view, interval)?;
         } else {
-            print_refresh(session, options, &view)?;
+            print_refresh(session, layout, &view)?;
         }
         session.out.flush()?;
     }
 }
 
 /// Appends one refresh to the output, as a line of JSON or a block of text.
-fn print_refresh(session: &mut Session, options: &Options, view: &View) -> anyhow::Result<()> {
+fn print_refresh(session: &mut Session, layout: Layout, view: &View) -> anyhow::Result<()> {
     let block = match session.format() {
         Format::Json => return print_json(session, &view.json()),
         Format::Table => view.table_block(session.color()),
-        Format::Plain if options.has("status") => view.status_block(),
+        Format::Plain if layout == Layout::Status => view.status_block(),
         Format::Plain => view.block(),
     };
     Ok(session.out.write_all(block.as_bytes())?)
@@ -163,17 +163,4 @@ fn draw(
         session.out.write_all(line.as_bytes())?;
     }
     session.out.flush()
-}
-
-fn parse_interval(options: &Options) -> Result<Duration, Usage> {
-    let text = options
-        .value("watch")?
-        .filter(|text| !text.is_empty())
-        .unwrap_or("2");
-    match text.trim_end_matches('s').parse::<f64>() {
-        Ok(seconds) if (0.1..=86_400.0).contains(&seconds) => Ok(Duration::from_secs_f64(seconds)),
-        _ => Err(Usage(format!(
-            "--watch takes a number of seconds from 0.1 to 86400, not '{text}'"
-        ))),
-    }
 }

@@ -7,10 +7,11 @@ use std::time::Duration;
 use ottla_cli::output::{
     Elide, MISSING, Table, TableCell, Tone, cut, number, or_dash, paint, text,
 };
+use ottla_operations::groups::status::{GroupStatus, Lag, Rates, Status, duration_text};
 use serde::Serialize;
 
 use crate::consumer_groups::rows::{self, GroupOffsets};
-use crate::group_status::{GroupStatus, Lag, Rates, Status, duration_text};
+use crate::group_tools::lag::{Toned, lag_cell};
 use crate::rate_meter::Meter;
 
 /// The state of the groups at the last refresh.
@@ -188,7 +189,7 @@ impl View {
             table.row([
                 TableCell::from(&group.name),
                 group.label().into(),
-                group.lag().cell(group.tone()),
+                lag_cell(group.lag(), group.tone()),
                 group.behind_text().into(),
                 rate_text(rates.consumed_per_second).into(),
                 rate_text(rates.produced_per_second).into(),
@@ -217,7 +218,7 @@ impl View {
         [
             TableCell::with_tone("TOTAL", Tone::Quiet),
             "".into(),
-            lag.cell(Tone::Normal),
+            lag_cell(lag, Tone::Normal),
             "".into(),
             rate_text(consumed).into(),
             rate_text(self.produced.per_second()).into(),
@@ -235,8 +236,8 @@ fn rate_text(rate: Option<f64>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::group_status::tests::{self as samples, finish_sample};
     use ottla_client_core::admin::GroupState;
+    use ottla_operations::groups::status::samples::{self as samples, finish_sample};
 
     /// Returns a test group consuming topic `t`, whose partitions all have end offset `end`.
     fn group(name: &str, committed: &[Option<i64>], end: i64) -> GroupStatus {

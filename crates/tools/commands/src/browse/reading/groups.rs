@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use ottla_admin_tools::group_status::{DetailLevel, GroupSampler, GroupStatus, load};
-use ottla_admin_tools::group_tools::Kind;
 use ottla_client_core::admin::Admin;
+use ottla_operations::groups::Kind;
+use ottla_operations::groups::status::{DetailLevel, GroupSampler, GroupStatus, load};
 use tokio::sync::watch;
 use tokio::time::Instant;
 

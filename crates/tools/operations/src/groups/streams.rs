@@ -1,20 +1,43 @@
-//! Looks up a streams group's source partitions and offsets.
+//! Finds a streams group's input topics, internal topics and offsets from its topology.
 //!
-//! Source: `StreamsGroupService.getOffsets`, `getCommittedOffsets`, `getInputTopicOffsets`.
+//! Source: `StreamsGroupService.getOffsets`, `getCommittedOffsets`, `getInputTopicOffsets`,
+//! `retrieveInternalTopics`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_cli::java_exception;
+use ottla_client_core::ClientError;
 use ottla_client_core::admin::{
     Admin, IsolationLevel, OffsetSpec, StreamsGroupDescription, StreamsMemberDescription,
     StreamsSubtopology,
 };
 use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::error_code::ErrorCode;
+use serde::Serialize;
 
-use super::rows::PartitionOffset;
-use crate::group_tools::target::{CommittedOffsets, fetch_committed};
+use super::error::GroupError;
+use super::internal_topics::is_internal_topic;
+use super::offsets::{CommittedOffsets, fetch_committed};
 
-pub(super) fn subtopologies(group: &StreamsGroupDescription) -> &[StreamsSubtopology] {
+#[derive(Clone, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct PartitionOffset {
+    pub topic: String,
+    pub partition: i32,
+    pub current_offset: Option<i64>,
+    pub leader_epoch: Option<i32>,
+    pub log_end_offset: i64,
+    /// If the group has committed no offset, the lag counts from the start of the partition.
+    pub lag: i64,
+}
+
+pub async fn describe(admin: &Admin, id: &str) -> Result<StreamsGroupDescription, ClientError> {
+    let mut described = admin.describe_streams_groups(&[id.to_owned()]).await;
+    described
+        .remove(id)
+        .unwrap_or_else(|| Err(ErrorCode::GroupIdNotFound.into()))
+}
+
+fn subtopologies(group: &StreamsGroupDescription) -> &[StreamsSubtopology] {
     group
         .topology
         .as_ref()
@@ -23,7 +46,7 @@ pub(super) fn subtopologies(group: &StreamsGroupDescription) -> &[StreamsSubtopo
 }
 
 /// Returns a group's source topics, excluding internal topics.
-pub(super) fn input_topics(group: &StreamsGroupDescription) -> BTreeSet<&str> {
+fn input_topics(group: &StreamsGroupDescription) -> BTreeSet<&str> {
     subtopologies(group)
         .iter()
         .flat_map(|part| &part.source_topics)
@@ -39,11 +62,39 @@ fn source_topics(part: &StreamsSubtopology) -> impl Iterator<Item = &str> {
     )
 }
 
+/// Returns the internal topics in a group's topology, sorted. The second value has the generated
+/// topics that do not follow the naming convention of Streams, and so must not be deleted.
+pub fn internal_topics(group: &StreamsGroupDescription) -> (Vec<String>, Vec<String>) {
+    let inputs = input_topics(group);
+    let (mut internal, others): (Vec<String>, Vec<String>) = subtopologies(group)
+        .iter()
+        .flat_map(|part| {
+            part.repartition_source_topics
+                .iter()
+                .chain(&part.state_changelog_topics)
+        })
+        .filter(|topic| !inputs.contains(topic.name.as_str()))
+        .map(|topic| topic.name.clone())
+        .partition(|topic| is_internal_topic(topic, &group.group_id));
+
+    internal.sort();
+    internal.dedup();
+    (internal, others)
+}
+
+/// Deletes topics, and returns the failures.
+pub async fn delete_topics(admin: &Admin, topics: &[String]) -> Vec<(String, ClientError)> {
+    let outcomes = admin.delete_topics(topics).await.into_iter();
+    outcomes
+        .filter_map(|(topic, outcome)| Some((topic, outcome.err()?)))
+        .collect()
+}
+
 /// Returns a group's committed offsets for all its source topics.
 pub(super) async fn committed_in_sources(
     admin: &Admin,
     group: &StreamsGroupDescription,
-) -> anyhow::Result<CommittedOffsets> {
+) -> Result<CommittedOffsets, GroupError> {
     let sources: BTreeSet<&str> = subtopologies(group)
         .iter()
         .flat_map(source_topics)
@@ -57,7 +108,7 @@ pub(super) async fn committed_in_sources(
 pub async fn committed_in_inputs(
     admin: &Admin,
     group: &StreamsGroupDescription,
-) -> anyhow::Result<CommittedOffsets> {
+) -> Result<CommittedOffsets, GroupError> {
     let inputs = input_topics(group);
     let mut committed = fetch_committed(admin, &group.group_id).await?;
     committed.retain(|partition, _| inputs.contains(partition.topic.as_str()));
@@ -74,7 +125,7 @@ fn assigned_partitions(group: &StreamsGroupDescription) -> BTreeSet<TopicPartiti
 }
 
 /// Returns the partitions that one member's active tasks read.
-pub(crate) fn member_partitions(
+pub(super) fn member_partitions(
     group: &StreamsGroupDescription,
     member: &StreamsMemberDescription,
 ) -> BTreeSet<TopicPartition> {
@@ -96,11 +147,11 @@ pub(crate) fn member_partitions(
 
 /// Returns the group's offsets for its assigned partitions. `and_committed` also includes
 /// unassigned partitions that have a committed offset.
-pub(super) async fn offsets(
+pub async fn offsets(
     admin: &Admin,
     group: &StreamsGroupDescription,
     and_committed: bool,
-) -> anyhow::Result<Vec<PartitionOffset>> {
+) -> Result<Vec<PartitionOffset>, GroupError> {
     let committed = committed_in_sources(admin, group).await?;
     let mut partitions = assigned_partitions(group);
     if and_committed {
@@ -136,7 +187,7 @@ async fn list_offsets(
     admin: &Admin,
     partitions: &BTreeSet<TopicPartition>,
     spec: OffsetSpec,
-) -> anyhow::Result<BTreeMap<TopicPartition, i64>> {
+) -> Result<BTreeMap<TopicPartition, i64>, GroupError> {
     let specs = partitions
         .iter()
         .map(|partition| (partition.clone(), spec))
@@ -146,11 +197,6 @@ async fn list_offsets(
         .await;
     listed
         .into_iter()
-        .map(|(partition, listed)| {
-            Ok((
-                partition,
-                listed.map_err(java_exception::wrap_future_error)?.offset,
-            ))
-        })
+        .map(|(partition, listed)| Ok((partition, listed.map_err(GroupError::Describe)?.offset)))
         .collect()
 }

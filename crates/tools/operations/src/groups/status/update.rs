@@ -142,7 +142,7 @@ impl LookupLimits {
 
     /// Fetches the first records of the partitions without a committed offset. That gives an upper
     /// bound for the age of the unread records.
-    pub(crate) async fn first_records(&mut self, admin: &Admin, groups: &mut [GroupStatus]) {
+    pub async fn first_records(&mut self, admin: &Admin, groups: &mut [GroupStatus]) {
         let mut positions: Vec<_> = groups
             .iter_mut()
             .flat_map(|group| &mut group.uncommitted)
@@ -162,7 +162,7 @@ impl LookupLimits {
     }
 
     /// Reads the last commit times of the groups without members that are due for a check.
-    pub(crate) async fn last_commits(&mut self, admin: &Admin, mut groups: Vec<&mut GroupStatus>) {
+    pub async fn last_commits(&mut self, admin: &Admin, mut groups: Vec<&mut GroupStatus>) {
         groups.retain(|group| {
             group.members().is_empty()
                 && group.kind != GroupType::Share
@@ -419,7 +419,7 @@ pub enum DetailLevel {
 /// Samples groups for a command, and keeps each group's previous sample.
 pub struct GroupSampler {
     detail: DetailLevel,
-    pub(crate) lookups: LookupLimits,
+    pub lookups: LookupLimits,
     previous: BTreeMap<String, GroupStatus>,
 }
 

@@ -8,8 +8,8 @@ use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::topic_partition::TopicPartition;
 
 use super::commits::CommitTimes;
+use super::lag::Lag;
 use super::trend::{Rates, Trend};
-use crate::group_tools::lag::Lag;
 
 #[derive(Clone, Debug, Default)]
 pub struct Member {
@@ -38,9 +38,9 @@ pub(super) struct StallPeriod {
 
 /// What the batch headers show about a partition's unread offsets. Only lag checks look it up.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct OffsetCounts {
+pub struct OffsetCounts {
     /// The offsets before the next record, if compaction has removed some of them.
-    pub(crate) compacted: i64,
+    pub compacted: i64,
     /// The offsets before the next record, if their batches could not be fetched.
     pub(super) unexplained: i64,
     /// The offsets after the next record that compaction has removed.
@@ -61,7 +61,7 @@ pub struct PartitionStatus {
     pub(super) stall: Option<StallPeriod>,
     /// When records first arrived while the partition had a member but no committed offset.
     pub(super) uncommitted_since_ms: Option<i64>,
-    pub(crate) counts: OffsetCounts,
+    pub counts: OffsetCounts,
 }
 
 #[derive(Clone, Debug)]
@@ -77,9 +77,9 @@ pub struct GroupStatus {
     pub partitions: Vec<(TopicPartition, PartitionStatus)>,
     /// The partitions of its topics that may have records but have no committed offset, in order.
     /// Each has the position of a consumer that starts at the beginning, which is the worst case.
-    pub(crate) uncommitted: Vec<(TopicPartition, Position)>,
+    pub uncommitted: Vec<(TopicPartition, Position)>,
     /// Whether the first unread records were fetched. If false, only offsets are known.
-    pub(crate) is_inspected: bool,
+    pub is_inspected: bool,
     pub sampled_ms: i64,
     /// When the last member left, if that is known.
     pub(super) empty_since_ms: Option<i64>,
@@ -157,7 +157,7 @@ impl GroupStatus {
         Some(&self.partitions[index].1)
     }
 
-    pub(crate) fn positions(&self) -> impl Iterator<Item = &Position> + Clone {
+    pub fn positions(&self) -> impl Iterator<Item = &Position> + Clone {
         self.partitions
             .iter()
             .map(|(_, partition)| &partition.position)
@@ -176,21 +176,21 @@ impl GroupStatus {
     }
 
     /// Drops all other partitions. Returns whether any partition is left.
-    pub(crate) fn retain(&mut self, is_kept: &dyn Fn(&TopicPartition) -> bool) -> bool {
+    pub fn retain(&mut self, is_kept: &dyn Fn(&TopicPartition) -> bool) -> bool {
         self.partitions.retain(|(partition, _)| is_kept(partition));
         self.uncommitted.retain(|(partition, _)| is_kept(partition));
         !self.partitions.is_empty()
     }
 
     /// Returns this status restricted to one topic, or `None` if the group does not consume it.
-    pub(crate) fn for_topic(&self, topic: &str) -> Option<GroupStatus> {
+    pub fn for_topic(&self, topic: &str) -> Option<GroupStatus> {
         let mut group = self.reads(topic).then(|| self.clone())?;
         group.retain(&|partition| partition.topic == topic);
         Some(group)
     }
 
     /// Returns this status restricted to each of its topics, without the members' assignments.
-    pub(crate) fn split_by_topic(&self) -> Vec<GroupStatus> {
+    pub fn split_by_topic(&self) -> Vec<GroupStatus> {
         // Copying all partitions for each topic would take quadratic time.
         let mut shared = self.clone();
         shared.retain(&|_| false);
@@ -207,7 +207,7 @@ impl GroupStatus {
     }
 
     /// Returns the total lag as Kafka's tool computes it.
-    pub(crate) fn offset_lag(&self) -> Lag {
+    pub fn offset_lag(&self) -> Lag {
         // A partition that never had a record has no lag, even without a committed offset.
         let lag = |position: &Position| {
             position

@@ -2,7 +2,7 @@
 //! `browse`, `topics describe`, resets, `copy` and the console all use it.
 //!
 //! `load` reads members and offsets, and `update` adds data from record fetches and earlier
-//! samples. `group` computes the bounds of the lag, which `counting` refines for checks. `status`
+//! samples. `group` computes the bounds of the lag, which `counting` refines for checks. `rules`
 //! classifies the group, and `explain` formats the result. Per-partition lag is computed in the
 //! client crate, which the broker's metrics use too.
 //!
@@ -13,23 +13,25 @@
 
 pub mod commit_log;
 pub mod commits;
-pub(crate) mod counting;
+pub(super) mod counting;
 pub mod explain;
 pub mod group;
+mod lag;
 pub mod load;
-pub mod status;
+mod rules;
+pub mod samples;
 #[cfg(test)]
-pub mod tests;
+mod tests;
 pub mod trend;
 pub mod update;
 
 use std::collections::BTreeSet;
 
-pub use crate::group_tools::lag::Lag;
 use anyhow::Context;
 pub use explain::{Note, duration_text};
 pub use group::{GroupStatus, Member, PartitionStatus};
-pub use status::Status;
+pub use lag::Lag;
+pub use rules::Status;
 pub use trend::Rates;
 pub use update::{DetailLevel, GroupSampler, LookupLimits, update};
 

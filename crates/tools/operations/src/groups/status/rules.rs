@@ -79,7 +79,7 @@ impl GroupStatus {
     }
 
     /// Returns the time since the last commit of a group without members.
-    pub(crate) fn last_commit_age_ms(&self) -> Option<i64> {
+    pub fn last_commit_age_ms(&self) -> Option<i64> {
         Some((self.sampled_ms - self.commits.last_ms()?).max(0))
     }
 

@@ -13,8 +13,8 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::group::{GroupStatus, Member, PartitionStatus};
-use crate::group_tools::describe_existing;
-use crate::streams_groups::offsets::member_partitions;
+use crate::groups::describe::describe_existing;
+use crate::groups::streams::member_partitions;
 
 /// The log offsets of each topic, indexed by partition.
 pub type LogOffsetsByTopic = BTreeMap<String, Vec<LogOffsets>>;
@@ -66,7 +66,7 @@ pub async fn list(admin: &Admin) -> (Vec<GroupStatus>, Option<ClientError>) {
 }
 
 /// Describes groups of any type, without offsets, and without a request about any other group.
-pub(crate) async fn named(admin: &Admin, names: &[String]) -> Results<String, GroupStatus> {
+pub async fn named(admin: &Admin, names: &[String]) -> Results<String, GroupStatus> {
     let mut groups = Results::new();
     for (name, described) in describe_existing(admin, names).await {
         let group = match described {
@@ -112,7 +112,7 @@ async fn of_other_type(admin: &Admin, name: &str, error: &ClientError) -> Option
 
 impl GroupStatus {
     /// Returns whether the members are consumers rather than, for example, Connect workers.
-    pub(crate) fn has_consumer_protocol(&self) -> bool {
+    pub fn has_consumer_protocol(&self) -> bool {
         self.kind != GroupType::Classic || matches!(self.protocol.as_str(), "" | "consumer")
     }
 }
@@ -300,7 +300,7 @@ pub async fn offsets(admin: &Admin, groups: &mut [GroupStatus]) -> Result<(), Cl
 }
 
 /// Returns the offsets of the wanted partitions that have a leader, and the first error.
-pub(crate) async fn fetch_log_offsets(
+pub async fn fetch_log_offsets(
     admin: &Admin,
     topics: &[String],
     is_wanted: &(dyn Fn(&TopicPartition) -> bool + Sync),

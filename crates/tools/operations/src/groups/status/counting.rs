@@ -17,7 +17,7 @@ use ottla_wire::protocol::messages::fetch_response::AbortedTransaction;
 use tokio::time::Instant;
 
 use super::group::{GroupStatus, OffsetCounts, PartitionStatus};
-use crate::group_tools::lag::Lag;
+use super::lag::Lag;
 
 /// A fetch ends at the end of a segment, so a partition's megabyte is read in several of them.
 const MAX_FETCHES: usize = 4;
@@ -25,7 +25,7 @@ const FETCH_BYTES: i32 = 256 << 10;
 
 impl PartitionStatus {
     /// Returns whether offsets that are gone may have been markers and aborted records.
-    pub(crate) fn may_have_transactions(&self) -> bool {
+    pub fn may_have_transactions(&self) -> bool {
         self.counts.has_transactions
             || self.position.is_blocked()
             || self.position.unread() == Some(0)
@@ -33,7 +33,7 @@ impl PartitionStatus {
 
     /// Returns the largest number of records that were deleted unread. An application that commits
     /// the offset after its last record is one marker behind, and must pass when that is deleted.
-    pub(crate) fn deleted_records(&self) -> i64 {
+    pub fn deleted_records(&self) -> i64 {
         match self.position.deleted() {
             1 if self.may_have_transactions() => 0,
             deleted => deleted,
@@ -41,7 +41,7 @@ impl PartitionStatus {
     }
 
     /// Returns the largest number of records that were deleted or compacted before the next one.
-    pub(crate) fn removed_records(&self) -> i64 {
+    pub fn removed_records(&self) -> i64 {
         self.deleted_records().saturating_add(self.counts.compacted)
     }
 }
@@ -49,7 +49,7 @@ impl PartitionStatus {
 impl GroupStatus {
     /// Returns the lag that a check compares with its limit. Removed records count, so that neither
     /// retention nor compaction can make a failing check pass.
-    pub(crate) fn unread_records(&self) -> Lag {
+    pub fn unread_records(&self) -> Lag {
         let lag = self.lag();
         let mut min = lag.min();
         let mut max = lag.max;

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use ottla_cli::output::{Tone, or_dash};
 use ottla_client_core::admin::GroupState;
 use ottla_client_core::lag::{NextRecord, Position};
 use serde::Serialize;
@@ -10,7 +9,8 @@ use serde_json::{Value, json};
 
 use super::commits::MIN_TIMEOUT_MS;
 use super::group::{GroupStatus, PartitionStatus};
-use super::status::Status;
+use super::lag::or_dash;
+use super::rules::Status;
 use crate::counts::{pluralize, pluralize_with_commas};
 
 /// A diagnostic message about a group that its offsets and lag do not show.
@@ -92,7 +92,7 @@ impl GroupStatus {
     }
 
     /// Returns a string such as `5s behind the newest record`, if that record is itself old.
-    pub(crate) fn behind_newest_text(&self) -> Option<String> {
+    pub fn behind_newest_text(&self) -> Option<String> {
         let ms = self.behind_newest_ms?;
         (self.lag_ms()? - ms >= MIN_TIMEOUT_MS)
             .then(|| format!("{} behind the newest record", duration_text(ms)))
@@ -100,7 +100,7 @@ impl GroupStatus {
 
     /// Returns a string such as `no member reads topic 'v1'`, for a topic with lag. A group keeps
     /// the offsets of the topics that its application has left.
-    pub(crate) fn unassigned_topic_text(&self) -> Option<String> {
+    pub fn unassigned_topic_text(&self) -> Option<String> {
         let assigned = self
             .members()
             .iter()
@@ -122,17 +122,8 @@ impl GroupStatus {
         Some(format!("no member reads topic '{}'", partition.topic))
     }
 
-    pub fn tone(&self) -> Tone {
-        match self.status() {
-            Status::CaughtUp => Tone::Good,
-            Status::Active if self.rates().seconds_to_catch_up == Some(0.0) => Tone::Good,
-            _ if self.unread().unwrap_or(0) == 0 => Tone::Quiet,
-            _ => Tone::Warning,
-        }
-    }
-
     /// Returns a string such as `Stable, lag 120, 4m 10s behind`.
-    pub(crate) fn summary(&self) -> String {
+    pub fn summary(&self) -> String {
         let lag = self.lag();
         let lag = match lag.total {
             _ if self.partitions.is_empty() => "no committed offsets".to_owned(),
@@ -191,7 +182,7 @@ impl GroupStatus {
     }
 
     /// Returns a string such as `up to 890 records were deleted before the group read them`.
-    pub(crate) fn deleted_records_text(&self) -> Option<String> {
+    pub fn deleted_records_text(&self) -> Option<String> {
         let records = pluralize_with_commas(self.deleted().unsigned_abs(), "record");
         match self.positions().map(Position::deleted).max()? {
             0 => None,
@@ -353,7 +344,7 @@ impl GroupStatus {
     }
 
     /// Returns why a reset of this group may have no effect.
-    pub(crate) fn reset_warning(&self) -> Option<String> {
+    pub fn reset_warning(&self) -> Option<String> {
         if !self.commits_without_members() {
             return None;
         }
@@ -372,7 +363,7 @@ impl GroupStatus {
     }
 
     /// Returns the fields that a group has in JSON besides Kafka's.
-    pub(crate) fn json(&self) -> Value {
+    pub fn json(&self) -> Value {
         json!({
             "status": self.status().name(),
             "unread": self.lag().total,
@@ -387,7 +378,7 @@ impl GroupStatus {
     }
 
     /// Returns the fields that a partition has in JSON besides Kafka's.
-    pub(crate) fn partition_json(&self, partition: &PartitionStatus) -> Value {
+    pub fn partition_json(&self, partition: &PartitionStatus) -> Value {
         let position = &partition.position;
         let blocked_by = position.is_blocked().then(|| {
             json!({

@@ -3,7 +3,7 @@
 //! Source: `StreamsResetter.matchesInternalTopicFormat`,
 //! `StreamsGroupService.isInferredInternalTopic`.
 
-pub(crate) fn is_internal_topic(topic: &str, application: &str) -> bool {
+pub fn is_internal_topic(topic: &str, application: &str) -> bool {
     let Some(rest) = topic
         .strip_prefix(application)
         .filter(|rest| rest.starts_with('-'))
