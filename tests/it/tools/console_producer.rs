@@ -407,9 +407,14 @@ async fn json_files_are_read_leniently() {
     )
     .await;
     assert!(
-        latin.contains("line 1 is not UTF-8, so it is read as Windows-1252"),
+        latin.contains("line 1 is not UTF-8") && latin.contains("--encoding"),
         "{latin}"
     );
+    assert_eq!(log(&broker, "t", 0).len(), 7, "nothing was sent");
+
+    let flags = ["--input=json", "--topic=t", "--encoding=latin1"];
+    let named = send(&broker, &flags, b"{\"value\":\"\xe9\"}\n").await;
+    assert_eq!(printed(&named), "");
     assert!(log(&broker, "t", 0)[7].ends_with("'\\xc3\\xa9'"));
 
     let broken = send(

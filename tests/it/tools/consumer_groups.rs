@@ -265,7 +265,12 @@ async fn a_saved_offsets_file_is_parsed_correctly_or_rejected() {
         .encode_utf16()
         .flat_map(u16::to_le_bytes)
         .collect();
-    let files: [(&[u8], &str); 6] = [
+    let files: [(&[u8], &str); 7] = [
+        (
+            b"PK\x03\x04\0",
+            "! kafka-consumer-groups: FILE is not a text file; export it from the spreadsheet as \
+             CSV\nexit code 1\n",
+        ),
         (
             "\u{feff}sep=;\r\nt;0;0\r\nt;1;0\r\n".as_bytes(),
             "t,0,0\nt,1,0\n\n",
@@ -303,6 +308,14 @@ async fn a_saved_offsets_file_is_parsed_correctly_or_rejected() {
             .replace(path, "FILE");
         assert_eq!(transcript.split_once('\n').expect("a line").1, result);
     }
+
+    std::fs::write(path, &utf16[2..]).expect("written");
+    let unmarked = |flags: &str| call(&format!("{reset} {flags}")).argument(path);
+    super::assert_fails(unmarked("--from-file"), "name its encoding with --encoding").await;
+    assert_eq!(
+        super::run_ok(unmarked("--encoding utf-16le --from-file")).await,
+        "t,0,0\nt,1,0\n\n"
+    );
 
     std::fs::write(path, "t,1\n").expect("written");
     let as_kafka = call(&reset)

@@ -145,6 +145,38 @@ async fn json_values_keep_their_text_and_errors_name_their_line() {
 }
 
 #[tokio::test]
+async fn other_encodings_are_refused_unless_they_are_named() {
+    let broker = Broker::start();
+    let json = b"{\"k\":1}\n{\"k\":\"\xc8\xe2\"}\n";
+
+    for (flags, input, records) in [
+        ("--input csv", &b"k\n\xc8\xe2\n"[..], r#"={"k":"Ив"}|"#),
+        ("--input values", json, r#"={"k":1}|={"k":"Ив"}|"#),
+        ("--key-field k", json, r#"1={"k":1}|Ив={"k":"Ив"}|"#),
+    ] {
+        let refused = produce_and_read(&broker, flags, input).await;
+        assert!(
+            refused.starts_with("line 2 is not UTF-8")
+                && refused.contains("--encoding")
+                && refused.contains("failed "),
+            "{refused}"
+        );
+
+        let named = format!("{flags} --encoding windows-1251");
+        assert_eq!(produce_and_read(&broker, &named, input).await, records);
+    }
+
+    for flags in ["--encoding cp1251", "--encoding cp1251 --file -"] {
+        assert_eq!(produce_and_read(&broker, flags, b"\xc8\xe2").await, "=Ив|");
+    }
+    assert_fails(
+        call_at(&broker, "ottla produce t --encoding klingon"),
+        "unknown encoding",
+    )
+    .await;
+}
+
+#[tokio::test]
 async fn a_value_is_sent_while_its_pipe_stays_open() {
     let broker = Broker::start();
     broker.connect().create_topic("t", 1);
@@ -198,7 +230,7 @@ async fn csv_is_read_as_spreadsheets_save_it() {
     assert_ends(
         &csv(&clean.chars().map(|letter| letter as u8).collect::<Vec<_>>()).await,
         "line 2 is not UTF-8",
-        records,
+        "--encoding\nfailed ",
     );
     assert_ends(
         &csv(format!("Towns, 2026;\n{}", clean.replace(',', ";")).as_bytes()).await,

@@ -125,6 +125,15 @@ async fn scalars_stay_text_and_an_export_applies_without_changes() {
             "0 to create, 0 to alter, 5 unchanged.\n"
         );
     }
+
+    let latin1 = b"topics:\n# caf\xe9\n- name: new\n";
+    assert_fails(
+        topics(&broker, "apply -").input(latin1),
+        "line 2 is not UTF-8; save the file as UTF-8, or name its encoding with --encoding",
+    )
+    .await;
+    let named = run_ok(topics(&broker, "apply - --encoding latin1").input(latin1)).await;
+    assert!(named.starts_with("+ new\n"), "{named}");
 }
 
 #[tokio::test]

@@ -26,7 +26,7 @@ pub fn read_connector_files(
     let mut connectors: Vec<NewConnector> = Vec::new();
     for path in paths {
         let bytes = std::fs::read(path).with_context(|| format!("cannot read {path}"))?;
-        let (connector, warnings) = NewConnector::from_file(&bytes)
+        let (connector, warnings) = NewConnector::from_file(&bytes, session.encoding())
             .map_err(|problem| Failure::new(format!("{path}: {problem}")))?;
         warnings
             .iter()

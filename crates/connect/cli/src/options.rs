@@ -37,13 +37,13 @@ const ACTIONS: [Action; 16] = [
         name: "create",
         about: "Create connectors",
         operands: "FILE...",
-        flags: &["dry-run"],
+        flags: &["dry-run", "encoding"],
     },
     Action {
         name: "apply",
         about: "Create or update connectors",
         operands: "FILE...",
-        flags: &["dry-run"],
+        flags: &["dry-run", "encoding"],
     },
     Action {
         name: "pause",
@@ -133,7 +133,7 @@ const CLIENT_FLAGS: [&str; 12] = [
     "yes",
     "quiet",
 ];
-const WORKER_FLAGS: [&str; 10] = [
+const WORKER_FLAGS: [&str; 11] = [
     "bootstrap-server",
     "command-config",
     args::CLIENT_PROPERTY,
@@ -144,6 +144,7 @@ const WORKER_FLAGS: [&str; 10] = [
     "log-format",
     "from-environment",
     "until-stdin-ends",
+    "encoding",
 ];
 
 pub fn command() -> Command {
@@ -206,6 +207,7 @@ pub fn command() -> Command {
     .next_help_heading("Command options")
     .args([
         flag("dry-run", "Preview create, apply or resend"),
+        args::encoding("connector files"),
         flag("only-failed", "Restart only failed connectors and tasks"),
         value("task", "ID", "Restart only this task"),
         flag("java", "Move the connectors back to Java workers"),

@@ -18,7 +18,7 @@ pub type Patch = BTreeMap<String, Option<String>>;
 type Fields<'a> = BTreeMap<String, &'a RawValue>;
 
 fn parse_fields<'a>(json: &'a [u8], what: &str) -> Result<Fields<'a>, String> {
-    let json = json.strip_prefix("\u{feff}".as_bytes()).unwrap_or(json);
+    let json = text::bytes_without_mark(json);
     serde_json::from_slice(json).map_err(|error| match error.is_data() {
         true => format!("{what} must be a JSON object"),
         false => format!("{what} is not valid JSON: {error}"),
@@ -141,8 +141,15 @@ impl NewConnector {
 
     /// Parses a properties file, a flat JSON config, a `POST /connectors` body, or a `GET
     /// /connectors/NAME` response. Also returns warnings.
-    pub fn from_file(bytes: &[u8]) -> Result<(NewConnector, Vec<String>), String> {
+    pub fn from_file(
+        bytes: &[u8],
+        encoding: text::Encoding,
+    ) -> Result<(NewConnector, Vec<String>), String> {
+        let bytes = &*encoding.convert(bytes).map_err(|error| error.to_string())?;
         let (config, warnings) = if let Some(content) = json_in_file(bytes) {
+            encoding
+                .validate(bytes, 1)
+                .map_err(|error| error.to_string())?;
             let has_nested_config = parse_fields(content.as_bytes(), "It")?
                 .get("config")
                 .is_some_and(|config| config.get().starts_with('{'));
@@ -195,7 +202,7 @@ impl NewConnector {
 pub fn json_in_file(bytes: &[u8]) -> Option<String> {
     let mut json = String::new();
     let mut is_in_block = false;
-    for line in text::decode(bytes).split_inclusive('\n') {
+    for line in text::decode_lossy(bytes).split_inclusive('\n') {
         let text = line.trim();
         let is_comment = is_in_block || ["//", "/*", "#"].iter().any(|mark| text.starts_with(mark));
         is_in_block = (is_in_block || text.starts_with("/*")) && !text.contains("*/");
@@ -285,7 +292,8 @@ mod tests {
             &utf16,
             commented,
         ] {
-            let body = NewConnector::from_file(file).map(|(connector, _)| connector.to_json());
+            let body = NewConnector::from_file(file, text::Encoding::default())
+                .map(|(connector, _)| connector.to_json());
             assert_eq!(
                 body,
                 Ok(json!({"name": "a", "config": {"k": "1", "name": "a"}}))
@@ -296,8 +304,11 @@ mod tests {
     #[test]
     fn a_misspelt_key_neither_starts_a_connector_nor_deletes_an_offset() {
         assert!(
-            NewConnector::from_file(br#"{"name":"a","config":{},"initialState":"STOPPED"}"#)
-                .is_err()
+            NewConnector::from_file(
+                br#"{"name":"a","config":{},"initialState":"STOPPED"}"#,
+                text::Encoding::default()
+            )
+            .is_err()
         );
         assert!(parse_offsets(br#"{"offsets":[{"partition":{},"ofset":{}}]}"#).is_err());
         assert_eq!(

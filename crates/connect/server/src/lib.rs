@@ -44,6 +44,6 @@ pub use worker_topics::WorkerTopics;
 /// Fuzzes the parsers for offsets files, connector files and config values.
 pub fn fuzz_worker(bytes: &[u8]) {
     ottla_connect_worker::fuzz(bytes);
-    let _ = ottla_connect_rest::bodies::NewConnector::from_file(bytes);
+    let _ = ottla_connect_rest::bodies::NewConnector::from_file(bytes, Default::default());
     ottla_connect_core::config::fuzz(&String::from_utf8_lossy(bytes));
 }

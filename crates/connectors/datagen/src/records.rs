@@ -195,5 +195,5 @@ fn read(path: &str) -> io::Result<String> {
         )));
     }
 
-    Ok(ottla_wire::common::text::decode(&bytes).into_owned())
+    Ok(ottla_wire::common::text::decode(&bytes)?.into_owned())
 }

@@ -3,10 +3,10 @@
 //! As in Java, lines end with LF, CR or CRLF, and an unterminated last line is not emitted.
 
 use ottla_connect_api::{ConnectError, Result};
+use ottla_wire::common::text::bytes_without_mark;
 
 /// Sixteen times what a broker accepts by default.
 const MAX_LINE_BYTES: usize = 16 << 20;
-const UTF8_BOM: &[u8] = b"\xef\xbb\xbf";
 
 #[derive(Default)]
 pub(crate) struct Lines {
@@ -79,7 +79,7 @@ impl Lines {
 
         let line = &rest[..length];
         let line = if self.position == 0 {
-            line.strip_prefix(UTF8_BOM).unwrap_or(line)
+            bytes_without_mark(line)
         } else {
             line
         };

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use ottla_schema::avro::scan_names;
 use ottla_schema::protobuf::outline::all_messages;
 use ottla_schema::{Dependency, Schema, SchemaType, Strictness, protobuf};
+use ottla_wire::common::text::without_mark;
 use serde_json::Value;
 
 use crate::fields::{Fields, array_or_empty, invalid_field};
@@ -25,7 +26,7 @@ struct Upload<'a> {
 
 /// Parses `{text, message, imports: [{name, text}]}`. Returns `None` if there is no text.
 pub(crate) fn read_schema_file(file: &Value) -> Result<Option<SchemaFile>> {
-    let Some(text) = file.maybe_text("text")?.map(without_byte_order_mark) else {
+    let Some(text) = file.maybe_text("text")?.map(without_mark) else {
         return Ok(None);
     };
     let is_avro = text.trim_start().starts_with(['{', '[', '"']);
@@ -53,12 +54,8 @@ pub(crate) fn read_schema_file(file: &Value) -> Result<Option<SchemaFile>> {
     Ok(Some((schema, message)))
 }
 
-fn without_byte_order_mark(text: &str) -> &str {
-    text.trim_start_matches('\u{feff}')
-}
-
 fn read_upload(import: &Value, is_avro: bool) -> Result<Upload<'_>> {
-    let text = without_byte_order_mark(import.text("text")?);
+    let text = without_mark(import.text("text")?);
     let names = if is_avro {
         scan_names(text).defined
     } else {

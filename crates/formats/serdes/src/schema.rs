@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use ottla_schema::{CodecOptions, SchemaType, protobuf};
+use ottla_wire::common::text::without_mark;
 use prost_reflect::{FileDescriptor, MessageDescriptor};
 
 use crate::entities::References;
@@ -76,11 +77,7 @@ impl Schema {
     fn parse(schema_type: SchemaType, text: &str) -> Result<Schema> {
         // Strip the byte order mark, which `include_str!` preserves.
         Ok(Schema {
-            local: LocalSchema::new(
-                schema_type,
-                text.trim_start_matches('\u{feff}'),
-                References::default(),
-            )?,
+            local: LocalSchema::new(schema_type, without_mark(text), References::default())?,
             message: None,
         })
     }

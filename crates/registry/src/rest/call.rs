@@ -4,6 +4,7 @@ use bytes::Bytes;
 use hyper::Uri;
 use ottla_schema::names;
 use ottla_service::caller::Caller;
+use ottla_wire::common::text::bytes_without_mark;
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
 
@@ -185,10 +186,7 @@ impl ApiRequest {
 
     /// Parses the body, after any byte order mark. An empty body or `null` is an error.
     pub(super) fn json(&self) -> Result<Value> {
-        let body = self
-            .body
-            .strip_prefix(b"\xef\xbb\xbf")
-            .unwrap_or(&self.body);
+        let body = bytes_without_mark(&self.body);
         match (!body.trim_ascii().is_empty()).then(|| serde_json::from_slice::<Value>(body)) {
             None | Some(Ok(Value::Null)) => Err(ApiError::new(
                 422,

@@ -20,7 +20,7 @@ pub(crate) const DEFAULT_PARTITIONS: i32 = 4;
 const FIRST_REFERENCE_ID: i32 = 1_000_001;
 const MAX_FILE_BYTES: u64 = 256 << 20;
 
-/// Reads a text file, detecting its encoding.
+/// Reads a text file in UTF-8, or with a byte order mark.
 pub(crate) fn read_text(file: &Path) -> Result<String, String> {
     let mut bytes = Vec::new();
     std::fs::File::open(file)
@@ -29,7 +29,8 @@ pub(crate) fn read_text(file: &Path) -> Result<String, String> {
     if bytes.len() as u64 > MAX_FILE_BYTES {
         return Err(format!("it has more than {} MiB", MAX_FILE_BYTES >> 20));
     }
-    Ok(ottla_wire::common::text::decode(&bytes).into_owned())
+    let text = ottla_wire::common::text::decode(&bytes).map_err(|error| error.to_string())?;
+    Ok(text.into_owned())
 }
 
 pub(crate) struct PresetSchema {

@@ -36,7 +36,6 @@ use ottla_cli::args::{self, Options};
 use ottla_cli::exit::{Exit, Usage};
 use ottla_cli::help::{help, version};
 use ottla_cli::session::{Session, runtime};
-use ottla_wire::common::text;
 
 use self::backend::Backend;
 use self::options::Action;
@@ -111,14 +110,14 @@ fn run_shell(
             return Err(Usage::new("give either statements or --file").into());
         }
         (Some(statements), _) => Some(statements.to_owned()),
-        (None, Some(path)) => Some(script::read(path)?),
+        (None, Some(path)) => Some(script::read(path, session.encoding())?),
         (None, None) if session.terminals.stdin && !options.has("file") => None,
         (None, None) => {
             let mut bytes = Vec::new();
             std::io::stdin()
                 .read_to_end(&mut bytes)
                 .context("cannot read standard input")?;
-            Some(text::decode(&bytes).into_owned())
+            Some(session.encoding().decode(&bytes)?.into_owned())
         }
     };
 

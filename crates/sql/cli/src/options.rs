@@ -9,6 +9,7 @@ use ottla_record_tools::formats::PartFormat;
 const STATEMENT_FLAGS: &[&str] = &[
     "execute",
     "file",
+    "encoding",
     "define",
     "keep-case",
     "query-row-limit",
@@ -78,6 +79,7 @@ pub fn command() -> Command {
         .args([
             value("execute", "TEXT", "Run these statements and exit").short('e'),
             file("file", "Run the statements in a file and exit").short('f'),
+            args::encoding("scripts"),
             value(
                 "define",
                 "NAME=VALUE",

@@ -2,7 +2,7 @@
 
 use anyhow::Context;
 use ottla_sql_language::lexer::{TokenKind, tokens};
-use ottla_wire::common::text;
+use ottla_wire::common::text::Encoding;
 
 /// The shell commands and their help texts.
 pub(crate) const COMMANDS: [(&str, &str); 10] = [
@@ -41,11 +41,10 @@ pub(crate) enum Step<'a> {
     Statement { text: &'a str, is_terminated: bool },
 }
 
-pub(crate) fn read(path: &str) -> anyhow::Result<String> {
-    Ok(
-        text::decode(&std::fs::read(path).with_context(|| format!("cannot read {path}"))?)
-            .into_owned(),
-    )
+pub(crate) fn read(path: &str, encoding: Encoding) -> anyhow::Result<String> {
+    let bytes = std::fs::read(path).with_context(|| format!("cannot read {path}"))?;
+    let text = encoding.decode(&bytes).with_context(|| path.to_owned())?;
+    Ok(text.into_owned())
 }
 
 /// Returns the steps, each with the number of its first line.

@@ -414,7 +414,7 @@ impl<'a> Shell<'a> {
                 .into());
             }
             ("RUN SCRIPT", [_, ..]) => {
-                let text = script::read(operand)?;
+                let text = script::read(operand, screen.session.encoding())?;
                 self.nesting += 1;
                 let exit = Box::pin(self.run(backend, &text, Some(operand))).await;
                 self.nesting -= 1;

@@ -10,7 +10,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use hyper::Uri;
 use hyper::header::HeaderValue;
-use ottla_security::text_file::read_text;
+use ottla_security::text_file::read_properties_text;
 use ottla_security::tls::ClientTls;
 use ottla_service::browsers::AllowedHosts;
 use ottla_service::http_server::{Limits, Options};
@@ -448,8 +448,9 @@ fn read_connect_config(
             let file = keys
                 .text(FILE)
                 .with_context(|| format!("{SOURCE} is FILE, but {FILE} is not set"))?;
-            let entries =
-                properties::parse(&read_text(Path::new(&file)).map_err(anyhow::Error::msg)?)?;
+            let entries = properties::parse(
+                &read_properties_text(Path::new(&file)).map_err(anyhow::Error::msg)?,
+            )?;
             let both = entries.get("username").zip(entries.get("password"));
             Some(
                 both.map(|(user, password)| format!("{user}:{password}"))

@@ -1,6 +1,6 @@
 //! Reads the JSON input files of tools, such as offsets to delete or a reassignment plan.
 //!
-//! Any encoding and line ending works, field names are case-insensitive, and numbers may be quoted.
+//! Any line ending works, field names are case-insensitive, and numbers may be quoted.
 //! An invalid value or duplicate field rejects the file, with its location in the error. With
 //! `KAFKA_CLI_COMPAT`, parsing and error messages match Kafka's tools.
 //! Source: `org.apache.kafka.server.util.Json`, `JsonValue`, `DecodeJson`.
@@ -11,7 +11,8 @@ use std::str::FromStr;
 use ottla_cli::exit::{Failure, excerpt};
 use ottla_cli::java_json;
 use ottla_cli::json_fields::reject_duplicate_keys;
-use ottla_wire::common::{suggest, text, topic_name};
+use ottla_wire::common::text::Encoding;
+use ottla_wire::common::{suggest, topic_name};
 use serde_json::Value;
 
 /// A JSON value with its location in the file.
@@ -26,27 +27,36 @@ pub(crate) struct Node<'a> {
 
 /// Reads a JSON file. With `is_compat`, anything after the first value is ignored, and errors have
 /// Kafka's wording.
-pub(crate) fn read(path: &str, is_compat: bool) -> Result<Value, Failure> {
+pub(crate) fn read(path: &str, is_compat: bool, encoding: Encoding) -> Result<Value, Failure> {
     let bytes = std::fs::read(path).map_err(|error| match is_compat {
         true => Failure::new(format!("Unable to read file {path}")),
         false => Failure::new(format!("cannot read {path}: {error}")),
     })?;
+    let decoded = encoding.decode(&bytes).map_err(|error| error.in_file(path));
     if is_compat {
-        let text = String::from_utf8_lossy(&bytes);
+        let text = if encoding.is_utf8() {
+            String::from_utf8_lossy(&bytes)
+        } else {
+            decoded?
+        };
         let first = serde_json::Deserializer::from_str(&text).into_iter().next();
         return first
             .and_then(Result::ok)
             .ok_or_else(|| Failure::new(NOT_JSON_MESSAGE));
     }
-    parse(&text::decode(&bytes)).map_err(|failure| Failure {
+    parse(&decoded?).map_err(|failure| Failure {
         message: format!("{path}: {}", failure.message),
         ..failure
     })
 }
 
 /// Like [`read`], but invalid JSON gets Jackson's error message, as in some of Kafka's tools.
-pub(crate) fn read_with_jackson_errors(path: &str, is_compat: bool) -> Result<Value, Failure> {
-    read(path, is_compat).map_err(|failure| match std::fs::read_to_string(path) {
+pub(crate) fn read_with_jackson_errors(
+    path: &str,
+    is_compat: bool,
+    encoding: Encoding,
+) -> Result<Value, Failure> {
+    read(path, is_compat, encoding).map_err(|failure| match std::fs::read_to_string(path) {
         Ok(text) if is_compat && failure.message == NOT_JSON_MESSAGE => {
             Failure::new(jackson_error_message(&text))
         }
@@ -363,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn accepts_all_encodings_and_line_endings() {
+    fn accepts_byte_order_marks_and_all_line_endings() {
         let dir = tempfile::tempdir().unwrap();
         let text = "{\"a\":\r\n1}\r\n";
         let utf16 = |to_bytes: fn(u16) -> [u8; 2]| {
@@ -383,20 +393,22 @@ mod tests {
             let path = dir.path().join("f.json");
             std::fs::write(&path, &bytes).unwrap();
             assert_eq!(
-                read(path.to_str().unwrap(), false),
+                read(path.to_str().unwrap(), false, Encoding::default()),
                 Ok(serde_json::json!({"a": 1})),
                 "{bytes:x?}"
             );
         }
 
         assert!(
-            read("none.json", false)
+            read("none.json", false, Encoding::default())
                 .unwrap_err()
                 .message
                 .starts_with("cannot read none.json: No such file")
         );
         assert_eq!(
-            read("none.json", true).unwrap_err().message,
+            read("none.json", true, Encoding::default())
+                .unwrap_err()
+                .message,
             "Unable to read file none.json"
         );
     }

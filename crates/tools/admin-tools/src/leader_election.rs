@@ -19,6 +19,7 @@ use ottla_cli::{connect, java_exception};
 use ottla_client_core::ClientError;
 use ottla_client_core::admin::{Admin, ElectionType, TopicPartitionInfo};
 use ottla_wire::common::suggest;
+use ottla_wire::common::text::Encoding;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::json;
@@ -69,6 +70,7 @@ fn command() -> Command {
             "Read the partitions from a JSON file. Format: {\"partitions\": [{\"topic\": \
              \"orders\", \"partition\": 1}]}",
         ),
+        args::encoding("the JSON file"),
         flag("dry-run", "Preview the changes without applying them"),
     ])
     .after_help(
@@ -240,6 +242,7 @@ fn scope(session: &Session, options: &Options) -> anyhow::Result<PartitionScope>
         return Ok(PartitionScope::Partitions(read_partitions_file(
             path,
             session.compat(),
+            session.encoding(),
         )?));
     }
     let partition: Option<i32> = options.parsed("partition")?;
@@ -254,15 +257,22 @@ fn scope(session: &Session, options: &Options) -> anyhow::Result<PartitionScope>
 
 /// Reads the partitions from a JSON file. `is_compat` accepts only what Kafka's tool accepts, and
 /// uses its messages.
-fn read_partitions_file(path: &str, is_compat: bool) -> Result<BTreeSet<TopicPartition>, Failure> {
+fn read_partitions_file(
+    path: &str,
+    is_compat: bool,
+    encoding: Encoding,
+) -> Result<BTreeSet<TopicPartition>, Failure> {
     const ENTRY_KEYS: [&str; 2] = ["topic", "partition"];
 
     // Read the file again to tell an I/O error from invalid JSON.
-    let value = json_file::read(path, is_compat).map_err(|failure| match std::fs::read(path) {
-        Ok(_) if is_compat => Failure::new("Replica election data is empty"),
-        Ok(_) => failure,
-        Err(error) => Failure::new(format!("cannot read {path}: {error}")),
-    })?;
+    let value =
+        json_file::read(path, is_compat, encoding).map_err(|failure| {
+            match std::fs::read(path) {
+                Ok(_) if is_compat => Failure::new("Replica election data is empty"),
+                Ok(_) => failure,
+                Err(error) => Failure::new(format!("cannot read {path}: {error}")),
+            }
+        })?;
     let root = Node::root(&value, path, is_compat);
     let missing = || {
         root.refuse(
@@ -657,7 +667,7 @@ mod tests {
         let mut file = tempfile::NamedTempFile::new().expect("a file");
         file.write_all(content).expect("written");
         let path = file.path().display().to_string();
-        read_partitions_file(&path, kafkas_way)
+        read_partitions_file(&path, kafkas_way, Encoding::default())
             .map(|partitions| join_partitions(&partitions))
             .map_err(|failure| failure.to_string().replace(&path, "FILE"))
     }

@@ -40,6 +40,7 @@ use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint};
 
 use super::exit::Usage;
 use super::secret_text::is_secret;
+use ottla_wire::common::text::Encoding;
 use rewrite::{RewrittenArgs, rewrite};
 
 pub use commands::{Commands, ToolCommand};
@@ -86,6 +87,22 @@ pub fn values(name: &'static str, value_name: &'static str, help: &'static str) 
 /// Defines a flag that takes the name of a file.
 pub fn file(name: &'static str, help: &'static str) -> Arg {
     value(name, "FILE", help).value_hint(ValueHint::FilePath)
+}
+
+/// Defines `--encoding` for the inputs that `of` names. The session keeps its value.
+pub fn encoding(of: &str) -> Arg {
+    let check = |label: &str| label.parse::<Encoding>().map(|_| label.to_owned());
+
+    // The default also tells `Options::encoding` that the command has this flag.
+    value("encoding", "ENCODING", "")
+        .value_parser(check)
+        .default_value("UTF-8")
+        .hide_default_value(true)
+        .help(format!("Text encoding of {of}"))
+        .long_help(format!(
+            "Text encoding of {of}, such as windows-1252 or shift_jis. A byte order mark takes \
+             precedence [default: UTF-8]"
+        ))
 }
 
 /// The maximum width of help text, because longer lines are hard to read.
@@ -488,6 +505,13 @@ impl Options {
     /// Returns the value of `--profile`, which only tools that connect to a cluster have.
     pub fn profile(&self) -> Option<&str> {
         self.last_if_defined("profile")
+    }
+
+    /// Returns the value of `--encoding`, which only commands that read text files have.
+    pub fn encoding(&self) -> Encoding {
+        self.last_if_defined("encoding")
+            .and_then(|label| label.parse().ok())
+            .unwrap_or_default()
     }
 
     /// Returns the last value of a flag, or `None` if this tool does not define the flag.

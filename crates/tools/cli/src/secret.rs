@@ -16,7 +16,7 @@ pub fn from_file(path: &str) -> anyhow::Result<String> {
         path: path.to_owned(),
         source,
     })?;
-    let content = text::decode(&bytes);
+    let content = text::decode(&bytes).with_context(|| path.to_owned())?;
     let mut lines = text::lines(&content).filter(|line| !line.is_empty());
     match (lines.next(), lines.next()) {
         (Some(password), None) => Ok(password.to_owned()),

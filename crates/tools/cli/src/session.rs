@@ -22,6 +22,7 @@ use ottla_client_core::{
     UnreachableListeners, reachability,
 };
 use ottla_security::tls::READABLE_KEY_WARNING;
+use ottla_wire::common::text::Encoding;
 use ottla_wire::common::{escape, loggers, retries};
 use parking_lot::Mutex;
 use tracing_subscriber::filter::{EnvFilter, Targets};
@@ -73,6 +74,7 @@ pub struct Session {
     yes: bool,
     /// The `--timeout` value, if given.
     wait_limit: Option<Duration>,
+    encoding: Encoding,
     requested_profile: Option<String>,
     /// The mappings of `--connect-to`, separated by commas.
     pub(crate) connect_to: Option<String>,
@@ -164,6 +166,7 @@ impl Session {
             quiet: false,
             yes: false,
             wait_limit: None,
+            encoding: Encoding::default(),
             requested_profile: None,
             connect_to: None,
             target_connect_to: None,
@@ -286,6 +289,7 @@ impl Session {
         self.has_advised = !options.occurrences(&["explain"]).is_empty();
         self.name_resources(options);
         self.typed_flags = TypedFlags::read(options);
+        self.encoding = options.encoding();
         self.requested_profile = options.profile().map(str::to_owned);
         self.connect_to = options.mappings(advertised::FLAG);
         self.target_connect_to = options.mappings(advertised::TARGET_FLAG);
@@ -304,6 +308,12 @@ impl Session {
 
     pub fn wait_limit(&self) -> Option<Duration> {
         self.wait_limit
+    }
+
+    /// Returns the encoding of input files. Its errors recommend `--encoding` only if the command
+    /// has that flag.
+    pub fn encoding(&self) -> Encoding {
+        self.encoding
     }
 
     /// Returns the `--profile` value.

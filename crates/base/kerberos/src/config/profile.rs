@@ -66,7 +66,9 @@ impl Profile {
         self.files.push(path.to_owned());
         if !path.is_dir() {
             let bytes = read_file(path, MAX_FILE_BYTES).map_err(unreadable)?;
-            return self.parse(&text::decode(&bytes), &path.display().to_string(), depth);
+            // Other programs share this file, and accept any bytes in its comments.
+            let content = text::decode_lossy(&bytes);
+            return self.parse(&content, &path.display().to_string(), depth);
         }
 
         let entries = path.read_dir().map_err(unreadable)?.flatten();

@@ -282,7 +282,7 @@ impl Directory {
         let folder = self.server_folder();
         let properties = fs::read(folder.join("server.properties")).unwrap_or_default();
         let crl_unused = (!revoked.is_empty()
-            && !text::decode(&properties).contains("ssl.crl.location"))
+            && !text::decode_lossy(&properties).contains("ssl.crl.location"))
         .then(|| {
             format!(
                 "your server.properties lacks ssl.crl.location={0}/crl.pem: add it, and restart \
@@ -419,7 +419,7 @@ impl Directory {
         let old_properties = fs::read(self.server_folder().join("server.properties"));
         let may_be_cluster = request.hosts.len() >= 3
             || old_properties.as_ref().is_ok_and(|old_properties| {
-                text::decode(old_properties).contains(files::CLUSTER_REPLICAS)
+                text::decode_lossy(old_properties).contains(files::CLUSTER_REPLICAS)
             });
         self.has_edited_properties = old_properties
             .is_ok_and(|old_properties| Some(hash(&old_properties)) != self.state.properties_hash);
@@ -475,9 +475,10 @@ fn validate_path(path: &Path) -> Result<PathBuf, CertificatesError> {
 fn read_state(path: &Path) -> Result<Option<State>, CertificatesError> {
     let file = path.join(STATE_FILE);
     if file.exists() {
-        let state = State::from_json(&text::decode(
-            &fs::read(&file).map_err(io_error("read", &file))?,
-        ));
+        let bytes = fs::read(&file).map_err(io_error("read", &file))?;
+        let state = text::decode(&bytes)
+            .ok()
+            .and_then(|json| State::from_json(&json));
         return state.map(Some).ok_or_else(|| {
             CertificatesError(format!(
                 "{} is malformed: restore it, or choose a new directory",

@@ -213,15 +213,16 @@ async fn execute(words: &[String], limit: Duration) -> Result<Secret, String> {
     let ended = timeout(limit, work)
         .await
         .unwrap_or_else(|_| Err(format!("did not finish within {} ms", limit.as_millis())));
-    let output = text::decode(&output);
     let Err(problem) = ended else {
-        return Ok(Secret::new(output));
+        return text::decode(&output)
+            .map(Secret::new)
+            .map_err(|_| format!("{} did not print UTF-8 text", program_name(words)));
     };
 
     // Ignore errors, since the program may have already exited.
     let _ = child.kill().await;
-    let said =
-        last_line(&text::decode(&errors), &output, words).map(|line| format!(": {}", quote(&line)));
+    let [errors, output] = [&errors, &output].map(|bytes| text::decode_lossy(bytes));
+    let said = last_line(&errors, &output, words).map(|line| format!(": {}", quote(&line)));
     Err(format!(
         "{} {problem}{}",
         program_name(words),

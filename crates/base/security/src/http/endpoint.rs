@@ -141,7 +141,7 @@ impl Endpoint {
         })?;
         Ok((
             response.status(),
-            text::decode(response.body()).into_owned(),
+            text::decode_lossy(response.body()).into_owned(),
         ))
     }
 

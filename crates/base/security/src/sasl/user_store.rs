@@ -82,7 +82,7 @@ impl UserStore {
             return Ok(Some(store));
         };
 
-        let text = text_file::read_text(Path::new(path))
+        let text = text_file::read_properties_text(Path::new(path))
             .map_err(|problem| settings.error(INITIAL_USERS_FILE, problem))?;
         let invalid = || {
             settings.error(

@@ -14,7 +14,7 @@ use crate::x509::certificate::Certificate;
 /// Returns the label and the body of each block, both without white space.
 fn blocks(bytes: &[u8]) -> Result<Vec<(String, String)>, StoreError> {
     // In an environment variable, line breaks often remain escaped.
-    let text: String = text::decode(bytes)
+    let text: String = text::decode_lossy(bytes)
         .replace("\\n", "")
         .replace("\\r", "")
         .split_whitespace()

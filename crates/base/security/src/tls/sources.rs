@@ -459,7 +459,7 @@ fn read_directory(path: &Path) -> io::Result<Vec<u8>> {
     files.sort();
     files
         .iter()
-        .map(|file| Ok(text::decode(&read_file(file)?).into_owned()))
+        .map(|file| Ok(text::decode_lossy(&read_file(file)?).into_owned()))
         .collect::<io::Result<String>>()
         .map(String::into_bytes)
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 use anyhow::{Context, anyhow, bail};
 use hyper::header::HeaderValue;
 use ottla_security::jaas::read_section as jaas_section;
-use ottla_security::text_file::read_text;
+use ottla_security::text_file::read_properties_text;
 
 use super::keys::Keys;
 use crate::http_server::Cors;
@@ -115,7 +115,7 @@ fn password_file(realm: Option<&str>, java_options: &str) -> anyhow::Result<Stri
 }
 
 fn read_users(file: &str) -> anyhow::Result<Users> {
-    let text = read_text(Path::new(file)).map_err(anyhow::Error::msg)?;
+    let text = read_properties_text(Path::new(file)).map_err(anyhow::Error::msg)?;
     Users::parse(&text).map_err(|problem| anyhow!("invalid password file {file}: {problem}"))
 }
 

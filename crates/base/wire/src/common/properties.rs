@@ -2,16 +2,17 @@
 //! and `!`; a `\` at the end of a line joins it with the next; the escapes `\t \n \r \f \uXXXX`; a
 //! line ends with `\n`, `\r\n` or `\r`. Source: `java.util.Properties.load`.
 //!
-//! [`read`] accepts UTF-8 or UTF-16, with or without a byte order mark. A line that is not valid
-//! UTF-8 is read as Latin-1, the only encoding that Java expects.
+//! [`read`] accepts UTF-8, and UTF-16 with a byte order mark. A line that is not valid UTF-8 is
+//! read as Latin-1, the only encoding that Java expects.
 //!
 //! Invariant: a later key replaces an earlier one of the same name, as in Java.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::io::Read;
 
-use super::text::{self, Utf8Reader};
+use encoding_rs::WINDOWS_1252;
+
+use super::text::{DecodeError, Encoding};
 
 /// Non-Kafka TLS and SASL properties (mostly librdkafka's), and whether each is a secret.
 pub const EXTRA_SECURITY_PROPERTIES: [(&str, bool); 12] = [
@@ -29,12 +30,13 @@ pub const EXTRA_SECURITY_PROPERTIES: [(&str, bool); 12] = [
     ("ssl.key.pem", true),
 ];
 
-/// A malformed escape.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("line {line}: malformed \\uXXXX escape; in a path, write / or two backslashes")]
-pub struct ParsePropertiesError {
-    /// The 1-based line number; for continued lines, the first line's.
-    pub line: usize,
+pub enum ParsePropertiesError {
+    /// `line` counts from 1; for continued lines, it is the first.
+    #[error("line {line}: malformed \\uXXXX escape; in a path, write / or two backslashes")]
+    Escape { line: usize },
+    #[error(transparent)]
+    Encoding(#[from] DecodeError),
 }
 
 /// A parsed properties file and its warnings.
@@ -52,11 +54,21 @@ pub fn parse(text: &str) -> Result<BTreeMap<String, String>, ParsePropertiesErro
 
 /// Parses the content of a file.
 pub fn read(bytes: &[u8]) -> Result<PropertiesFile, ParsePropertiesError> {
-    let mut utf8 = Vec::with_capacity(bytes.len());
-    Utf8Reader::new(bytes)
-        .read_to_end(&mut utf8)
-        .expect("memory can be read");
-    parse_lines(&utf8)
+    parse_lines(&convert(bytes)?)
+}
+
+/// Decodes the content of a file as [`read`] does, for a caller that needs its text.
+pub fn to_text(bytes: &[u8]) -> Result<String, DecodeError> {
+    Ok(lines(&convert(bytes)?)
+        .map(|line| decode(line).0 + "\n")
+        .collect())
+}
+
+/// Applies a byte order mark. UTF-16 without one is an error, or all its keys would be unknown.
+fn convert(bytes: &[u8]) -> Result<Cow<'_, [u8]>, DecodeError> {
+    let converted = Encoding::default().convert(bytes)?;
+    Encoding::default().reject_nul(&converted)?;
+    Ok(converted)
 }
 
 /// Returns whether `value` is in quotes. In a properties file they are a part of the value.
@@ -87,7 +99,7 @@ fn parse_lines(bytes: &[u8]) -> Result<PropertiesFile, ParsePropertiesError> {
         }
 
         let (key, written) = split(&logical);
-        let error = ParsePropertiesError { line };
+        let error = ParsePropertiesError::Escape { line };
         let key = unescape(key).ok_or_else(|| error.clone())?;
         let mut value = unescape(written).ok_or(error)?;
         if is_unterminated_pem(&value) {
@@ -185,7 +197,8 @@ fn decode(line: &[u8]) -> (Cow<'_, str>, bool) {
     let line = &line[blank..];
     match str::from_utf8(line) {
         Ok(text) => (text.into(), false),
-        Err(_) => (text::decode(line), true),
+        // The two differ only where Latin-1 has control characters.
+        Err(_) => (WINDOWS_1252.decode_without_bom_handling(line).0, true),
     }
 }
 
@@ -292,7 +305,10 @@ mod tests {
         assert_eq!(pairs("# x\n! y\n\na=b,\\\n   c"), single_pair("a", "b,c"));
         assert_eq!(pairs(r"a\=b=c\\d"), single_pair("a=b", r"c\d"));
         assert_eq!(pairs(r"k=\u00e9\ud83d\ude00\t"), single_pair("k", "é😀\t"));
-        assert_eq!(parse("x=1\nk=\\u12"), Err(ParsePropertiesError { line: 2 }));
+        assert_eq!(
+            parse("x=1\nk=\\u12"),
+            Err(ParsePropertiesError::Escape { line: 2 })
+        );
     }
 
     #[test]
@@ -332,7 +348,6 @@ mod tests {
                 "UTF-16, big end first",
                 utf16(b"\xfe\xff", u16::to_be_bytes),
             ),
-            ("UTF-16 without a mark", utf16(b"", u16::to_le_bytes)),
         ] {
             let file = read(&bytes).expect("well-formed");
             assert_eq!(
@@ -344,6 +359,9 @@ mod tests {
                 "{name}"
             );
         }
+
+        let unmarked = read(&utf16(b"", u16::to_le_bytes)).unwrap_err().to_string();
+        assert!(unmarked.starts_with("line 1 contains a NUL"), "{unmarked}");
     }
 
     #[test]
@@ -359,6 +377,7 @@ mod tests {
             file.warnings,
             ["line 3: group.id is not UTF-8 and was read as Latin-1; save the file as UTF-8"]
         );
+        assert_eq!(to_text(b"a=\xc3\xbc\r\nb=\xfc").unwrap(), "a=ü\nb=ü\n");
     }
 
     #[test]

@@ -1,95 +1,169 @@
-//! Decodes text files in common encodings: UTF-8 with or without a BOM, UTF-16 and Latin-1.
+//! Turns the bytes of a file or stream into UTF-8, through `encoding_rs`.
 //!
-//! [`decode`] takes a whole file, [`Utf8Reader`] a stream, and [`lines`] accepts every kind of line
-//! end. Latin-1 means Windows-1252 here, as in browsers: the two differ only where Latin-1 has
-//! control characters, which do not occur in text.
+//! A byte order mark selects the encoding. Without one, text is in the [`Encoding`] that the user
+//! has named, or else in UTF-8.
+//!
+//! Invariant: no encoding is guessed. Bytes that are invalid in theirs are an error with a line
+//! number, except in [`decode_lossy`].
 
 use std::borrow::Cow;
 use std::io::{self, Read};
+use std::str::FromStr;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Encoding {
-    /// UTF-8 or another ASCII superset, to be determined from the content.
-    Bytes,
-    Utf16LittleEndian,
-    Utf16BigEndian,
+use encoding_rs::{Decoder, DecoderResult, UTF_8};
+
+use super::errors::Failure;
+
+const MARK: &str = "\u{feff}";
+
+/// The encoding of text that has no byte order mark. The default is UTF-8, for a program in which
+/// users cannot name another.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Encoding {
+    /// The value of `--encoding`, or `None` if the program has no such flag.
+    flag: Option<&'static encoding_rs::Encoding>,
+}
+
+/// Parses the value of `--encoding`, which is a label of the WHATWG Encoding Standard.
+impl FromStr for Encoding {
+    type Err = &'static str;
+
+    fn from_str(label: &str) -> Result<Encoding, &'static str> {
+        let named = encoding_rs::Encoding::for_label_no_replacement(label.as_bytes())
+            .ok_or("unknown encoding; use a name such as windows-1252, shift_jis or utf-16le")?;
+        Ok(Encoding { flag: Some(named) })
+    }
 }
 
 impl Encoding {
-    /// Detects the encoding and BOM length. Returns `None` if more bytes are needed.
-    fn detect(start: &[u8], is_all: bool) -> Option<(Encoding, usize)> {
-        match start {
-            [0xef, 0xbb, 0xbf, ..] => Some((Encoding::Bytes, 3)),
-            [0xff, 0xfe, ..] => Some((Encoding::Utf16LittleEndian, 2)),
-            [0xfe, 0xff, ..] => Some((Encoding::Utf16BigEndian, 2)),
-            // Text contains no NUL, so this is the high byte of a UTF-16 unit.
-            [1..=0xff, 0, ..] => Some((Encoding::Utf16LittleEndian, 0)),
-            [0, 1..=0xff, ..] => Some((Encoding::Utf16BigEndian, 0)),
-            [] | [0xef | 0xfe | 0xff | 0] | [0xef, 0xbb] if !is_all => None,
-            _ => Some((Encoding::Bytes, 0)),
-        }
+    pub fn is_utf8(self) -> bool {
+        self.flag.is_none_or(|named| named == UTF_8)
     }
 
-    /// Decodes and drains UTF-16 from `bytes`, leaving a partial character unless `is_at_end`.
-    fn take_utf16(self, bytes: &mut Vec<u8>, is_at_end: bool) -> String {
-        let unit = |pair: &[u8; 2]| match self {
-            Encoding::Utf16BigEndian => u16::from_be_bytes(*pair),
-            _ => u16::from_le_bytes(*pair),
+    /// Decodes a whole text file.
+    pub fn decode(self, bytes: &[u8]) -> Result<Cow<'_, str>, DecodeError> {
+        let utf8 = self.convert(bytes)?;
+        self.reject_nul(&utf8)?;
+
+        Ok(match utf8 {
+            Cow::Borrowed(utf8) => self.validate(utf8, 1)?.into(),
+            Cow::Owned(utf8) => self.validate(&utf8, 1)?.to_owned().into(),
+        })
+    }
+
+    /// Converts a whole input to UTF-8 without a mark. Input that is UTF-8 already, or has neither
+    /// a mark nor a named encoding, is not validated, so it may be binary.
+    pub fn convert(self, bytes: &[u8]) -> Result<Cow<'_, [u8]>, DecodeError> {
+        let (decoder, content) = self.decoder_for(bytes);
+        let Some(mut decoder) = decoder else {
+            return Ok(content.into());
         };
-        let (pairs, _) = bytes.as_chunks();
-        let mut units: Vec<u16> = pairs.iter().map(unit).collect();
 
-        // Leave a trailing high surrogate until its pair arrives.
-        if !is_at_end
-            && units
-                .last()
-                .is_some_and(|last| (0xd800..0xdc00).contains(last))
-        {
-            units.pop();
+        let (utf8, is_valid) = transcode(&mut decoder, content, true);
+        if !is_valid {
+            return Err(self.error(Position::on(1).after(&utf8), Some(decoder.encoding())));
         }
+        Ok(utf8.into())
+    }
 
-        let cut_off = is_at_end && bytes.len() % 2 == 1;
-        bytes.drain(
-            ..if is_at_end {
-                bytes.len()
-            } else {
-                units.len() * 2
-            },
-        );
-        let mut text: String = char::decode_utf16(units)
-            .map(|character| character.unwrap_or(char::REPLACEMENT_CHARACTER))
-            .collect();
-        if cut_off {
-            text.push(char::REPLACEMENT_CHARACTER);
+    /// Like [`Encoding::convert`], for a stream.
+    pub fn reader<R: Read>(self, input: R) -> Utf8Reader<R> {
+        Utf8Reader {
+            input,
+            encoding: self,
+            state: State::Start(Vec::new()),
+            ready: io::Cursor::default(),
+            position: Position::on(1),
         }
+    }
 
-        text
+    /// Checks that a converted part of an input, which begins on `first_line`, is UTF-8.
+    pub fn validate(self, part: &[u8], first_line: u64) -> Result<&str, DecodeError> {
+        str::from_utf8(part).map_err(|error| {
+            let position = Position::on(first_line).after(&part[..error.valid_up_to()]);
+            self.error(position, Some(UTF_8))
+        })
+    }
+
+    /// Rejects a NUL, which no text file has. Binary files and UTF-16 can pass for UTF-8 otherwise.
+    pub(super) fn reject_nul(self, utf8: &[u8]) -> Result<(), DecodeError> {
+        match utf8.iter().position(|byte| *byte == 0) {
+            Some(at) => Err(self.error(Position::on(1).after(&utf8[..at]), None)),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns the decoder for an input, which UTF-8 does not need, and its start without the mark.
+    fn decoder_for(self, start: &[u8]) -> (Option<Decoder>, &[u8]) {
+        let unmarked = (self.flag.unwrap_or(UTF_8), 0);
+        let (encoding, mark_bytes) = encoding_rs::Encoding::for_bom(start).unwrap_or(unmarked);
+
+        let decoder = (encoding != UTF_8).then(|| encoding.new_decoder_without_bom_handling());
+        (decoder, &start[mark_bytes..])
+    }
+
+    /// `invalid_in` is the encoding that the bytes violate, or `None` for a NUL.
+    fn error(
+        self,
+        position: Position,
+        invalid_in: Option<&'static encoding_rs::Encoding>,
+    ) -> DecodeError {
+        let line = position.line;
+        let cause = match invalid_in {
+            Some(encoding) => format!("is not {}", encoding.name()),
+            None => "contains a NUL, so it is binary or in another encoding".to_owned(),
+        };
+        let advice = match self.flag {
+            None => "",
+            Some(_) => ", or name its encoding with --encoding",
+        };
+        DecodeError(format!(
+            "line {line} {cause}; save the file as UTF-8{advice}"
+        ))
     }
 }
 
-/// Decodes a whole file, or any part of a text that is known not to be UTF-16.
-pub fn decode(bytes: &[u8]) -> Cow<'_, str> {
-    let (encoding, mark) = Encoding::detect(bytes, true).unwrap_or((Encoding::Bytes, 0));
-    let bytes = &bytes[mark..];
-    match encoding {
-        Encoding::Bytes => match std::str::from_utf8(bytes) {
-            Ok(text) => Cow::Borrowed(text),
-            Err(_) => Cow::Owned(bytes.iter().map(|&byte| windows_1252(byte)).collect()),
-        },
-        _ => Cow::Owned(encoding.take_utf16(&mut bytes.to_vec(), true)),
+/// Input that is not text in its encoding. The message names the line and the next step.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct DecodeError(String);
+
+impl DecodeError {
+    pub fn in_file(self, path: &str) -> Failure {
+        Failure::new(format!("{path}: {self}"))
     }
 }
 
-fn windows_1252(byte: u8) -> char {
-    const FROM_0X80: [char; 32] = [
-        '€', '\u{81}', '‚', 'ƒ', '„', '…', '†', '‡', 'ˆ', '‰', 'Š', '‹', 'Œ', '\u{8d}', 'Ž',
-        '\u{8f}', '\u{90}', '‘', '’', '“', '”', '•', '–', '—', '˜', '™', 'š', '›', 'œ', '\u{9d}',
-        'ž', 'Ÿ',
-    ];
-    match byte {
-        0x80..=0x9f => FROM_0X80[usize::from(byte - 0x80)],
-        _ => char::from(byte),
+impl From<DecodeError> for io::Error {
+    fn from(error: DecodeError) -> io::Error {
+        io::Error::new(io::ErrorKind::InvalidData, error)
     }
+}
+
+/// Decodes a whole text file in a program that has no `--encoding`.
+pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, DecodeError> {
+    Encoding::default().decode(bytes)
+}
+
+/// Like [`decode`], but invalid bytes become U+FFFD. For text that is only searched or shown.
+pub fn decode_lossy(bytes: &[u8]) -> Cow<'_, str> {
+    UTF_8.decode(bytes).0
+}
+
+/// Removes the byte order mark of text that something else has decoded.
+#[inline]
+pub fn without_mark(text: &str) -> &str {
+    text.strip_prefix(MARK).unwrap_or(text)
+}
+
+/// Like [`without_mark`], for bytes that are meant to be UTF-8.
+pub fn bytes_without_mark(bytes: &[u8]) -> &[u8] {
+    bytes.strip_prefix(MARK.as_bytes()).unwrap_or(bytes)
+}
+
+/// Returns whether the bytes start with the byte order mark of UTF-8 or UTF-16.
+pub fn has_mark(bytes: &[u8]) -> bool {
+    encoding_rs::Encoding::for_bom(bytes).is_some()
 }
 
 /// Returns the lines of a text without their ends, which may be `\n`, `\r\n` or a lone `\r`.
@@ -109,38 +183,93 @@ pub fn lines(text: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-/// Removes the byte order mark of a text stream and converts UTF-16 to UTF-8. Bytes of other
-/// encodings pass unchanged, so a caller that accepts Latin-1 too calls [`decode`] for each line.
-///
-/// Reads never block on unneeded bytes, so terminal and pipe input is available immediately.
-pub struct Utf8Reader<R> {
-    input: R,
-    /// `None` until the first bytes have arrived.
-    encoding: Option<Encoding>,
-    /// Whether input without a byte order mark passes unchanged, even if it looks like UTF-16.
-    needs_mark: bool,
-    /// Bytes that were read but not converted yet.
-    raw: Vec<u8>,
-    /// Text that was converted but not returned yet.
-    ready: io::Cursor<Vec<u8>>,
+/// Returns the UTF-8 of the bytes before the first invalid one, and whether all were valid.
+fn transcode(decoder: &mut Decoder, bytes: &[u8], is_last: bool) -> (Vec<u8>, bool) {
+    let capacity = decoder.max_utf8_buffer_length_without_replacement(bytes.len());
+    let mut text = String::with_capacity(capacity.unwrap_or_default());
+
+    let (result, _) = decoder.decode_to_string_without_replacement(bytes, &mut text, is_last);
+    (text.into_bytes(), result == DecoderResult::InputEmpty)
 }
 
-impl<R: Read> Utf8Reader<R> {
-    pub fn new(input: R) -> Utf8Reader<R> {
-        Utf8Reader {
-            input,
-            encoding: None,
-            needs_mark: false,
-            raw: Vec::new(),
-            ready: io::Cursor::default(),
+/// A line number, counted as [`lines`] does.
+#[derive(Clone, Copy)]
+struct Position {
+    line: u64,
+    is_after_return: bool,
+}
+
+impl Position {
+    fn on(line: u64) -> Position {
+        Position {
+            line,
+            is_after_return: false,
         }
     }
 
-    /// Returns a reader for input that may be binary, where only a byte order mark proves text.
-    pub fn by_mark(input: R) -> Utf8Reader<R> {
-        Utf8Reader {
-            needs_mark: true,
-            ..Utf8Reader::new(input)
+    fn after(mut self, utf8: &[u8]) -> Position {
+        for &byte in utf8 {
+            self.line += u64::from(byte == b'\r' || (byte == b'\n' && !self.is_after_return));
+            self.is_after_return = byte == b'\r';
+        }
+        self
+    }
+}
+
+/// Converts a stream as it arrives. The text before an invalid byte is returned before the error.
+///
+/// `encoding_rs_io` does not fit: it holds back a line of fewer than three bytes until more arrive,
+/// and replaces invalid bytes without an error.
+pub struct Utf8Reader<R> {
+    input: R,
+    encoding: Encoding,
+    state: State,
+    /// Bytes that were converted but not returned yet.
+    ready: io::Cursor<Vec<u8>>,
+    /// The end of the transcoded text.
+    position: Position,
+}
+
+enum State {
+    /// The bytes so far, which may be the start of a mark.
+    Start(Vec<u8>),
+    Unchanged,
+    Transcoding(Decoder),
+    Ended(Result<(), DecodeError>),
+}
+
+impl<R> Utf8Reader<R> {
+    /// Converts the bytes of one read into `ready`.
+    fn accept(&mut self, bytes: &[u8], is_last: bool) {
+        match &mut self.state {
+            State::Start(start) => {
+                start.extend_from_slice(bytes);
+                if !is_last && matches!(start[..], [0xef | 0xfe | 0xff] | [0xef, 0xbb]) {
+                    return;
+                }
+
+                let start = std::mem::take(start);
+                let (decoder, content) = self.encoding.decoder_for(&start);
+                self.state = decoder.map_or(State::Unchanged, State::Transcoding);
+                return self.accept(content, is_last);
+            }
+            State::Transcoding(decoder) => {
+                let (utf8, is_valid) = transcode(decoder, bytes, is_last);
+                self.position = self.position.after(&utf8);
+                self.ready = io::Cursor::new(utf8);
+
+                if !is_valid {
+                    let error = self.encoding.error(self.position, Some(decoder.encoding()));
+                    self.state = State::Ended(Err(error));
+                    return;
+                }
+            }
+            State::Unchanged | State::Ended(_) => self.ready = io::Cursor::new(bytes.to_vec()),
+        }
+
+        // A terminal reports its end only once, so it must not be read again.
+        if is_last {
+            self.state = State::Ended(Ok(()));
         }
     }
 }
@@ -152,35 +281,14 @@ impl<R: Read> Read for Utf8Reader<R> {
             if count > 0 || buffer.is_empty() {
                 return Ok(count);
             }
-            if self.encoding == Some(Encoding::Bytes) {
-                return self.input.read(buffer);
-            }
 
-            let start = self.raw.len();
-            self.raw.resize(start + buffer.len(), 0);
-            let read = self.input.read(&mut self.raw[start..]);
-            self.raw.truncate(start + *read.as_ref().unwrap_or(&0));
-
-            let is_at_end = read? == 0;
-            if self.encoding.is_none()
-                && let Some((encoding, mark)) = Encoding::detect(&self.raw, is_at_end)
-            {
-                self.raw.drain(..mark);
-                let is_unproven = self.needs_mark && mark == 0;
-                self.encoding = Some(if is_unproven {
-                    Encoding::Bytes
-                } else {
-                    encoding
-                });
-            }
-
-            self.ready = io::Cursor::new(match self.encoding {
-                None => continue,
-                Some(Encoding::Bytes) => std::mem::take(&mut self.raw),
-                Some(encoding) => encoding.take_utf16(&mut self.raw, is_at_end).into_bytes(),
-            });
-            if is_at_end && self.ready.get_ref().is_empty() {
-                return Ok(0);
+            match &self.state {
+                State::Unchanged => return self.input.read(buffer),
+                State::Ended(result) => return Ok(result.clone().map(|()| 0)?),
+                State::Start(_) | State::Transcoding(_) => {
+                    let count = self.input.read(buffer)?;
+                    self.accept(&buffer[..count], count == 0);
+                }
             }
         }
     }
@@ -192,38 +300,21 @@ mod tests {
 
     const TEXT: &str = "Olá,1\r\n😀";
 
+    fn named(label: &str) -> Encoding {
+        label.parse().unwrap()
+    }
+
     fn utf16(text: &str, to_bytes: fn(u16) -> [u8; 2]) -> Vec<u8> {
         text.encode_utf16().flat_map(to_bytes).collect()
     }
 
-    fn encoded_samples() -> Vec<Vec<u8>> {
-        vec![
-            TEXT.as_bytes().to_vec(),
-            format!("\u{feff}{TEXT}").into_bytes(),
-            utf16(&format!("\u{feff}{TEXT}"), u16::to_le_bytes),
-            utf16(&format!("\u{feff}{TEXT}"), u16::to_be_bytes),
-            utf16(TEXT, u16::to_le_bytes),
-            utf16(TEXT, u16::to_be_bytes),
+    fn marked_samples() -> [Vec<u8>; 3] {
+        let marked = format!("{MARK}{TEXT}");
+        [
+            utf16(&marked, u16::to_le_bytes),
+            utf16(&marked, u16::to_be_bytes),
+            marked.into_bytes(),
         ]
-    }
-
-    #[test]
-    fn all_encodings_decode_to_the_same_string() {
-        for bytes in encoded_samples() {
-            assert_eq!(decode(&bytes), TEXT, "{bytes:x?}");
-        }
-        assert_eq!(decode(b"caf\xe9 \x80"), "café €");
-        assert_eq!(decode(b""), "");
-        assert_eq!(decode(b"\xff\xfea\0b"), "a\u{fffd}");
-    }
-
-    #[test]
-    fn lines_end_in_three_ways() {
-        assert_eq!(
-            lines("a\nb\r\nc\rd\n\n\re\r").collect::<Vec<_>>(),
-            ["a", "b", "c", "d", "", "", "e"]
-        );
-        assert_eq!(lines("").count(), 0);
     }
 
     struct OneByteReader<'a>(&'a [u8]);
@@ -235,27 +326,106 @@ mod tests {
         }
     }
 
+    /// Converts the bytes at once, as a stream, and byte by byte, which must all agree.
+    fn convert(encoding: Encoding, bytes: &[u8]) -> Result<Vec<u8>, String> {
+        let whole = encoding.convert(bytes);
+        let whole = whole.map(Cow::into_owned).map_err(|error| error.0);
+
+        let inputs: [Box<dyn Read>; 2] = [Box::new(bytes), Box::new(OneByteReader(bytes))];
+        for input in inputs {
+            let mut utf8 = Vec::new();
+            let read = encoding.reader(input).read_to_end(&mut utf8);
+            assert_eq!(read.map(|_| utf8).map_err(|error| error.to_string()), whole);
+        }
+        whole
+    }
+
     #[test]
-    fn a_stream_is_converted_as_it_comes() {
-        // Without a BOM, UTF-16 is recognised only if its first two bytes arrive together.
-        for bytes in &encoded_samples()[..4] {
-            let mut text = String::new();
-            Utf8Reader::new(OneByteReader(bytes))
-                .read_to_string(&mut text)
-                .unwrap();
-            assert_eq!(text, TEXT, "{bytes:x?}");
+    fn a_mark_takes_precedence_over_the_named_encoding() {
+        for encoding in [Encoding::default(), named("shift_jis")] {
+            for bytes in marked_samples() {
+                assert_eq!(encoding.decode(&bytes).unwrap(), TEXT, "{bytes:x?}");
+                assert_eq!(convert(encoding, &bytes), Ok(TEXT.into()), "{bytes:x?}");
+            }
         }
-        for bytes in encoded_samples() {
-            let mut text = String::new();
-            Utf8Reader::new(bytes.as_slice())
-                .read_to_string(&mut text)
-                .unwrap();
-            assert_eq!(text, TEXT, "{bytes:x?}");
+    }
+
+    #[test]
+    fn text_without_a_mark_is_in_the_named_encoding() {
+        for (label, bytes, text) in [
+            ("utf-8", TEXT.as_bytes(), TEXT),
+            ("latin1", b"caf\xe9 \x80", "café €"),
+            ("latin1", b"\xff", "ÿ"),
+            ("CP1251", b"\xc8\xe2\xe0\xed", "Иван"),
+            ("shift_jis", b"\x95\x5c", "表"),
+            ("utf-16be", &utf16(TEXT, u16::to_be_bytes), TEXT),
+            ("utf-16le", b"", ""),
+        ] {
+            assert_eq!(named(label).decode(bytes).unwrap(), text);
+            assert_eq!(convert(named(label), bytes), Ok(text.into()));
         }
-        let mut bytes = Vec::new();
-        Utf8Reader::new(&b"caf\xe9"[..])
-            .read_to_end(&mut bytes)
-            .unwrap();
-        assert_eq!(bytes, b"caf\xe9");
+
+        assert!("klingon".parse::<Encoding>().is_err());
+    }
+
+    #[test]
+    fn other_bytes_are_an_error_with_the_line_and_the_next_step() {
+        let bytes = b"a\r\nb\rc\ncaf\xe9";
+        assert_eq!(
+            decode(bytes).unwrap_err().0,
+            "line 4 is not UTF-8; save the file as UTF-8"
+        );
+        assert_eq!(
+            named("utf-8").validate(bytes, 11).unwrap_err().0,
+            "line 14 is not UTF-8; save the file as UTF-8, or name its encoding with --encoding"
+        );
+
+        let unmarked = utf16("a", u16::to_le_bytes);
+        for (error, start) in [
+            (decode(&unmarked).unwrap_err().0, "line 1 contains a NUL"),
+            (
+                convert(Encoding::default(), b"\xff\xfe\r\0\n\0b").unwrap_err(),
+                "line 2 is not UTF-16LE",
+            ),
+            (
+                convert(named("shift_jis"), b"a\n\x95\nb").unwrap_err(),
+                "line 2 is not Shift_JIS",
+            ),
+        ] {
+            assert!(error.starts_with(start), "{error}");
+        }
+    }
+
+    #[test]
+    fn conversion_keeps_binary_input() {
+        for bytes in [&b"caf\xe9"[..], b"a\0b\0", b"\xef\xbb", b"\xff", b""] {
+            assert_eq!(convert(Encoding::default(), bytes), Ok(bytes.to_vec()));
+        }
+    }
+
+    #[test]
+    fn a_short_line_does_not_wait_for_more_input() {
+        struct SilentPipe;
+
+        impl Read for SilentPipe {
+            fn read(&mut self, _: &mut [u8]) -> io::Result<usize> {
+                Err(io::ErrorKind::WouldBlock.into())
+            }
+        }
+
+        for encoding in [Encoding::default(), named("latin1")] {
+            let mut buffer = [0; 8];
+            let mut reader = encoding.reader(b"\n".chain(SilentPipe));
+            assert_eq!(reader.read(&mut buffer).unwrap(), 1);
+        }
+    }
+
+    #[test]
+    fn lines_end_in_three_ways() {
+        assert_eq!(
+            lines("a\nb\r\nc\rd\n\n\re\r").collect::<Vec<_>>(),
+            ["a", "b", "c", "d", "", "", "e"]
+        );
+        assert_eq!(lines("").count(), 0);
     }
 }

@@ -16,7 +16,7 @@ use ottla_security::jaas::read_section as jaas_section;
 use ottla_security::secret::Secret;
 use ottla_security::security_protocol::SecurityProtocol;
 use ottla_security::settings::Settings;
-use ottla_security::text_file::read_text;
+use ottla_security::text_file::read_properties_text;
 use ottla_security::tls::{ClientTls, ServerTls};
 use ottla_service::advertised::advertised_host;
 use ottla_service::http_server::{self, Cors, Listener};
@@ -454,7 +454,7 @@ fn password_file() -> anyhow::Result<String> {
 ///
 /// Differs: with an empty file Java admits everybody.
 fn read_users(file: &str) -> anyhow::Result<Users> {
-    let text = read_text(Path::new(file)).map_err(anyhow::Error::msg)?;
+    let text = read_properties_text(Path::new(file)).map_err(anyhow::Error::msg)?;
     let entries = properties::parse(&text)
         .with_context(|| format!("failed to load the password file {file}"))?;
     if entries.is_empty() || entries.values().any(String::is_empty) {

@@ -9,6 +9,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ottla_java::json::{self, Dialect, Json, Members, is_integer};
 use ottla_java::time::calendar::DAY_MS;
+use ottla_wire::common::text::without_mark;
 
 use super::write::add_field_context;
 use crate::validation::validate_value;
@@ -32,7 +33,7 @@ pub const DIALECT: Dialect = Dialect {
     ..Dialect::STANDARD
 };
 
-/// Decodes a UTF-8 or UTF-16 document and strips its byte order mark.
+/// Decodes a record as Jackson does: UTF-8 or UTF-16, with or without a byte order mark.
 pub fn decode_text(bytes: &[u8]) -> Result<Cow<'_, str>> {
     let (bytes, to_code_unit): (_, fn([u8; 2]) -> u16) = match bytes {
         [0, 0, ..] => {
@@ -50,7 +51,7 @@ pub fn decode_text(bytes: &[u8]) -> Result<Cow<'_, str>> {
             let text = str::from_utf8(bytes).map_err(|error| {
                 ConnectError::data(format!("byte {} is not UTF-8", error.valid_up_to()))
             })?;
-            return Ok(text.strip_prefix('\u{feff}').unwrap_or(text).into());
+            return Ok(without_mark(text).into());
         }
     };
 
@@ -74,7 +75,7 @@ pub fn decode_leading_text(
     decode_text(bytes).or_else(|error| {
         let valid = bytes.utf8_chunks().next().map_or("", |chunk| chunk.valid());
         // The appended U+FFFD makes parsing fail unless the value ends before the invalid bytes.
-        let text = format!("{}\u{fffd}", valid.trim_start_matches('\u{feff}'));
+        let text = format!("{}\u{fffd}", without_mark(valid));
         if is_document(&text) {
             Ok(text.into())
         } else {

@@ -3,6 +3,7 @@
 use jsonschema::error::ValidationErrorKind;
 use jsonschema::{PatternOptions, PatternSyntax, ValidationError, Validator};
 use ottla_java::json;
+use ottla_wire::common::text::without_mark;
 use serde_json::Value;
 
 use super::bundle::{Bundle, bundle};
@@ -196,7 +197,7 @@ impl Codec for JsonCodec {
     }
 
     fn encode(&self, json: &str, out: &mut Vec<u8>) -> Result<(), CodecError> {
-        let text = json.strip_prefix('\u{feff}').unwrap_or(json);
+        let text = without_mark(json);
         let record = json::read(text, dialect(self.max_depth))
             .and_then(|record| normalize_numbers(record, true))
             .map_err(|error| CodecError(error.to_string()))?;

@@ -3,6 +3,8 @@
 //! It follows the registry, not `protoc`: a word is any run of letters, digits, `_`, `-` and `.`,
 //! field numbers are never octal, and string escapes denote characters instead of bytes.
 
+use ottla_wire::common::text::without_mark;
+
 use super::tree::MAX_NAME_BYTES;
 use crate::model::SchemaError;
 
@@ -14,7 +16,7 @@ pub(super) struct Scanner<'a> {
 
 impl<'a> Scanner<'a> {
     pub(super) fn new(text: &'a str) -> Scanner<'a> {
-        let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+        let text = without_mark(text);
         Scanner { text, rest: text }
     }
 

@@ -15,8 +15,19 @@ use crate::error::{Result, SerdesError};
 const MAX_SEARCH_ENTRIES: usize = if cfg!(test) { 200 } else { 100_000 };
 const MAX_SEARCH_BYTES: u64 = 256 << 20;
 
-/// Reads a text file, detecting its encoding.
+/// Reads a text file in UTF-8, or with a byte order mark.
 pub(super) fn read_text(path: &Path) -> Result<String> {
+    text::decode(&read_bytes(path)?)
+        .map(|text| with_line_feeds(&text))
+        .map_err(|error| SerdesError::Schema(format!("{}: {error}", path.display())))
+}
+
+/// Normalizes line endings, or CRLF in a comment would change the schema id.
+fn with_line_feeds(text: &str) -> String {
+    text::lines(text).collect::<Vec<_>>().join("\n")
+}
+
+fn read_bytes(path: &Path) -> Result<Vec<u8>> {
     let mut bytes = Vec::new();
     match File::open(path).and_then(|file| {
         file.take(limits::TEXT_BYTES as u64 + 1)
@@ -27,10 +38,7 @@ pub(super) fn read_text(path: &Path) -> Result<String> {
             path.display(),
             limits::TEXT_BYTES
         ))),
-        // Normalize line endings, or CRLF in a comment would change the schema id.
-        Ok(_) => Ok(text::lines(&text::decode(&bytes))
-            .collect::<Vec<_>>()
-            .join("\n")),
+        Ok(_) => Ok(bytes),
         Err(error) => Err(SerdesError::Config(format!(
             "cannot read {}: {error}",
             path.display()
@@ -109,7 +117,9 @@ impl ImportFolders {
                 ));
             }
 
-            if let Ok(text) = read_text(&path) {
+            // A file in another encoding is found too, so that importing it reports the cause.
+            if let Ok(content) = read_bytes(&path) {
+                let text = with_line_feeds(&text::decode_lossy(&content));
                 visit(path, &text, found_in, hasher.hash_one(&text));
             }
         }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use ottla_java::json::Json;
 use ottla_serdes_core::Part;
 use ottla_sql_language::{Column, Namespace, SqlType, is_system_column};
+use ottla_wire::common::text::without_mark;
 use ottla_wire::protocol::batch::RecordHeader;
 
 use super::SchemaGuess;
@@ -310,10 +311,7 @@ pub(super) fn is_double(bytes: &[u8]) -> bool {
 /// Returns the bytes as a string, unless their start shows that they are not meant as JSON.
 pub(super) fn json_text(part: Part, bytes: &[u8]) -> Option<&str> {
     let text = str::from_utf8(bytes).ok()?;
-    let text = text
-        .strip_prefix('\u{feff}')
-        .unwrap_or(text)
-        .trim_matches([' ', '\t', '\n', '\r']);
+    let text = without_mark(text).trim_matches([' ', '\t', '\n', '\r']);
     match part {
         // Treat all-digit keys as strings: other keys may well contain letters.
         Part::Key => text.starts_with(['{', '[', '"']).then_some(text),

@@ -84,6 +84,7 @@ fn command() -> Command {
              [{\"topic\": \"orders\", \"partition\": 0, \"offset\": 42}], \"version\": 1}. An \
              offset of -1 deletes all records",
         ),
+        args::encoding("the JSON file"),
         flag("dry-run", "Show what would be deleted"),
     ])
     .after_help(

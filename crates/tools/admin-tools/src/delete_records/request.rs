@@ -44,7 +44,7 @@ impl Request {
                 "offset-json-file",
                 &["topic", "partitions", "before-offset", "before-time", "all"],
             )?;
-            let value = json_file::read(path, session.compat())?;
+            let value = json_file::read(path, session.compat(), session.encoding())?;
             return Ok(Request::File(parse(&Node::root(
                 &value,
                 path,

@@ -491,7 +491,13 @@ pub(crate) fn parse_target(
         }
         _ => {
             let groups: Vec<&str> = groups.iter().map(String::as_str).collect();
-            ResetTarget::File(plan_file::read(text()?, &groups, reads_file_like_kafka)?)
+            let encoding = session.encoding();
+            ResetTarget::File(plan_file::read(
+                text()?,
+                &groups,
+                reads_file_like_kafka,
+                encoding,
+            )?)
         }
     }))
 }

@@ -20,8 +20,9 @@ pub(crate) fn read(
     path: &str,
     groups: &[&str],
     like_kafka: bool,
+    encoding: text::Encoding,
 ) -> Result<OffsetsByGroup, Failure> {
-    if like_kafka {
+    if like_kafka && encoding.is_utf8() {
         let text = std::fs::read_to_string(path).map_err(|_| {
             Failure::new(format!("java.io.IOException: Unable to read file {path}"))
         })?;
@@ -30,15 +31,20 @@ pub(crate) fn read(
 
     let bytes = std::fs::read(path)
         .map_err(|error| Failure::new(format!("cannot read {path}: {error}")))?;
-    parse(&text::decode(&bytes), groups, path)
-}
 
-fn parse(text: &str, groups: &[&str], path: &str) -> Result<OffsetsByGroup, Failure> {
-    if text.contains('\0') {
+    // The magic numbers of ZIP (`.xlsx`) and of OLE (`.xls`).
+    if let [b'P', b'K', 3, 4, ..] | [0xd0, 0xcf, 0x11, 0xe0, ..] = bytes[..] {
         return Err(Failure::new(format!("{path} is not a text file"))
             .advise("export it from the spreadsheet as CSV"));
     }
 
+    let text = encoding
+        .decode(&bytes)
+        .map_err(|error| error.in_file(path))?;
+    parse(&text, groups, path)
+}
+
+fn parse(text: &str, groups: &[&str], path: &str) -> Result<OffsetsByGroup, Failure> {
     // Concatenated files have byte order marks in the middle.
     let text = text.replace('\u{feff}', "");
     let (start, separator) = skip_preamble(&text);
@@ -471,10 +477,6 @@ mod tests {
             "t,-1,5; '-1' is not a partition's number"
         );
         assert_eq!(cause("t,\"0,5", &["g"]), "t,\"0,5; a quote is not closed");
-        assert_eq!(
-            cause("PK\u{3}\u{4}\0", &["g"]),
-            "off.csv is not a text file; export it from the spreadsheet as CSV"
-        );
     }
 
     #[test]

@@ -4,7 +4,7 @@ use clap::Arg;
 use ottla_cli::args::{file, flag, value};
 
 /// Defines `--export` and all flags that choose the new offsets.
-pub(crate) fn all() -> [Arg; 9] {
+pub(crate) fn all() -> [Arg; 10] {
     [
         export(),
         to_earliest(),
@@ -15,6 +15,7 @@ pub(crate) fn all() -> [Arg; 9] {
         to_datetime(),
         by_duration(),
         from_file(),
+        ottla_cli::args::encoding("the CSV file"),
     ]
 }
 

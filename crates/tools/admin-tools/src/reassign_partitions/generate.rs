@@ -61,7 +61,7 @@ impl Request {
                 options.value("broker-list")?.unwrap_or_default(),
                 is_compat,
             )?;
-            request.topics = read_topics(path, is_compat)?
+            request.topics = read_topics(path, is_compat, session.encoding())?
                 .into_iter()
                 .map(|topic| (topic, Partitions::all()))
                 .collect();

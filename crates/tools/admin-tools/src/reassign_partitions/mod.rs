@@ -130,7 +130,9 @@ fn run_action(session: &mut Session, options: &Options, action: Action) -> anyho
 
     let watch = watch_interval(options)?;
     let file = match options.value("reassignment-json-file")? {
-        Some(path) if action != Action::Generate => Some(Plan::read(path, session.compat())?),
+        Some(path) if action != Action::Generate => {
+            Some(Plan::read(path, session.compat(), session.encoding())?)
+        }
         _ => None,
     };
     let request = generate::Request::read(session, options, action)?;

@@ -61,6 +61,7 @@ pub(super) fn command() -> Command {
             "topics-to-move-json-file",
             "Topics for --generate. Format: {\"version\":1,\"topics\":[{\"topic\":\"orders\"}]}",
         ),
+        args::encoding("the JSON files"),
         value(
             "broker-list",
             "ID,...",

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_cli::exit::Failure;
 use ottla_client_core::admin::TopicPartitionReplica;
+use ottla_wire::common::text::Encoding;
 use ottla_wire::common::topic_partition::TopicPartition;
 use serde_json::{Value, json};
 
@@ -49,8 +50,8 @@ fn join_items<T: ToString>(items: &[T], separator: &str) -> String {
 }
 
 impl Plan {
-    pub(super) fn read(path: &str, is_compat: bool) -> Result<Plan, Failure> {
-        let value = json_file::read_with_jackson_errors(path, is_compat)?;
+    pub(super) fn read(path: &str, is_compat: bool, encoding: Encoding) -> Result<Plan, Failure> {
+        let value = json_file::read_with_jackson_errors(path, is_compat, encoding)?;
         Plan::parse(&Node::root(&value, path, is_compat))
     }
 
@@ -196,8 +197,12 @@ pub(super) fn plan_json(assignment: &Assignment, log_dirs: &LogDirs) -> Value {
 }
 
 /// Reads the topic names from a topics-to-move JSON file, and rejects duplicates.
-pub(super) fn read_topics(path: &str, is_compat: bool) -> Result<Vec<String>, Failure> {
-    let value = json_file::read(path, is_compat)?;
+pub(super) fn read_topics(
+    path: &str,
+    is_compat: bool,
+    encoding: Encoding,
+) -> Result<Vec<String>, Failure> {
+    let value = json_file::read(path, is_compat, encoding)?;
     let root = Node::root(&value, path, is_compat);
     root.version()?;
     let topics = match root.get("topics", &["topics", "version"])? {

@@ -84,6 +84,7 @@ pub(super) fn command() -> Command {
             ),
             reset_flags::to_offset(),
             reset_flags::from_file(),
+            args::encoding("the CSV file"),
             reset_flags::export(),
         ])
         .after_help(EXAMPLES);

@@ -57,6 +57,7 @@ pub(super) fn command() -> Command {
         reset_flags::by_duration(),
         reset_flags::from_file()
             .help("Reset to the offsets in a CSV file of TOPIC,PARTITION,OFFSET"),
+        args::encoding("the CSV file"),
     ])
     .after_help(
         "Examples:\n  \

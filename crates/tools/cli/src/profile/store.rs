@@ -89,7 +89,7 @@ impl Profiles {
                 return Err(error).with_context(|| format!("cannot read {}", path.display()));
             }
         };
-        let text = text::decode(&bytes);
+        let text = text::decode(&bytes).with_context(|| path.display().to_string())?;
         if text.trim().is_empty() {
             return Ok(Profiles::default());
         }

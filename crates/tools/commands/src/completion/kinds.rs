@@ -271,6 +271,7 @@ pub(super) fn kind_by_value_name(program: &str, value: &str) -> Option<Kind> {
         "FILE" | "URL|FILE" => Kind::Files,
         "DIR" => Kind::Folders,
         "RELEASE" => Kind::Releases,
+        "ENCODING" => Kind::Words(&["utf-8", "utf-16le", "windows-1252", "shift_jis", "gb18030"]),
         "BOOLEAN" => Kind::Words(&["true", "false"]),
         _ if FREE_FORM_VALUES.split(' ').any(|free| free == value) => Kind::Free,
         _ => return None,

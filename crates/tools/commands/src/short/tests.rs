@@ -79,7 +79,12 @@ const OMITTED_FLAGS: &[(&str, &[&str], &str)] = &[
     ),
     (
         "kafka-delete-records",
-        &["before-offset", "before-time", "offset-json-file"],
+        &[
+            "before-offset",
+            "before-time",
+            "offset-json-file",
+            "encoding",
+        ],
         "'topics purge' deletes all records",
     ),
 ];

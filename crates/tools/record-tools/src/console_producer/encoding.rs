@@ -278,7 +278,7 @@ impl<'a> RecordEncoder<'a> {
                 if has_detected_key_schema {
                     failure
                 } else {
-                    failure.advise("save the input as UTF-8")
+                    failure.advise("save the input as UTF-8, or name its encoding with --encoding")
                 }
             })?;
 

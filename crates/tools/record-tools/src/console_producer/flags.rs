@@ -100,6 +100,7 @@ fn record_args() -> Vec<Arg> {
              \\0 and \\x1e. With --input csv, it sets the column separator, which is otherwise \
              detected",
         ),
+        args::encoding("the input"),
         value(
             "key-field",
             "FIELD",

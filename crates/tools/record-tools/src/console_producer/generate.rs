@@ -107,7 +107,9 @@ impl GenerateOptions {
         let quickstart = quickstarts::find(source);
         let model = match (source, options.value("sample")?) {
             ("", None) => GeneratorSource::Encoding,
-            ("", Some(sample)) => GeneratorSource::Samples(read_samples(sample)?),
+            ("", Some(sample)) => {
+                GeneratorSource::Samples(read_samples(sample, options.encoding())?)
+            }
             (_, None) => GeneratorSource::Schema(load_schema(source, &quickstart)?),
             (_, Some(_)) => {
                 return Err(Usage::new(
@@ -168,7 +170,7 @@ fn load_schema(
 }
 
 /// Returns the text of `--sample`, which is a JSON object or the name of a file.
-fn read_samples(argument: &str) -> anyhow::Result<String> {
+fn read_samples(argument: &str, encoding: text::Encoding) -> anyhow::Result<String> {
     if argument.trim_start().starts_with('{') {
         return Ok(argument.to_owned());
     }
@@ -184,7 +186,10 @@ fn read_samples(argument: &str) -> anyhow::Result<String> {
                 .into(),
         );
     }
-    Ok(text::decode(&bytes).into_owned())
+    let text = encoding
+        .decode(&bytes)
+        .with_context(|| argument.to_owned())?;
+    Ok(text.into_owned())
 }
 
 enum KeySource {

@@ -12,8 +12,6 @@ use std::ops::Deref;
 use memchr::{memchr2, memrchr2};
 use tokio::sync::mpsc;
 
-pub(super) const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
-
 const READ_SIZE_BYTES: usize = 256 * 1024;
 /// The capacity of the queue of input blocks.
 const QUEUE_CAPACITY: usize = 8;
@@ -161,19 +159,9 @@ impl LineSplitter {
     }
 }
 
-pub(super) fn encoding_warning(line: u64) -> String {
-    format!(
-        "line {line} is not UTF-8, so it is read as Windows-1252; convert other encodings to UTF-8 \
-         first"
-    )
-}
-
 /// Returns a notice if the first block suggests that the input is not one record per line.
 pub(super) fn input_format_warning(block: &[u8]) -> Option<&'static str> {
-    let mut rest = block
-        .strip_prefix(BYTE_ORDER_MARK)
-        .unwrap_or(block)
-        .trim_ascii_start();
+    let mut rest = block.trim_ascii_start();
     let first = LineSplitter::default().next(&mut rest)?.trim_ascii();
 
     let opens_json = matches!(

@@ -1,8 +1,9 @@
-//! Reads JSON records leniently: with a BOM, in UTF-16, in an array, or spanning several lines.
+//! Reads JSON records leniently: in an array, or spanning several lines.
 //!
 //! Invariant: the common case of one record per line is neither copied nor parsed here.
 
 use ottla_cli::exit::Failure;
+use ottla_wire::common::text::without_mark;
 
 use crate::record_json::{self, ParsedRecord};
 
@@ -18,7 +19,7 @@ pub fn read_all(
     let mut splitter = JsonRecordSplitter::default();
     let mut records = Vec::new();
 
-    for (number, line) in (1..).zip(text.trim_start_matches('\u{feff}').lines()) {
+    for (number, line) in (1..).zip(without_mark(text).lines()) {
         let not_a_record = || {
             Failure::new(format!("line {number} is not a record"))
                 .advise("expected records like {\"key\":\"k\",\"value\":\"v\"}")

@@ -3,7 +3,7 @@
 //! Source: `ProducerPerformance.argParser`, `ProducerPerformance.ConfigPostProcessor`.
 
 use std::fmt::Display;
-use std::io::{Read, Write};
+use std::io::Write;
 use std::path::Path;
 use std::str::FromStr;
 use std::time::Duration;
@@ -18,7 +18,6 @@ use ottla_cli::session::Session;
 use ottla_client_core::{ClientConfig, ClientKind};
 use ottla_wire::common::pattern::Pattern;
 use ottla_wire::common::random::Random;
-use ottla_wire::common::text::Utf8Reader;
 use ottla_wire::common::uuid::Uuid;
 
 pub(super) const CLIENT_ID: &str = "perf-producer-client";
@@ -403,10 +402,12 @@ fn payloads(
         Err(error) => return Err(Failure::new(format!("cannot read {path}: {error}")).into()),
     };
 
-    let mut text = Vec::new();
     let content = if delimiter == "\n" && !session.compat() && !session.is_script() {
-        Utf8Reader::by_mark(&content[..]).read_to_end(&mut text)?;
-        Bytes::from(text)
+        let text = session
+            .encoding()
+            .convert(&content)
+            .map_err(|error| error.in_file(path))?;
+        Bytes::copy_from_slice(&text)
     } else {
         Bytes::from(content)
     };

@@ -6,6 +6,7 @@ use std::fmt;
 use std::io::Write;
 
 use jaq_json::{Map, Num, Rc, Val};
+use ottla_wire::common::text::without_mark;
 use serde::de::{Deserializer, IgnoredAny, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
@@ -24,7 +25,7 @@ pub(super) enum JsonError {
 /// Parses JSON. With `fields`, an object's other members are validated but may be omitted.
 pub(super) fn read(bytes: &[u8], fields: Option<&[String]>) -> Result<Val, JsonError> {
     let text = str::from_utf8(bytes).map_err(|_| JsonError::NotJson)?;
-    let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+    let text = without_mark(text);
     if let Some(fields) = fields.filter(|_| text.trim_ascii_start().starts_with('{')) {
         let mut reader = serde_json::Deserializer::from_str(text);
         if let Ok(object) = reader.deserialize_map(FieldFilter(fields))

@@ -41,6 +41,7 @@ fn command() -> Command {
             "Topics file or directory, instead of the FILE argument",
         ),
         flag("recursive", "Also read the subdirectories of a directory"),
+        args::encoding("the files"),
         flag("execute", "Apply the changes").long_help(
             "Apply the changes. Those that may delete records, or add partitions to a service's \
              own topic, also need --yes or a confirmation",
@@ -63,7 +64,12 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         .map(|path| (path != "-").then(|| Path::new(path)))
         .collect();
     let mut skipped = BTreeSet::new();
-    let specs = file::read(&paths, options.has("recursive"), &mut skipped);
+    let specs = file::read(
+        &paths,
+        options.has("recursive"),
+        session.encoding(),
+        &mut skipped,
+    );
     if let Some(warning) = file::skipped_warning(&skipped) {
         session.warn(format_args!("{warning}; add --recursive to include them"));
     }

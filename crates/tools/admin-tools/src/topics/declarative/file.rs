@@ -11,7 +11,8 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
 use ottla_cli::exit::{Failure, excerpt};
-use ottla_wire::common::{text, topic_name};
+use ottla_wire::common::text::Encoding;
+use ottla_wire::common::topic_name;
 use serde::{Deserialize, Deserializer};
 use serde_saphyr::{MessageFormatter, Spanned, UserMessageFormatter};
 
@@ -89,9 +90,13 @@ pub(super) fn with_location(path: &str, line: u64, failure: Failure) -> Failure 
 pub(super) fn read(
     paths: &[Option<&Path>],
     is_recursive: bool,
+    encoding: Encoding,
     skipped: &mut BTreeSet<PathBuf>,
 ) -> Result<Vec<TopicSpec>, Failure> {
-    let mut reader = SpecReader::default();
+    let mut reader = SpecReader {
+        encoding,
+        ..SpecReader::default()
+    };
     let mut name = Cow::from("standard input");
     if paths.contains(&None) {
         reader.add(&name, Ok(io::stdin()))?;
@@ -181,6 +186,7 @@ fn topics_files(root: &Path, is_recursive: bool) -> Result<Vec<PathBuf>, Failure
 /// Collects the topics of several files, within limits that apply to their sum.
 #[derive(Default)]
 struct SpecReader {
+    encoding: Encoding,
     topics: Vec<TopicSpec>,
     has_document: bool,
     bytes: usize,
@@ -205,7 +211,11 @@ impl SpecReader {
             return Err(too_large());
         }
 
-        for document in parse(path, &text::decode(&bytes))? {
+        let text = self
+            .encoding
+            .decode(&bytes)
+            .map_err(|error| error.in_file(path))?;
+        for document in parse(path, &text)? {
             self.has_document = true;
             for raw in document.topics {
                 let topic = validate(path, raw)?;

@@ -7,6 +7,7 @@ use std::path::Path;
 use ottla_cli::exit::{Failure, excerpt};
 use ottla_log::metadata::config;
 use ottla_wire::common::escape;
+use ottla_wire::common::text::Encoding;
 use ottla_wire::protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 
 use super::file::{self, TopicSpec};
@@ -19,7 +20,7 @@ pub fn read_topics_file(
     default_partitions: i32,
 ) -> Result<Vec<Vec<CreatableTopic>>, String> {
     let mut skipped = BTreeSet::new();
-    let specs = file::read(&[Some(path)], false, &mut skipped);
+    let specs = file::read(&[Some(path)], false, Encoding::default(), &mut skipped);
     if let Some(warning) = file::skipped_warning(&skipped) {
         tracing::warn!("--topics {warning}; move them to {}", path.display());
     }

@@ -66,7 +66,7 @@ pub(super) fn from_file(path: &str) -> anyhow::Result<Contents> {
     let name = path.rsplit_once('@').map_or(path, |(_, host)| host);
     let bytes = std::fs::read(path)
         .with_context(|| format!("{name} is no URL, and cannot be read as a file"))?;
-    let text = text::decode(&bytes);
+    let text = text::decode(&bytes).with_context(|| name.to_owned())?;
 
     let mut contents = Contents::new();
     for page in serde_json::Deserializer::from_str(&text).into_iter::<Vec<Value>>() {

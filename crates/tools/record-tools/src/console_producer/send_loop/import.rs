@@ -3,10 +3,8 @@
 use ottla_cli::exit::Failure;
 use ottla_cli::session::Session;
 use ottla_client_core::producer::ProducerRecord;
-use ottla_wire::common::text;
 
 use super::{JsonRecordSplitter, ProducerArgs, SendLoop};
-use crate::console_producer::input::encoding_warning;
 use crate::record_json::{self, ParsedRecord, RecordJsonError};
 
 impl SendLoop<'_> {
@@ -16,17 +14,9 @@ impl SendLoop<'_> {
         session: &mut Session,
         line: &[u8],
     ) -> anyhow::Result<anyhow::Result<()>> {
-        let decoded;
-        let line = if std::str::from_utf8(line).is_ok() {
-            line
-        } else {
-            if !std::mem::replace(&mut self.has_warned_of_encoding, true) {
-                self.progress.hide();
-                session.warn(encoding_warning(self.line));
-            }
-            decoded = text::decode(line);
-            decoded.as_bytes()
-        };
+        if let Err(error) = session.encoding().validate(line, self.line) {
+            return Ok(Err(error.into()));
+        }
 
         if self.json_splitter.is_empty() {
             if line.iter().all(u8::is_ascii_whitespace) {
@@ -95,6 +85,11 @@ impl SendLoop<'_> {
             if text.is_empty() || text.len() > max_bytes {
                 self.reject_oversized_record(line)?;
                 continue;
+            }
+
+            // The fragments of a long line can end within a character, so they were not checked.
+            if let Err(error) = session.encoding().validate(&text, line) {
+                return Ok(Err(error.into()));
             }
 
             let record = match self.read_json(&text, line) {

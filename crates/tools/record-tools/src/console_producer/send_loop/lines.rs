@@ -6,10 +6,10 @@ use ottla_cli::lost_brokers::OutageNotices;
 use ottla_cli::session::Session;
 use ottla_client_core::producer::ProducerRecord;
 use ottla_wire::common::clock::Clock;
-use ottla_wire::common::text::Utf8Reader;
+use ottla_wire::common::text;
 
 use super::{Ending, Input, LINES_PER_TIMESTAMP, SendLoop, import};
-use crate::console_producer::input::{self, BYTE_ORDER_MARK, BlockReader, LineSplitter};
+use crate::console_producer::input::{self, BlockReader, LineSplitter};
 use crate::console_producer::prompt::{Prompt, PromptInput};
 use crate::console_producer::source::{self, Source};
 
@@ -67,13 +67,13 @@ impl SendLoop<'_> {
         let reads_terminal = session.terminals.stdin && args.reads_stdin_lines();
 
         let source = Source::new(path, &self.bytes_read);
-        let blocks = if self.reads_json() {
-            BlockReader::spawn(Utf8Reader::new(source), self.max_line_bytes())
-        } else if args.behavior.decodes_marked_text {
-            BlockReader::spawn(Utf8Reader::by_mark(source), self.max_line_bytes())
-        } else {
-            BlockReader::spawn(source, self.max_line_bytes())
-        };
+        let encoding = session.encoding();
+        let blocks =
+            if self.reads_json() || args.behavior.decodes_marked_text || !encoding.is_utf8() {
+                BlockReader::spawn(encoding.reader(source), self.max_line_bytes())
+            } else {
+                BlockReader::spawn(source, self.max_line_bytes())
+            };
         let mut blocks = blocks.with_context(unreadable)?;
         let mut lines = LineSplitter::default();
         let mut is_in_long_line = false;
@@ -94,7 +94,7 @@ impl SendLoop<'_> {
             if self.line == 0 {
                 // The `.sh` names do not decode, but a mark cannot be meant as part of a field.
                 if args.behavior.skips_editor_artifacts && args.input.has_fields() {
-                    rest = rest.strip_prefix(BYTE_ORDER_MARK).unwrap_or(rest);
+                    rest = text::bytes_without_mark(rest);
                 }
                 if !self.is_validated {
                     self.warn_about_format(session, path, rest);
@@ -188,11 +188,7 @@ impl SendLoop<'_> {
 
     /// Warns if the start of the input does not look like UTF-8 with one record per line.
     fn warn_about_format(&self, session: &mut Session, path: &str, block: &[u8]) {
-        let has_mark = matches!(
-            block,
-            [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [0xef, 0xbb, 0xbf, ..]
-        );
-        if has_mark && self.args.behavior.explains_mistakes {
+        if text::has_mark(block) && self.args.behavior.explains_mistakes {
             session.warn_unless_scripted(format_args!(
                 "{} starts with a byte order mark, and its bytes are sent as they are; 'ottla \
                  produce' sends it as UTF-8 text",

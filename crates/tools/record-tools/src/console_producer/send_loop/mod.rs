@@ -82,7 +82,6 @@ pub(super) struct SendLoop<'a> {
     /// Collects JSON records that are spread over several lines.
     json_splitter: JsonRecordSplitter,
     export_parser: exported::Parser,
-    has_warned_of_encoding: bool,
     /// The headers of the current record. All records reuse this list, which saves allocations.
     headers: Vec<RecordHeader>,
     /// When the current lines were read, in epoch milliseconds. Set at their first record.
@@ -132,7 +131,6 @@ impl<'a> SendLoop<'a> {
             line: 0,
             json_splitter: JsonRecordSplitter::default(),
             export_parser: exported::Parser::default(),
-            has_warned_of_encoding: false,
             headers: Vec::new(),
             read_ms: None,
             clock: SystemClock::new(),
@@ -230,7 +228,13 @@ impl<'a> SendLoop<'a> {
 
         let mut batches = splitter
             .clone()
-            .start(paths, limit, value_schema, Arc::clone(&self.bytes_read))
+            .start(
+                paths,
+                session.encoding(),
+                limit,
+                value_schema,
+                Arc::clone(&self.bytes_read),
+            )
             .context("cannot read the input")?;
 
         while let Some(batch) = batches.recv().await {

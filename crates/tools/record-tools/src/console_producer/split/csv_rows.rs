@@ -154,11 +154,9 @@ impl Rows<'_> {
             if self.parsed.as_slice().contains(&0) {
                 bail!(
                     "line {line} contains a NUL byte, so it is not text; save the file as CSV in \
-                     UTF-8"
+                     UTF-8, or name its encoding with --encoding"
                 );
             }
-            // Called only to emit the warning about non-UTF-8 input.
-            stream.text(length);
             let mut raw = &stream.pending()[..length];
 
             cells.clear();
@@ -173,7 +171,9 @@ impl Rows<'_> {
                          inside a cell as \"\""
                     )
                 };
-                let cell = text::decode(check_cell_quotes(cell, &mut raw).with_context(invalid)?);
+                let cell = check_cell_quotes(cell, &mut raw).with_context(invalid)?;
+                // Concatenated files have a byte order mark in the middle.
+                let cell = text::without_mark(stream.encoding.validate(cell, line)?);
 
                 if !self.is_past_header {
                     self.trimmed_columns
@@ -182,7 +182,7 @@ impl Rows<'_> {
                 let kept = if self.trimmed_columns.get(column - 1) == Some(&true) && !is_quoted {
                     cell.trim()
                 } else {
-                    &cell
+                    cell
                 };
                 if kept.starts_with('"') && !is_quoted {
                     bail!(

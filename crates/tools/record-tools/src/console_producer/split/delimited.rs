@@ -4,7 +4,7 @@ use std::io::Read;
 
 use anyhow::anyhow;
 use ottla_cli::exit::Usage;
-use ottla_wire::common::text::{self, Utf8Reader};
+use ottla_wire::common::text::Encoding;
 use regex::bytes::Regex;
 
 use super::json_values;
@@ -44,10 +44,10 @@ impl Delimiter {
         })
     }
 
-    /// Converts text with a byte order mark to plain UTF-8, and leaves other input unchanged.
-    pub(super) fn decoded(&self, input: impl Read + 'static) -> Box<dyn Read> {
-        if self.is_text {
-            Box::new(Utf8Reader::by_mark(input))
+    /// Converts text with a byte order mark or a named encoding, and leaves other input unchanged.
+    pub(super) fn decoded(&self, input: impl Read + 'static, encoding: Encoding) -> Box<dyn Read> {
+        if self.is_text || !encoding.is_utf8() {
+            Box::new(encoding.reader(input))
         } else {
             Box::new(input)
         }
@@ -95,9 +95,11 @@ fn push(stream: &mut Stream, length: usize, key_field: Option<&str>) -> anyhow::
     }
 
     let key = key_field
-        .map(|field| json_values::extract_key(&text::decode(&value), field))
-        .transpose()
-        .map_err(|reason| anyhow!("line {number}: {reason}"))?;
+        .map(|field| {
+            json_values::extract_key(stream.text(length)?, field)
+                .map_err(|reason| anyhow!("line {number}: {reason}"))
+        })
+        .transpose()?;
     stream.push(Item::Record { number, key, value });
     Ok(())
 }

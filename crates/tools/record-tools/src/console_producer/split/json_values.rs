@@ -117,7 +117,7 @@ fn read_value(stream: &mut Stream, key_field: Option<&str>) -> anyhow::Result<()
     }
 
     let mut json = String::with_capacity(length);
-    json.extend(Tokens::new(&stream.text(length)));
+    json.extend(Tokens::new(stream.text(length)?));
     let key = key_field
         .map(|field| extract_key(&json, field))
         .transpose()

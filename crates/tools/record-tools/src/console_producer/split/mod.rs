@@ -16,7 +16,7 @@ use std::sync::atomic::AtomicU64;
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Failure, Usage};
 use ottla_schema::Schema;
-use ottla_wire::common::text::{self, Utf8Reader};
+use ottla_wire::common::text::Encoding;
 use tokio::sync::mpsc;
 
 use super::source::{STDIN, Source};
@@ -128,6 +128,7 @@ impl InputSplitter {
     pub(super) fn start(
         self,
         paths: Vec<String>,
+        encoding: Encoding,
         max_record_bytes: usize,
         schema: Option<Arc<dyn Schema>>,
         bytes_read: Arc<AtomicU64>,
@@ -138,10 +139,10 @@ impl InputSplitter {
                 let source = Source::new(path, &bytes_read);
                 let input: Box<dyn Read> = match &self.format {
                     Format::WholeFiles => Box::new(source),
-                    Format::Delimited(delimiter) => delimiter.decoded(source),
-                    Format::JsonValues | Format::Csv(_) => Box::new(Utf8Reader::new(source)),
+                    Format::Delimited(delimiter) => delimiter.decoded(source, encoding),
+                    Format::JsonValues | Format::Csv(_) => Box::new(encoding.reader(source)),
                 };
-                let mut stream = Stream::new(input, max_record_bytes, sender.clone());
+                let mut stream = Stream::new(input, encoding, max_record_bytes, sender.clone());
 
                 if let Err(mut error) = self.split(&mut stream, number, schema.as_deref()) {
                     if path != STDIN {
@@ -185,7 +186,8 @@ fn unescape(text: &str) -> Result<Vec<u8>, Usage> {
     Ok(bytes)
 }
 
-/// Queues a file as one record. Its bytes stay unchanged, unless a schema needs them as text.
+/// Queues a file as one record. Its bytes stay unchanged, unless a schema needs them as text or
+/// their encoding is named.
 fn queue_whole_file(
     stream: &mut Stream,
     number: u64,
@@ -194,13 +196,14 @@ fn queue_whole_file(
 ) -> anyhow::Result<()> {
     while stream.fill()? {}
 
-    let key = key_field
-        .map(|field| json_values::extract_key(&text::decode(stream.pending()), field))
-        .transpose()
-        .map_err(Failure::new)?;
+    let text = || stream.encoding.decode(stream.pending());
+    let key = match key_field {
+        Some(field) => Some(json_values::extract_key(&text()?, field).map_err(Failure::new)?),
+        None => None,
+    };
 
-    let value = if has_schema {
-        text::decode(stream.pending()).into_owned().into_bytes()
+    let value = if has_schema || !stream.encoding.is_utf8() {
+        text()?.into_owned().into_bytes()
     } else {
         stream.pending().to_vec()
     };

@@ -3,13 +3,10 @@
 //!
 //! Invariant: queued records are passed on before each read, so a slow pipe delays none of them.
 
-use std::borrow::Cow;
 use std::io::{self, Read};
 
-use ottla_wire::common::text;
+use ottla_wire::common::text::{DecodeError, Encoding};
 use tokio::sync::mpsc;
-
-use crate::console_producer::input::encoding_warning;
 
 /// The size of one read, and the approximate maximum size of a batch, in bytes.
 const CHUNK_BYTES: usize = 64 << 10;
@@ -40,7 +37,7 @@ pub(super) struct Stream {
     max_record_bytes: usize,
     /// What to suggest if a record exceeds the limit.
     pub(super) size_advice: &'static str,
-    has_warned_of_encoding: bool,
+    pub(super) encoding: Encoding,
     batch: Vec<Item>,
     batch_bytes: usize,
     sender: mpsc::Sender<Vec<Item>>,
@@ -49,6 +46,7 @@ pub(super) struct Stream {
 impl Stream {
     pub(super) fn new(
         input: Box<dyn Read>,
+        encoding: Encoding,
         max_record_bytes: usize,
         sender: mpsc::Sender<Vec<Item>>,
     ) -> Stream {
@@ -62,7 +60,7 @@ impl Stream {
             is_after_return: false,
             max_record_bytes,
             size_advice: "raise the limit with --command-property",
-            has_warned_of_encoding: false,
+            encoding,
             batch: Vec::new(),
             batch_bytes: 0,
             sender,
@@ -120,15 +118,9 @@ impl Stream {
         self.cursor = self.cursor.saturating_sub(count);
     }
 
-    /// Decodes the next `length` bytes as text. Warns once if they are not UTF-8.
-    pub(super) fn text(&mut self, length: usize) -> Cow<'_, str> {
-        let text = text::decode(&self.buffer[self.start..self.start + length]);
-        if matches!(text, Cow::Owned(_))
-            && !std::mem::replace(&mut self.has_warned_of_encoding, true)
-        {
-            self.batch.push(Item::Warning(encoding_warning(self.line)));
-        }
-        text
+    /// Returns the next `length` bytes, which must be UTF-8.
+    pub(super) fn text(&self, length: usize) -> Result<&str, DecodeError> {
+        self.encoding.validate(&self.pending()[..length], self.line)
     }
 
     pub(super) fn push(&mut self, item: Item) {
