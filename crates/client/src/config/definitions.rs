@@ -2,6 +2,7 @@
 //!
 //! Source: `AdminClientConfig`, `ConsumerConfig`, `ProducerConfig` of Kafka 4.4.
 
+use ottla_wire::common::duration;
 use ottla_wire::protocol::config_def::Validator;
 
 pub(super) use ottla_wire::protocol::config_type::ConfigType as Type;
@@ -70,12 +71,8 @@ pub(super) fn find(name: &str, client: ClientKinds) -> Option<&'static Definitio
 
 /// Checks a value of `auto.offset.reset`.
 fn validate_offset_reset(text: &str) -> Result<(), String> {
-    // As Java's `Duration.parse`: no years or months. The total must not be negative.
-    let is_duration = |text: &str| {
-        text.parse::<jiff::Span>().is_ok_and(|span| {
-            span.get_years() == 0 && span.get_months() == 0 && !span.is_negative()
-        })
-    };
+    let is_duration =
+        |text: &str| duration::parse(text).is_some_and(|length| !length.is_negative());
     if matches!(text, "earliest" | "latest" | "none")
         || text.strip_prefix("by_duration:").is_some_and(is_duration)
     {

@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use ottla_wire::common::clock::Clock;
+use ottla_wire::common::duration;
 
 use super::ConsumerError;
 use super::assignors::Assignor;
@@ -28,11 +29,8 @@ pub enum OffsetReset {
 impl OffsetReset {
     fn parse(text: &str) -> Result<OffsetReset, ConfigError> {
         let by_duration = || {
-            let span: jiff::Span = text.strip_prefix("by_duration:")?.parse().ok()?;
-            let duration = span
-                .to_duration(jiff::SpanRelativeTo::days_are_24_hours())
-                .ok()?;
-            Some(OffsetReset::ByDuration(Duration::try_from(duration).ok()?))
+            let length = duration::parse(text.strip_prefix("by_duration:")?)?;
+            Some(OffsetReset::ByDuration(Duration::try_from(length).ok()?))
         };
 
         match text {

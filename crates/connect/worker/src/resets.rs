@@ -14,6 +14,7 @@ use ottla_client_core::admin::OffsetSpec;
 use ottla_client_core::{Consumer, ConsumerError};
 use ottla_connect_api::{Discrepancy, TopicPartition};
 use ottla_wire::common::clock::{Clock, SystemClock};
+use ottla_wire::common::duration;
 
 use super::run::JobContext;
 
@@ -33,13 +34,8 @@ impl ResetPolicy {
     /// Parses a value that the client has already validated.
     pub(super) fn parse(text: &str) -> ResetPolicy {
         let by_duration = || {
-            let span: jiff::Span = text.strip_prefix("by_duration:")?.parse().ok()?;
-            let duration = span
-                .to_duration(jiff::SpanRelativeTo::days_are_24_hours())
-                .ok()?;
-            Some(ResetPolicy::ByDuration(
-                duration.as_millis().try_into().ok()?,
-            ))
+            let length = duration::parse(text.strip_prefix("by_duration:")?)?;
+            Some(ResetPolicy::ByDuration(length.as_millis().try_into().ok()?))
         };
         match text.to_ascii_lowercase().as_str() {
             "earliest" => ResetPolicy::Earliest,

@@ -2,6 +2,7 @@
 //! and strings are shared with the client; those for lists and addresses are here.
 
 use ottla_wire::common::address::{BracketMode, has_host_characters, split_host_port};
+use ottla_wire::common::duration;
 use ottla_wire::protocol::config_def::{Scalar, Validator as Shared};
 
 use super::{ConfigError, ConfigValue};
@@ -235,7 +236,10 @@ fn validate_share_offset_reset(name: &str, value: &ConfigValue) -> Result<(), Co
     let text = value.as_str().unwrap_or_default();
     let fits = match text.split_once(':') {
         None => matches!(text, "earliest" | "latest"),
-        Some((strategy, duration)) => strategy == "by_duration" && is_iso_duration(duration),
+        Some((strategy, length)) => {
+            strategy == "by_duration"
+                && duration::parse_iso(length).is_some_and(|length| !length.is_negative())
+        }
     };
     if fits {
         return Ok(());
@@ -245,45 +249,6 @@ fn validate_share_offset_reset(name: &str, value: &ConfigValue) -> Result<(), Co
          'latest' or of the format 'by_duration:<PnDTnHnMn.nS>'."
     );
     Err(ConfigError::invalid_value(name, value, &reason))
-}
-
-/// Returns whether `text` is a positive ISO 8601 duration with at least one of days, hours, minutes
-/// and seconds.
-fn is_iso_duration(text: &str) -> bool {
-    let upper = text.to_ascii_uppercase();
-    let Some(rest) = upper.strip_prefix('P') else {
-        return false;
-    };
-
-    let (days, time) = match rest.split_once('T') {
-        Some((days, time)) => (days, Some(time)),
-        None => (rest, None),
-    };
-    let is_count =
-        |digits: &str| !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
-    let days_fit = days.is_empty() || days.strip_suffix('D').is_some_and(is_count);
-
-    let time_fits = time.is_none_or(|time| {
-        let mut rest = time;
-        for unit in ['H', 'M'] {
-            if let Some((count, after)) = rest.split_once(unit) {
-                if !is_count(count) {
-                    return false;
-                }
-                rest = after;
-            }
-        }
-
-        let is_seconds = |text: &str| match text.split_once('.') {
-            Some((whole, fraction)) => {
-                is_count(whole) && fraction.bytes().all(|byte| byte.is_ascii_digit())
-            }
-            None => is_count(text),
-        };
-        !time.is_empty() && (rest.is_empty() || rest.strip_suffix('S').is_some_and(is_seconds))
-    });
-
-    days_fit && time_fits && !(days.is_empty() && time.is_none())
 }
 
 #[cfg(test)]
@@ -415,6 +380,7 @@ mod tests {
             "latest",
             "by_duration:P1DT2H3M4.5S",
             "by_duration:PT1H",
+            "by_duration:PT1.S",
         ] {
             definition.parse(text).expect(text);
         }
@@ -423,6 +389,7 @@ mod tests {
             "by_duration:",
             "by_duration:PT",
             "by_duration:1H",
+            "by_duration:-P1D",
             "later:P1D",
         ] {
             definition.parse(text).expect_err(text);

@@ -15,7 +15,7 @@ use ottla_client_core::{
 };
 use ottla_wire::common::address::{BracketMode, split_host_port};
 use ottla_wire::common::escape::line;
-use ottla_wire::common::suggest;
+use ottla_wire::common::{duration, suggest};
 use parking_lot::Mutex;
 
 use super::directory::default_root;
@@ -295,13 +295,8 @@ fn millis(given: &Properties, key: &str, default: u64) -> Result<Duration, Strea
 
 fn offset_reset(text: &str) -> Result<OffsetReset, StreamsError> {
     let by_duration = || {
-        let span: jiff::Span = text.strip_prefix("by_duration:")?.parse().ok()?;
-        Duration::try_from(
-            span.to_duration(jiff::SpanRelativeTo::days_are_24_hours())
-                .ok()?,
-        )
-        .ok()
-        .map(OffsetReset::ByDuration)
+        let length = duration::parse(text.strip_prefix("by_duration:")?)?;
+        Duration::try_from(length).ok().map(OffsetReset::ByDuration)
     };
 
     match text {

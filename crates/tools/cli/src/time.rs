@@ -13,6 +13,7 @@
 use jiff::civil::{Date, DateTime};
 use jiff::tz::{Offset, TimeZone};
 use jiff::{SignedDuration, Timestamp, ZonedDateTime};
+use ottla_wire::common::duration;
 
 /// The tolerance for timestamps in the future, to allow for clock skew.
 const CLOCK_SKEW_MS: i64 = 2000;
@@ -217,64 +218,9 @@ fn parse_rfc3339(text: &str, zone: TimeZone) -> Option<i64> {
 
 /// Parses a duration as `java.time.Duration` does, and returns milliseconds.
 pub fn kafka_duration_ms(text: &str) -> Result<i64, String> {
-    let unparseable = || "Text cannot be parsed to a Duration".to_owned();
-    let upper = text.to_ascii_uppercase();
-    let (sign, rest) = match upper.strip_prefix('-') {
-        Some(rest) => (-1, rest),
-        None => (1, upper.strip_prefix('+').unwrap_or(&upper)),
-    };
-    let rest = rest.strip_prefix('P').ok_or_else(unparseable)?;
-    let (days, time) = match rest.split_once('T') {
-        Some((_, "")) => return Err(unparseable()),
-        Some((days, time)) => (days, time),
-        None => (rest, ""),
-    };
-
-    let mut total_ms: i64 = 0;
-    let mut parts = 0;
-    // Adds components such as `2H30M` to the total. `units` lists their required order.
-    let mut read = |text: &str, units: &[(char, i64)]| -> Option<()> {
-        let mut rest = text;
-        let mut units = units.iter();
-        while !rest.is_empty() {
-            let end = rest.find(|c: char| c.is_ascii_alphabetic())?;
-            let unit = rest[end..].chars().next()?;
-            let (_, unit_ms) = units.find(|(name, _)| *name == unit)?;
-            let number = &rest[..end];
-
-            // Only seconds can have a fraction.
-            let amount_ms = match number.split_once(['.', ',']) {
-                Some((whole, fraction))
-                    if unit == 'S'
-                        && fraction.len() <= 9
-                        && fraction.bytes().all(|b| b.is_ascii_digit()) =>
-                {
-                    let whole_ms = whole.parse::<i64>().ok()?.checked_mul(1000)?;
-                    let millis: i64 = format!("{fraction:0<3}")[..3].parse().ok()?;
-                    if whole.starts_with('-') {
-                        whole_ms.checked_sub(millis)?
-                    } else {
-                        whole_ms.checked_add(millis)?
-                    }
-                }
-                Some(_) => return None,
-                None => number.parse::<i64>().ok()?.checked_mul(*unit_ms)?,
-            };
-            total_ms = total_ms.checked_add(amount_ms)?;
-            parts += 1;
-            rest = &rest[end + 1..];
-        }
-
-        Some(())
-    };
-    read(days, &[('D', 86_400_000)]).ok_or_else(unparseable)?;
-
-    read(time, &[('H', 3_600_000), ('M', 60_000), ('S', 1000)]).ok_or_else(unparseable)?;
-    if parts == 0 {
-        Err(unparseable())
-    } else {
-        Ok(sign * total_ms)
-    }
+    duration::parse_iso(text)
+        .and_then(|length| i64::try_from(length.as_millis()).ok())
+        .ok_or_else(|| "Text cannot be parsed to a Duration".to_owned())
 }
 
 /// Parses a non-negative duration, ISO 8601 or short (`90s`, `2h 30m`, `1d`), into milliseconds.
@@ -318,15 +264,7 @@ pub fn is_duration(text: &str) -> bool {
 }
 
 fn signed_duration(text: &str) -> Option<SignedDuration> {
-    if let Ok(ms) = kafka_duration_ms(text) {
-        return Some(SignedDuration::from_millis(ms));
-    }
-    // A day is 24 hours, as in Java. jiff parses "ago" as a negative sign.
-    text.trim()
-        .parse::<jiff::Span>()
-        .ok()?
-        .to_duration(jiff::SpanRelativeTo::days_are_24_hours())
-        .ok()
+    duration::parse(text.trim())
 }
 
 /// Formats a time in UTC and local time, so that users can check how their input was parsed.
@@ -522,34 +460,6 @@ mod tests {
             Ok("2026-03-29T09:00:00Z")
         );
         assert!(parse_past_time("tomorrow", now_ms, "--all").is_err());
-    }
-
-    #[test]
-    fn iso_durations_match_java() {
-        for (text, ms) in [
-            ("P1D", 86_400_000),
-            ("pt1h", 3_600_000),
-            ("P1DT2H3M4S", 93_784_000),
-            ("PT0S", 0),
-            ("PT1.5S", 1500),
-            ("-PT1M", -60_000),
-            ("PT-1M", -60_000),
-        ] {
-            assert_eq!(kafka_duration_ms(text), Ok(ms), "{text}");
-        }
-        for text in [
-            "1h",
-            "P1M",
-            "P",
-            "PT",
-            "P1DT",
-            "PT1M1H",
-            "",
-            "P1.5D",
-            "PT9223372036854775.999S",
-        ] {
-            assert!(kafka_duration_ms(text).is_err(), "{text}");
-        }
     }
 
     #[test]

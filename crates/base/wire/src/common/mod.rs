@@ -9,6 +9,7 @@ pub mod address;
 pub mod backoff;
 pub mod clock;
 pub mod config_providers;
+pub mod duration;
 pub mod errors;
 pub mod escape;
 pub mod file_slice;
