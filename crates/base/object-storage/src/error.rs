@@ -1,9 +1,7 @@
 //! Object store errors.
 
+use ottla_wire::common::errors::escaped_excerpt;
 use ottla_wire::common::escape;
-
-/// The maximum number of characters quoted from a server's error text.
-const MAX_EXCERPT_CHARS: usize = 400;
 
 pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;
 
@@ -117,14 +115,6 @@ pub(crate) fn too_large(max_bytes: u64) -> Error {
 }
 
 /// Returns the start of a server's error message. Later lines may echo the request.
-pub(crate) fn excerpt(text: &str) -> String {
-    let beginning: String = text
-        .trim()
-        .lines()
-        .next()
-        .unwrap_or_default()
-        .chars()
-        .take(MAX_EXCERPT_CHARS)
-        .collect();
-    escape::line(&beginning).into_owned()
+pub(crate) fn first_line(text: &str) -> String {
+    escaped_excerpt(text.trim().lines().next().unwrap_or_default())
 }

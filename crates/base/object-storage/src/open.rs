@@ -9,7 +9,7 @@ use crate::bucket::Bucket;
 use crate::cloud::s3::{self, S3Options};
 use crate::cloud::{Cloud, azure, gcs};
 use crate::directory::Directory;
-use crate::error::{Error, Result, excerpt, invalid};
+use crate::error::{Error, Result, first_line, invalid};
 use crate::memory::Memory;
 use crate::settings::Settings;
 
@@ -112,7 +112,7 @@ fn open_by_class(class: &str, settings: &mut Settings) -> Result<Bucket> {
             "backend.class",
             &format!(
                 "ottla does not support {}; use {PACKAGE}{known}",
-                excerpt(class)
+                first_line(class)
             ),
         ));
     };
@@ -169,7 +169,7 @@ fn open_by_url(url: &str, settings: &mut Settings) -> Result<Bucket> {
                         provider.options.iter().map(|(known, _)| *known).collect();
                     return Err(invalid(format!(
                         "the URL has the unknown option {}; use {}",
-                        excerpt(&option),
+                        first_line(&option),
                         known.join(", ")
                     )));
                 };

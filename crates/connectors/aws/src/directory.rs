@@ -9,9 +9,9 @@ use std::path::{Component, Path, PathBuf};
 use async_trait::async_trait;
 use bytes::Bytes;
 use ottla_connect_api::{Config, ConfigDef, Context, Result};
-use ottla_connector_kit::client::excerpt;
 use ottla_connector_kit::keys::{ConfigResult, problem, text};
 use ottla_sys::files::sync_path;
+use ottla_wire::common::errors::escaped_excerpt;
 
 use crate::objects::{self, Content, Store, run_blocking};
 
@@ -36,7 +36,7 @@ struct Directory(PathBuf);
 #[async_trait]
 impl Store for Directory {
     fn describe(&self, name: &str) -> String {
-        excerpt(&self.0.join(name).to_string_lossy())
+        escaped_excerpt(&self.0.join(name).to_string_lossy())
     }
 
     fn scratch(&self) -> PathBuf {

@@ -9,7 +9,7 @@ use ottla_connector_kit::bad_records::{OnBadRecord, has_dead_letter_queue};
 use ottla_connector_kit::batches::{
     BatchDestination, BatchItem, BatchSettings, BatchTask, Cause, SendError, reports_responses,
 };
-use ottla_connector_kit::client::{Reply, excerpt};
+use ottla_connector_kit::client::Reply;
 use ottla_connector_kit::keys::{
     ConfigResult, choice, config_error, number, problem, text, with_reporter_keys,
 };
@@ -18,6 +18,7 @@ use ottla_connector_kit::retries::Retries;
 use ottla_connector_kit::url::escape;
 use ottla_connector_kit::{json, tls_keys};
 use ottla_security::aws::ServerCredentials;
+use ottla_wire::common::errors::escaped_excerpt;
 use serde_json::Value;
 
 use crate::service::{self, AwsRequest, CREDENTIALS_HINT, ProviderKeys, Service};
@@ -226,7 +227,7 @@ fn check_invoke_response(reply: &Reply) -> Result<(), SendError> {
         ) || (kind.is_empty() && message.contains("Task timed out"));
         let message = format!(
             "the function failed: {}",
-            excerpt(&format!("{kind}: {message}"))
+            escaped_excerpt(&format!("{kind}: {message}"))
         );
 
         if is_at_limit {

@@ -6,13 +6,13 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use ottla_connect_api::{Config, ConfigDef, ConfigKey, ConnectError, Context, Result};
-use ottla_connector_kit::client::excerpt;
 use ottla_connector_kit::keys::{ConfigResult, default_only, flag, number, problem, text};
 use ottla_connector_kit::proxy::ProxyKeys;
 use ottla_connector_kit::tls::client_tls;
 use ottla_connector_kit::{tls_keys, url};
 use ottla_object_storage::{Bucket, ConnectionSettings, Error, ErrorKind, S3Options};
 use ottla_security::http::ProxyMode;
+use ottla_wire::common::errors::escaped_excerpt;
 
 use crate::objects::{self, Content, Store, run_blocking};
 use crate::service::{self, CREDENTIALS_HINT, ProviderKeys};
@@ -219,7 +219,7 @@ fn status_and_code(error: &Error) -> Option<(u16, &str)> {
 #[async_trait]
 impl Store for S3 {
     fn describe(&self, name: &str) -> String {
-        self.bucket.url_of(&excerpt(name))
+        self.bucket.url_of(&escaped_excerpt(name))
     }
 
     /// The credentials may allow writing to a bucket but not listing it.

@@ -11,13 +11,10 @@ use hyper::{HeaderMap, Method, Request, StatusCode};
 use ottla_connect_api::{ConnectError, Result};
 use ottla_security::http::{HttpClient, Limits, Proxy, parse_date};
 use ottla_security::tls::ClientTls;
-use ottla_wire::common::escape;
+use ottla_wire::common::errors::escaped_excerpt;
 use serde_json::Value;
 
 use crate::url;
-
-/// The maximum number of characters quoted from an external system's message.
-const MAX_EXCERPT_CHARS: usize = 400;
 
 #[derive(Clone)]
 pub struct Client(HttpClient);
@@ -117,7 +114,7 @@ impl Reply {
     /// Describes the response for an error message. `detail` is the server's explanation.
     pub fn describe(&self, detail: &str) -> String {
         let Reply { server, status, .. } = self;
-        match excerpt(detail).as_str() {
+        match escaped_excerpt(detail.trim()).as_str() {
             _ if status.is_redirection() && detail.is_empty() => {
                 format!("{server} answered {status}, and redirects are not followed")
             }
@@ -144,15 +141,6 @@ impl Reply {
 
 pub fn is_transient(status: u16) -> bool {
     matches!(status, 408 | 429 | 500 | 502..)
-}
-
-/// Truncates untrusted text to one line that is safe to print on a terminal.
-pub fn excerpt(text: &str) -> String {
-    let text = text.trim();
-    match text.char_indices().nth(MAX_EXCERPT_CHARS) {
-        Some((end, _)) => format!("{}...", escape::line(&text[..end])),
-        None => escape::line(text).into_owned(),
-    }
 }
 
 pub fn basic_auth(user: &str, password: &str) -> HeaderValue {

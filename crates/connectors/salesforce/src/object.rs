@@ -7,8 +7,8 @@ use ottla_connect_api::{
     ConnectError, Context, Discrepancy, Field, Logical, Result, Schema, SchemaRef, Struct, Type,
     Value,
 };
-use ottla_connector_kit::client::excerpt;
 use ottla_connector_kit::url::escape;
+use ottla_wire::common::errors::escaped_excerpt;
 use serde_json::Value as Json;
 
 use crate::keys::is_soql_identifier;
@@ -148,7 +148,7 @@ impl Object {
             }
             (None, None) => {
                 let object = &self.name;
-                let found = excerpt(&row[name].to_string());
+                let found = escaped_excerpt(&row[name].to_string());
                 Err(ConnectError::failed(format!(
                     "The field {name} of the {object} {id} does not fit its type: {found}; \
                      {UNFIT_HINT}"

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use hyper::Method;
 use ottla_connect_api::{ConnectError, ErrorKind, Result};
-use ottla_connector_kit::client::{excerpt, is_transient};
+use ottla_connector_kit::client::is_transient;
+use ottla_wire::common::errors::escaped_excerpt;
 use serde_json::Value;
 
 use crate::cluster::{Cluster, format_server_error, response_error};
@@ -142,7 +143,7 @@ fn outcome(operation: &Operation, item: &Value) -> Result<Outcome> {
     let message = format!(
         "the index {} refused a document with {status}: {}",
         operation.address.0,
-        excerpt(&format_server_error(error))
+        escaped_excerpt(&format_server_error(error))
     );
     let is_index_error = match kind {
         "illegal_argument_exception" | "validation_exception" => {

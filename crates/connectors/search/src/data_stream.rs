@@ -13,7 +13,7 @@ use std::collections::{HashMap, HashSet};
 
 use hyper::Method;
 use ottla_connect_api::{ConnectError, Result};
-use ottla_connector_kit::client::excerpt;
+use ottla_wire::common::errors::escaped_excerpt;
 use serde_json::{Value, json};
 
 use crate::bulk::Outcome;
@@ -110,7 +110,7 @@ async fn read_documents(
         if source.is_object() {
             documents.insert(location.clone(), source.clone());
         } else if !error.is_null() && error["type"] != "security_exception" {
-            let cause = excerpt(&format_server_error(error));
+            let cause = escaped_excerpt(&format_server_error(error));
             return Err(ConnectError::retriable(format!(
                 "Cannot compare a record with its document in {}: {cause}",
                 location.0

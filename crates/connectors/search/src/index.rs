@@ -2,8 +2,8 @@
 
 use hyper::Method;
 use ottla_connect_api::{ConnectError, Result, Schema, Type};
-use ottla_connector_kit::client::excerpt;
 use ottla_connector_kit::url::escape;
+use ottla_wire::common::errors::escaped_excerpt;
 use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, response_error};
@@ -47,7 +47,7 @@ pub(crate) fn name(naming: &Naming, topic: &str) -> Result<String> {
             None => {
                 return Err(ConnectError::config(format!(
                     "The topic {} is not mapped to a resource",
-                    excerpt(topic)
+                    escaped_excerpt(topic)
                 )));
             }
         },
@@ -61,7 +61,7 @@ pub(crate) fn name(naming: &Naming, topic: &str) -> Result<String> {
         || name == "."
         || name == ".."
     {
-        let name = excerpt(&name);
+        let name = escaped_excerpt(&name);
         return Err(ConnectError::failed(format!(
             "\"{name}\" cannot be the name of an index; rename the topic with RegexRouter"
         )));
@@ -189,7 +189,7 @@ pub(crate) async fn resolve_encoding(
     }
 
     if !choice.kept.is_empty() {
-        let fields = excerpt(&choice.kept.join(", "));
+        let fields = escaped_excerpt(&choice.kept.join(", "));
         cluster.context.warn(&format!(
             "The mapping of {name} does not take {fields} as dates, times or numbers, so they keep \
              the form that they have in the record; to search them as what they are, delete the \

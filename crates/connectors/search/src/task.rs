@@ -21,8 +21,8 @@ use ottla_connect_api::{
     SinkRecord, SinkTask, TopicPartition,
 };
 use ottla_connector_kit::bad_records::record_skipped_tombstone;
-use ottla_connector_kit::client::excerpt;
 use ottla_connector_kit::url::escape;
+use ottla_wire::common::errors::escaped_excerpt;
 use serde_json::value::RawValue;
 use tokio::time::{Instant, timeout};
 
@@ -432,7 +432,7 @@ impl SinkTask for SearchTask {
             let conflict = || {
                 ConnectError::data(format!(
                     "the document {} of {index} exists, or has a higher version",
-                    excerpt(id)
+                    escaped_excerpt(id)
                 ))
             };
 

@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use ottla_java::json::{self, Dialect, Json};
 use ottla_schema::avro::types::{Id as TypeId, Kind, Node, Types};
 use ottla_schema::avro::write_default;
-use ottla_schema::excerpt_with_limit;
+use ottla_wire::common::errors::escaped_excerpt;
 
 use crate::UnionEncoding;
 use crate::annotations::{ANNOTATION_KEY, Annotations};
@@ -46,7 +46,7 @@ pub(crate) fn compile_templates(
 fn describe_location(field: Option<&str>) -> String {
     field.map_or_else(
         || "the top of the schema".to_owned(),
-        |name| format!("field {}", excerpt_with_limit(name, 80)),
+        |name| format!("field {}", escaped_excerpt(name)),
     )
 }
 
@@ -111,7 +111,7 @@ impl<'a> SchemaCompiler<'a> {
             format!(
                 "{}: {} in {ANNOTATION_KEY} has no effect here",
                 describe_location(field),
-                excerpt_with_limit(name, 80)
+                escaped_excerpt(name)
             )
         };
         self.shapes
@@ -135,7 +135,7 @@ impl<'a> SchemaCompiler<'a> {
         written.map_err(|_| {
             format!(
                 "the option {} is not a value of the type {}",
-                excerpt_with_limit(&text, 80),
+                escaped_excerpt(&text),
                 node.full_name()
             )
         })?;

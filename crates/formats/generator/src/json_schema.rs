@@ -8,7 +8,8 @@ use std::collections::HashMap;
 use bigdecimal::{BigDecimal, Signed, ToPrimitive};
 use indexmap::IndexMap;
 use ottla_java::json::{self, Dialect, Json};
-use ottla_schema::{Dependency, excerpt_with_limit};
+use ottla_schema::Dependency;
+use ottla_wire::common::errors::escaped_excerpt;
 
 use crate::template::{
     DEFAULT_TIME_RANGE_SECS, Id, LETTERS, LengthRange, Member, RangeBound, SteppedRange,
@@ -372,7 +373,7 @@ impl<'a> SchemaCompiler<'a> {
         found.ok_or_else(|| {
             format!(
                 "the $ref {} cannot be followed; use a JSON pointer",
-                excerpt_with_limit(reference, 80)
+                escaped_excerpt(reference)
             )
         })
     }

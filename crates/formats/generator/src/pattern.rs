@@ -1,6 +1,6 @@
 //! Generates strings that match a regular expression.
 
-use ottla_schema::excerpt_with_limit;
+use ottla_wire::common::errors::escaped_excerpt;
 use ottla_wire::common::random::Random;
 use regex_syntax::ParserBuilder;
 use regex_syntax::hir::{Class, ClassUnicode, ClassUnicodeRange, Hir, HirKind, Look};
@@ -44,7 +44,7 @@ impl Pattern {
         let unsupported = |reason: &str| {
             format!(
                 "the regular expression '{}' is not supported: {reason}",
-                excerpt_with_limit(regex, 80)
+                escaped_excerpt(regex)
             )
         };
 

@@ -9,7 +9,6 @@
 
 pub mod avro;
 pub mod compatibility;
-mod excerpt;
 mod fault;
 pub mod fields;
 pub mod hazards;
@@ -23,7 +22,6 @@ pub mod tags;
 
 use std::sync::Arc;
 
-pub use self::excerpt::excerpt_with_limit;
 pub use self::model::{
     BYTES_MARK, Codec, CodecError, CodecOptions, Dependency, FIELD_NAME_SEPARATOR, Incompatibility,
     Schema, SchemaError, SchemaType, Strictness,

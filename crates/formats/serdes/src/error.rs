@@ -1,5 +1,8 @@
 //! The crate's error type.
 
+use ottla_wire::common::errors::truncate;
+use ottla_wire::common::escape;
+
 /// A serialization or registry error. The message is one line and contains no credentials.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -87,14 +90,14 @@ pub(crate) type Result<T, E = SerdesError> = std::result::Result<T, E>;
 pub type BoxedFuture<'a, T> = std::pin::Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 pub(crate) fn invalid_schema(cause: impl ToString) -> SerdesError {
-    SerdesError::Schema(excerpt(&cause.to_string()))
+    SerdesError::Schema(bounded(&cause.to_string()))
 }
 
 pub(crate) fn invalid_record(cause: impl ToString) -> SerdesError {
-    SerdesError::Record(excerpt(&cause.to_string()))
+    SerdesError::Record(bounded(&cause.to_string()))
 }
 
 /// Truncates a message, which may quote untrusted text.
-pub(crate) fn excerpt(text: &str) -> String {
-    ottla_schema::excerpt_with_limit(text, 4_000)
+pub(crate) fn bounded(text: &str) -> String {
+    escape::line(&truncate(text, 4_000)).into_owned()
 }

@@ -8,7 +8,7 @@ use ottla_schema::names::{qualify_reference, without_context};
 use ottla_schema::{Dependency, Schema, SchemaType, Strictness, limits};
 
 use crate::entities::{Reference, References, RegisteredSchema, SchemaText, Version};
-use crate::error::{BoxedFuture, Result, SerdesError, excerpt, invalid_schema};
+use crate::error::{BoxedFuture, Result, SerdesError, bounded, invalid_schema};
 use crate::registry::Registry;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -176,7 +176,7 @@ impl LocalSchema {
                 .await?;
 
                 let unnumbered = || {
-                    SerdesError::Protocol(excerpt(&format!(
+                    SerdesError::Protocol(bounded(&format!(
                         "the registry returned no version for {subject}"
                     )))
                 };
@@ -452,7 +452,7 @@ async fn publish(
     };
     published.map_err(|error| {
         if error.error_code().is_some() {
-            error.about(format_args!("subject {}", excerpt(subject)))
+            error.about(format_args!("subject {}", bounded(subject)))
         } else {
             error
         }

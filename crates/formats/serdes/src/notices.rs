@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 
-use crate::error::excerpt;
+use crate::error::bounded;
 
 /// The logger name. Services log it unchanged, so users can set its level.
 const LOGGER: &str = "ottla::serdes";
@@ -55,14 +55,14 @@ impl Notices {
 
     pub fn warn(&self, text: &str) {
         self.add(Notice {
-            text: excerpt(text),
+            text: bounded(text),
             is_hint: false,
         });
     }
 
     pub(crate) fn hint(&self, text: &str) {
         self.add(Notice {
-            text: excerpt(text),
+            text: bounded(text),
             is_hint: true,
         });
     }

@@ -19,7 +19,7 @@ use crate::entities::{
     CompatibilityResult, Reference, References, RegisteredSchema, ResolvedSchema, SchemaText,
     Version, as_i32,
 };
-use crate::error::{BoxedFuture, Result, SerdesError, excerpt};
+use crate::error::{BoxedFuture, Result, SerdesError, bounded};
 use crate::transport::Transport;
 use crate::url::RegistryUrl;
 use crate::wire::SchemaId;
@@ -305,7 +305,7 @@ impl Registry {
             Err(SerdesError::Registry {
                 status: 404,
                 error_code: 40403,
-                message: excerpt(&format!("only {other} has this schema")),
+                message: bounded(&format!("only {other} has this schema")),
             })
         })
     }
@@ -549,7 +549,7 @@ impl Registry {
 
                 reference.subject = qualify_reference(referrer, &reference.subject);
                 let place = || {
-                    excerpt(&format!(
+                    bounded(&format!(
                         "the reference to version {} of {}",
                         reference.version, reference.subject
                     ))

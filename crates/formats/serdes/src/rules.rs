@@ -9,7 +9,7 @@ use std::fmt;
 use serde_json::{Map, Value};
 
 use crate::entities::{RegisteredSchema, Version};
-use crate::error::{BoxedFuture, Result, SerdesError, excerpt};
+use crate::error::{BoxedFuture, Result, SerdesError, bounded};
 use crate::notices::Notices;
 use crate::registry::Registry;
 use crate::wire::{Frame, IdLocation, SchemaId};
@@ -170,7 +170,7 @@ impl NoWriteRules {
         let Some((advice, rule)) = self.advice.zip(first_rule(layers, runs_on_write)) else {
             return Ok(());
         };
-        Err(SerdesError::Config(excerpt(&format!(
+        Err(SerdesError::Config(bounded(&format!(
             "{owner} has the rule {rule} for every write, and ottla runs no rules; use a client \
              that does, or {advice} to write without it"
         ))))

@@ -16,7 +16,7 @@ use crate::avro::{self, RustTypeSchema};
 use crate::cache::Cache;
 use crate::client::RegistryClient;
 use crate::entities::Version;
-use crate::error::{BoxedFuture, Result, SerdesError, excerpt, invalid_record, invalid_schema};
+use crate::error::{BoxedFuture, Result, SerdesError, bounded, invalid_record, invalid_schema};
 use crate::local::PublishMode;
 use crate::registry::Registry;
 use crate::rules::{DISABLE_RULES_HINT, NoWriteRules};
@@ -326,7 +326,7 @@ impl UntypedCore {
                 .map_err(invalid_schema)?
                 .first()
         {
-            return Err(SerdesError::Schema(excerpt(&format!(
+            return Err(SerdesError::Schema(bounded(&format!(
                 "it cannot read this serializer's schema: {}: {}",
                 first.field, first.reason
             ))));

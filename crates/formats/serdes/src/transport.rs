@@ -13,7 +13,7 @@ use ottla_wire::common::retries::{RetryKind, report_retry};
 use serde_json::Value;
 
 use crate::config::{RegistryConfig, prefix_property_names};
-use crate::error::{BoxedFuture, Result, SerdesError, excerpt};
+use crate::error::{BoxedFuture, Result, SerdesError, bounded};
 use crate::url::RegistryUrl;
 
 const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
@@ -223,7 +223,7 @@ fn parse_response(
             .unwrap_or("elsewhere");
         return Err(SerdesError::Protocol(format!(
             "{url} redirects to {}; give the URL of the registry itself",
-            excerpt(target)
+            bounded(target)
         )));
     }
 
@@ -244,7 +244,7 @@ fn parse_response(
                 "{url} returned {status}; check that this is the URL of a schema registry"
             )));
         }
-        (_, Some(message)) => excerpt(message),
+        (_, Some(message)) => bounded(message),
         (_, None) => format!("the schema registry at {url} returned {status}"),
     };
 

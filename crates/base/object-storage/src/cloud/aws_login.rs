@@ -8,7 +8,7 @@ use ottla_security::secret::Secret;
 use ottla_wire::common::properties;
 
 use super::tokens::{lease, read_file};
-use crate::error::{Result, denied, excerpt};
+use crate::error::{Result, denied, first_line};
 use crate::settings::{ROLE_HINT, Settings};
 
 const KEYS: [&str; 3] = [
@@ -160,7 +160,7 @@ impl AwsLogin {
                     CLASS,
                     &format!(
                         "ottla does not support {}; remove it and set access keys; {ROLE_HINT}",
-                        excerpt(other)
+                        first_line(other)
                     ),
                 ));
             }

@@ -21,7 +21,7 @@ use super::tokens::{
 };
 use super::transport::{ConnectionSettings, Dialect, Transport, header_value, no_retries};
 use super::{Cloud, MAX_PART_BYTES, MIN_PART_BYTES, PART_BYTES};
-use crate::error::{Result, denied, excerpt, invalid};
+use crate::error::{Result, denied, first_line, invalid};
 use crate::settings::{ROLE_HINT, Settings};
 
 const JSON: &str = "gcs.credentials.json";
@@ -174,7 +174,7 @@ fn parse(text: &str) -> Result<Value, String> {
         Some(other) => {
             return Err(format!(
                 "the type {} is not supported: use the key of a service account; {ROLE_HINT}",
-                excerpt(other)
+                first_line(other)
             ));
         }
         None if json["access_token"].is_string() => &[],

@@ -30,7 +30,7 @@ use object_store::{GetOptions, ObjectMeta, ObjectStore, PutMode, UpdateVersion};
 
 use self::recent_writes::RecentWrites;
 use self::transport::{ExpectedResponse, Transport};
-use crate::error::{Error, Result, conflict, excerpt, invalid, not_found, unavailable};
+use crate::error::{Error, Result, conflict, first_line, invalid, not_found, unavailable};
 use crate::store::{Condition, Object, Store, Tag, Version, Writer};
 
 /// The default part size. Parts are buffered in memory; Aiven's plug-in uses 25 MiB.
@@ -60,7 +60,7 @@ impl Cloud {
         transport: Transport,
         part_bytes: u64,
     ) -> Result<Cloud> {
-        let api = Box::new(api.map_err(|error| invalid(excerpt(&error.to_string())))?);
+        let api = Box::new(api.map_err(|error| invalid(first_line(&error.to_string())))?);
         Ok(Cloud {
             url,
             api,
@@ -358,7 +358,7 @@ fn convert_error(error: object_store::Error) -> Error {
     let unusable = || {
         unavailable(format!(
             "the response is not usable: {}; check the endpoint",
-            excerpt(&error.to_string())
+            first_line(&error.to_string())
         ))
     };
     find_transport_error(&error).unwrap_or_else(unusable)

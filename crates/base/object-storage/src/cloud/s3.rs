@@ -18,7 +18,7 @@ use super::aws_login::AwsLogin;
 use super::hashes::{add_md5, hash_body};
 use super::transport::{ConnectionSettings, Dialect, Transport, header_value, no_retries};
 use super::{Cloud, MAX_PART_BYTES, MIN_PART_BYTES, PART_BYTES, part_crcs};
-use crate::error::{Result, excerpt, invalid};
+use crate::error::{Result, first_line, invalid};
 use crate::settings::{self, Settings};
 
 /// The storage classes that can be read without first restoring from an archive.
@@ -298,6 +298,6 @@ impl Dialect for S3 {
             of_header.or_else(|| xml_text(&String::from_utf8_lossy(refusal.body()), "Region"))?;
         let is_elsewhere =
             matches!(refusal.status().as_u16(), 301 | 307 | 400) && region != self.region;
-        is_elsewhere.then(|| format!("set {} to {}", self.region_name, excerpt(&region)))
+        is_elsewhere.then(|| format!("set {} to {}", self.region_name, first_line(&region)))
     }
 }

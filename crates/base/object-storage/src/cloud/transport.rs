@@ -28,7 +28,7 @@ use super::part_crcs::{self, PartCrcs};
 use super::threads;
 use crate::buffers::Buffer;
 use crate::error::{
-    Error, ErrorKind, ErrorResponse, Result, conflict, excerpt, invalid, not_found, too_large,
+    Error, ErrorKind, ErrorResponse, Result, conflict, first_line, invalid, not_found, too_large,
     unavailable,
 };
 use crate::settings::Settings;
@@ -495,7 +495,7 @@ impl Shared {
             .into_iter()
             .filter(|detail| !detail.is_empty())
         {
-            summary = format!("{summary}: {}", excerpt(detail));
+            summary = format!("{summary}: {}", first_line(detail));
         }
 
         let advised = |kind, advice: &str| {

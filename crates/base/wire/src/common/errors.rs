@@ -1,5 +1,6 @@
 //! Formats human-readable error messages.
 
+use std::borrow::Cow;
 use std::fmt;
 
 use crate::protocol::error_code::ErrorCode;
@@ -75,9 +76,29 @@ pub fn excerpt(text: impl AsRef<[u8]>) -> String {
     const CHARACTERS: usize = 200;
     let bytes = text.as_ref();
     let text = String::from_utf8_lossy(&bytes[..bytes.len().min(4 * (CHARACTERS + 1))]);
-    match text.char_indices().nth(CHARACTERS) {
-        Some((end, _)) => format!("{}…", &text[..end]),
-        None => text.into_owned(),
+    truncate(&text, CHARACTERS).into_owned()
+}
+
+/// Truncates untrusted text, such as a server's error, to one line that is safe for a terminal.
+pub fn escaped_excerpt(text: &str) -> String {
+    super::escape::line(&truncate(text, 400)).into_owned()
+}
+
+/// Replaces what follows the first `characters` with an ellipsis.
+pub fn truncate(text: &str, characters: usize) -> Cow<'_, str> {
+    match text.char_indices().nth(characters) {
+        Some((end, _)) => format!("{}…", &text[..end]).into(),
+        None => text.into(),
+    }
+}
+
+/// Returns `1 replica` or `2 replicas`.
+pub fn pluralize(count: impl fmt::Display, noun: &str) -> String {
+    let count = count.to_string();
+    match noun {
+        _ if count == "1" => format!("1 {noun}"),
+        "query" => format!("{count} queries"),
+        _ => format!("{count} {noun}s"),
     }
 }
 
@@ -88,6 +109,19 @@ mod tests {
     use anyhow::Context;
 
     use super::*;
+
+    #[test]
+    fn excerpts_end_between_characters() {
+        assert_eq!(truncate("äöü", 3), "äöü");
+        assert_eq!(excerpt("😀".repeat(201)), "😀".repeat(200) + "…");
+        assert_eq!(escaped_excerpt("a\n\x1b"), "a\\n\\u001b");
+    }
+
+    #[test]
+    fn only_one_is_singular() {
+        let counted = [0, 1, 11].map(|count| pluralize(count, "query"));
+        assert_eq!(counted, ["0 queries", "1 query", "11 queries"]);
+    }
 
     #[test]
     fn causes_are_joined_once() {

@@ -4,14 +4,13 @@ pub(super) use ottla_java::json::{
     close, integer, is_plain_ascii, latin1, real, stream_string, string, value, write_formatted,
 };
 
+use ottla_wire::common::errors::truncate;
+
 use super::syntax::Json;
 
 /// Truncates and quotes user input, escaping control characters.
 pub(super) fn quote_excerpt(text: &str) -> String {
-    match text.char_indices().nth(100) {
-        Some((end, _)) => format!("{:?}...", &text[..end]),
-        None => format!("{text:?}"),
-    }
+    format!("{:?}", truncate(text, 100))
 }
 
 pub(super) fn describe_json(json: &Json<'_>) -> String {

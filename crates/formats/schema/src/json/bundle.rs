@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use fancy_regex::Expr;
 use jsonschema::PatternSyntax;
+use ottla_wire::common::errors::escaped_excerpt;
 use serde_json::{Map, Value};
 
 use super::documents::{Documents, Draft, RefTarget, SCHEMA_MAP_KEYWORDS};
@@ -19,7 +20,6 @@ use super::pattern::{
     make_classes_ascii,
 };
 use super::text::Json;
-use crate::excerpt::excerpt;
 use crate::limits;
 use crate::model::SchemaError;
 
@@ -314,14 +314,14 @@ impl<'a> BundleBuilder<'a> {
         let refusal = |why: &str| {
             format!(
                 "cannot validate records: the pattern '{}' {why}",
-                excerpt(written)
+                escaped_excerpt(written)
             )
         };
         let pattern = make_classes_ascii(pattern);
         let tree = Expr::parse_tree(&pattern).map_err(|error| {
             SchemaError::Invalid(refusal(&format!(
                 "is not supported: {}",
-                excerpt(&error.to_string())
+                escaped_excerpt(&error.to_string())
             )))
         })?;
         if has_subroutine_call(&tree.expr) {
@@ -400,7 +400,12 @@ fn sort_and_measure_depth(
 
     while let Some((index, is_leaving)) = stack.pop() {
         let Subschema { place, applies, .. } = &subschemas[index];
-        let refusal = |why: &str| format!("cannot validate records: '{}' {why}", excerpt(place));
+        let refusal = |why: &str| {
+            format!(
+                "cannot validate records: '{}' {why}",
+                escaped_excerpt(place)
+            )
+        };
         if is_leaving {
             let below = applies.iter().filter_map(|other| sizes[*other]);
             let (chain, count) =
@@ -471,7 +476,7 @@ fn check_unevaluated(
                     "cannot validate records: '{}' nests more than {} subschemas with \
                      unevaluatedProperties or unevaluatedItems; remove the keyword from the inner \
                      ones, or turn validation off",
-                    excerpt(place),
+                    escaped_excerpt(place),
                     limits::JSON_UNEVALUATED_DEPTH
                 )));
             }
@@ -510,7 +515,7 @@ fn check_evaluated_names(subschemas: &[Subschema<'_>], order: &[usize]) -> Resul
                 "cannot validate records: with '{}', unevaluatedProperties and unevaluatedItems \
                  depend on more than {} subschemas; use additionalProperties or items instead, or \
                  turn validation off",
-                excerpt(place),
+                escaped_excerpt(place),
                 limits::JSON_UNEVALUATED_INPUTS
             )));
         }

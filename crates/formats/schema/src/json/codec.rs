@@ -3,6 +3,7 @@
 use jsonschema::error::ValidationErrorKind;
 use jsonschema::{PatternOptions, PatternSyntax, ValidationError, Validator};
 use ottla_java::json;
+use ottla_wire::common::errors::escaped_excerpt;
 use ottla_wire::common::text::without_mark;
 use serde_json::Value;
 
@@ -11,7 +12,6 @@ use super::documents::{Documents, Draft};
 use super::extra_costs::{COST_KEYWORD, ENUM_SET_KEYWORD, EnumSet, strip_cost_keywords};
 use super::meter::{self, MeteredJson, MeteredValue};
 use super::text::{dialect, normalize_numbers};
-use crate::excerpt::excerpt;
 use crate::limits;
 use crate::model::{Codec, CodecError, SchemaError};
 
@@ -142,7 +142,7 @@ fn compile(
             Ok(Box::new(EnumSet::new(values)))
         })
         .build(&bundle.schema)
-        .map_err(|error| excerpt(&error.to_string()))
+        .map_err(|error| escaped_excerpt(&error.to_string()))
 }
 
 /// Formats a validation error. Omits the invalid value, which may be long or sensitive.
@@ -156,8 +156,8 @@ fn describe_error(error: &ValidationError<'_>) -> String {
     };
     format!(
         "#{}: {}",
-        excerpt(&error.instance_path().to_string()),
-        excerpt(&reason)
+        escaped_excerpt(&error.instance_path().to_string()),
+        escaped_excerpt(&reason)
     )
 }
 

@@ -4,9 +4,9 @@ use std::collections::HashMap;
 use std::rc::Rc;
 
 use ottla_java::json::Parser;
+use ottla_wire::common::errors::escaped_excerpt;
 
 use super::text::{Json, dialect, normalize_numbers};
-use crate::excerpt::excerpt;
 use crate::limits;
 use crate::model::{Dependency, SchemaError};
 
@@ -83,7 +83,10 @@ pub(super) fn read_all(dependencies: &[Dependency]) -> Result<Vec<(&str, Json)>,
     let mut documents = Vec::new();
     for Dependency { name, text } in dependencies {
         let document = read(text).map_err(|error| {
-            SchemaError::Invalid(format!("the reference '{}': {error}", excerpt(name)))
+            SchemaError::Invalid(format!(
+                "the reference '{}': {error}",
+                escaped_excerpt(name)
+            ))
         })?;
         documents.push((name.as_str(), document));
     }
@@ -255,7 +258,7 @@ impl<'a> Documents<'a> {
                     format!(
                         "no reference of the schema is named '{}', and a $ref never opens a file \
                          or a URL",
-                        excerpt(address)
+                        escaped_excerpt(address)
                     )
                 });
         };
@@ -274,7 +277,7 @@ impl<'a> Documents<'a> {
         };
         found
             .map(RefTarget::Schema)
-            .ok_or_else(|| format!("'{}' points to nothing", excerpt(reference)))
+            .ok_or_else(|| format!("'{}' points to nothing", escaped_excerpt(reference)))
     }
 
     /// Returns the URI against which the `$ref` of a subschema is resolved.
@@ -359,7 +362,7 @@ pub(super) fn resolve_uri(base: &str, address: &str) -> Result<String, SchemaErr
     if base.len() + address.len() > limits::JSON_URI_BYTES {
         return Err(SchemaError::TooLarge(format!(
             "the URI '{}' exceeds {} bytes",
-            excerpt(address),
+            escaped_excerpt(address),
             limits::JSON_URI_BYTES
         )));
     }

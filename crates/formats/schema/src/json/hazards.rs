@@ -6,6 +6,8 @@
 
 use std::collections::{HashMap, HashSet, VecDeque};
 
+use ottla_wire::common::errors::escaped_excerpt;
+
 use super::JsonSchema;
 use super::decimal::MultipleOf;
 use super::documents::{self, Documents, Draft, SCHEMA_MAP_KEYWORDS};
@@ -16,7 +18,6 @@ use super::value_types::{
     SchemaSide, TypeSet, array_items, expand_refs_and_all_of, string_or_strings,
 };
 use crate::compatibility::Policy;
-use crate::excerpt::excerpt;
 use crate::hazards::HazardReport;
 use crate::model::{Schema, SchemaError};
 
@@ -65,7 +66,7 @@ pub(crate) fn find_hazards(
     };
 
     let place = Location {
-        field: excerpt(reader.title.as_deref().unwrap_or_default()),
+        field: escaped_excerpt(reader.title.as_deref().unwrap_or_default()),
         branch: None,
         is_negated: false,
     };
@@ -140,7 +141,7 @@ struct Location {
 impl Location {
     fn at(&self, field: &str) -> Location {
         Location {
-            field: excerpt(field),
+            field: escaped_excerpt(field),
             ..*self
         }
     }
@@ -854,5 +855,5 @@ fn keyword_values<'a>(schemas: &[&'a Json], keyword: &str) -> impl Iterator<Item
 }
 
 fn format_value(value: &Json) -> String {
-    excerpt(&value.to_string())
+    escaped_excerpt(&value.to_string())
 }

@@ -663,7 +663,7 @@ fn nest(depth: usize, innermost: Value, wrap: impl Fn(Value) -> Value) -> Value 
 }
 
 fn assert_too_many_steps(value: Value, record: &Value) {
-    let name = crate::excerpt::excerpt(&value.to_string());
+    let name = ottla_wire::common::errors::excerpt(value.to_string());
     let refusal = encode(&*modern_codec(value).unwrap(), &record.to_string())
         .map(drop)
         .expect_err(&name);

@@ -4,9 +4,9 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use num_bigint::Sign;
 use ottla_java::json::{self, Dialect, SyntaxError};
+use ottla_wire::common::errors::escaped_excerpt;
 
 use super::decimal;
-use crate::excerpt::excerpt;
 
 pub(super) type Json = json::Json<'static>;
 pub(super) type Members = json::Members<'static>;
@@ -36,7 +36,10 @@ pub(super) fn normalize_numbers(
                     if keeps_signs && text.starts_with("-0.") && number.sign() == Sign::NoSign => {}
                 Some(number) => *text = ottla_java::decimal::to_java_string(&number).into(),
                 None => {
-                    refused = Some(format!("the exponent of {} is out of range", excerpt(text)))
+                    refused = Some(format!(
+                        "the exponent of {} is out of range",
+                        escaped_excerpt(text)
+                    ))
                 }
             }
         }

@@ -14,7 +14,7 @@ use super::json::{JsonFiles, is_absolute};
 use super::read_import;
 use super::shadowing::{Document, ShadowingCheck};
 use crate::entities::References;
-use crate::error::{Result, SerdesError, excerpt, invalid_schema};
+use crate::error::{Result, SerdesError, bounded, invalid_schema};
 use crate::local::{Import, UnversionedRef};
 
 pub(super) struct Loader {
@@ -185,7 +185,7 @@ impl Loader {
     ) -> Result<Option<OpenFile>> {
         let referrer = current.document.path.clone();
         let refusal = |problem: String| {
-            SerdesError::Schema(excerpt(&format!(
+            SerdesError::Schema(bounded(&format!(
                 "{} needs {}, {problem}",
                 referrer.display(),
                 link.written

@@ -28,7 +28,7 @@ use self::format::Format;
 use self::loader::Loader;
 pub use self::sides::{SharedFile, Side};
 use crate::entities::{Reference, References, RegisteredSchema};
-use crate::error::{Result, SerdesError, excerpt};
+use crate::error::{Result, SerdesError, bounded};
 use crate::local::{Import, LocalSchema};
 use crate::rules::Rule;
 
@@ -260,5 +260,5 @@ fn read_import(path: &Path) -> Result<Arc<str>> {
 }
 
 fn file_error(path: &Path, problem: &str) -> SerdesError {
-    SerdesError::Schema(excerpt(&format!("{} {problem}", path.display())))
+    SerdesError::Schema(bounded(&format!("{} {problem}", path.display())))
 }

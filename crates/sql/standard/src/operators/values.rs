@@ -5,6 +5,7 @@ use ottla_java::decimal::double_value;
 use ottla_sql_functions::MAX_VALUE_BYTES;
 use ottla_sql_language::Value;
 use ottla_sql_language::times::microseconds;
+use ottla_wire::common::errors::truncate;
 
 use crate::expression::Expr;
 use crate::function::{Failure, Outcome};
@@ -12,7 +13,6 @@ use crate::types::Type;
 
 /// The size overhead of each element, entry or field.
 const ELEMENT_BYTES: usize = 16;
-const MAX_EXCERPT_CHARS: usize = 100;
 
 pub(crate) fn null_result(operands: Vec<Expr>) -> Expr {
     Expr::strict_call("NULL", Type::Null, operands, |_| Ok(Value::Null))
@@ -120,12 +120,7 @@ pub(crate) fn no_value<T>(message: impl Into<String>) -> Outcome<T> {
 
 /// Truncates and quotes a string for an error message.
 pub(crate) fn excerpt(text: &str) -> String {
-    let shown: String = text.chars().take(MAX_EXCERPT_CHARS).collect();
-    format!(
-        "'{}{}'",
-        shown.escape_debug(),
-        if shown.len() < text.len() { "…" } else { "" }
-    )
+    format!("'{}'", truncate(text, 100).escape_debug())
 }
 
 pub(crate) fn too_large() -> Failure {

@@ -2,10 +2,10 @@
 
 use fancy_regex::{Expr, RegexBuilder};
 use indexmap::IndexMap;
+use ottla_wire::common::errors::escaped_excerpt;
 use ottla_wire::common::java::hash::sort_in_java_hash_map_order;
 
 use super::Comparison;
-use crate::excerpt::excerpt;
 use crate::json::assertions;
 use crate::json::graph::{AdditionalRule, Constraints, Graph, NodeId, NodeKind};
 use crate::json::pattern::{estimate_states, expand_posix_classes, make_classes_ascii};
@@ -201,11 +201,11 @@ impl<'a> Comparison<'a> {
     /// Returns whether a property name matches a pattern. Each pattern is compiled only once.
     fn matches(&mut self, pattern: &'a str, name: &str) -> Result<bool, SchemaError> {
         let refusal = |error: fancy_regex::Error| {
-            let error = excerpt(&error.to_string());
+            let error = escaped_excerpt(&error.to_string());
             SchemaError::TooLarge(format!(
                 "cannot match the property '{}' with the pattern '{}': {error}",
-                excerpt(name),
-                excerpt(pattern)
+                escaped_excerpt(name),
+                escaped_excerpt(pattern)
             ))
         };
 

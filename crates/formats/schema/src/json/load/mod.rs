@@ -7,9 +7,9 @@ mod rules;
 use std::collections::HashMap;
 
 use indexmap::IndexMap;
+use ottla_wire::common::errors::escaped_excerpt;
 use ottla_wire::common::java::hash::sort_in_java_hash_map_order;
 
-use crate::excerpt::excerpt;
 use crate::json::documents::{Documents, Draft, RefTarget};
 use crate::json::graph::{Combination, Combinator, Graph, Node, NodeId, NodeKind, Type};
 use crate::json::text::{Json, Members, fingerprint};
@@ -159,7 +159,7 @@ impl<'a> Loader<'a> {
             .iter()
             .map(|step| if step.is_empty() { "*" } else { step })
             .collect();
-        SchemaError::Invalid(format!("{}: {what}", excerpt(&place.join("/"))))
+        SchemaError::Invalid(format!("{}: {what}", escaped_excerpt(&place.join("/"))))
     }
 
     fn expected(&self, what: &str, found: &Json) -> SchemaError {
@@ -172,7 +172,10 @@ impl<'a> Loader<'a> {
             Json::Array(_) => "an array",
             Json::Object(_) => "an object",
         };
-        self.invalid(&format!("expected {what} but found {}", excerpt(found)))
+        self.invalid(&format!(
+            "expected {what} but found {}",
+            escaped_excerpt(found)
+        ))
     }
 
     fn string(&self, value: &'a Json) -> Result<&'a str, SchemaError> {
@@ -360,7 +363,9 @@ impl<'a> Loader<'a> {
                 "string" => Type::String,
                 "array" => Type::Array,
                 "object" => Type::Object,
-                other => return Err(self.invalid(&format!("unknown type '{}'", excerpt(other)))),
+                other => {
+                    return Err(self.invalid(&format!("unknown type '{}'", escaped_excerpt(other))));
+                }
             };
 
             Ok(TypedKeywords {

@@ -1,9 +1,9 @@
 //! Loads the type-specific validation keywords.
 
 use fancy_regex::{Error, Expr, ParseError};
+use ottla_wire::common::errors::escaped_excerpt;
 
 use super::{Loader, TypedKeywords};
-use crate::excerpt::excerpt;
 use crate::json::decimal::MultipleOf;
 use crate::json::documents::Draft;
 use crate::json::graph::{AdditionalRule, Constraints, NodeKind};
@@ -179,7 +179,7 @@ impl<'a> Loader<'a> {
         match Expr::parse_tree(pattern) {
             Ok(tree) if has_subroutine_call(&tree.expr) => Err(self.invalid(&format!(
                 "invalid pattern '{}': it calls a group (subroutine calls are not supported)",
-                excerpt(pattern)
+                escaped_excerpt(pattern)
             ))),
             Ok(_) => Ok(()),
             // Tolerate syntax that Java accepts: `\Q`, lone surrogates and repeated lookaheads.
@@ -194,8 +194,8 @@ impl<'a> Loader<'a> {
             }
             Err(error) => Err(self.invalid(&format!(
                 "invalid pattern '{}': {}",
-                excerpt(pattern),
-                excerpt(&error.to_string())
+                escaped_excerpt(pattern),
+                escaped_excerpt(&error.to_string())
             ))),
         }
     }

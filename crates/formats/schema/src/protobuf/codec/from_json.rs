@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD_PAD_INDIFFERENT, URL_SAFE_PAD_INDIFFERENT};
 use ottla_java::json::{Json as Tree, read};
+use ottla_wire::common::errors::escaped_excerpt;
 use prost::encoding::encode_key;
 use prost_reflect::prost_types::{Duration, Timestamp};
 
@@ -16,7 +17,6 @@ use super::types::{
     ANY_BYTES_KEY, GroupLikelihood, Kind, Member, MessageType, Types, WellKnown, check_duration,
     check_timestamp,
 };
-use crate::excerpt::excerpt;
 use crate::fault::Fault;
 use crate::protobuf::wire::WireValue;
 
@@ -96,7 +96,7 @@ impl Writer<'_> {
                 Fault::new(format!(
                     "{} has no field {:?}",
                     message.full_name,
-                    excerpt(key)
+                    escaped_excerpt(key)
                 ))
             };
 
@@ -148,7 +148,7 @@ impl Writer<'_> {
                 let written = member.write(self.out, |out| {
                     Writer { types, out }.entry(entry, key, json, depth)
                 });
-                written.map_err(|fault| fault.in_field(&excerpt(key)))?;
+                written.map_err(|fault| fault.in_field(&escaped_excerpt(key)))?;
             }
             return Ok(());
         }
@@ -263,7 +263,7 @@ impl Writer<'_> {
                     .take(20)
                     .map(String::as_str)
                     .collect();
-                format!("one of {}", excerpt(&names.join(", ")))
+                format!("one of {}", escaped_excerpt(&names.join(", ")))
             }
             Kind::Message(index) => format!(
                 "a value of the type {}",

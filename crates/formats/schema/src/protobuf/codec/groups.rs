@@ -7,8 +7,9 @@
 
 use std::collections::HashSet;
 
+use ottla_wire::common::errors::escaped_excerpt;
+
 use super::types::{GroupLikelihood, Kind, Types};
-use crate::excerpt::excerpt;
 use crate::protobuf::names::{Scope, SymbolTable};
 use crate::protobuf::tree::Field;
 
@@ -62,7 +63,11 @@ pub(super) fn list_possible_groups(types: &Types, message: usize) -> Option<Stri
     while let Some(message) = pending.pop().map(|index| &types.messages[index]) {
         for member in &message.members {
             if member.was_group == GroupLikelihood::Possibly {
-                fields.push(excerpt(&format!("{:.80}.{}", message.name(), member.name)));
+                fields.push(escaped_excerpt(&format!(
+                    "{:.80}.{}",
+                    message.name(),
+                    member.name
+                )));
             }
             if let Kind::Message(inner) = member.kind
                 && seen.insert(inner)

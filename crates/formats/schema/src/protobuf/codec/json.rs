@@ -2,9 +2,9 @@
 
 use ottla_java::decimal;
 use ottla_java::json::{self, Dialect};
+use ottla_wire::common::errors::escaped_excerpt;
 
 use super::fault::CodecResult;
-use crate::excerpt::excerpt;
 use crate::fault::Fault;
 
 /// The JSON input dialect. Like Gson, which Java uses here, it allows numbers of any length.
@@ -60,7 +60,7 @@ impl<'a> Json<'a> {
     pub(super) fn type_error(self, expected: &str) -> Fault {
         Fault::new(format!(
             "expected {expected} but found {}",
-            excerpt(&self.0.to_string())
+            escaped_excerpt(&self.0.to_string())
         ))
     }
 

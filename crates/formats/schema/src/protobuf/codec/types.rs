@@ -3,12 +3,12 @@
 use std::collections::HashMap;
 
 use indexmap::IndexMap;
+use ottla_wire::common::errors::escaped_excerpt;
 use prost::encoding::WireType;
 use prost_reflect::prost_types::{Duration, Timestamp};
 
 use super::fault::CodecResult;
 use super::scalar::Scalar;
-use crate::excerpt::excerpt;
 use crate::fault::Fault;
 use crate::protobuf::features::Presence;
 use crate::protobuf::wire::{Malformed, WireValue};
@@ -32,7 +32,7 @@ impl Types {
         let unknown = || {
             Fault::new(format!(
                 "neither the schema nor its references define the type {:?}",
-                excerpt(url)
+                escaped_excerpt(url)
             ))
         };
         index
