@@ -102,6 +102,13 @@ pub fn pluralize(count: impl fmt::Display, noun: &str) -> String {
     }
 }
 
+/// Returns `1 record` or `1,200 records`.
+pub fn pluralize_with_commas(count: u64, noun: &str) -> String {
+    let digits: Vec<char> = count.to_string().chars().collect();
+    let thousands: Vec<String> = digits.rchunks(3).rev().map(String::from_iter).collect();
+    pluralize(thousands.join(","), noun)
+}
+
 #[cfg(test)]
 mod tests {
     use std::io;
@@ -121,6 +128,14 @@ mod tests {
     fn only_one_is_singular() {
         let counted = [0, 1, 11].map(|count| pluralize(count, "query"));
         assert_eq!(counted, ["0 queries", "1 query", "11 queries"]);
+    }
+
+    #[test]
+    fn thousands_are_separated() {
+        assert_eq!(
+            [0, 1, 999, 1_234_567].map(|count| pluralize_with_commas(count, "record")),
+            ["0 records", "1 record", "999 records", "1,234,567 records"]
+        );
     }
 
     #[test]
