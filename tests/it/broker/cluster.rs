@@ -617,7 +617,7 @@ fn log_levels_change_while_the_broker_runs() {
     }
 
     assert_eq!(
-        log_level(&mut connection, "ottla::broker::connection").as_deref(),
+        log_level(&mut connection, "ottla::broker::net::connection").as_deref(),
         Some("DEBUG"),
         "a logger exists once it is used"
     );

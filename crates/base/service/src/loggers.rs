@@ -25,7 +25,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Registry, fmt, reload};
 
 pub use self::warnings::capture_warnings;
-use ottla_wire::common::loggers::{Line, checked_filter, levels_by_module_path, logger_name};
+use ottla_wire::common::loggers::{Levels, Line, checked_filter, filter, logger_name};
 
 /// The root logger's name.
 pub const ROOT: &str = "root";
@@ -47,7 +47,7 @@ struct State {
 #[derive(Debug)]
 pub struct Loggers {
     state: Mutex<State>,
-    filter: OnceLock<reload::Handle<Targets, Registry>>,
+    filter: OnceLock<reload::Handle<Levels, Registry>>,
     /// Publishes level changes to the processes that share this log.
     changes: watch::Sender<BTreeMap<String, Option<String>>>,
 }
@@ -129,7 +129,7 @@ impl Loggers {
 
     /// Sets a logger's level; `None` restores inheritance. The caller validates both arguments.
     pub fn set_level(&self, name: &str, level: Option<&str>) -> Result<(), reload::Error> {
-        let filter = {
+        let levels = {
             let mut state = self.state();
             match (name, level) {
                 (ROOT, Some(level)) => state.root = level.to_owned(),
@@ -137,14 +137,14 @@ impl Loggers {
                 (name, Some(level)) => drop(state.levels.insert(name.to_owned(), level.to_owned())),
                 (name, None) => drop(state.levels.remove(name)),
             }
-            state.filter()
+            state.targets()
         };
         self.changes
             .send_modify(|changes| drop(changes.insert(name.to_owned(), level.map(str::to_owned))));
         // Reload only after releasing the lock, because reloading may access the logger list.
         self.filter
             .get()
-            .map_or(Ok(()), |handle| handle.reload(filter))
+            .map_or(Ok(()), |handle| handle.reload(filter(&levels)))
     }
 
     pub fn changes(&self) -> watch::Receiver<BTreeMap<String, Option<String>>> {
@@ -180,12 +180,11 @@ impl State {
         }
     }
 
-    fn filter(&self) -> Targets {
-        let levels = levels_by_module_path(
-            self.levels
-                .iter()
-                .map(|(name, level)| (name.as_str(), level_filter(level))),
-        );
+    fn targets(&self) -> Targets {
+        let levels = self
+            .levels
+            .iter()
+            .map(|(name, level)| (name.as_str(), level_filter(level)));
         Targets::new()
             .with_default(level_filter(&self.root))
             .with_targets(levels)
@@ -238,11 +237,7 @@ pub fn start<W: Write + 'static>(format: LogFormat, stderr: fn() -> W) -> Result
             .collect();
     }
 
-    let paths = levels_by_module_path(targets.iter());
-    let by_path = Targets::new()
-        .with_default(targets.default_level().unwrap_or(LevelFilter::OFF))
-        .with_targets(paths);
-    let (filter, handle) = reload::Layer::new(by_path);
+    let (filter, handle) = reload::Layer::new(filter(&targets));
     let _ = loggers().filter.set(handle);
     let colour = std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
 
@@ -294,7 +289,7 @@ mod tests {
         loggers.set_level("ottla::broker", None).expect("set");
         assert_eq!(level(&loggers, "ottla::broker::quota::rate"), "FATAL");
         assert_eq!(
-            loggers.state().filter().default_level(),
+            loggers.state().targets().default_level(),
             Some(LevelFilter::ERROR)
         );
     }

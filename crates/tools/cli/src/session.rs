@@ -25,7 +25,7 @@ use ottla_security::tls::READABLE_KEY_WARNING;
 use ottla_wire::common::text::Encoding;
 use ottla_wire::common::{escape, loggers, retries};
 use parking_lot::Mutex;
-use tracing_subscriber::filter::{EnvFilter, Targets};
+use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::{Layer, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 
@@ -336,10 +336,7 @@ impl Session {
     pub fn log_to_stderr(&mut self) {
         ottla_client_core::disable_config_logging();
 
-        let parse = |filter: String| {
-            EnvFilter::try_new(loggers::with_module_paths(&filter))
-                .map_err(|error| error.to_string())
-        };
+        let parse = |filter: String| filter.parse::<Targets>().map_err(|error| error.to_string());
         let chosen = self
             .variable("KAFKA_LOG")
             .filter(|filter| !filter.is_empty())
@@ -347,9 +344,7 @@ impl Session {
         if let Some(Err(problem)) = &chosen {
             self.warn(format_args!("KAFKA_LOG has no effect: {problem}"));
         }
-        let filter = chosen
-            .and_then(Result::ok)
-            .unwrap_or_else(|| EnvFilter::new("off"));
+        let filter = loggers::filter(&chosen.and_then(Result::ok).unwrap_or_default());
 
         // Write errors are ignored, because reporting them on standard error would panic.
         let log = tracing_subscriber::fmt::layer()
