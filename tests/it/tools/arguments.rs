@@ -230,7 +230,7 @@ async fn arguments_that_make_a_command_do_nothing_are_reported() {
         ),
         (
             "ottla topics create t SERVER --ver",
-            "--ver cannot be used with other arguments",
+            "unknown option --ver; did you mean --version?",
         ),
         (
             "kafka-features SERVER upgrade --version 4.0",
@@ -240,10 +240,10 @@ async fn arguments_that_make_a_command_do_nothing_are_reported() {
             "ottla health -h localhost:1",
             "-h takes no value and only prints the help",
         ),
-        ("kafka-leader-election -d", "-d is read as --dry-run"),
+        ("kafka-leader-election --dry", "did you mean --dry-run?"),
         (
             "ottla topics describe --partition x SERVER",
-            "--partition is read as --partition-size-limit",
+            "--partition is ambiguous; it could be --partitions or",
         ),
         (
             "kafka-topics --create --topic --dry-run",
@@ -464,7 +464,6 @@ async fn commands_that_write_files_explain_themselves_and_write_none() {
             format!("ottla {command} -h"),
             format!("ottla help {command}"),
         ] {
-            // For these tools, -h is parsed as an abbreviation of --help.
             let said = call(&line).within(dir.path()).transcript().await;
             assert!(
                 said.contains(&format!("Usage: ottla {command}")) && !said.contains("exit code"),
@@ -506,44 +505,4 @@ async fn quickstart_runs_to_completion() {
         !said.contains("exit code") && !said.contains('\u{1b}'),
         "{said}"
     );
-}
-
-/// A unit test of `ottla-tools` covers the commands that it defines.
-#[test]
-fn the_services_keep_their_released_abbreviations() {
-    const ABBREVIATIONS: &str =
-        include_str!("../../../crates/tools/cli/src/args/abbreviations.txt");
-
-    for command in [
-        ottla_connect_cli::command(),
-        ottla_connect_start::internal_topics::command(),
-        ottla_connect_start::mirror_maker::command(),
-        ottla_console::command(),
-        ottla_sql_cli::command(),
-    ] {
-        let name = command.get_name();
-        let flags = ABBREVIATIONS
-            .lines()
-            .find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))
-            .expect(name);
-        let find = |long: &str| {
-            command.get_arguments().find(|arg| {
-                arg.get_long() == Some(long)
-                    || arg.get_all_aliases().unwrap_or_default().contains(&long)
-            })
-        };
-
-        for flag in flags.split(' ') {
-            let shortest = flag.find('[').unwrap();
-            let long = flag.replace(['[', ']'], "");
-            let released = find(&long).unwrap_or_else(|| panic!("{name} has lost --{long}"));
-
-            for typed in (shortest..long.len()).map(|length| &long[..length]) {
-                assert!(
-                    find(typed).is_none_or(|arg| arg.get_id() == released.get_id()),
-                    "{name} --{typed} was released as --{long}; give the new flag another name"
-                );
-            }
-        }
-    }
 }

@@ -228,7 +228,7 @@ async fn flags_and_operands_complete_to_names_of_the_right_kind() {
     user.expect(&[
         ("kafka-topics --describe --topic ", "orders payments"),
         (
-            "/opt/bin/kafka-topics.sh --desc -topic __c",
+            "/opt/bin/kafka-topics.sh --describe -topic __c",
             "__consumer_offsets",
         ),
         (

@@ -94,7 +94,7 @@ async fn tombstones_that_fit_cause_no_warning() {
     .await;
     run_ok(call_at(
         &broker,
-        "kafka-delete-records --topic java --partition 0 --before-offset 1 --yes",
+        "kafka-delete-records --topic java --partitions 0 --before-offset 1 --yes",
     ))
     .await;
 

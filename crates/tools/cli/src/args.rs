@@ -12,13 +12,11 @@
 //! - words that belong to no flag are ignored (here: with a warning);
 //! - a single-valued flag that is given twice is an error only when the tool reads its value.
 //!
-//! Beyond Kafka: users may shorten the names of older flags (`abbreviations`), and
-//! `--execute=false` is rejected instead of read as `--execute`. The parser also understands flags
-//! of earlier releases (`legacy_flags`), and the dashes and quotes of web pages (`pasted`). The
-//! short commands also have flags of one letter (`short_flags`). A flag that a command accepts and
-//! does not use gets a notice (`ineffective`).
+//! Beyond Kafka: `--execute=false` is rejected instead of read as `--execute`. The parser also
+//! understands the flags of earlier Kafka releases (`legacy_flags`), and the dashes and quotes of
+//! web pages (`pasted`). The short commands also have flags of one letter (`short_flags`). A flag
+//! that a command accepts and does not use gets a notice (`ineffective`).
 
-mod abbreviations;
 mod commands;
 mod connection;
 mod ineffective;
@@ -141,7 +139,7 @@ pub fn with_general_args(mut command: Command) -> Command {
         command = command.arg(value("profile", "NAME", help).help_heading("Connection"));
     }
 
-    // Skip tools where `--timeout` already exists or abbreviates `--timeout-ms`.
+    // Skip tools where `--timeout` already exists or stands for `--timeout-ms`.
     let has_timeout = command
         .get_arguments()
         .filter_map(Arg::get_long)
@@ -188,6 +186,30 @@ pub fn with_general_args(mut command: Command) -> Command {
             "Print the compatible Kafka version and the ottla version",
         ),
     ])
+}
+
+/// Also accepts each unambiguous prefix of a flag, as argparse4j does for the Kafka tools that use
+/// it. The general flags are left out, so that they make none of Kafka's prefixes ambiguous.
+pub fn with_abbreviations(command: Command) -> Command {
+    let is_general = |arg: &Arg| arg.get_help_heading() == Some("General");
+    let names: Vec<(String, bool)> = command
+        .get_arguments()
+        .flat_map(|arg| rewrite::long_names(arg).map(|name| (name.to_owned(), is_general(arg))))
+        .collect();
+
+    command.mut_args(|arg| {
+        let long = arg.get_long().filter(|_| !is_general(&arg));
+        let long = long.unwrap_or_default().to_owned();
+        let is_ambiguous = |prefix: &str| {
+            names.iter().any(|(other, is_general)| {
+                other == prefix || (!is_general && *other != long && other.starts_with(prefix))
+            })
+        };
+
+        let prefixes = (1..long.len()).map(|length| &long[..length]);
+        let unique = prefixes.filter(|prefix| *prefix != "h" && !is_ambiguous(prefix));
+        arg.aliases(unique.map(str::to_owned))
+    })
 }
 
 /// The clap id of the `--timeout` flag that ottla adds to tools that lack it in Kafka.

@@ -111,13 +111,13 @@ pub fn print_compat_help(
 /// Prints the Kafka version and, outside compatibility mode, ottla's version. `words` are the
 /// arguments, which ask for it.
 ///
-/// Beside other arguments, an abbreviation that also fits `--verbose` is an error. Otherwise `-v`
-/// would make a command succeed without running.
+/// Beside other arguments, `-v` is an error: the user probably means `--verbose`, and the command
+/// would succeed without running.
 pub fn version(session: &mut Session, words: &[String]) -> anyhow::Result<Exit> {
     if words.len() > 1 {
         let may_mean_verbose = |word: &&String| {
             let name = word.trim_start_matches(|letter: char| !letter.is_alphanumeric());
-            name != *word && matches!(name, "v" | "ve" | "ver")
+            name != *word && name == "v"
         };
         if let Some(word) = words.iter().find(may_mean_verbose) {
             return Err(Usage(format!(

@@ -88,6 +88,10 @@ fn parse(
         command = args::called_through_ottla(command);
     }
 
+    if uses_argparse4j(tool) {
+        command = args::with_abbreviations(command);
+    }
+
     let compat = session.compat();
     let is_strict = compat && !uses_argparse4j(tool);
     match Options::parse_among(other_tools, command, words, is_strict) {
@@ -237,69 +241,4 @@ pub(crate) fn server_help(command: Command, words: &[OsString]) -> Option<Exit> 
     let mut session = Session::from_process(format!("ottla {}", command.get_name()), USAGE_EXIT);
     let result = help(&mut session, command, words);
     Some(session.conclude(result))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::TOOLS;
-    use crate::built_in::BUILT_IN;
-    use crate::short::{SHORT_COMMANDS, ShortCommand};
-
-    const ABBREVIATIONS: &str = include_str!("../../cli/src/args/abbreviations.txt");
-
-    /// The commands of other crates, which `tests/it/tools/arguments.rs` checks.
-    const DEFINED_ELSEWHERE: [&str; 5] = [
-        "connect",
-        "create-connect-topics",
-        "mirror-maker",
-        "sql",
-        "ui",
-    ];
-
-    /// Returns whether `typed` was released as the full name of another flag. In the console
-    /// consumers, the value determines whether `--key` is an abbreviation.
-    fn is_other_flag(command: &str, typed: &str) -> bool {
-        (command.ends_with("console-consumer") && typed == "key")
-            || (command, typed) == ("ottla topics alter", "delete")
-    }
-
-    #[test]
-    fn a_released_abbreviation_keeps_its_meaning() {
-        let commands: Vec<Command> = TOOLS
-            .iter()
-            .map(|tool| (tool.command)())
-            .chain(BUILT_IN.iter().map(|(command, _)| command()))
-            .chain(SHORT_COMMANDS.iter().map(ShortCommand::command))
-            .collect();
-
-        for line in ABBREVIATIONS.lines().filter(|line| !line.starts_with('#')) {
-            let (name, flags) = line.split_once(": ").unwrap();
-            if DEFINED_ELSEWHERE.contains(&name) {
-                continue;
-            }
-
-            let command = commands
-                .iter()
-                .find(|command| command.get_name() == name)
-                .expect(name);
-            let meaning = |typed: &str| {
-                args::resolve_flag(command, &format!("--{typed}")).map(|(arg, _)| arg.get_id())
-            };
-
-            for flag in flags.split(' ') {
-                let shortest = flag.find('[').unwrap();
-                let long = flag.replace(['[', ']'], "");
-                let expected = meaning(&long);
-                assert!(expected.is_some(), "{name} has lost --{long}");
-
-                for typed in (shortest..long.len()).map(|length| &long[..length]) {
-                    assert!(
-                        meaning(typed) == expected || is_other_flag(name, typed),
-                        "{name} --{typed} was released as --{long}; give the new flag another name"
-                    );
-                }
-            }
-        }
-    }
 }

@@ -8,7 +8,7 @@ use clap::{Arg, Command};
 use ottla_wire::common::suggest;
 
 use super::legacy_flags::{self, Handling};
-use super::{Arity, OtherTools, abbreviations, arity, connection, misplaced, pasted, short_flags};
+use super::{Arity, OtherTools, arity, connection, misplaced, pasted, short_flags};
 use crate::exit::Usage;
 
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -25,7 +25,7 @@ pub(super) struct RewrittenArgs {
     pub(super) notices: Vec<String>,
 }
 
-fn long_names(arg: &Arg) -> impl Iterator<Item = &str> {
+pub(super) fn long_names(arg: &Arg) -> impl Iterator<Item = &str> {
     arg.get_long()
         .into_iter()
         .chain(arg.get_all_aliases().unwrap_or_default())
@@ -37,17 +37,16 @@ fn find_exact<'a>(command: &'a Command, name: &str) -> Option<&'a Arg> {
         .find(|arg| long_names(arg).any(|long| long == name))
 }
 
-/// Returns the argument that `name` abbreviates.
-fn find_by_prefix<'a>(command: &'a Command, name: &str) -> Option<&'a Arg> {
+/// Returns the argument for one of the shorthands that mean the same in every command.
+fn find_shorthand<'a>(command: &'a Command, name: &str) -> Option<&'a Arg> {
     let long = match name {
-        // These two letters mean the same in every command that has the flag.
-        "b" if find_exact(command, "bootstrap-server").is_some() => {
-            Some("bootstrap-server".to_owned())
-        }
-        "h" => Some("help".to_owned()),
-        _ => abbreviations::expand(command.get_name(), name),
+        "b" => "bootstrap-server",
+        "h" => "help",
+        "timeout" => "timeout-ms",
+        "v" if find_exact(command, "verbose").is_none() => "version",
+        _ => return None,
     };
-    find_exact(command, &long?)
+    find_exact(command, long)
 }
 
 /// Builds the error for the flag `name` among the arguments `typed`.
@@ -114,7 +113,7 @@ pub fn resolve_flag<'a>(command: &'a Command, word: &str) -> Option<(&'a Arg, Op
         .split_once('=')
         .map_or((body, None), |(name, value)| (name, Some(value.to_owned())));
     Some((
-        find_exact(command, name).or_else(|| find_by_prefix(command, name))?,
+        find_exact(command, name).or_else(|| find_shorthand(command, name))?,
         value,
     ))
 }
@@ -196,18 +195,12 @@ pub(super) fn rewrite(
                     }
                     continue;
                 }
-                None => find_by_prefix(command, name)
+                None => find_shorthand(command, name)
                     .ok_or_else(|| unknown_flag_error(command, name, typed, other_tools))?,
             },
         };
 
         let long = arg.get_long().unwrap_or(name);
-        if abbreviations::MISLEADING.contains(&(name, long)) {
-            rewritten
-                .notices
-                .push(format!("{word} is read as --{long}"));
-        }
-
         let takes = arity(arg);
         let is_attached = attached.is_some();
         let mut value = match takes {

@@ -1,6 +1,6 @@
 //! Parses short flags, such as `-p 3`, `-p3` and `-fn 5`, in the commands that define some.
 //!
-//! Kafka's tools have no short flags: they treat `-p` as an abbreviation of a long flag.
+//! Kafka's tools have no short flags: they read `-p` as a long flag with one dash.
 
 use clap::Command;
 

@@ -92,26 +92,27 @@ fn a_flag_of_many_values_takes_all_words_up_to_the_next_flag() {
 }
 
 #[test]
-fn only_released_flags_can_be_abbreviated() {
-    // The released `kafka-topics` has `--describe`, but no `--descending`.
-    let topics = with_general_args(
-        command("kafka-topics", "").args([flag("describe", ""), flag("descending", "")]),
-    );
-    let read = |line: &str, strict: bool| {
-        rewrite(&topics, &split_words(line), strict)
+fn flags_are_abbreviated_only_as_in_argparse4j() {
+    let flags = [flag("describe", ""), flag("delete", ""), flag("config", "")];
+    let jopt = with_general_args(command("tool", "").args(flags));
+    let argparse4j = with_abbreviations(jopt.clone());
+    let read = |command: &Command, line: &str| {
+        rewrite(command, &split_words(line), false)
             .map(|rewritten| rewritten.words.join(" "))
             .map_err(|usage| usage.0)
     };
 
-    assert_eq!(read("--desc", false), Ok("--describe".into()));
-    assert_eq!(read("--descending", false), Ok("--descending".into()));
     assert_eq!(
-        read("--descend", false),
-        Err("unknown option --descend; did you mean --descending?".into())
+        read(&jopt, "--desc"),
+        Err("unknown option --desc; did you mean --describe?".into())
     );
     assert_eq!(
-        read("--desc", true),
-        Err("desc is not a recognized option".into())
+        read(&argparse4j, "--desc --co"),
+        Ok("--describe --config".into())
+    );
+    assert_eq!(
+        read(&argparse4j, "--de"),
+        Err("--de is ambiguous; it could be --describe or --delete".into())
     );
 }
 
