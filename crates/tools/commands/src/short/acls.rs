@@ -86,16 +86,10 @@ pub(super) const ALLOW: ShortCommand = ShortCommand {
     about: "Grant a user access to resources",
     operands: &[PRINCIPAL, OPERATIONS, RESOURCES],
     action: Some("add"),
-    flags: Flags::Only(&[
-        "Resources",
-        "allow-principal",
-        "allow-host",
-        "operation",
-        "producer",
-        "consumer",
-        "idempotent",
-        "dry-run",
-    ]),
+    flags: Flags::Except {
+        names: &["Resources", "Permissions"],
+        except: &["deny-principal", "deny-host", "principal", "host", "force"],
+    },
     own_flags: || vec![prefixed_flag(), host()],
     examples: &[
         (

@@ -64,15 +64,10 @@ pub(super) const SET: ShortCommand = ShortCommand {
         },
     ],
     action: Some("alter"),
-    flags: Flags::Only(&[
-        "Entities",
-        "add-config",
-        "add-config-file",
-        "append-config",
-        "subtract-config",
-        "password-file",
-        "dry-run",
-    ]),
+    flags: Flags::Except {
+        names: &["Entities", "Alter"],
+        except: &["delete-config"],
+    },
     examples: &[
         (
             "topic orders retention.ms=7d cleanup.policy=compact,delete",

@@ -68,6 +68,12 @@ pub(crate) enum OperandKind {
 pub(super) enum Flags {
     /// Only these flags, plus the connection and output flags.
     Only(&'static [&'static str]),
+    /// Like `Only`, without some of the flags under the named headings. A new flag under one of
+    /// them needs no change here.
+    Except {
+        names: &'static [&'static str],
+        except: &'static [&'static str],
+    },
     All,
 }
 
@@ -104,12 +110,14 @@ impl ShortCommand {
 
     /// Returns whether one of the tool's flags applies to this command.
     pub(super) fn takes(&self, arg: &Arg) -> bool {
-        let Flags::Only(names) = self.flags else {
-            return true;
+        let (names, except) = match self.flags {
+            Flags::Only(names) => (names, &[][..]),
+            Flags::Except { names, except } => (names, except),
+            Flags::All => return true,
         };
 
         let is_named = |name: &&str| arg.get_id() == *name || arg.get_help_heading() == Some(*name);
-        names.iter().chain(&["Connection", "General"]).any(is_named)
+        names.iter().chain(&["Connection", "General"]).any(is_named) && !except.iter().any(is_named)
     }
 
     /// Builds the clap command. Inapplicable flags are hidden, not removed, for better errors.

@@ -39,15 +39,10 @@ pub(super) const DESCRIBE: ShortCommand = ShortCommand {
     operands: &[GROUPS],
     tool: &ottla_admin_tools::consumer_groups::TOOL,
     action: Some("describe"),
-    flags: Flags::Only(&[
-        "group",
-        "all-groups",
-        "offsets",
-        "members",
-        "verbose",
-        "watch",
-        "status",
-    ]),
+    flags: Flags::Except {
+        names: &["Groups and topics", "List and describe", "status"],
+        except: &["topic", "all-topics", "state", "type"],
+    },
     // Redefine `--state` without a value, so that it does not consume a group name.
     own_flags: || {
         vec![

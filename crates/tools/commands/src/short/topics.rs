@@ -49,15 +49,10 @@ pub(super) const CREATE: ShortCommand = ShortCommand {
         help: "Names of the topics to create",
     }],
     action: Some("create"),
-    flags: Flags::Only(&[
-        "topic",
-        "if-not-exists",
-        "partitions",
-        "replication-factor",
-        "replica-assignment",
-        "config",
-        "dry-run",
-    ]),
+    flags: Flags::Except {
+        names: &["Topics", "Create and alter"],
+        except: &["topic-id", "exclude-internal", "if-exists", "delete-config"],
+    },
     own_flags: || vec![topic_flag()],
     letters: &[
         ('p', "partitions"),
@@ -81,13 +76,10 @@ pub(super) const DESCRIBE: ShortCommand = ShortCommand {
         ..TOPICS
     }],
     action: Some("describe"),
-    flags: Flags::Only(&[
-        "topic",
-        "topic-id",
-        "exclude-internal",
-        "if-exists",
-        "Describe",
-    ]),
+    flags: Flags::Except {
+        names: &["Topics", "Describe"],
+        except: &["if-not-exists"],
+    },
     own_flags: || vec![topic_flag(), include_flag(), partitions_flag("partitions")],
     letters: &[('p', "partitions")],
     examples: &[
@@ -111,15 +103,15 @@ pub(super) const ALTER: ShortCommand = ShortCommand {
     about: "Add partitions or change topic configs",
     operands: &[TOPICS],
     action: Some("alter"),
-    flags: Flags::Only(&[
-        "topic",
-        "if-exists",
-        "partitions",
-        "replica-assignment",
-        "config",
-        "delete-config",
-        "dry-run",
-    ]),
+    flags: Flags::Except {
+        names: &["Topics", "Create and alter"],
+        except: &[
+            "topic-id",
+            "exclude-internal",
+            "if-not-exists",
+            "replication-factor",
+        ],
+    },
     own_flags: || vec![topic_flag(), include_flag()],
     letters: &[('p', "partitions"), ('c', "config")],
     examples: &[(
