@@ -7,7 +7,7 @@
 //! # Ok::<(), std::io::Error>(())
 //! ```
 //!
-//! The type is the same as `ottla::broker::TemporaryBroker`, and keeps working in later releases.
+//! The type is the same as `ottla::broker::TemporaryBroker`.
 
 #[doc(inline)]
 pub use ottla_node::TemporaryBroker;

@@ -15,7 +15,6 @@ use ottla_replication::follower::EpochEnd;
 use ottla_replication::leader_session::INTERRUPT_FETCH_EPOCH;
 use ottla_replication::partition::{FetchOutcome, FetchParams, Partition};
 use ottla_server_common::request_context::{ListenerKind, Principal, RequestContext, Waited};
-use ottla_wire::common::clock::SystemClock;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::api_key::ApiKey;
 use ottla_wire::protocol::batch::BatchBuilder;
@@ -59,9 +58,7 @@ impl Leader {
 
         let config = BrokerConfig::from_properties(&properties).expect("valid");
         let config = Arc::new(config.ephemeral());
-        let mut server = Server::start(config, SystemClock::shared(), Arc::default())
-            .await
-            .expect("started");
+        let mut server = Server::start_with_config(config).await.expect("started");
         server.stop_housekeeping();
 
         let leader = Leader { server, _dir: dir };

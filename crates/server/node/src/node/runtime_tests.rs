@@ -6,7 +6,6 @@ use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
 use ottla_control_plane::config::BrokerConfig;
-use ottla_wire::common::clock::SystemClock;
 use ottla_wire::protocol::frame::encode_request;
 use ottla_wire::protocol::messages::ApiVersionsRequest;
 
@@ -59,7 +58,7 @@ fn a_stuck_broker_is_fenced_while_its_controller_and_probes_answer() {
     ]
     .map(|(name, value)| (name.to_owned(), value.to_owned()));
     let config = BrokerConfig::from_properties(&properties.into()).expect("valid");
-    let starting = Server::start(Arc::new(config), SystemClock::shared(), Arc::default());
+    let starting = Server::start_with_config(Arc::new(config));
     let server = runtime.block_on(starting).expect("started");
 
     let is_active = || server.broker().image().cluster.is_active(1);

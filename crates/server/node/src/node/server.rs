@@ -10,6 +10,7 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -23,7 +24,7 @@ use super::broker_role::{BrokerParts, BrokerRole};
 use super::hung_disks::DiskWatchdog;
 use super::last_stop::LastStop;
 use super::parts::{NodeParts, format_options, log_dirs_options};
-pub use super::start_error::StartError;
+pub(crate) use super::start_error::StartError;
 use ottla_control_plane::config::tiering::TieringConfig;
 use ottla_control_plane::config::{BrokerConfig, DynamicConfig};
 use ottla_control_plane::quorum::{BrokerOptions, METADATA_DIR, Quorum, QuorumOptions};
@@ -42,7 +43,7 @@ use ottla_server_common::runtimes::{ClusterRuntime, Runtimes, within};
 use ottla_server_common::tasks::{boxed, spawn_blocking, spawn_on};
 use ottla_tiered_storage::backup::completeness::HISTORY_MS;
 use ottla_tiering::incarnation_at;
-use ottla_wire::common::clock::Clock;
+use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::random::Random;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::user_store::is_marker;
@@ -104,22 +105,43 @@ struct Listeners {
 }
 
 impl Server {
-    /// Starts a node, and returns when it serves clients. `progress` counts loaded logs.
+    /// Starts a node with the settings of a `server.properties` file, and returns when it serves
+    /// clients. It needs a multi-threaded runtime.
+    ///
+    /// ```no_run
+    /// # use ottla_node::server::Server;
+    /// # async fn run() -> std::io::Result<()> {
+    /// let listeners = ("listeners", "PLAINTEXT://localhost:9092");
+    /// let server = Server::start([listeners, ("log.dirs", "data")]).await?;
+    /// server.shutdown().await;
+    /// # Ok(())
+    /// # }
+    /// ```
     pub async fn start(
-        config: Arc<BrokerConfig>,
-        clock: Arc<dyn Clock>,
-        progress: Arc<LoadProgress>,
-    ) -> Result<Server, StartError> {
-        Server::start_with_topics(config, clock, progress, &StartupTopics::default()).await
+        properties: impl IntoIterator<Item = (impl Into<String>, impl Into<String>)>,
+    ) -> io::Result<Server> {
+        let pairs = properties.into_iter();
+        let properties = pairs.map(|(key, value)| (key.into(), value.into()));
+        let config = BrokerConfig::from_properties(&properties.collect())
+            .map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
+
+        for warning in config.warnings() {
+            warn!("{warning}");
+        }
+        let started = Server::start_with_config(Arc::new(config));
+        started.await.map_err(io::Error::other)
+    }
+
+    pub(crate) async fn start_with_config(config: Arc<BrokerConfig>) -> Result<Server, StartError> {
+        Server::start_with_topics(config, &StartupTopics::default()).await
     }
 
     /// Starts a node, which tries to create `topics` before it accepts clients.
     pub(super) async fn start_with_topics(
         config: Arc<BrokerConfig>,
-        clock: Arc<dyn Clock>,
-        progress: Arc<LoadProgress>,
         topics: &StartupTopics,
     ) -> Result<Server, StartError> {
+        let (clock, progress) = (SystemClock::shared(), Arc::default());
         let never = std::future::pending::<Infallible>();
         let starting =
             Server::start_until(config, clock, progress, topics, false, |_, _| Ok(()), never);

@@ -10,7 +10,7 @@ use crate::node::bootstrap_check::OtherNodes;
 
 /// An error that prevents a node from starting. Each displays as one human-readable line.
 #[derive(Debug, thiserror::Error)]
-pub enum StartError {
+pub(crate) enum StartError {
     #[error("{0}")]
     Config(String),
     /// A listener could not be bound. `source` describes the cause.

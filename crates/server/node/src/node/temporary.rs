@@ -6,7 +6,6 @@ use std::thread::JoinHandle;
 use std::{fmt, io};
 
 use ottla_control_plane::config::BrokerConfig;
-use ottla_wire::common::clock::SystemClock;
 use tempfile::TempDir;
 use tokio::sync::oneshot;
 use tracing::error;
@@ -171,8 +170,7 @@ fn run(
         .enable_all()
         .build()?;
     runtime.block_on(async {
-        let clock = SystemClock::shared();
-        let server = Server::start_with_topics(Arc::new(config), clock, Arc::default(), topics)
+        let server = Server::start_with_topics(Arc::new(config), topics)
             .await
             .map_err(io::Error::other)?;
 

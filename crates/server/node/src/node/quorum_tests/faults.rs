@@ -239,7 +239,7 @@ async fn a_controller_with_a_full_disk_exits_unless_it_is_the_only_one() {
             .into(),
     )
     .expect("valid");
-    let server = Server::start(Arc::new(config), SystemClock::shared(), Arc::default())
+    let server = Server::start_with_config(Arc::new(config))
         .await
         .expect("started");
     let refusals = eventually("end", || {

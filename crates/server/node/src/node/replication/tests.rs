@@ -10,7 +10,6 @@ use ottla_log::metadata::record::MetadataRecord;
 use ottla_log::storage::log::{AppendOrigin, FetchIsolation, Log};
 use ottla_replication::isr_changes;
 use ottla_replication::partition::{FetchParams, Partition};
-use ottla_wire::common::clock::SystemClock;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::batch::BatchBuilder;
 use ottla_wire::protocol::compression::Compression;
@@ -62,9 +61,7 @@ impl Cluster {
 
             let config = BrokerConfig::from_properties(&properties).expect("valid");
             let config = Arc::new(config.ephemeral());
-            let mut server = Server::start(config, SystemClock::shared(), Arc::default())
-                .await
-                .expect("started");
+            let mut server = Server::start_with_config(config).await.expect("started");
 
             // Stop the tasks that call the real controller, which does not know the test topic.
             server.broker_role().housekeeping.abort_all();
