@@ -7,6 +7,8 @@
 //! computes on topics; see [`streams_guide`] and [`streams_running_guide`]. The other guides are
 //! [`serializers`], [`rdkafka_guide`] and [`connector_guide`].
 //!
+//! [`connect`], [`registry`] and [`streams`] need the default feature `services`.
+//!
 //! # For contributors
 //! This crate only assembles the others. `docs/internals/architecture.md` is the map of the code.
 
@@ -15,6 +17,7 @@ pub use ottla_client as client;
 pub use ottla_client::{common, protocol, security};
 #[doc(inline)]
 pub use ottla_serdes as serdes;
+#[cfg(feature = "services")]
 #[doc(inline)]
 pub use ottla_streams as streams;
 
@@ -62,5 +65,7 @@ mod streams_page {}
 #[doc = include_str!("../docs/start/testing.md")]
 mod testing_page {}
 
+#[cfg(feature = "services")]
 pub mod connect;
+#[cfg(feature = "services")]
 pub mod registry;

@@ -1,6 +1,6 @@
 //! Java-compatible JSON (as in Jackson), date patterns, decimals and strings.
 //!
-//! Regular expressions, hashes and float formatting are in `ottla_wire::internal::java`, because
+//! Regular expressions, hashes and float formatting are in `ottla_wire::common::java`, because
 //! the broker and the client need them too. That way, neither has to depend on this crate.
 //!
 //! `tests/golden/` has tables of Java's results for `regex`, `json`, `dates` and `decimals`. New

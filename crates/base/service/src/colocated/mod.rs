@@ -16,6 +16,10 @@ use crate::variables;
 
 type Properties = BTreeMap<String, String>;
 
+/// The error for any use of a service in a build without them.
+pub const NOT_BUILT: &str = "this build has only the tools and the broker; install a package of \
+                             ottla, or run 'cargo install' again without --no-default-features";
+
 #[derive(Clone, Copy, Debug)]
 pub struct ColocatedService {
     pub name: &'static str,

@@ -7,7 +7,7 @@ use std::net::TcpListener;
 
 use clap::{Arg, ArgAction, Command};
 use ottla_control_plane::config::SERVICES;
-use ottla_service::colocated::ColocatedService;
+use ottla_service::colocated::{ColocatedService, NOT_BUILT};
 use ottla_service::rest_config::keys::Keys;
 use ottla_service::rest_config::securing;
 use ottla_service::variables;
@@ -15,11 +15,8 @@ use ottla_wire::common::properties::PropertiesFile;
 
 use crate::node::serve::own_registry;
 
-/// Adds the `--with` option to `serve`, if any services are available.
+/// Adds the `--with` option to `serve`. It is hidden in a build without services.
 pub(in crate::node::serve) fn add_option(serve: Command, known: &[ColocatedService]) -> Command {
-    if known.is_empty() {
-        return serve;
-    }
     let help = format!(
         "Also run services: {}, or all. Use NAME=PORT or NAME=HOST:PORT to set an address, and \
          --override NAME.KEY=VALUE to set a property. With all, a service picks a free port if its \
@@ -31,6 +28,7 @@ pub(in crate::node::serve) fn add_option(serve: Command, known: &[ColocatedServi
             .long("with")
             .value_name("SERVICES")
             .help(help)
+            .hide(known.is_empty())
             .action(ArgAction::Append)
             .value_delimiter(','),
     )
@@ -64,6 +62,10 @@ pub(in crate::node::serve) fn choose(
     listen: &str,
     overrides: &mut Vec<(String, String)>,
 ) -> Result<Vec<ChosenService>, String> {
+    if known.is_empty() && !words.is_empty() {
+        return Err(format!("--with: {NOT_BUILT}"));
+    }
+
     // The address given for each selected service. It is empty for the default.
     let mut addresses: BTreeMap<&str, &str> = BTreeMap::new();
     for word in words {
