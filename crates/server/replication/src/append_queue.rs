@@ -61,29 +61,18 @@ impl AppendQueue {
         self.inflaters.release();
     }
 
-    /// Runs `append` for `batch`, after waiting for a permit if the batch is expensive.
-    pub async fn run<T>(
-        &self,
-        partition: &Partition,
-        batch: &BatchView<'_>,
-        append: impl FnOnce() -> T,
-    ) -> T {
-        self.run_inspected(partition, batch, None, |_| append())
-            .await
-    }
-
     /// Decompresses a batch up to a limit, and passes it to `read` if it fit.
     pub fn inflate(
         &self,
         batch: &BatchView<'_>,
         read: &mut dyn FnMut(&BatchView<'_>),
     ) -> BatchInspection {
-        self.inflaters.inspect_and_read(batch, Some(read))
+        self.inflaters.inspect(batch, Some(read))
     }
 
-    /// Like [`AppendQueue::run`], but passes the batch inspection to `append`. `known` is an
-    /// earlier result of [`AppendQueue::inflate`], if any.
-    pub async fn run_inspected<T>(
+    /// Runs `append` with the inspection of `batch`, after waiting for a permit if the batch is
+    /// expensive. `known` is an earlier result of [`AppendQueue::inflate`], if any.
+    pub async fn run<T>(
         &self,
         partition: &Partition,
         batch: &BatchView<'_>,
@@ -125,7 +114,6 @@ impl AppendQueue {
 
         let can_trust_header = || {
             self.trusts_compressed_batches
-                && partition.max_decompressed_message_bytes().is_none()
                 && partition
                     .log()
                     .is_ok_and(|log| log.can_skip_decompression(batch.header()))
@@ -133,7 +121,7 @@ impl AppendQueue {
         let content = match known {
             Some(content) => *content,
             None if can_trust_header() => return (BatchInspection::Trusted, false),
-            None => self.inflaters.inspect(batch),
+            None => self.inflaters.inspect(batch, None),
         };
 
         let is_recompressed = || {

@@ -30,7 +30,6 @@ mod syncs;
 mod tiering;
 
 use std::collections::BTreeMap;
-use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, Ordering};
 
@@ -120,8 +119,6 @@ pub struct Partition<L = Log> {
     unawaited_end_offset: AtomicI64,
     /// The leader epoch and offset of each follower's last fetch during a stall.
     stalled_fetches: Mutex<BTreeMap<i32, (i32, i64)>>,
-    /// The size limit for a decompressed message, or 0 for no limit.
-    max_decompressed_message_bytes: AtomicU32,
     state: StateLock<State<L>>,
     gaps: Mutex<Gaps>,
     /// Never held while another lock of the partition is taken.
@@ -196,7 +193,6 @@ impl<L: ReplicaLog> Partition<L> {
             is_withdrawn: AtomicBool::new(false),
             unawaited_end_offset: AtomicI64::new(0),
             stalled_fetches: Mutex::default(),
-            max_decompressed_message_bytes: AtomicU32::new(0),
             state: StateLock::new(state, disk),
             gaps: Mutex::new(Gaps::new(gaps.unwrap_or_default())),
             absence: Mutex::new(Absence::new(last_write)),
@@ -583,53 +579,12 @@ impl<L: ReplicaLog> Partition<L> {
 }
 
 impl Partition {
-    /// Appends an already inspected client batch; see [`Partition::append_as_leader`].
-    pub fn append_inspected(
-        &self,
-        records: &[u8],
-        content: BatchInspection,
-        append: LeaderAppend,
-        required_acks: i16,
-    ) -> Result<AppendInfo, PartitionAppendError> {
+    /// Refuses a producer's records while the rest of the disk is reserved for uploads.
+    pub fn check_disk_reserve(&self) -> Result<(), PartitionAppendError> {
         if self.reserves_disk.load(Ordering::Relaxed) {
             return Err(PartitionAppendError::Refused(ErrorCode::KafkaStorageError));
         }
-
-        let limit = self.max_decompressed_message_bytes();
-        self.append(required_acks, i32::MAX, |log, leader_epoch| {
-            log.append_inspected(
-                records,
-                content,
-                limit,
-                leader_epoch,
-                append,
-                required_acks == -1,
-            )
-        })
-    }
-
-    pub(super) fn max_decompressed_message_bytes(&self) -> Option<NonZeroU32> {
-        NonZeroU32::new(self.max_decompressed_message_bytes.load(Ordering::Relaxed))
-    }
-
-    pub(super) fn set_max_decompressed_message_bytes(&self, limit: Option<NonZeroU32>) {
-        self.max_decompressed_message_bytes
-            .store(limit.map_or(0, NonZeroU32::get), Ordering::Relaxed);
-    }
-
-    #[deprecated(note = "use append_as_leader with a LeaderAppend")]
-    pub fn append_in_transaction(
-        &self,
-        records: &[u8],
-        origin: AppendOrigin,
-        required_acks: i16,
-        transaction: AppendTransaction,
-    ) -> Result<AppendInfo, PartitionAppendError> {
-        let append = LeaderAppend {
-            origin,
-            transaction,
-        };
-        self.append_as_leader(records, append, required_acks)
+        Ok(())
     }
 
     /// Starts transaction verification on the leader's log; see [`Log::maybe_begin_verification`].

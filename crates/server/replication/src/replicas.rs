@@ -19,7 +19,6 @@ mod tiers;
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
-use std::num::NonZeroU32;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
@@ -57,9 +56,6 @@ const MAX_LAG_MS: u64 = 30_000;
 /// Returns the effective log configs of a topic in an image.
 pub type LogConfigs = Box<dyn Fn(&MetadataImage, &str) -> Arc<LogConfig> + Send + Sync>;
 
-/// Returns a topic's `max.decompressed.message.bytes`, or `None` if unlimited.
-pub type RecordLimits = Box<dyn Fn(&MetadataImage, &str) -> Option<NonZeroU32> + Send + Sync>;
-
 /// Every partition with a replica on this broker.
 pub struct Replicas {
     host: Arc<Host>,
@@ -67,7 +63,6 @@ pub struct Replicas {
     log_configs: LogConfigs,
     /// The configs of a topic without overrides, as of the last image.
     log_defaults: Mutex<Arc<LogConfig>>,
-    record_limits: RecordLimits,
     topics: RwLock<LookupMap<String, HostedTopic>>,
     /// The last image that was applied to the partitions.
     image: RwLock<Arc<MetadataImage>>,
@@ -112,7 +107,6 @@ impl Replicas {
             log_dirs,
             log_configs,
             log_defaults: Mutex::default(),
-            record_limits: Box::new(|_, _| None),
             topics: RwLock::default(),
             image: RwLock::default(),
             loaded: AtomicBool::new(false),
@@ -124,13 +118,6 @@ impl Replicas {
             unclean_elections: Mutex::default(),
             deleted_topics: Mutex::default(),
             this: Weak::new(),
-        }
-    }
-
-    pub fn with_record_limits(self, record_limits: RecordLimits) -> Replicas {
-        Replicas {
-            record_limits,
-            ..self
         }
     }
 
@@ -559,8 +546,7 @@ impl Replicas {
     /// Returns whether a sole replica of this topic syncs what it acknowledges with `acks=all`, if
     /// its broker has the configs of this one.
     pub fn syncs_sole_replicas(&self, image: &MetadataImage, topic: &str) -> bool {
-        let config = (self.log_configs)(image, topic);
-        config.syncs_sole_replica || config.flush_messages == 1
+        (self.log_configs)(image, topic).syncs_before_ack(1)
     }
 
     /// Opens a new partition's log and starts serving it. Returns `None` if, during a disk stall,
@@ -587,7 +573,6 @@ impl Replicas {
         if let Some(at_ms) = self.log_dirs.take_fetch_time(partition.topic_partition()) {
             partition.note_present(at_ms);
         }
-        partition.set_max_decompressed_message_bytes((self.record_limits)(image, &topic.name));
         self.register_group_commit(&partition);
 
         let replaced = {

@@ -325,11 +325,6 @@ impl Directory {
         self.path.join("users").join(user)
     }
 
-    /// Returns the lines of `server.properties` that secure a node. They contain no secret.
-    pub fn node_security(&self) -> String {
-        files::node_security_properties(&self.server_folder())
-    }
-
     /// Returns the shell command that starts a node.
     pub fn serve_command(&self) -> String {
         format!(

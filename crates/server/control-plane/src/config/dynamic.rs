@@ -12,7 +12,6 @@ mod layers;
 mod validate;
 
 use std::collections::BTreeSet;
-use std::num::NonZeroU32;
 use std::panic::AssertUnwindSafe;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -155,27 +154,6 @@ impl DynamicConfig {
         let none = Properties::new();
         self.current()
             .log_config(image.configs.resource(&resource).map_or(&none, |set| set))
-    }
-
-    /// Returns the topic's `max.decompressed.message.bytes`, or `None` if unlimited (the default).
-    /// Adding it to [`LogConfig`] would break the public API.
-    pub fn max_decompressed_message_bytes(
-        &self,
-        image: &MetadataImage,
-        topic: &str,
-    ) -> Option<NonZeroU32> {
-        let definition = config::topic().get("max.decompressed.message.bytes")?;
-        let resource = ConfigResource::topic(topic);
-        let own = image
-            .configs
-            .value(&resource, definition.name)
-            .and_then(|text| definition.parse(text).ok());
-        let value = own.or_else(|| self.current().topic_values.get(definition.name).cloned())?;
-
-        if definition.default_value().ok()? == value {
-            return None;
-        }
-        NonZeroU32::new(value.as_i32()?.unsigned_abs())
     }
 
     /// Applies the dynamic broker configs in `image`. Returns whether anything changed.

@@ -1,6 +1,7 @@
 //! Computes a topic's log config from its overrides and the node's defaults.
 
 use std::collections::BTreeMap;
+use std::num::NonZeroU32;
 use std::sync::Arc;
 
 use ottla_log::metadata::config::{self, ConfigValue, ConfigValues};
@@ -12,6 +13,10 @@ use ottla_log::storage::log::tier::TierConfig;
 use super::{BrokerConfig, fallbacks};
 
 pub(super) const SKIP_UPLOADED: &str = "follower.fetch.last.tiered.offset.enable";
+
+const MAX_DECOMPRESSED: &str = "max.decompressed.message.bytes";
+/// The default of that config, which is the size of Java's largest array.
+const UNLIMITED_DECOMPRESSED_BYTES: u32 = 2_147_483_639;
 
 impl BrokerConfig {
     /// Returns the log config for a topic with the given overrides.
@@ -47,7 +52,7 @@ impl BrokerConfig {
         self
     }
 
-    /// Returns a topic's tiering config. Adding it to [`LogConfig`] would break the public API.
+    /// Returns a topic's tiering config. Only tiered logs have one.
     pub fn tier_config(&self, image: &MetadataImage, topic: &str) -> TierConfig {
         let resource = ConfigResource::topic(topic);
         let own = |name: &str| {
@@ -100,6 +105,8 @@ pub(super) fn from_values(values: &ConfigValues, syncs_sole_replica: bool) -> Lo
         retention_bytes: long("retention.bytes"),
         retention_ms: long("retention.ms"),
         max_message_bytes: int("max.message.bytes"),
+        max_decompressed_message_bytes: NonZeroU32::new(int(MAX_DECOMPRESSED).unsigned_abs())
+            .filter(|limit| limit.get() < UNLIMITED_DECOMPRESSED_BYTES),
         index_interval_bytes: int("index.interval.bytes"),
         file_delete_delay_ms: long("file.delete.delay.ms"),
         delete_retention_ms: long("delete.retention.ms"),

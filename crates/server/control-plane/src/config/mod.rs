@@ -112,7 +112,6 @@ pub struct BrokerConfig {
     pub max_connections: i32,
     pub max_connections_per_ip: i32,
     pub connections_max_idle_ms: i64,
-    pub queued_max_requests: i32,
     pub queued_max_request_bytes: i64,
     pub request_timeout_ms: i32,
 
@@ -130,7 +129,6 @@ pub struct BrokerConfig {
     pub replica_high_watermark_checkpoint_interval_ms: i64,
     pub broker_heartbeat_interval_ms: i32,
     pub broker_session_timeout_ms: i32,
-    pub controlled_shutdown_enable: bool,
 
     pub log_retention_check_interval_ms: i64,
     pub log_flush_scheduler_interval_ms: i64,
@@ -155,7 +153,6 @@ pub struct BrokerConfig {
     pub offsets_retention_minutes: i32,
     pub offsets_retention_check_interval_ms: i64,
     pub offsets_commit_timeout_ms: i32,
-    pub offset_metadata_max_bytes: i32,
     pub group_min_session_timeout_ms: i32,
     pub group_max_session_timeout_ms: i32,
     pub group_initial_rebalance_delay_ms: i32,

@@ -62,8 +62,8 @@ impl CoordinatorLog {
         let batch = builder.finish().map_err(|error| error.error_code())?;
         partition.await_disk().await?;
         let append = LeaderAppend {
-            origin: AppendOrigin::Coordinator,
             transaction,
+            ..LeaderAppend::from(AppendOrigin::Coordinator)
         };
         let appended = partition
             .append_as_coordinator(&batch, append, since_epoch)

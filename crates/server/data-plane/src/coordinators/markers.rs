@@ -171,8 +171,8 @@ impl MarkerWriter {
             ..AppendTransaction::default()
         };
         let append = LeaderAppend {
-            origin: AppendOrigin::Coordinator,
             transaction,
+            ..LeaderAppend::from(AppendOrigin::Coordinator)
         };
         let appended = partition
             .append_as_leader(&batch, append, -1)

@@ -549,9 +549,12 @@ impl ProduceContext<'_> {
         let append = LeaderAppend {
             origin: AppendOrigin::Client,
             transaction,
+            inspection: content,
+            is_awaited: self.acks == -1,
         };
         let info = partition
-            .append_inspected(batch.bytes(), content, append, self.acks)
+            .check_disk_reserve()
+            .and_then(|()| partition.append_as_leader(batch.bytes(), append, self.acks))
             .inspect_err(|error| self.note_full_disk(partition, error))
             .map_err(|error| ProduceError::from_append_error(partition, error))?;
 
@@ -763,7 +766,7 @@ async fn append_partition(
     let (info, is_acked) = loop {
         let append = |content| produce.try_append(&partition, &batch, content, transaction);
         let queue = &broker.append_queue;
-        let attempt = queue.run_inspected(&partition, &batch, inspection.as_ref(), append);
+        let attempt = queue.run(&partition, &batch, inspection.as_ref(), append);
         let error = match attempt.await {
             Ok(appended) => break appended,
             Err(error) if is_last_attempt => return Err(error),

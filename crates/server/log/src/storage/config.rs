@@ -1,5 +1,7 @@
 //! The configs of one topic that its logs use. Source: `LogConfig`.
 
+use std::num::NonZeroU32;
+
 /// `message.timestamp.type`.
 pub use ottla_wire::protocol::batch::TimestampType;
 use ottla_wire::protocol::compression::Compression;
@@ -62,6 +64,8 @@ pub struct LogConfig {
     /// Negative for no limit.
     pub retention_ms: i64,
     pub max_message_bytes: i32,
+    /// `None` for no limit.
+    pub max_decompressed_message_bytes: Option<NonZeroU32>,
     pub index_interval_bytes: i32,
     pub file_delete_delay_ms: i64,
     pub delete_retention_ms: i64,
@@ -79,6 +83,11 @@ pub struct LogConfig {
 }
 
 impl LogConfig {
+    /// Returns whether every acknowledged record is synced if a partition has this many replicas.
+    pub fn syncs_before_ack(&self, replicas: usize) -> bool {
+        self.flush_messages == 1 || (self.syncs_sole_replica && replicas == 1)
+    }
+
     /// Returns the age at which the active segment is rolled.
     pub fn max_segment_ms(&self) -> i64 {
         if self.cleanup_policy.compact && self.max_compaction_lag_ms > 0 {
@@ -105,6 +114,7 @@ impl Default for LogConfig {
             retention_bytes: -1,
             retention_ms: 7 * DAY_MS,
             max_message_bytes: 1024 * 1024 + 12,
+            max_decompressed_message_bytes: None,
             index_interval_bytes: 4096,
             file_delete_delay_ms: 60_000,
             delete_retention_ms: DAY_MS,

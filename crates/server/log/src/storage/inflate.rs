@@ -44,13 +44,8 @@ pub struct InflaterPool {
 }
 
 impl InflaterPool {
-    /// Decompresses a batch and scans its records.
-    pub fn inspect(&self, batch: &BatchView<'_>) -> BatchInspection {
-        self.inspect_and_read(batch, None)
-    }
-
-    /// Like [`InflaterPool::inspect`], and passes the decompressed batch (stale CRC) to `read`.
-    pub fn inspect_and_read(
+    /// Decompresses a batch and scans its records. `read` gets the result, whose CRC is stale.
+    pub fn inspect(
         &self,
         batch: &BatchView<'_>,
         read: Option<&mut dyn FnMut(&BatchView<'_>)>,
@@ -236,7 +231,7 @@ mod tests {
     }
 
     fn inspect(inflaters: &InflaterPool, bytes: &[u8]) -> BatchInspection {
-        inflaters.inspect(&BatchView::parse(bytes).expect("a batch"))
+        inflaters.inspect(&BatchView::parse(bytes).expect("a batch"), None)
     }
 
     #[test]
@@ -344,7 +339,7 @@ mod tests {
                 if let BatchInspection::Inflated {
                     survey: Some(survey),
                     ..
-                } = inflaters.inspect(&view)
+                } = inflaters.inspect(&view, None)
                 {
                     let records =
                         streamed.unwrap_or_else(|error| panic!("{codec}: {error}: {payload:?}"));

@@ -378,11 +378,6 @@ fn create_replicas(
     let log_configs = move |image: &MetadataImage, topic: &str| configs.log_config(image, topic);
 
     let configs = Arc::clone(dynamic_config);
-    let record_limits = move |image: &MetadataImage, topic: &str| {
-        configs.max_decompressed_message_bytes(image, topic)
-    };
-
-    let configs = Arc::clone(dynamic_config);
     let tier_configs =
         move |image: &MetadataImage, topic: &str| configs.current().tier_config(image, topic);
 
@@ -392,7 +387,6 @@ fn create_replicas(
         clock,
         log_dirs,
         Box::new(log_configs),
-        Box::new(record_limits),
         Box::new(tier_configs),
         credentials,
     )

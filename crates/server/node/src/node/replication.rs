@@ -12,7 +12,7 @@ use ottla_log::storage::log_dirs::LogDirs;
 use ottla_replication::fetcher::{FetcherConfig, Fetchers};
 use ottla_replication::host::Host;
 use ottla_replication::isr_changes;
-use ottla_replication::replicas::{LogConfigs, RecordLimits, Replicas, TierConfigs};
+use ottla_replication::replicas::{LogConfigs, Replicas, TierConfigs};
 use ottla_server_common::tasks::is_stopping;
 use ottla_wire::common::clock::Clock;
 
@@ -24,7 +24,6 @@ pub(super) fn replicas(
     clock: &Arc<dyn Clock>,
     log_dirs: &Arc<LogDirs>,
     log_configs: LogConfigs,
-    record_limits: RecordLimits,
     tier_configs: TierConfigs,
     credentials: NodeCredentials,
 ) -> Arc<Replicas> {
@@ -34,7 +33,6 @@ pub(super) fn replicas(
     // The fetchers start before the task that fills holes.
     host.repairs.fills_holes.store(true, Ordering::Relaxed);
     let replicas = Replicas::on(Arc::clone(&host), Arc::clone(log_dirs), log_configs)
-        .with_record_limits(record_limits)
         .with_tier_configs(tier_configs);
     let fetcher_config = fetcher_config(config);
     let socket_timeout = Duration::from_millis(fetcher_config.replica_socket_timeout_ms);

@@ -93,9 +93,8 @@ impl<L: ReplicaLog> Partition<L> {
     pub(crate) fn note_last_stop(&self, last_stop: LastStop) {
         let mut state = self.state_mut();
         let is_synced = state.log.as_ref().is_some_and(|log| {
-            let config = log.config();
-            config.flush_messages == 1
-                || (config.syncs_sole_replica && state.registration.replicas.len() == 1)
+            log.config()
+                .syncs_before_ack(state.registration.replicas.len())
         });
         state.losses.last_stop = match last_stop {
             LastStop::Clean => return,

@@ -161,9 +161,6 @@ impl Replicas {
             }
             PartitionAction::Configure => {
                 let partition = hosted()?;
-                partition
-                    .set_max_decompressed_message_bytes((self.record_limits)(image, &name.topic));
-
                 let gained_or_lost_log = self.configure_tier(&partition, image);
                 if let Ok(log) = partition.log() {
                     log.update_config(context.config(self, &partition));

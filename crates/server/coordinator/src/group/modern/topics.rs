@@ -192,16 +192,6 @@ fn put_string(bytes: &mut Vec<u8>, text: &str) {
     bytes.extend_from_slice(&units.to_le_bytes());
 }
 
-/// Returns names by id for responses, without deleted topics.
-pub fn names_by_id<'a>(
-    image: &'a MetadataImage,
-    ids: impl IntoIterator<Item = &'a Uuid>,
-) -> BTreeMap<Uuid, String> {
-    ids.into_iter()
-        .filter_map(|&id| Some((id, image.topics.topic_by_id(id)?.name.clone())))
-        .collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

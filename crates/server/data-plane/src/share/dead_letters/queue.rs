@@ -149,12 +149,9 @@ impl<'a> Queue<'a> {
                 })?;
         }
 
-        let append = LeaderAppend {
-            origin: AppendOrigin::Client,
-            transaction: AppendTransaction::default(),
-        };
         let info = partition
-            .append_inspected(bytes, BatchInspection::Unknown, append, -1)
+            .check_disk_reserve()
+            .and_then(|()| partition.append_as_leader(bytes, AppendOrigin::Client, -1))
             .map_err(|error| error.error_code())?;
         broker
             .metrics

@@ -6,10 +6,8 @@
 //! did, and the next append continues there.
 
 use std::collections::BTreeMap;
-use std::num::NonZeroU32;
 
 use ottla_wire::protocol::batch::{BatchHeader, BatchView};
-use ottla_wire::protocol::compression::Compression;
 
 use super::flush_settings::requires_syncs;
 use super::orphans::{ORPHAN_MARKER_VERSION, check_is_idle};
@@ -54,12 +52,15 @@ pub struct AppendTransaction {
     pub version: i16,
 }
 
-/// The origin and transaction parameters of a leader append. Converting from an [`AppendOrigin`]
-/// gives a non-transactional append.
+/// The parameters of a leader append. Converting from an [`AppendOrigin`] gives an append without
+/// a transaction, whose records are not yet inspected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaderAppend {
     pub origin: AppendOrigin,
     pub transaction: AppendTransaction,
+    pub inspection: BatchInspection,
+    /// Whether the producer waits for the high watermark.
+    pub is_awaited: bool,
 }
 
 impl From<AppendOrigin> for LeaderAppend {
@@ -67,6 +68,8 @@ impl From<AppendOrigin> for LeaderAppend {
         LeaderAppend {
             origin,
             transaction: AppendTransaction::default(),
+            inspection: BatchInspection::Unknown,
+            is_awaited: true,
         }
     }
 }
@@ -116,16 +119,10 @@ impl Log {
             leader_epoch,
             now_ms: self.clock.now_ms(),
             content,
-            max_decompressed_message_bytes: None,
+            max_decompressed_message_bytes: config
+                .max_decompressed_message_bytes
+                .filter(|_| origin == AppendOrigin::Client),
         }
-    }
-
-    /// Returns whether an append of a client's batch with this header decompresses it, which may
-    /// take long even for a small batch.
-    pub fn inflates(&self, header: &BatchHeader) -> bool {
-        header
-            .compression()
-            .is_ok_and(|codec| codec != Compression::None)
     }
 
     /// Returns whether [`BatchInspection::Trusted`] saves decompressing a batch with this header.
@@ -143,33 +140,11 @@ impl Log {
         leader_epoch: i32,
         append: impl Into<LeaderAppend>,
     ) -> Result<AppendInfo, AppendError> {
-        self.append_inspected(
-            records,
-            BatchInspection::Unknown,
-            None,
-            leader_epoch,
-            append.into(),
-            true,
-        )
-    }
+        let append = append.into();
 
-    /// Like [`Log::append_as_leader`], for a client batch that was already inspected.
-    /// `is_awaited` is false if its producer does not wait for the high watermark.
-    pub fn append_inspected(
-        &self,
-        records: &[u8],
-        content: BatchInspection,
-        max_decompressed_message_bytes: Option<NonZeroU32>,
-        leader_epoch: i32,
-        append: LeaderAppend,
-        is_awaited: bool,
-    ) -> Result<AppendInfo, AppendError> {
         // Validation is the expensive step, so it runs before the writer lock is taken.
         let config = self.config();
-        let validator = Validator {
-            max_decompressed_message_bytes,
-            ..self.validator(&config, append.origin, leader_epoch, content)
-        };
+        let validator = self.validator(&config, append.origin, leader_epoch, append.inspection);
         let mut validated = validator.validate(records)?;
 
         let mut writer = self.lock_writer_if_open()?;
@@ -184,24 +159,8 @@ impl Log {
             &config,
             &validated.batches,
             append,
-            is_awaited,
             validated.log_append_time_ms,
         )
-    }
-
-    #[deprecated(note = "use append_as_leader with a LeaderAppend")]
-    pub fn append_in_transaction(
-        &self,
-        records: &[u8],
-        leader_epoch: i32,
-        origin: AppendOrigin,
-        transaction: AppendTransaction,
-    ) -> Result<AppendInfo, AppendError> {
-        let append = LeaderAppend {
-            origin,
-            transaction,
-        };
-        self.append_as_leader(records, leader_epoch, append)
     }
 
     /// Begins to verify that the producer's transaction includes this partition. Returns the guard
@@ -287,7 +246,6 @@ impl Log {
             &self.config(),
             &batches,
             AppendOrigin::Replication.into(),
-            true,
             -1,
         )
     }
@@ -301,12 +259,13 @@ impl Log {
         config: &LogConfig,
         batches: &[StampedBatch<'_>],
         append: LeaderAppend,
-        is_awaited: bool,
         log_append_time_ms: i64,
     ) -> Result<AppendInfo, AppendError> {
         let LeaderAppend {
             origin,
             transaction,
+            is_awaited,
+            ..
         } = append;
         let size_bytes: usize = batches.iter().map(StampedBatch::size_bytes).sum();
         let (Some(first), Some(last)) = (batches.first(), batches.last()) else {

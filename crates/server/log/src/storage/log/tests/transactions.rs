@@ -56,8 +56,8 @@ fn produce(
             records,
             0,
             LeaderAppend {
-                origin: AppendOrigin::Client,
                 transaction,
+                ..LeaderAppend::from(AppendOrigin::Client)
             },
         )
         .map(|info| info.first_offset);
@@ -75,8 +75,8 @@ fn append_end_marker(log: &Log, records: &[u8], version: i16) -> Result<i64, App
             records,
             0,
             LeaderAppend {
-                origin: AppendOrigin::Coordinator,
                 transaction,
+                ..LeaderAppend::from(AppendOrigin::Coordinator)
             },
         )
         .map(|info| info.first_offset);
