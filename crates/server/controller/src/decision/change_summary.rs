@@ -9,7 +9,7 @@ use ottla_log::metadata::config;
 use ottla_log::metadata::image::{
     AccessControlEntry, ConfigResourceType, MetadataImage, NO_LEADER, PartitionRegistration,
 };
-use ottla_log::metadata::record::{LaterRecord, MetadataRecord, VersionedRecord};
+use ottla_log::metadata::record::{MetadataRecord, VersionedRecord};
 use ottla_log::settings;
 use ottla_wire::common::scram::Mechanism;
 use ottla_wire::common::uuid::Uuid;
@@ -278,14 +278,13 @@ impl ChangeSummary {
             MetadataRecord::RemoveDelegationToken(token) => {
                 self.add(ChangeKind::RemovedToken, format_args!("{}", token.token_id))
             }
-            MetadataRecord::NoOp(_) => {
-                if let Some(LaterRecord::UnregisterController(controller)) = record.later() {
-                    self.add(
-                        ChangeKind::UnregisteredController,
-                        format_args!("{}", controller.controller_id),
-                    );
-                }
+            MetadataRecord::UnregisterController(controller) => {
+                self.add(
+                    ChangeKind::UnregisteredController,
+                    format_args!("{}", controller.controller_id),
+                );
             }
+            MetadataRecord::NoOp(_) => {}
             // The caller aggregates the records of users, topics and partitions.
             MetadataRecord::UserScramCredential(_)
             | MetadataRecord::RemoveUserScramCredential(_)

@@ -7,7 +7,7 @@
 
 use bytes::Bytes;
 use ottla_wire::protocol::codec::{
-    DecodeError, EncodeError, Message, Reader, TaggedField, VersionRange, Writer,
+    DecodeError, EncodeError, Message, Reader, VersionRange, Writer,
 };
 use ottla_wire::protocol::messages::*;
 
@@ -66,7 +66,7 @@ macro_rules! records {
         )*
 
         impl $enum {
-            fn variant_type(&self) -> RecordType {
+            fn record_type(&self) -> RecordType {
                 match self {
                     $($enum::$variant(_) => RecordType {
                         key: $key,
@@ -76,16 +76,18 @@ macro_rules! records {
                 }
             }
 
-            fn variant_json(&self, version: i16) -> serde_json::Value {
+            /// Returns the record's body as Kafka's tools print it.
+            pub fn to_json(&self, version: i16) -> serde_json::Value {
                 match self {
                     $($enum::$variant(record) => record.to_json(version),)*
                 }
             }
 
-            fn variant_value(&self, version: i16) -> Result<Bytes, EncodeError> {
+            /// Returns the record's value, with its body at `version`.
+            pub fn to_value(&self, version: i16) -> Result<Bytes, EncodeError> {
                 let mut writer = Writer::new();
                 writer.uvarint(FRAME_VERSION);
-                writer.uvarint(u32::from(self.variant_type().key));
+                writer.uvarint(u32::from(self.record_type().key));
                 writer.uvarint(version.max(0) as u32);
                 match self {
                     $($enum::$variant(record) => record.encode(&mut writer, version)?,)*
@@ -93,7 +95,8 @@ macro_rules! records {
                 Ok(writer.into_bytes())
             }
 
-            fn read_variant(value: Bytes) -> Result<($enum, i16), RecordError> {
+            /// Reads a record's value. Returns the record and the version of its body.
+            pub fn from_value(value: Bytes) -> Result<($enum, i16), RecordError> {
                 let (key, version, body) = read_frame(value)?;
                 match key {
                     $($key => decode::<$message>(version, body)
@@ -107,10 +110,6 @@ macro_rules! records {
 
 records! {
     /// A record of the metadata log, by type.
-    ///
-    /// The variants are frozen at Kafka 4.3, because users match on them exhaustively. `NoOp` also
-    /// carries the records of later types: [`MetadataRecord::later`] returns them, and all other
-    /// methods delegate to the carried record.
     enum MetadataRecord;
     RegisterBroker RegisterBrokerRecord 0 "REGISTER_BROKER_RECORD",
     UnregisterBroker UnregisterBrokerRecord 1 "UNREGISTER_BROKER_RECORD",
@@ -139,18 +138,8 @@ records! {
     RemoveDelegationToken RemoveDelegationTokenRecord 26 "REMOVE_DELEGATION_TOKEN_RECORD",
     RegisterController RegisterControllerRecord 27 "REGISTER_CONTROLLER_RECORD",
     ClearElr ClearElrRecord 28 "CLEAR_ELR_RECORD",
-}
-
-records! {
-    /// A record whose type was added after Kafka 4.3.
-    #[non_exhaustive]
-    enum LaterRecord;
     UnregisterController UnregisterControllerRecord 29 "UNREGISTER_CONTROLLER_RECORD",
 }
-
-/// The tag under which a `NoOp` carries the value of a [`LaterRecord`]. It exists only in memory,
-/// and Kafka's own tags end at `i32::MAX`.
-const NEWER_RECORD_TAG: u32 = u32::MAX;
 
 /// Returns the type, the version and the body of a record.
 fn read_frame(value: Bytes) -> Result<(u32, u32, Bytes), RecordError> {
@@ -188,61 +177,6 @@ fn decode<M: Message>(version: u32, body: Bytes) -> Result<(M, i16), RecordError
 }
 
 impl MetadataRecord {
-    /// Reads a record's value. Returns the record and the version of its body.
-    pub fn from_value(value: Bytes) -> Result<(MetadataRecord, i16), RecordError> {
-        match MetadataRecord::read_variant(value.clone()) {
-            Err(RecordError::UnknownType(_)) => {
-                let (_, version) = LaterRecord::read_variant(value.clone())?;
-                Ok((MetadataRecord::wrap_in_no_op(value), version))
-            }
-            read => read,
-        }
-    }
-
-    fn wrap_in_no_op(value: Bytes) -> MetadataRecord {
-        let mut carrier = NoOpRecord::default();
-        carrier.unknown_tagged_fields.push(TaggedField {
-            tag: NEWER_RECORD_TAG,
-            data: value,
-        });
-        MetadataRecord::NoOp(carrier)
-    }
-
-    /// Returns the wrapped record if its type was added after Kafka 4.3.
-    pub fn later(&self) -> Option<LaterRecord> {
-        let MetadataRecord::NoOp(carrier) = self else {
-            return None;
-        };
-        let [
-            TaggedField {
-                tag: NEWER_RECORD_TAG,
-                data,
-            },
-        ] = carrier.unknown_tagged_fields.as_slice()
-        else {
-            return None;
-        };
-        LaterRecord::read_variant(data.clone())
-            .ok()
-            .map(|(record, _)| record)
-    }
-
-    /// Returns the record's value, with its body at `version`.
-    pub fn to_value(&self, version: i16) -> Result<Bytes, EncodeError> {
-        match self.later() {
-            Some(later) => later.variant_value(version),
-            None => self.variant_value(version),
-        }
-    }
-
-    /// Returns the record's body as Kafka's tools print it.
-    pub fn to_json(&self, version: i16) -> serde_json::Value {
-        match self.later() {
-            Some(later) => later.variant_json(version),
-            None => self.variant_json(version),
-        }
-    }
-
     /// Returns the number of the record's type.
     pub fn key(&self) -> u16 {
         self.record_type().key
@@ -256,21 +190,6 @@ impl MetadataRecord {
     /// Returns the highest version of the record's type.
     pub fn highest_version(&self) -> i16 {
         self.record_type().highest_version
-    }
-
-    fn record_type(&self) -> RecordType {
-        self.later()
-            .map_or_else(|| self.variant_type(), |later| later.variant_type())
-    }
-}
-
-impl From<UnregisterControllerRecord> for MetadataRecord {
-    fn from(record: UnregisterControllerRecord) -> MetadataRecord {
-        MetadataRecord::wrap_in_no_op(
-            LaterRecord::from(record)
-                .variant_value(0)
-                .expect("version 0 holds any id and tagged fields"),
-        )
     }
 }
 

@@ -12,7 +12,7 @@ use ottla_wire::protocol::messages::*;
 use super::delta::MetadataDelta;
 use super::features;
 use super::image::*;
-use super::record::{LaterRecord, MetadataRecord};
+use super::record::MetadataRecord;
 
 /// A record that contradicts earlier records, or that this build does not support.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -116,15 +116,12 @@ impl MetadataDelta {
             MetadataRecord::ZkMigrationState(record) => {
                 self.next.features.zk_migration_state = record.zk_migration_state
             }
-            // Record types from after Kafka 4.3 are carried in a `NoOp`.
-            MetadataRecord::NoOp(_) => match record.later() {
-                Some(LaterRecord::UnregisterController(record)) => {
-                    self.controllers.insert(record.controller_id);
-                    self.next.cluster.controllers.remove(&record.controller_id);
-                }
-                None => {}
-            },
-            MetadataRecord::BeginTransaction(_)
+            MetadataRecord::UnregisterController(record) => {
+                self.controllers.insert(record.controller_id);
+                self.next.cluster.controllers.remove(&record.controller_id);
+            }
+            MetadataRecord::NoOp(_)
+            | MetadataRecord::BeginTransaction(_)
             | MetadataRecord::EndTransaction(_)
             | MetadataRecord::AbortTransaction(_) => {}
         }

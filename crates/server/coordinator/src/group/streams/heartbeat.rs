@@ -935,11 +935,7 @@ fn missing_tags_status(
          'client.tag.<tagKey>' in your Streams config.",
         missing.join(", ")
     );
-    Some(Status {
-        status_code: MISSING_CLIENT_TAGS,
-        status_detail,
-        ..Default::default()
-    })
+    Some(StatusCode::MissingClientTags.with(status_detail))
 }
 
 /// Returns the group's topology. The first member sets it, and it cannot be changed. An older
@@ -1066,6 +1062,3 @@ fn compute_target(
 
 pub(super) const NUM_STANDBY_REPLICAS: &str = "num.standby.replicas";
 const RACK_TAGS: &str = "rack.aware.assignment.tags";
-
-/// A heartbeat status code. Adding it to [`StatusCode`] would break downstream exhaustive matches.
-const MISSING_CLIENT_TAGS: i8 = 6;
