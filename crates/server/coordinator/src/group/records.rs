@@ -294,3 +294,16 @@ fn offset_key(group_id: &str, topic: &str, partition: i32) -> OffsetCommitKey {
         ..OffsetCommitKey::default()
     }
 }
+
+/// Defines a function for each record key, with the key's string fields as its parameters.
+macro_rules! keys {
+    ($($name:ident($($field:ident),*) -> $key:ident;)*) => {
+        $(fn $name($($field: &str),*) -> $key {
+            $key {
+                $($field: $field.to_owned(),)*
+                ..Default::default()
+            }
+        })*
+    };
+}
+pub(crate) use keys;

@@ -5,63 +5,25 @@
 
 use std::sync::Arc;
 
-use ottla_coordinator::share::SharePartitionKey;
 use ottla_data_plane::context::Broker;
-use ottla_server_common::concurrent::run_concurrently;
 use ottla_server_common::request_context::RequestContext;
 use ottla_wire::protocol::messages::delete_share_group_state_response::{
     DeleteStateResult, PartitionResult,
 };
 use ottla_wire::protocol::messages::{DeleteShareGroupStateRequest, DeleteShareGroupStateResponse};
 
+use super::share_group_state::for_each_partition;
+
 pub(crate) async fn handle(
     broker: &Arc<Broker>,
     _ctx: &RequestContext,
     request: DeleteShareGroupStateRequest,
 ) -> DeleteShareGroupStateResponse {
-    if request.group_id.is_empty()
-        || request
-            .topics
-            .iter()
-            .any(|topic| topic.partitions.is_empty())
-    {
-        return DeleteShareGroupStateResponse::default();
-    }
-
-    let group_id = &request.group_id;
-    let results = run_concurrently(request.topics, |topic| async move {
-        let topic_id = topic.topic_id;
-        let partitions = run_concurrently(topic.partitions, |wanted| async move {
-            let key = SharePartitionKey {
-                group_id: group_id.clone(),
-                topic_id,
-                partition: wanted.partition,
-            };
-            let partition = wanted.partition;
-
-            match broker.share_coordinator.delete(key).await {
-                Ok(()) => PartitionResult {
-                    partition,
-                    ..Default::default()
-                },
-                Err(error) => PartitionResult {
-                    partition,
-                    error_code: error.code.code(),
-                    error_message: Some(error.message),
-                    ..Default::default()
-                },
-            }
-        });
-
-        DeleteStateResult {
-            topic_id,
-            partitions: partitions.await,
-            ..Default::default()
+    for_each_partition!(
+        request => DeleteShareGroupStateResponse, DeleteStateResult, PartitionResult,
+        |key, wanted| {
+            let deleted = broker.share_coordinator.delete(key).await;
+            deleted.map(|()| PartitionResult::default())
         }
-    });
-
-    DeleteShareGroupStateResponse {
-        results: results.await,
-        ..Default::default()
-    }
+    )
 }

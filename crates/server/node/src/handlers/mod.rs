@@ -77,6 +77,7 @@ pub(crate) mod sasl_authenticate;
 pub(crate) mod sasl_handshake;
 pub(crate) mod share_group_describe;
 pub(crate) mod share_group_heartbeat;
+mod share_group_state;
 pub(crate) mod streams_group_describe;
 pub(crate) mod streams_group_heartbeat;
 pub(crate) mod streams_group_topology_description_update;

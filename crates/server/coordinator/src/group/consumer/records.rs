@@ -14,7 +14,15 @@ use ottla_wire::protocol::messages::{
 use super::member::to_record;
 use super::{ConsumerGroup, ConsumerGroupMember, ResolvedRegex};
 use crate::group::modern::TopicPartitions;
-use crate::group::records::GroupRecord;
+use crate::group::records::{GroupRecord, keys};
+
+keys! {
+    member_metadata_key(group_id, member_id) -> ConsumerGroupMemberMetadataKey;
+    group_epoch_key(group_id) -> ConsumerGroupMetadataKey;
+    target_assignment_key(group_id, member_id) -> ConsumerGroupTargetAssignmentMemberKey;
+    target_assignment_metadata_key(group_id) -> ConsumerGroupTargetAssignmentMetadataKey;
+    current_assignment_key(group_id, member_id) -> ConsumerGroupCurrentMemberAssignmentKey;
+}
 
 pub(super) fn member_metadata(group_id: &str, member: &ConsumerGroupMember) -> GroupRecord {
     let value = ConsumerGroupMemberMetadataValue {
@@ -39,14 +47,6 @@ pub(super) fn member_metadata_tombstone(group_id: &str, member_id: &str) -> Grou
     GroupRecord::ConsumerGroupMemberMetadata(member_metadata_key(group_id, member_id), None)
 }
 
-fn member_metadata_key(group_id: &str, member_id: &str) -> ConsumerGroupMemberMetadataKey {
-    ConsumerGroupMemberMetadataKey {
-        group_id: group_id.to_owned(),
-        member_id: member_id.to_owned(),
-        ..Default::default()
-    }
-}
-
 /// Returns the tombstone for the legacy partition metadata record, written only before Kafka 4.1.
 pub(super) fn partition_metadata_tombstone(group_id: &str) -> GroupRecord {
     let key = ConsumerGroupPartitionMetadataKey {
@@ -67,13 +67,6 @@ pub(super) fn group_epoch(group_id: &str, epoch: i32, metadata_hash: i64) -> Gro
 
 pub(super) fn group_epoch_tombstone(group_id: &str) -> GroupRecord {
     GroupRecord::ConsumerGroupMetadata(group_epoch_key(group_id), None)
-}
-
-fn group_epoch_key(group_id: &str) -> ConsumerGroupMetadataKey {
-    ConsumerGroupMetadataKey {
-        group_id: group_id.to_owned(),
-        ..Default::default()
-    }
 }
 
 pub(super) fn target_assignment(
@@ -104,17 +97,6 @@ pub(super) fn target_assignment_tombstone(group_id: &str, member_id: &str) -> Gr
     )
 }
 
-fn target_assignment_key(
-    group_id: &str,
-    member_id: &str,
-) -> ConsumerGroupTargetAssignmentMemberKey {
-    ConsumerGroupTargetAssignmentMemberKey {
-        group_id: group_id.to_owned(),
-        member_id: member_id.to_owned(),
-        ..Default::default()
-    }
-}
-
 pub(super) fn target_assignment_metadata(
     group_id: &str,
     assignment_epoch: i32,
@@ -138,13 +120,6 @@ pub(super) fn target_assignment_metadata_tombstone(group_id: &str) -> GroupRecor
     )
 }
 
-fn target_assignment_metadata_key(group_id: &str) -> ConsumerGroupTargetAssignmentMetadataKey {
-    ConsumerGroupTargetAssignmentMetadataKey {
-        group_id: group_id.to_owned(),
-        ..Default::default()
-    }
-}
-
 pub(super) fn current_assignment(group_id: &str, member: &ConsumerGroupMember) -> GroupRecord {
     let value = ConsumerGroupCurrentMemberAssignmentValue {
         member_epoch: member.member_epoch,
@@ -165,17 +140,6 @@ pub(super) fn current_assignment_tombstone(group_id: &str, member_id: &str) -> G
         current_assignment_key(group_id, member_id),
         None,
     )
-}
-
-fn current_assignment_key(
-    group_id: &str,
-    member_id: &str,
-) -> ConsumerGroupCurrentMemberAssignmentKey {
-    ConsumerGroupCurrentMemberAssignmentKey {
-        group_id: group_id.to_owned(),
-        member_id: member_id.to_owned(),
-        ..Default::default()
-    }
 }
 
 pub(super) fn regular_expression(

@@ -13,7 +13,16 @@ use ottla_wire::protocol::messages::{
 
 use super::{InitTopic, ShareGroup, ShareGroupMember, StatePartitions};
 use crate::group::modern::TopicPartitions;
-use crate::group::records::GroupRecord;
+use crate::group::records::{GroupRecord, keys};
+
+keys! {
+    member_key(group_id, member_id) -> ShareGroupMemberMetadataKey;
+    group_key(group_id) -> ShareGroupMetadataKey;
+    target_assignment_key(group_id, member_id) -> ShareGroupTargetAssignmentMemberKey;
+    target_assignment_metadata_key(group_id) -> ShareGroupTargetAssignmentMetadataKey;
+    current_assignment_key(group_id, member_id) -> ShareGroupCurrentMemberAssignmentKey;
+    state_partition_metadata_key(group_id) -> ShareGroupStatePartitionMetadataKey;
+}
 
 pub(super) fn member_metadata(group_id: &str, member: &ShareGroupMember) -> GroupRecord {
     let value = ShareGroupMemberMetadataValue {
@@ -30,14 +39,6 @@ fn member_metadata_tombstone(group_id: &str, member_id: &str) -> GroupRecord {
     GroupRecord::ShareGroupMemberMetadata(member_key(group_id, member_id), None)
 }
 
-fn member_key(group_id: &str, member_id: &str) -> ShareGroupMemberMetadataKey {
-    ShareGroupMemberMetadataKey {
-        group_id: group_id.to_owned(),
-        member_id: member_id.to_owned(),
-        ..Default::default()
-    }
-}
-
 pub(super) fn group_epoch(group_id: &str, epoch: i32, metadata_hash: i64) -> GroupRecord {
     let value = ShareGroupMetadataValue {
         epoch,
@@ -45,13 +46,6 @@ pub(super) fn group_epoch(group_id: &str, epoch: i32, metadata_hash: i64) -> Gro
         ..Default::default()
     };
     GroupRecord::ShareGroupMetadata(group_key(group_id), Some(value))
-}
-
-fn group_key(group_id: &str) -> ShareGroupMetadataKey {
-    ShareGroupMetadataKey {
-        group_id: group_id.to_owned(),
-        ..Default::default()
-    }
 }
 
 pub(super) fn target_assignment(
@@ -80,14 +74,6 @@ fn target_assignment_tombstone(group_id: &str, member_id: &str) -> GroupRecord {
     GroupRecord::ShareGroupTargetAssignmentMember(target_assignment_key(group_id, member_id), None)
 }
 
-fn target_assignment_key(group_id: &str, member_id: &str) -> ShareGroupTargetAssignmentMemberKey {
-    ShareGroupTargetAssignmentMemberKey {
-        group_id: group_id.to_owned(),
-        member_id: member_id.to_owned(),
-        ..Default::default()
-    }
-}
-
 pub(super) fn target_assignment_metadata(
     group_id: &str,
     assignment_epoch: i32,
@@ -102,13 +88,6 @@ pub(super) fn target_assignment_metadata(
         target_assignment_metadata_key(group_id),
         Some(value),
     )
-}
-
-fn target_assignment_metadata_key(group_id: &str) -> ShareGroupTargetAssignmentMetadataKey {
-    ShareGroupTargetAssignmentMetadataKey {
-        group_id: group_id.to_owned(),
-        ..Default::default()
-    }
 }
 
 pub(super) fn current_assignment(group_id: &str, member: &ShareGroupMember) -> GroupRecord {
@@ -137,14 +116,6 @@ fn current_assignment_tombstone(group_id: &str, member_id: &str) -> GroupRecord 
         current_assignment_key(group_id, member_id),
         None,
     )
-}
-
-fn current_assignment_key(group_id: &str, member_id: &str) -> ShareGroupCurrentMemberAssignmentKey {
-    ShareGroupCurrentMemberAssignmentKey {
-        group_id: group_id.to_owned(),
-        member_id: member_id.to_owned(),
-        ..Default::default()
-    }
 }
 
 /// Builds the ShareGroupStatePartitionMetadata record. `topic_name` resolves the names of topics
@@ -182,13 +153,6 @@ pub(super) fn state_partition_metadata(
         state_partition_metadata_key(group_id),
         Some(value),
     )
-}
-
-fn state_partition_metadata_key(group_id: &str) -> ShareGroupStatePartitionMetadataKey {
-    ShareGroupStatePartitionMetadataKey {
-        group_id: group_id.to_owned(),
-        ..Default::default()
-    }
 }
 
 pub(super) fn remove_member(group_id: &str, member_id: &str, records: &mut Vec<GroupRecord>) {

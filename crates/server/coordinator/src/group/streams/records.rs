@@ -13,7 +13,16 @@ use ottla_wire::protocol::messages::{
 use super::StreamsGroup;
 use super::member::StreamsGroupMember;
 use super::tasks::Tasks;
-use crate::group::records::GroupRecord;
+use crate::group::records::{GroupRecord, keys};
+
+keys! {
+    group_key(group_id) -> StreamsGroupMetadataKey;
+    topology_key(group_id) -> StreamsGroupTopologyKey;
+    member_key(group_id, member_id) -> StreamsGroupMemberMetadataKey;
+    target_key(group_id, member_id) -> StreamsGroupTargetAssignmentMemberKey;
+    target_metadata_key(group_id) -> StreamsGroupTargetAssignmentMetadataKey;
+    current_key(group_id, member_id) -> StreamsGroupCurrentMemberAssignmentKey;
+}
 
 pub(super) fn group_metadata(
     group: &StreamsGroup,
@@ -39,22 +48,8 @@ pub(super) fn group_metadata(
     GroupRecord::StreamsGroupMetadata(group_key(&group.group_id), Some(value))
 }
 
-fn group_key(group_id: &str) -> StreamsGroupMetadataKey {
-    StreamsGroupMetadataKey {
-        group_id: group_id.to_owned(),
-        ..Default::default()
-    }
-}
-
 pub(super) fn topology(group_id: &str, value: StreamsGroupTopologyValue) -> GroupRecord {
     GroupRecord::StreamsGroupTopology(topology_key(group_id), Some(value))
-}
-
-fn topology_key(group_id: &str) -> StreamsGroupTopologyKey {
-    StreamsGroupTopologyKey {
-        group_id: group_id.to_owned(),
-        ..Default::default()
-    }
 }
 
 pub(super) fn member_metadata(group_id: &str, member: &StreamsGroupMember) -> GroupRecord {
@@ -64,27 +59,11 @@ pub(super) fn member_metadata(group_id: &str, member: &StreamsGroupMember) -> Gr
     )
 }
 
-fn member_key(group_id: &str, member_id: &str) -> StreamsGroupMemberMetadataKey {
-    StreamsGroupMemberMetadataKey {
-        group_id: group_id.to_owned(),
-        member_id: member_id.to_owned(),
-        ..Default::default()
-    }
-}
-
 pub(super) fn target_assignment(group_id: &str, member_id: &str, tasks: &Tasks) -> GroupRecord {
     GroupRecord::StreamsGroupTargetAssignmentMember(
         target_key(group_id, member_id),
         Some(tasks.to_record()),
     )
-}
-
-fn target_key(group_id: &str, member_id: &str) -> StreamsGroupTargetAssignmentMemberKey {
-    StreamsGroupTargetAssignmentMemberKey {
-        group_id: group_id.to_owned(),
-        member_id: member_id.to_owned(),
-        ..Default::default()
-    }
 }
 
 pub(super) fn target_assignment_metadata(
@@ -100,26 +79,11 @@ pub(super) fn target_assignment_metadata(
     GroupRecord::StreamsGroupTargetAssignmentMetadata(target_metadata_key(group_id), Some(value))
 }
 
-fn target_metadata_key(group_id: &str) -> StreamsGroupTargetAssignmentMetadataKey {
-    StreamsGroupTargetAssignmentMetadataKey {
-        group_id: group_id.to_owned(),
-        ..Default::default()
-    }
-}
-
 pub(super) fn current_assignment(group_id: &str, member: &StreamsGroupMember) -> GroupRecord {
     GroupRecord::StreamsGroupCurrentMemberAssignment(
         current_key(group_id, &member.member_id),
         Some(member.current_assignment_value()),
     )
-}
-
-fn current_key(group_id: &str, member_id: &str) -> StreamsGroupCurrentMemberAssignmentKey {
-    StreamsGroupCurrentMemberAssignmentKey {
-        group_id: group_id.to_owned(),
-        member_id: member_id.to_owned(),
-        ..Default::default()
-    }
 }
 
 pub(super) fn remove_member(group_id: &str, member_id: &str) -> [GroupRecord; 3] {
