@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use ottla_client_core::TopicPartition;
-use ottla_client_core::admin::ConfigResource;
+use ottla_client_core::admin::{ConfigEntry, ConfigResource};
+use ottla_client_core::{ClientError, TopicPartition};
 use tokio::time::Instant;
 
 use super::application::Application;
@@ -70,16 +70,12 @@ impl Purge {
             .admin
             .describe_configs(&resources, Some(&keys), false, false);
 
-        let mut tiered = BTreeSet::new();
-        for (resource, entries) in configs.await {
-            let mut values = entries
-                .into_iter()
-                .flatten()
-                .filter_map(|entry| entry.value);
-            if values.any(|value| value.eq_ignore_ascii_case("true")) {
-                tiered.insert(resource.name);
-            }
-        }
+        let tiered: BTreeSet<String> = configs
+            .await
+            .into_iter()
+            .filter(|(_, entries)| may_be_tiered(entries))
+            .map(|(resource, _)| resource.name)
+            .collect();
 
         self.if_local
             .retain(|name, _| !tiered.contains(&name.topic));
@@ -101,9 +97,28 @@ impl Purge {
     }
 }
 
+/// Returns whether a topic's `remote.storage.enable` is true or unknown. Records that are deleted
+/// too late only take space, but a restore needs those that are deleted too early.
+fn may_be_tiered(entries: &Result<Vec<ConfigEntry>, ClientError>) -> bool {
+    let Ok(entries) = entries else {
+        return true;
+    };
+
+    let mut values = entries.iter().filter_map(|entry| entry.value.as_deref());
+    values.any(|value| value.eq_ignore_ascii_case("true"))
+}
+
 #[cfg(test)]
 mod tests {
+    use ottla_client_core::ErrorCode;
+
     use super::*;
+
+    #[test]
+    fn a_topic_whose_configs_cannot_be_read_counts_as_tiered() {
+        assert!(may_be_tiered(&Err(ErrorCode::RequestTimedOut.into())));
+        assert!(!may_be_tiered(&Ok(Vec::new())));
+    }
 
     #[test]
     fn a_tiered_topic_keeps_what_a_restore_may_read_again() {
