@@ -31,14 +31,11 @@ mod tiering;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 use ottla_log::metadata::image::{ClusterImage, PartitionRegistration};
 use ottla_log::storage::errors::{AppendError, StorageError};
-use ottla_log::storage::inflate::BatchInspection;
-use ottla_log::storage::log::{
-    AppendInfo, AppendOrigin, AppendTransaction, LeaderAppend, Log, VerificationGuard,
-};
+use ottla_log::storage::log::{AppendInfo, LeaderAppend, Log, VerificationGuard};
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::error_code::ErrorCode;

@@ -16,7 +16,7 @@ use std::panic::AssertUnwindSafe;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use ottla_log::metadata::config::{self, ConfigError, synonyms};
+use ottla_log::metadata::config::{ConfigError, synonyms};
 use ottla_log::metadata::delta::MetadataDelta;
 use ottla_log::metadata::image::{ConfigResource, MetadataImage};
 use ottla_log::metadata::publisher::Publisher;

@@ -19,7 +19,7 @@ const SELF_FORMATTED_FILE: &str = "self-formatted";
 
 /// The error for a node that cannot run standalone because its config refers to other nodes.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum OtherNodes {
+pub(crate) enum OtherNodes {
     #[error(
         "{dir} is not formatted, and {found}. Format it first: kafka-storage format --cluster-id \
          ID --config FILE{options}, with the same ID on each node"

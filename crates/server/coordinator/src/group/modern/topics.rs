@@ -4,7 +4,7 @@
 //!
 //! Invariant: every cached topic hash is up to date with `image`.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use ottla_log::metadata::image::{MetadataImage, TopicImage};

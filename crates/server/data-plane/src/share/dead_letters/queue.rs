@@ -9,8 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_log::metadata::image::ConfigResource;
-use ottla_log::storage::inflate::BatchInspection;
-use ottla_log::storage::log::{AppendOrigin, AppendTransaction, LeaderAppend};
+use ottla_log::storage::log::AppendOrigin;
 use ottla_replication::partition::PartitionAppendError;
 use ottla_replication::partition::leader_wait::LeaderWaitBudget;
 use ottla_replication::waiters::Waiter;
