@@ -271,6 +271,26 @@ async fn errors_use_the_command_syntax_that_was_typed() {
             "configs set user u SCRAM-SHA-256=password=two words",
             "expected CONFIG=VALUE",
         ),
+        (
+            "topics describe --topic-id x",
+            "is not a topic id; 'ottla topics describe TOPIC",
+        ),
+        (
+            "configs unset user u producer_byte_rate",
+            "only what 'ottla configs get",
+        ),
+        (
+            "configs set user u SCRAM-SHA-256=password=p --password-file f",
+            "given twice: after the mechanism and in --password-file",
+        ),
+        (
+            "acls allow alice produce group g",
+            "'produce' needs a topic, as in 'topic orders'",
+        ),
+        (
+            "acls allow alice produce,read topic t",
+            "'produce' and single operations cannot be used together",
+        ),
         ("acls allow alice topic t", "OPERATIONS is missing"),
         (
             "acls allow alice read",

@@ -4,22 +4,25 @@ use std::collections::BTreeMap;
 
 use ottla_client_core::admin::{
     AccessControlEntry, AclBinding, AclBindingFilter, ClientQuotaAlteration, ClientQuotaFilter,
-    ResourcePattern, UserScramCredentialAlteration,
+    ResourcePattern, ScramCredentialInfo, UserScramCredentialAlteration,
 };
 use ottla_client_core::matches_networks;
-use ottla_security::acl::host_text;
+use ottla_operations::acls::exact_filter;
+use ottla_operations::acls::explain::{AccessQuery, binding_to_acl, explain};
+use ottla_operations::acls::text::{acl_text, format_acl_flags};
+use ottla_operations::configs::{credentials, quotas};
+use ottla_security::acl::{Acl, Resource, WILDCARD, host_text};
 use ottla_security::network::why_cidr_never_matches;
 use ottla_security::principal::Principal;
-use ottla_tools::{acl_arguments, acl_is_about_topic, explain_access};
 use ottla_wire::common::scram::Mechanism;
 use ottla_wire::protocol::acls::{AclOperation, AclPermissionType, PatternType, ResourceType};
 use serde_json::{Value, json};
 
 use crate::call::ApiCall;
-use crate::fields::{Fields, array_or_empty, invalid_field, str_or_empty};
+use crate::fields::{Fields, invalid_field};
 use crate::list::{self, SortKey};
 use crate::plan::{ChangePlan, flag, join_with_commas, pluralize};
-use crate::problem::{Cause, Result, require_all_ok, single_result, to_sentence};
+use crate::problem::{Cause, Result, require_all_ok, to_sentence};
 
 const MAX_ACLS: usize = 100;
 const CLUSTER: &str = "kafka-cluster";
@@ -122,6 +125,14 @@ async fn fetch_acls(call: &ApiCall) -> Result<Vec<AclBinding>> {
         .await?)
 }
 
+fn is_about_topic(acl: &AclBinding, name: &str) -> bool {
+    let resource_type = ResourceType::Topic;
+    binding_to_acl(acl.clone()).is_about(Resource {
+        resource_type,
+        name,
+    })
+}
+
 pub(crate) async fn acls(call: &ApiCall) -> Result<Value> {
     let mut acls = fetch_acls(call).await?;
     let topic = call.maybe_name("topic")?;
@@ -130,7 +141,7 @@ pub(crate) async fn acls(call: &ApiCall) -> Result<Value> {
     // The search term is matched against both the principal and the resource.
     let matching = acls
         .iter()
-        .filter(|acl| topic.is_none_or(|topic| acl_is_about_topic(acl, topic)));
+        .filter(|acl| topic.is_none_or(|topic| is_about_topic(acl, topic)));
     let matching: Vec<(String, AclBinding)> = matching
         .map(|acl| {
             (
@@ -186,7 +197,7 @@ fn requested_acls(
             format!(
                 "{} {action} {}",
                 call.tool("kafka-acls"),
-                acl_arguments(acl)
+                format_acl_flags(&binding_to_acl(acl.clone()))
             )
         })
         .collect();
@@ -204,19 +215,8 @@ const COLUMNS: [&str; 7] = [
 ];
 
 fn summarize_acls(acls: &[AclBinding]) -> String {
-    let [
-        principal,
-        _,
-        resource_type,
-        name,
-        pattern,
-        operation,
-        permission,
-    ] = acl_cells(&acls[0]);
-    format!(
-        "{permission} {principal} {operation} on {resource_type} {pattern} {name}{}",
-        if acls.len() > 1 { ", and others" } else { "" }
-    )
+    let others = if acls.len() > 1 { ", and others" } else { "" };
+    acl_text(&binding_to_acl(acls[0].clone())) + others
 }
 
 /// Returns a warning if a valid ACL probably does not match what its author intended.
@@ -317,13 +317,7 @@ pub(crate) async fn delete_acls(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let count = pluralize(acls.len(), "ACL");
     let principal = acls[0].entry.principal.clone();
     let effect = format!("{count} will be removed: {}.", summarize_acls(&acls));
-    let exact_filter = |AclBinding { pattern, entry }| AclBindingFilter {
-        resource_type: pattern.resource_type,
-        name: Some(pattern.name),
-        pattern_type: pattern.pattern_type,
-        entry: Some(entry),
-    };
-    let filters: Vec<AclBindingFilter> = acls.into_iter().map(exact_filter).collect();
+    let filters: Vec<AclBindingFilter> = acls.iter().map(exact_filter).collect();
     let apply = async move {
         require_all_ok(admin.delete_acls(&filters).await).map(|()| format!("Removed {count}."))
     };
@@ -341,110 +335,69 @@ pub(crate) async fn check_access(call: &ApiCall) -> Result<Value> {
     }
 
     let [principal, _, resource_type, name, _, operation, _] = acl_cells(&asked);
-    let acls = fetch_acls(call).await?;
-    let admin = call.admin().await?;
-    let supports_cidr_hosts = matches_networks(admin, &acls).await?;
-    let answer = explain_access(
-        acls,
-        supports_cidr_hosts,
-        asked.clone(),
-        &call.tool("kafka-acls"),
-    )?;
-    let is_allowed = answer["allowed"] == true;
-    let rule = &answer["decidedBy"];
+    let query = [AccessQuery {
+        principal: Principal::parse(principal)
+            .ok_or_else(|| invalid_field("principal", "as in User:alice"))?,
+        host: match asked.entry.host.as_str() {
+            WILDCARD => WILDCARD.to_owned(),
+            text => text
+                .parse()
+                .map(host_text)
+                .map_err(|_| Cause::Invalid.because("the host must be the client's IP address"))?,
+        },
+        operation: asked.entry.operation,
+        pattern: asked.pattern.clone(),
+    }];
+    let answer = &explain(call.admin().await?, &query).await?[0];
 
-    let cells = |acl: &Value| {
-        [
-            "principal",
-            "host",
-            "resourceType",
-            "name",
-            "patternType",
-            "operation",
-            "permissionType",
-        ]
-        .map(|field| str_or_empty(&acl[field]).to_owned())
-    };
-
+    let verdict = if answer.is_allowed { "may" } else { "may not" };
     let mut sentences = vec![format!(
-        "{principal} {} {operation} {resource_type} {name}.",
-        if is_allowed { "may" } else { "may not" }
+        "{principal} {verdict} {operation} {resource_type} {name}."
     )];
-    if rule.is_null() {
-        let without_acls =
-            "The resource has no ACL. Brokers with allow.everyone.if.no.acl.found=true allow it.";
-        sentences.push(
-            if answer["resourceHasAcls"] == true {
-                "No ACL allows it."
-            } else {
-                without_acls
-            }
-            .to_owned(),
-        );
+    if answer.decided_by.is_none() {
+        let reason = if answer.resource_has_acls {
+            "No ACL allows it."
+        } else {
+            "The resource has no ACL. Brokers with allow.everyone.if.no.acl.found=true allow it."
+        };
+        sentences.push(reason.to_owned());
     }
-
-    for miss in array_or_empty(&answer["nearMisses"]).iter().take(10) {
-        let [
-            principal,
-            _,
-            resource_type,
-            name,
-            pattern,
-            operation,
-            permission,
-        ] = cells(&miss["acl"]);
-
+    for (acl, reason) in answer.near_misses.iter().take(10) {
         sentences.push(to_sentence(&format!(
-            "{permission} {principal} {operation} on {resource_type} {pattern} {name} nearly \
-             applies: {}",
-            str_or_empty(&miss["reason"])
+            "{} nearly applies: {reason}",
+            acl_text(acl)
         )));
     }
-
-    sentences.extend(
-        (!is_allowed)
-            .then(|| "Principals in the brokers' super.users may do everything.".to_owned()),
-    );
-    let rules = Vec::from_iter(
-        (!rule.is_null()).then(|| FIELDS.into_iter().zip(cells(rule)).collect::<Value>()),
-    );
-    Ok(json!({"isAllowed": is_allowed, "sentences": sentences, "rules": rules}))
-}
-
-/// Returns the mechanism name and iteration count of each SCRAM credential, by user.
-async fn credentials(call: &ApiCall) -> Result<BTreeMap<String, Vec<(&'static str, i32)>>> {
-    let mut users = BTreeMap::new();
-    for (name, infos) in call
-        .admin()
-        .await?
-        .describe_user_scram_credentials(&[])
-        .await?
-    {
-        users.insert(
-            name,
-            infos?
-                .iter()
-                .map(|info| {
-                    (
-                        info.mechanism.map_or("UNKNOWN", Mechanism::name),
-                        info.iterations,
-                    )
-                })
-                .collect(),
-        );
+    if !answer.is_allowed {
+        sentences.push("Principals in the brokers' super.users may do everything.".to_owned());
     }
 
-    Ok(users)
+    let rules = Vec::from_iter(answer.decided_by.iter().map(rule_row));
+    Ok(json!({"isAllowed": answer.is_allowed, "sentences": sentences, "rules": rules}))
+}
+
+fn rule_row(acl: &Acl) -> Value {
+    let cells: [&str; 7] = [
+        &acl.principal,
+        &acl.host,
+        acl.resource_type.name(),
+        &acl.resource_name,
+        acl.pattern_type.name(),
+        acl.operation.name(),
+        acl.permission_type.name(),
+    ];
+    FIELDS.into_iter().zip(cells).collect()
 }
 
 pub(crate) async fn users(call: &ApiCall) -> Result<Value> {
-    let credential =
-        |(mechanism, iterations)| json!({"mechanism": mechanism, "iterations": iterations});
-    let rows = credentials(call).await?.into_iter().map(|(name, all)| {
-        json!({
-            "name": name,
-            "credentials": all.into_iter().map(credential).collect::<Value>(),
-        })
+    let credential = |info: &ScramCredentialInfo| {
+        let mechanism = credentials::mechanism_name(info);
+        json!({"mechanism": mechanism, "iterations": info.iterations})
+    };
+    let users = credentials::of_all_users(call.admin().await?).await?;
+    let rows = users.iter().map(|(name, all)| {
+        let credentials: Value = all.iter().map(credential).collect();
+        json!({"name": name, "credentials": credentials})
     });
     Ok(json!({
         "rows": rows.collect::<Value>(),
@@ -452,97 +405,60 @@ pub(crate) async fn users(call: &ApiCall) -> Result<Value> {
     }))
 }
 
-/// Returns the user, the mechanism, the existing credential's iterations and the CLI command.
-async fn credential(call: &ApiCall) -> Result<(&str, Mechanism, Option<i32>, String)> {
+/// Returns the user, the mechanism, the user's credentials and the CLI command.
+async fn credential(call: &ApiCall) -> Result<(&str, Mechanism, Vec<ScramCredentialInfo>, String)> {
     let mechanism = Mechanism::from_name(call.text("mechanism")?)
         .ok_or_else(|| invalid_field("mechanism", "SCRAM-SHA-256 or SCRAM-SHA-512"))?;
     let user = call.name("user")?;
-    let users = credentials(call).await?;
-    let iterations = users
-        .get(user)
-        .into_iter()
-        .flatten()
-        .find(|(name, _)| *name == mechanism.name())
-        .map(|(_, iterations)| *iterations);
+    let stored = credentials::of_user(call.admin().await?, user).await?;
 
-    Ok((
-        user,
-        mechanism,
-        iterations,
-        format!(
-            "{} --alter --entity-type users{}",
-            call.tool("kafka-configs"),
-            flag("entity-name", user)
-        ),
-    ))
+    let tool = call.tool("kafka-configs");
+    let command = format!(
+        "{tool} --alter --entity-type users{}",
+        flag("entity-name", user)
+    );
+    Ok((user, mechanism, stored, command))
 }
 
 /// Returns a warning if the user also has a password for a mechanism other than `mechanism`.
-async fn other_mechanism_warning(
-    call: &ApiCall,
-    user: &str,
-    mechanism: Mechanism,
-) -> Result<Option<String>> {
-    let users = credentials(call).await?;
-    let other = users
-        .get(user)
-        .into_iter()
-        .flatten()
-        .find(|(name, _)| *name != mechanism.name());
-    Ok(other.map(|(name, _)| {
-        format!(
-            "The user can still log in with the password for {name}, until you also set or delete \
-             that"
-        )
-    }))
+fn other_mechanism_warning(stored: &[ScramCredentialInfo], mechanism: Mechanism) -> Option<String> {
+    let other = stored
+        .iter()
+        .find(|info| info.mechanism != Some(mechanism))?;
+    Some(format!(
+        "The user can still log in with the password for {}, until you also set or delete that",
+        credentials::mechanism_name(other)
+    ))
 }
 
 /// Plans setting a user's SCRAM password. Existing credentials keep their iteration counts.
 pub(crate) async fn set_user(call: &ApiCall) -> Result<ChangePlan<'_>> {
-    let password = call.name("password")?.to_owned();
+    let password = call.name("password")?;
     let admin = call.admin().await?;
-    let (user, mechanism, old_iterations, command) = credential(call).await?;
+    let (user, mechanism, stored, command) = credential(call).await?;
     let name = mechanism.name();
     let has_single_store = admin.has_single_user_store().await?;
 
-    // With a single store, the old password must end for all mechanisms that the user has.
-    let existing = if has_single_store {
-        credentials(call).await?.remove(user).unwrap_or_default()
-    } else {
-        Vec::new()
-    };
-    let mut changed = vec![(
-        mechanism,
-        old_iterations.unwrap_or(mechanism.min_iterations()),
-    )];
-    changed.extend(
-        existing
-            .iter()
-            .filter(|(other, _)| *other != name)
-            .filter_map(|(other, count)| Some((Mechanism::from_name(other)?, *count))),
-    );
-
-    let upsertions =
-        changed.iter().map(
-            |&(mechanism, iterations)| UserScramCredentialAlteration::Upsertion {
-                mechanism,
-                iterations,
-                password: password.clone(),
-            },
-        );
-
-    let request = BTreeMap::from([(user.to_owned(), upsertions.collect())]);
-    let apply = async move {
-        single_result(admin.alter_user_scram_credentials(&request).await)
-            .map(|()| format!("User '{user}' has the new password."))
-    };
+    let mut changes = vec![credentials::new_password(&stored, mechanism, password)];
+    if has_single_store {
+        changes.extend(credentials::for_other_mechanism(&stored, &changes[0]));
+    }
 
     // Omit the password from the CLI command, which then prompts for it.
-    let configs: Vec<String> = changed
-        .iter()
-        .map(|(mechanism, count)| format!("{}=[iterations={count}]", mechanism.name()))
-        .collect();
-    let command = command + &flag("add-config", configs.join(","));
+    let configs = changes.iter().filter_map(|change| match change {
+        UserScramCredentialAlteration::Upsertion {
+            mechanism,
+            iterations,
+            ..
+        } => Some(format!("{}=[iterations={iterations}]", mechanism.name())),
+        UserScramCredentialAlteration::Deletion { .. } => None,
+    });
+    let command = command + &flag("add-config", join_with_commas(configs));
+
+    let apply = async move {
+        credentials::alter(admin, user, &changes, has_single_store).await?;
+        Ok(format!("User '{user}' has the new password."))
+    };
 
     if has_single_store {
         let warning = "The old password stops working on the brokers and all services, also in \
@@ -552,7 +468,7 @@ pub(crate) async fn set_user(call: &ApiCall) -> Result<ChangePlan<'_>> {
             command,
             Box::pin(apply),
         );
-        return Ok(plan.warn((!existing.is_empty()).then_some(warning)));
+        return Ok(plan.warn((!stored.is_empty()).then_some(warning)));
     }
 
     let plan = ChangePlan::new(
@@ -560,42 +476,33 @@ pub(crate) async fn set_user(call: &ApiCall) -> Result<ChangePlan<'_>> {
         command,
         Box::pin(apply),
     );
-    let lockout_warning = old_iterations
+    let lockout_warning = credentials::iterations(&stored, mechanism)
         .map(|_| format!("Clients with the old password can no longer authenticate with {name}"));
     Ok(plan
         .warn(lockout_warning)
-        .warn(other_mechanism_warning(call, user, mechanism).await?))
+        .warn(other_mechanism_warning(&stored, mechanism)))
 }
 
 pub(crate) async fn delete_user(call: &ApiCall) -> Result<ChangePlan<'_>> {
-    let (user, mechanism, iterations, command) = credential(call).await?;
+    let (user, mechanism, stored, command) = credential(call).await?;
     let admin = call.admin().await?;
     let name = mechanism.name();
-    iterations.ok_or_else(|| {
+    credentials::iterations(&stored, mechanism).ok_or_else(|| {
         Cause::NotFound.because(format!("user '{user}' has no password for {name}"))
     })?;
 
-    let mut mechanisms = vec![mechanism];
-    let mut scope = name;
-    let mut warning = None;
-    if admin.has_single_user_store().await? {
-        let existing = credentials(call).await?.remove(user).unwrap_or_default();
-        mechanisms = existing
-            .iter()
-            .filter_map(|(name, _)| Mechanism::from_name(name))
-            .collect();
-        scope = "the brokers and all services";
+    let mut changes = vec![UserScramCredentialAlteration::Deletion { mechanism }];
+    let has_single_store = admin.has_single_user_store().await?;
+    let (scope, warning) = if has_single_store {
+        changes.extend(credentials::for_other_mechanism(&stored, &changes[0]));
+        ("the brokers and all services", None)
     } else {
-        warning = other_mechanism_warning(call, user, mechanism).await?;
-    }
+        (name, other_mechanism_warning(&stored, mechanism))
+    };
 
-    let deletions = mechanisms
-        .into_iter()
-        .map(|mechanism| UserScramCredentialAlteration::Deletion { mechanism });
-    let request = BTreeMap::from([(user.to_owned(), deletions.collect())]);
     let apply = async move {
-        single_result(admin.alter_user_scram_credentials(&request).await)
-            .map(|()| format!("The password of '{user}' was deleted."))
+        credentials::alter(admin, user, &changes, has_single_store).await?;
+        Ok(format!("The password of '{user}' was deleted."))
     };
     let effect = format!("The password of user '{user}' for {scope} will be deleted.");
     let plan = ChangePlan::new(
@@ -687,13 +594,13 @@ pub(crate) async fn alter_quotas(call: &ApiCall) -> Result<ChangePlan<'_>> {
         whom.join(" with "),
         changes.join(", ")
     );
-    let request = [ClientQuotaAlteration { entity, ops }];
+    let request = ClientQuotaAlteration { entity, ops };
     // Only validate here, so that the preview shows the errors.
-    single_result(admin.alter_client_quotas(&request, true).await)?;
+    quotas::apply(admin, &request, true).await?;
 
     let apply = async move {
-        single_result(admin.alter_client_quotas(&request, false).await)
-            .map(|()| "The quotas were changed.".to_owned())
+        quotas::apply(admin, &request, false).await?;
+        Ok("The quotas were changed.".to_owned())
     };
     Ok(ChangePlan::new(effect, command, Box::pin(apply)))
 }

@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 
 use ottla_cli::secret_text::{HIDDEN, is_secret, redacted_value};
-use ottla_client_core::admin::{
-    AlterConfigOp, AlterConfigOpType, ConfigEntry, ConfigResource, ConfigResourceType, ConfigSource,
-};
-use ottla_tools::{data_loss_warning, resolve_unit};
+use ottla_cli::units;
+use ottla_client_core::admin::{ConfigEntry, ConfigResource, ConfigResourceType, ConfigSource};
+use ottla_operations::configs::changes::set_or_delete;
+use ottla_operations::configs::data_loss::losses;
+use ottla_operations::configs::describe::override_source;
+use ottla_operations::configs::entity::EntityType;
 use serde_json::{Value, json};
 
 use super::dependents;
@@ -36,26 +38,21 @@ fn resource(call: &ApiCall) -> Result<(ConfigResource, &'static str, ConfigSourc
     let noun = call.word("resource", &["topic", "broker", "group"])?;
     let name = call.text("name")?;
     // `int` and `name` are called only to validate the name.
-    let (type_, source) = match (noun, name) {
-        ("broker", "") => (
-            ConfigResourceType::Broker,
-            ConfigSource::DynamicDefaultBrokerConfig,
-        ),
-        ("broker", _) => call.int("name").map(|_| {
-            (
-                ConfigResourceType::Broker,
-                ConfigSource::DynamicBrokerConfig,
-            )
-        })?,
+    let (entity_type, resource_type) = match (noun, name) {
+        ("broker", "") => (EntityType::Brokers, ConfigResourceType::Broker),
+        ("broker", _) => call
+            .int("name")
+            .map(|_| (EntityType::Brokers, ConfigResourceType::Broker))?,
         ("topic", _) => call
             .name("name")
-            .map(|_| (ConfigResourceType::Topic, ConfigSource::DynamicTopicConfig))?,
+            .map(|_| (EntityType::Topics, ConfigResourceType::Topic))?,
         _ => call
             .name("name")
-            .map(|_| (ConfigResourceType::Group, ConfigSource::DynamicGroupConfig))?,
+            .map(|_| (EntityType::Groups, ConfigResourceType::Group))?,
     };
 
-    Ok((ConfigResource::new(type_, name), noun, source))
+    let source = override_source(entity_type, name).unwrap_or(ConfigSource::Unknown);
+    Ok((ConfigResource::new(resource_type, name), noun, source))
 }
 
 async fn describe(call: &ApiCall, resource: &ConfigResource) -> Result<Vec<ConfigEntry>> {
@@ -104,7 +101,7 @@ pub(super) fn parse_config_values(
     for (name, value) in &mut configs {
         *value = value
             .as_ref()
-            .map(|value| resolve_unit(name, value))
+            .map(|value| units::resolve(name, value))
             .transpose()
             .map_err(Problem::invalid)?;
     }
@@ -153,14 +150,19 @@ pub(crate) async fn alter(call: &ApiCall) -> Result<ChangePlan<'_>> {
         format!("{noun} '{}'", resource.name)
     };
 
-    let planned = changes
-        .iter()
-        .filter_map(|(name, value)| Some((name.as_str(), value.as_deref()?)))
-        .collect::<BTreeMap<_, _>>();
+    let operations = Vec::from_iter(
+        changes
+            .iter()
+            .map(|(name, value)| set_or_delete(name, value.as_deref())),
+    );
+    let losses = Vec::from_iter(
+        losses(&entries, &operations)
+            .into_iter()
+            .map(|loss| loss.warning),
+    );
+
     let mut rows = Vec::new();
     let mut added = Vec::new();
-    let mut operations = Vec::new();
-    let mut losses = Vec::new();
 
     for (name, value) in &changes {
         let old = entries.iter().find(|entry| entry.name == *name);
@@ -185,18 +187,6 @@ pub(crate) async fn alter(call: &ApiCall) -> Result<ChangePlan<'_>> {
             .to_owned(),
             shown.unwrap_or_else(|| "(the default)".to_owned()),
         ]);
-
-        losses.extend(data_loss_warning(name, old, value.as_deref(), &planned));
-        let type_ = if value.is_some() {
-            AlterConfigOpType::Set
-        } else {
-            AlterConfigOpType::Delete
-        };
-        operations.push(AlterConfigOp {
-            name: name.clone(),
-            type_,
-            value: value.clone(),
-        });
     }
 
     let removed: Vec<&str> = changes

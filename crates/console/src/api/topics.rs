@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use ottla_client_core::TopicPartition;
 use ottla_client_core::admin::{NewPartitions, NewTopic};
-use ottla_tools::{PartitionIncrease, repartition_warnings};
+use ottla_operations::topics::delete_records::{self, END_OFFSET, Selection};
+use ottla_operations::topics::repartitioning::{PartitionIncrease, repartition_warnings};
+use ottla_wire::common::errors::Failure;
 use serde_json::{Value, json};
 
 use super::internal_topics::{self, TopicAction};
@@ -295,19 +297,26 @@ pub(crate) async fn truncate(call: &ApiCall) -> Result<ChangePlan<'_>> {
         |chosen| vec![chosen],
     );
 
-    // -1 stands for the partition's end.
     let wanted = partitions
         .into_iter()
-        .map(|partition| (TopicPartition::new(name, partition), before.unwrap_or(-1)))
+        .map(|partition| {
+            (
+                TopicPartition::new(name, partition),
+                before.unwrap_or(END_OFFSET),
+            )
+        })
         .collect();
     let owner = internal_topics::check_action(call, name, TopicAction::Alter).await?;
 
+    let planned = delete_records::plan(admin, &Selection::Offsets(wanted)).await?;
+    if let Some(problem) = planned.problems.first() {
+        return Err(Failure::new(problem.to_string()).into());
+    }
+
     let mut to_delete = Vec::new();
-    for (partition, offsets) in ottla_tools::plan_deletion(admin, wanted).await? {
-        to_delete.extend(
-            call.pinned(&partition, offsets.end)?
-                .map(|end| (partition, offsets.start..end)),
-        );
+    for deletion in planned.deletions {
+        let end = call.pinned(&deletion.partition, deletion.before)?;
+        to_delete.extend(end.map(|end| (deletion.partition, deletion.start..end)));
     }
 
     let ends = to_delete

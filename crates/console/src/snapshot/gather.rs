@@ -388,7 +388,7 @@ async fn add_tiered_state(admin: &Admin, new: &mut Snapshot) {
     } else {
         Vec::new()
     };
-    let sizes = ottla_tools::tier_sizes(admin, &names).await;
+    let sizes = ottla_operations::topics::tiered::tier_sizes(admin, &names).await;
 
     for (name, highest) in admin
         .list_offsets(&specs, IsolationLevel::ReadUncommitted)

@@ -12,15 +12,16 @@ use std::io::Write;
 use clap::Command;
 use ottla_cli::args::{self, Options, connection_args, flag, value};
 use ottla_cli::exit::{Exit, Failure, Usage, is_broken_pipe, one_line};
-use ottla_cli::output::{Elide, Format, Table, TableCell, number, print_json, text};
+use ottla_cli::output::{Elide, Format, number, print_json, text};
+use ottla_cli::report::Report;
 use ottla_cli::session::Session;
 use ottla_cli::tool::{Parser, Tool};
 use ottla_cli::{connect, time};
 use ottla_client_core::ClientError;
-use ottla_client_core::admin::{
-    Admin, AlterConfigOp, AlterConfigOpType, ConfigEntry, ConfigResource, ConfigResourceType,
-    Results,
-};
+use ottla_client_core::admin::{Admin, AlterConfigOp, ConfigResource, ConfigResourceType};
+use ottla_operations::configs::changes::set_or_delete;
+use ottla_operations::configs::describe::configs_of;
+use ottla_operations::configs::values::{Configs, values};
 use ottla_wire::common::random::Random;
 use ottla_wire::common::suggest;
 use ottla_wire::common::uuid::Uuid;
@@ -89,11 +90,19 @@ fn command() -> Command {
     args::with_general_args(command)
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Action {
-    Alter,
-    Delete,
-    Describe,
+enum Request {
+    /// An empty value resets a config.
+    Alter {
+        name: String,
+        changes: BTreeMap<&'static str, String>,
+        dry_run: bool,
+    },
+    Delete {
+        name: String,
+        dry_run: bool,
+        confirms: bool,
+    },
+    Describe(Option<String>),
     List,
 }
 
@@ -106,16 +115,11 @@ fn arg_error(session: &Session, kafkas: &str, ours: &str) -> anyhow::Error {
     }
 }
 
-fn parse_action(session: &Session, options: &Options) -> anyhow::Result<Action> {
-    let actions = [
-        ("alter", Action::Alter),
-        ("delete", Action::Delete),
-        ("describe", Action::Describe),
-        ("list", Action::List),
-    ];
-    let mut given = actions.iter().filter(|(name, _)| options.has(name));
-
-    let (Some(&(_, action)), None) = (given.next(), given.next()) else {
+fn parse(session: &Session, options: &Options) -> anyhow::Result<Request> {
+    let mut given = ["alter", "delete", "describe", "list"]
+        .into_iter()
+        .filter(|name| options.has(name));
+    let (Some(action), None) = (given.next(), given.next()) else {
         return Err(Usage::new(
             "Command must include exactly one action: --alter, --delete, --describe or --list.",
         )
@@ -139,38 +143,55 @@ fn parse_action(session: &Session, options: &Options) -> anyhow::Result<Action> 
     options.conflict("list", &alter_options)?;
     options.require_used_with("dry-run", &["alter", "delete"])?;
 
-    match action {
-        Action::Alter if options.has("name") == options.has("generate-name") => {
+    let name = options.value("name")?.map(str::to_owned);
+    let dry_run = options.has("dry-run");
+    Ok(match (action, name) {
+        ("alter", name) if name.is_some() == options.has("generate-name") => {
             let text = "One of --name or --generate-name must be specified with --alter.";
-            Err(arg_error(session, text, text))
+            return Err(arg_error(session, text, text));
         }
-        Action::Delete if !options.has("name") => Err(arg_error(
-            session,
-            "A client metrics resource name must be specified with --delete.",
-            "--delete needs --name NAME",
-        )),
-        _ => Ok(action),
-    }
+        ("alter", name) => Request::Alter {
+            name: name.unwrap_or_else(|| Uuid::random(&mut Random::from_entropy()).to_string()),
+            changes: parse_changes(
+                session,
+                options.value("interval")?,
+                &options.values("match"),
+                &options.values("metrics"),
+            )?,
+            dry_run,
+        },
+        ("delete", Some(name)) => Request::Delete {
+            name,
+            dry_run,
+            confirms: !session.compat(),
+        },
+        ("delete", None) => {
+            let kafkas = "A client metrics resource name must be specified with --delete.";
+            return Err(arg_error(session, kafkas, "--delete needs --name NAME"));
+        }
+        ("describe", name) => Request::Describe(name),
+        _ => Request::List,
+    })
 }
 
 /// Splits a flag's value at commas. Repeated commas count as one, as in Kafka's parser.
-fn split_list_flag<'a>(options: &'a Options, name: &str) -> Option<Vec<&'a str>> {
+fn split_list<'a>(texts: &[&'a str]) -> Option<Vec<&'a str>> {
     let items = |text: &'a str| {
         let items: Vec<&str> = text.split(',').filter(|item| !item.is_empty()).collect();
         if items.is_empty() { vec![text] } else { items }
     };
-    options
-        .has(name)
-        .then(|| options.values(name).into_iter().flat_map(items).collect())
+    (!texts.is_empty()).then(|| texts.iter().copied().flat_map(items).collect())
 }
 
 /// Returns the configs to set. An empty value removes a config.
 fn parse_changes(
     session: &Session,
-    options: &Options,
+    interval: Option<&str>,
+    selectors: &[&str],
+    metrics: &[&str],
 ) -> anyhow::Result<BTreeMap<&'static str, String>> {
     let mut changes = BTreeMap::new();
-    if let Some(interval) = options.value("interval")? {
+    if let Some(interval) = interval {
         let is_number = interval.is_empty() || interval.parse::<i32>().is_ok();
         let interval = match time::duration_ms(interval) {
             _ if is_number => interval.to_owned(),
@@ -190,7 +211,7 @@ fn parse_changes(
         changes.insert("interval.ms", interval);
     }
 
-    if let Some(selectors) = split_list_flag(options, "match") {
+    if let Some(selectors) = split_list(selectors) {
         let mut names = selectors
             .iter()
             .filter_map(|selector| Some(selector.split_once('=')?.0.trim()));
@@ -204,7 +225,7 @@ fn parse_changes(
         changes.insert("match", selectors.join(","));
     }
 
-    if let Some(metrics) = split_list_flag(options, "metrics") {
+    if let Some(metrics) = split_list(metrics) {
         changes.insert("metrics", metrics.join(","));
     }
 
@@ -212,8 +233,7 @@ fn parse_changes(
 }
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
-    let action = parse_action(session, options)?;
-    let changes = parse_changes(session, options)?;
+    let request = parse(session, options)?;
 
     let config = match connect::admin_config(session, options.connection(), None) {
         // Kafka's tool prints only this message if it cannot read a file.
@@ -229,11 +249,19 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     };
 
     let result = config.and_then(|config| {
-        connect::with_client(session, &config, async |session, admin| match action {
-            Action::Alter => alter(session, options, &changes, admin).await,
-            Action::Delete => delete(session, options, admin).await,
-            Action::Describe => describe(session, options, admin).await,
-            Action::List => list(session, admin).await,
+        connect::with_client(session, &config, async |session, admin| match &request {
+            Request::Alter {
+                name,
+                changes,
+                dry_run,
+            } => alter(session, admin, name, changes, *dry_run).await,
+            Request::Delete {
+                name,
+                dry_run,
+                confirms,
+            } => delete(session, admin, name, *dry_run, *confirms).await,
+            Request::Describe(name) => describe(session, admin, name.as_deref()).await,
+            Request::List => list(session, admin).await,
         })
     });
 
@@ -290,9 +318,13 @@ async fn list(session: &mut Session, admin: &Admin) -> anyhow::Result<Exit> {
     show(session, &names, admin).await
 }
 
-async fn describe(session: &mut Session, options: &Options, admin: &Admin) -> anyhow::Result<Exit> {
+async fn describe(
+    session: &mut Session,
+    admin: &Admin,
+    name: Option<&str>,
+) -> anyhow::Result<Exit> {
     let all = list_names(session, admin).await?;
-    let chosen = match options.value("name")? {
+    let chosen = match name {
         None => all,
         Some(name) if all.iter().any(|known| known == name) => vec![name.to_owned()],
         Some(name) if session.compat() => {
@@ -317,16 +349,9 @@ fn not_found_error(name: &str, all: &[String]) -> Failure {
 
 async fn show(session: &mut Session, names: &[String], admin: &Admin) -> anyhow::Result<Exit> {
     let resources: Vec<ConfigResource> = names.iter().map(|name| subscription(name)).collect();
-    let mut described: Results<ConfigResource, Vec<ConfigEntry>> =
-        admin.describe_configs(&resources, None, false, false).await;
-    let mut documents = Vec::new();
-    let mut table = Table::new([
-        text("NAME").cut(Elide::Middle),
-        number("INTERVAL-MS").or("MS"),
-        text("METRICS"),
-        text("MATCH"),
-    ]);
+    let mut described = admin.describe_configs(&resources, None, false, false).await;
 
+    let mut rows = Vec::new();
     for resource in &resources {
         if session.format() == Format::Plain {
             writeln!(
@@ -341,59 +366,46 @@ async fn show(session: &mut Session, names: &[String], admin: &Admin) -> anyhow:
             .unwrap_or_else(|| Ok(Vec::new()))?;
         entries.sort_by(|a, b| a.name.cmp(&b.name));
 
-        let value = |name: &str| {
-            entries
-                .iter()
-                .find(|entry| entry.name == name)
-                .and_then(|entry| entry.value.as_deref())
-        };
-        match session.format() {
-            Format::Plain => {
-                for entry in &entries {
-                    writeln!(
-                        session.out,
-                        "  {}={}",
-                        entry.name,
-                        entry.value.as_deref().unwrap_or("null")
-                    )?;
-                }
-            }
-            Format::Table => {
-                let texts = [value("metrics"), value("match")]
-                    .map(|value| TableCell::from(value.unwrap_or_default()));
-                let [metrics, selectors] = texts;
-                table.row([
-                    resource.name.as_str().into(),
-                    value("interval.ms").unwrap_or_default().into(),
-                    metrics,
-                    selectors,
-                ]);
-            }
-            Format::Json => {
-                let listed = |name| -> Vec<&str> {
-                    value(name)
-                        .unwrap_or_default()
-                        .split(',')
-                        .filter(|item| !item.is_empty())
-                        .collect()
-                };
-                let interval_ms = value("interval.ms").and_then(|text| text.parse::<i64>().ok());
-                documents.push(json!({
-                    "name": resource.name,
-                    "intervalMs": interval_ms,
-                    "metrics": listed("metrics"),
-                    "match": listed("match"),
-                }));
+        if session.format() == Format::Plain {
+            for entry in &entries {
+                writeln!(
+                    session.out,
+                    "  {}={}",
+                    entry.name,
+                    entry.value.as_deref().unwrap_or("null")
+                )?;
             }
         }
+        rows.push((resource.name.as_str(), values(&entries)));
     }
 
-    match session.format() {
-        Format::Json => print_json(session, &documents)?,
-        Format::Table => table.print(session)?,
-        Format::Plain => {}
+    if session.format() != Format::Plain {
+        let value = |configs: &Configs, name: &str| configs.get(name).cloned().unwrap_or_default();
+        let items = |list: String| {
+            Vec::from_iter(
+                list.split(',')
+                    .filter(|item| !item.is_empty())
+                    .map(str::to_owned),
+            )
+        };
+        Report::new(&rows)
+            .column("name", text("NAME").cut(Elide::Middle), |(name, _)| name)
+            .column(
+                "intervalMs",
+                number("INTERVAL-MS").or("MS"),
+                |(_, configs)| value(configs, "interval.ms").parse::<i64>().ok(),
+            )
+            .shown_as(|(_, configs)| value(configs, "interval.ms"))
+            .column("metrics", text("METRICS"), |(_, configs)| {
+                items(value(configs, "metrics"))
+            })
+            .shown_as(|(_, configs)| value(configs, "metrics"))
+            .column("match", text("MATCH"), |(_, configs)| {
+                items(value(configs, "match"))
+            })
+            .shown_as(|(_, configs)| value(configs, "match"))
+            .print(session)?;
     }
-
     Ok(Exit::SUCCESS)
 }
 
@@ -431,28 +443,15 @@ async fn apply_changes(
 
 async fn alter(
     session: &mut Session,
-    options: &Options,
-    changes: &BTreeMap<&str, String>,
     admin: &Admin,
+    name: &str,
+    changes: &BTreeMap<&str, String>,
+    dry_run: bool,
 ) -> anyhow::Result<Exit> {
-    let name = match options.value("name")? {
-        Some(name) => name.to_owned(),
-        None => Uuid::random(&mut Random::from_entropy()).to_string(),
-    };
-    let ops = changes.iter().map(|(config, value)| match value.as_str() {
-        "" => AlterConfigOp {
-            name: (*config).to_owned(),
-            type_: AlterConfigOpType::Delete,
-            value: None,
-        },
-        _ => AlterConfigOp {
-            name: (*config).to_owned(),
-            type_: AlterConfigOpType::Set,
-            value: Some(value.clone()),
-        },
-    });
+    let ops = changes
+        .iter()
+        .map(|(config, value)| set_or_delete(config, (!value.is_empty()).then_some(value)));
 
-    let dry_run = options.has("dry-run");
     let texts = [
         format!("Altered client metrics config for {name}."),
         format!("The client metrics config for {name} can be altered."),
@@ -463,7 +462,7 @@ async fn alter(
     apply_changes(
         session,
         admin,
-        &name,
+        name,
         ops.collect(),
         dry_run,
         texts,
@@ -473,10 +472,14 @@ async fn alter(
 }
 
 /// Deletes a subscription by deleting all its configs.
-async fn delete(session: &mut Session, options: &Options, admin: &Admin) -> anyhow::Result<Exit> {
-    let name = options.value("name")?.unwrap_or_default();
-    let dry_run = options.has("dry-run");
-    if !session.compat() {
+async fn delete(
+    session: &mut Session,
+    admin: &Admin,
+    name: &str,
+    dry_run: bool,
+    confirms: bool,
+) -> anyhow::Result<Exit> {
+    if confirms {
         let all = list_names(session, admin).await?;
         if !all.iter().any(|known| known == name) {
             // Only a warning, because cleanup scripts do not care whether the subscription existed.
@@ -488,20 +491,8 @@ async fn delete(session: &mut Session, options: &Options, admin: &Admin) -> anyh
         }
     }
 
-    let resource = subscription(name);
-    let described = admin
-        .describe_configs(std::slice::from_ref(&resource), None, false, false)
-        .await
-        .remove(&resource);
-
-    let ops = described
-        .unwrap_or_else(|| Ok(Vec::new()))?
-        .into_iter()
-        .map(|entry| AlterConfigOp {
-            name: entry.name,
-            type_: AlterConfigOpType::Delete,
-            value: None,
-        });
+    let entries = configs_of(admin, &subscription(name)).await?;
+    let ops = entries.iter().map(|entry| set_or_delete(&entry.name, None));
 
     let texts = [
         format!("Deleted client metrics config for {name}."),

@@ -9,19 +9,21 @@ use std::io::Write;
 
 use clap::Command;
 use ottla_cli::args::{self, Options, connection_args, flag, join_names, value};
+use ottla_cli::connect::{self, Connection};
 use ottla_cli::exit::{Exit, Failure, Usage, is_broken_pipe};
 use ottla_cli::java_exception::CausedBy;
-use ottla_cli::output::{Elide, Format, Table, TableCell, number, print_json, text};
-use ottla_cli::select::{self, Candidate};
+use ottla_cli::output::{Elide, Format, number, or_dash, text};
+use ottla_cli::report::Report;
+use ottla_cli::select;
 use ottla_cli::session::{Session, runtime};
 use ottla_cli::tool::{Parser, Tool};
-use ottla_cli::{connect, java_exception, time};
+use ottla_cli::{java_exception, time};
 use ottla_client_core::admin::{Admin, IsolationLevel, ListedOffset, OffsetSpec};
+use ottla_operations::topics::partitions::{Partitions, parse_range};
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::topic_partition::TopicPartition;
-use serde_json::{Value, json};
 
-use crate::topic_partitions::{self, Partitions};
+use crate::topics::candidates;
 
 pub const TOOL: Tool = Tool {
     name: "kafka-get-offsets",
@@ -91,6 +93,17 @@ fn command() -> Command {
     args::with_general_args(command)
 }
 
+struct Request {
+    connection: Connection,
+    spec: OffsetSpec,
+    filters: Vec<Filter>,
+    exclude_internal: bool,
+    /// Whether the exact name of a topic is not read as a pattern.
+    names_first: bool,
+    /// Whether each filter must select a partition. Otherwise it is enough that one does.
+    requires_each_filter: bool,
+}
+
 /// Selects topics and some of their partitions.
 struct Filter {
     /// A name or a pattern; `None` means all topics.
@@ -101,7 +114,7 @@ struct Filter {
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     connect::require_servers(session, options.connection())?;
     connect::check_addresses(session, options.value("bootstrap-server")?)?;
-    match execute(session, options) {
+    match parse(session, options).and_then(|request| execute(session, &request)) {
         Err(error) if session.compat() && !is_broken_pipe(&error) => {
             let words = java_exception::message(&error);
             Err(Failure::new(format!("Error occurred: {words}"))
@@ -112,23 +125,32 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     }
 }
 
-fn execute(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
+fn parse(session: &mut Session, options: &Options) -> anyhow::Result<Request> {
     if options.has("topic-partitions") && (options.has("topic") || options.has("partitions")) {
         return Err(
             Usage::new("--topic-partitions cannot be used with --topic or --partitions").into(),
         );
     }
 
-    let spec = offset_spec(session, options)?;
-    let filters = parse_filters(options)?;
-    let config = connect::admin_config(session, options.connection(), None)?;
+    Ok(Request {
+        connection: options.connection().clone(),
+        spec: offset_spec(session, options.value("time")?.unwrap_or("latest"))?,
+        filters: parse_filters(options)?,
+        exclude_internal: options.has("exclude-internal-topics"),
+        names_first: !session.compat(),
+        requires_each_filter: !session.compat(),
+    })
+}
+
+fn execute(session: &mut Session, request: &Request) -> anyhow::Result<Exit> {
+    let config = connect::admin_config(session, &request.connection, None)?;
     runtime()?.block_on(async {
         let admin = connect::admin(session, &config, "listTopics").await?;
         let _printing = session.report_lost_brokers(admin.cluster());
-        let (partitions, mut exit) = select_partitions(session, options, &admin, &filters).await?;
+        let (partitions, mut exit) = select_partitions(session, &admin, request).await?;
         let specs: BTreeMap<TopicPartition, OffsetSpec> = partitions
             .into_iter()
-            .map(|partition| (partition, spec))
+            .map(|partition| (partition, request.spec))
             .collect();
         let results = session
             .with_progress(
@@ -164,8 +186,7 @@ fn execute(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 }
 
 /// Parses `--time`. For a date or time, prints the resolved timestamp.
-fn offset_spec(session: &mut Session, options: &Options) -> anyhow::Result<OffsetSpec> {
-    let asked = options.value("time")?.unwrap_or("latest");
+fn offset_spec(session: &mut Session, asked: &str) -> anyhow::Result<OffsetSpec> {
     if let Some((_, _, spec)) = TIME_KEYWORDS
         .iter()
         .find(|(word, number, _)| *word == asked || asked.parse() == Ok(*number))
@@ -216,7 +237,7 @@ fn parse_filters(options: &Options) -> anyhow::Result<Vec<Filter>> {
         };
         return rules
             .into_iter()
-            .map(|rule| Ok(parse_filter(options, rule)?))
+            .map(|rule| Ok(parse_filter(rule, options.uses_kafka_errors())?))
             .collect();
     }
 
@@ -256,21 +277,18 @@ fn parse_filters(options: &Options) -> anyhow::Result<Vec<Filter>> {
 }
 
 /// Parses `TOPIC:RANGE`. Both parts are optional.
-fn parse_filter(options: &Options, rule: &str) -> Result<Filter, Usage> {
+fn parse_filter(rule: &str, uses_kafka_errors: bool) -> Result<Filter, Usage> {
     let (topic, range) = rule.split_once(':').unwrap_or((rule, ""));
-    let partitions = topic_partitions::parse_range(range)
-        .map(Partitions::from)
-        .ok_or_else(|| {
-            options.mistake(
-                format!(
-                    "org.apache.kafka.tools.TerseException: Invalid rule specification: {rule}"
-                ),
-                format!(
-                    "--topic-partitions: '{rule}' is not TOPIC:PARTITION, as in orders:0, \
-                     orders:0-3 or orders"
-                ),
+    let partitions = parse_range(range).map(Partitions::from).ok_or_else(|| {
+        Usage(if uses_kafka_errors {
+            format!("org.apache.kafka.tools.TerseException: Invalid rule specification: {rule}")
+        } else {
+            format!(
+                "--topic-partitions: '{rule}' is not TOPIC:PARTITION, as in orders:0, orders:0-3 \
+                 or orders"
             )
-        })?;
+        })
+    })?;
     Ok(Filter {
         topic: Some(topic.to_owned()).filter(|topic| !topic.is_empty()),
         partitions,
@@ -281,32 +299,17 @@ fn parse_filter(options: &Options, rule: &str) -> Result<Filter, Usage> {
 /// does not exist, reports an error and returns a failure as the exit code.
 async fn select_partitions(
     session: &mut Session,
-    options: &Options,
     admin: &Admin,
-    filters: &[Filter],
+    request: &Request,
 ) -> anyhow::Result<(Vec<TopicPartition>, Exit)> {
-    let listings = session
-        .with_progress("Listing topics", admin.list_topics())
-        .await?;
-    let all: Vec<Candidate> = listings
-        .into_iter()
-        .map(|listing| Candidate {
-            name: listing.name,
-            internal: listing.is_internal,
-        })
-        .collect();
-
+    let all = candidates(session, admin).await?;
     let metadata = admin.cluster().metadata();
     let mut found: Vec<TopicPartition> = Vec::new();
     let mut failures = Vec::new();
-    for filter in filters {
+    for filter in &request.filters {
         let wanted: Vec<String> = filter.topic.iter().cloned().collect();
-        let selection = select::select(
-            &all,
-            &wanted,
-            options.has("exclude-internal-topics"),
-            !session.compat(),
-        )?;
+        let selection =
+            select::select(&all, &wanted, request.exclude_internal, request.names_first)?;
         for name in &selection.missing {
             failures.push(select::unlisted_topic_error(admin, name, &all, false).await);
         }
@@ -346,7 +349,7 @@ async fn select_partitions(
     found.sort();
     found.dedup();
 
-    if session.compat() && found.is_empty() {
+    if !request.requires_each_filter && found.is_empty() {
         return Err(Failure::new(
             "Could not match any topic-partitions with the specified filters",
         )
@@ -354,7 +357,7 @@ async fn select_partitions(
     }
 
     let mut exit = Exit::SUCCESS;
-    if !session.compat() {
+    if request.requires_each_filter {
         if found.is_empty() && failures.is_empty() {
             failures.push(Failure::new("there are no topics"));
         }
@@ -380,47 +383,29 @@ fn print(
                 writeln!(session.out, "{topic}:{partition}:{}", listed.offset)?;
             }
         }
-        Format::Json => {
-            let known = |number: i64| (number >= 0).then_some(number);
-            let row = |(partition, listed): &(TopicPartition, ListedOffset)| {
-                let offset = known(listed.offset);
-                let timestamp = known(listed.timestamp);
-                json!({
-                    "topic": partition.topic,
-                    "partition": partition.partition,
-                    "offset": offset,
-                    "timestamp": timestamp,
-                })
-            };
-            print_json(session, &offsets.iter().map(row).collect::<Vec<Value>>())?;
-        }
         Format::Table if offsets.is_empty() => {}
-        Format::Table => {
-            let with_times = offsets.iter().any(|(_, listed)| listed.timestamp >= 0);
-            let mut columns = vec![
-                text("TOPIC").cut(Elide::Middle),
-                number("PARTITION").or("PART"),
-                number("OFFSET"),
-            ];
-            columns.extend(with_times.then(|| text("TIME")));
-
-            let mut table = Table::new(columns);
-            for (partition, listed) in &offsets {
-                let shown = |number: i64, text: String| {
-                    TableCell::from(if number >= 0 { text } else { "-".to_owned() })
-                };
-                let mut row = vec![
-                    TableCell::from(&partition.topic),
-                    partition.partition.into(),
-                    shown(listed.offset, listed.offset.to_string()),
-                ];
-                row.extend(
-                    with_times.then(|| shown(listed.timestamp, time::local_text(listed.timestamp))),
-                );
-                table.row(row);
-            }
-
-            table.print(session)?;
+        Format::Table | Format::Json => {
+            let known = |number: i64| (number >= 0).then_some(number);
+            Report::new(&offsets)
+                .column(
+                    "topic",
+                    text("TOPIC").cut(Elide::Middle),
+                    |(partition, _)| &partition.topic,
+                )
+                .column(
+                    "partition",
+                    number("PARTITION").or("PART"),
+                    |(partition, _)| partition.partition,
+                )
+                .column("offset", number("OFFSET"), |(_, listed)| {
+                    known(listed.offset)
+                })
+                .column("timestamp", text("TIME"), |(_, listed)| {
+                    known(listed.timestamp)
+                })
+                .shown_as(|(_, listed)| or_dash(&known(listed.timestamp).map(time::local_text)))
+                .shown_if(offsets.iter().any(|(_, listed)| listed.timestamp >= 0))
+                .print(session)?;
         }
     }
 

@@ -22,6 +22,7 @@ pub mod schema_registry;
 pub mod secret;
 pub mod signals;
 pub mod tool;
+pub mod units;
 
 // The arguments and state of one invocation.
 pub mod args;

@@ -90,7 +90,7 @@ pub const FLAGS: [&str; 11] = [
 ];
 
 /// Returns a warning if the value of one of [`FLAGS`] contains a secret.
-pub fn warning(flag: &str, value: &str) -> Option<String> {
+pub fn warning(flag: &str, value: &str, is_short: bool) -> Option<String> {
     // Warn about a JAAS config or command only if it contains a literal password.
     let is_literal_secret = |(name, rest): (&str, &str)| {
         !name.contains("jaas")
@@ -116,8 +116,13 @@ pub fn warning(flag: &str, value: &str) -> Option<String> {
         }
     };
 
+    // The short commands take the value of `--add-config` as operands.
+    let place = match flag {
+        "add-config" if is_short => "this command line".to_owned(),
+        _ => format!("--{flag}"),
+    };
     Some(format!(
-        "ps shows the secret in --{flag} to other users of this machine; {advice}"
+        "ps shows the secret in {place} to other users of this machine; {advice}"
     ))
 }
 

@@ -429,6 +429,11 @@ impl Session {
         self.quiet
     }
 
+    /// Returns whether `--yes` was given, so that no confirmation is asked for.
+    pub fn has_yes_flag(&self) -> bool {
+        self.yes
+    }
+
     pub fn variables(&self) -> &BTreeMap<String, String> {
         &self.environment
     }
@@ -475,7 +480,7 @@ impl Session {
         let warning = options
             .occurrences(&secret_text::FLAGS)
             .into_iter()
-            .find_map(|(flag, value)| secret_text::warning(flag, value));
+            .find_map(|(flag, value)| secret_text::warning(flag, value, options.is_short()));
         if let Some(warning) = warning.filter(|_| !self.compat && !self.quiet()) {
             self.warn(warning);
         }

@@ -3,26 +3,20 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io::{self, Write};
-use std::ops::Range;
 use std::rc::Rc;
 
 pub use crate::health::advice::complete_advice;
 pub use crate::schemas::decisions::{
     SchemaVerdict, assess_schema, level_of_subject, preview_schema_deletion, schema_diff,
 };
-use ottla_admin_tools::acls::explain;
 use ottla_admin_tools::moves::guard::{self, Placement};
 use ottla_admin_tools::moves::stalls;
 use ottla_admin_tools::moves::summary::Move;
 use ottla_cli::brokers::RegisteredBrokers;
 use ottla_cli::exit::Failure;
 use ottla_cli::session::Session;
-use ottla_client_core::admin::{
-    AclBinding, Admin, ElectionType, ProducerState, TopicPartitionInfo,
-};
+use ottla_client_core::admin::{Admin, ElectionType, ProducerState, TopicPartitionInfo};
 use ottla_client_core::{ClientConfig, TopicPartition};
-use ottla_security::acl::Resource;
-use ottla_wire::protocol::acls::ResourceType;
 use serde_json::Value;
 
 /// The minimum age of a hanging transaction, meaning one that no coordinator tracks.
@@ -89,19 +83,6 @@ pub async fn filter_hanging(
     .await
 }
 
-/// Returns the offsets that `kafka-delete-records` would remove. -1 stands for a partition's end.
-pub async fn plan_deletion(
-    admin: &Admin,
-    before: BTreeMap<TopicPartition, i64>,
-) -> anyhow::Result<Vec<(TopicPartition, Range<i64>)>> {
-    let notices = StderrCapture::default();
-    let doomed =
-        ottla_admin_tools::delete_records::offsets_to_delete(&mut notices.session(), admin, before)
-            .await?;
-    Ok(doomed
-        .ok_or_else(|| Failure::new(notices.lines().into_iter().next().unwrap_or_default()))?)
-}
-
 /// Predicts a leader election's outcome, or returns `None` if no election is needed.
 pub fn predict_election(
     election_type: ElectionType,
@@ -156,31 +137,4 @@ pub async fn check_moves(
     let notices = StderrCapture::default();
     stalls::warn(&mut notices.session(), admin, &copies).await;
     Ok(notices.lines())
-}
-
-/// Returns the `kafka-acls --explain` JSON for the access described by `asked`.
-pub fn explain_access(
-    acls: Vec<AclBinding>,
-    supports_cidr_hosts: bool,
-    asked: AclBinding,
-    program: &str,
-) -> anyhow::Result<Value> {
-    Ok(explain::explain_as_json(
-        acls,
-        supports_cidr_hosts,
-        asked,
-        program,
-    )?)
-}
-
-/// Formats the `--add` or `--remove` arguments that select exactly this ACL.
-pub fn acl_arguments(acl: &AclBinding) -> String {
-    explain::format_acl_flags(&explain::binding_to_acl(acl.clone()))
-}
-
-pub fn acl_is_about_topic(acl: &AclBinding, name: &str) -> bool {
-    explain::binding_to_acl(acl.clone()).is_about(Resource {
-        resource_type: ResourceType::Topic,
-        name,
-    })
 }

@@ -182,12 +182,8 @@ use std::collections::BTreeMap;
 pub use crate::decisions::*;
 pub use crate::dispatch::dispatch;
 pub use crate::health::before_stop::wait_until_can_stop;
-pub use ottla_admin_tools::data_loss::data_loss_warning;
 pub use ottla_admin_tools::moves::balancer_status::balancer_status;
-pub use ottla_admin_tools::repartitioning::{PartitionIncrease, repartition_warnings};
-pub use ottla_admin_tools::tiered::tier_sizes;
 pub use ottla_admin_tools::topics::declarative::startup::read_topics_file;
-pub use ottla_admin_tools::units::resolve as resolve_unit;
 pub use ottla_log::metadata::features::{METADATA_VERSION, MetadataVersion};
 
 /// Splits a partial command line as bash, zsh, fish and PowerShell do, for tests and fuzzers.

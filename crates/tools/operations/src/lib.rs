@@ -6,5 +6,8 @@
 //!
 //! Invariant: nothing here knows of flags, terminals, output formats or `KAFKA_CLI_COMPAT`.
 
+pub mod acls;
+pub mod configs;
 pub mod counts;
 pub mod groups;
+pub mod topics;

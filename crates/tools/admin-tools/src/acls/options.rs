@@ -1,6 +1,8 @@
-//! Defines the arguments of `kafka-acls` and checks which of them can be combined.
+//! Defines the arguments of `kafka-acls` and parses them into a request.
 //!
 //! Source: `AclCommand.AclCommandOptions`.
+
+use std::collections::BTreeSet;
 
 use clap::Command;
 use ottla_cli::args::{
@@ -8,8 +10,18 @@ use ottla_cli::args::{
 };
 use ottla_cli::connect;
 use ottla_cli::exit::Usage;
+use ottla_cli::output::Format;
 use ottla_cli::session::Session;
-use ottla_wire::protocol::acls::{AclOperation, PatternType};
+use ottla_client_core::admin::ResourcePattern;
+use ottla_operations::acls::AclsByResource;
+use ottla_operations::acls::explain::AccessQuery;
+use ottla_operations::acls::text::{RESOURCE_FLAGS, to_pascal_case};
+use ottla_security::acl::{WILDCARD, host_text};
+use ottla_security::principal::Principal;
+use ottla_wire::protocol::acls::{AclOperation, PatternType, ResourceType};
+
+use super::entries::{Parts, Subjects, cluster_resource, parse_principals};
+use super::request::{Action, IneffectiveNetworks, Request};
 
 pub(super) fn command() -> Command {
     let command = args::command(
@@ -155,13 +167,8 @@ pub fn operation_names() -> Vec<String> {
         .collect()
 }
 
-pub(super) fn to_pascal_case(name: &str) -> String {
-    let word = |word: &str| format!("{}{}", &word[..1], word[1..].to_lowercase());
-    name.split('_').map(word).collect()
-}
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Action {
+enum Verb {
     List,
     Add,
     Remove,
@@ -169,7 +176,7 @@ pub(super) enum Action {
 }
 
 /// Checks the combination of flags in the same order as Kafka's tool, and returns the action.
-pub(super) fn parse_action(session: &Session, options: &Options) -> Result<Action, Usage> {
+fn parse_verb(session: &Session, options: &Options) -> Result<Verb, Usage> {
     if options.has("bootstrap-server") && options.has("bootstrap-controller") {
         return Err(Usage::new(
             "Only one of --bootstrap-server or --bootstrap-controller must be specified",
@@ -184,10 +191,10 @@ pub(super) fn parse_action(session: &Session, options: &Options) -> Result<Actio
     options.conflict("explain", &["list", "add", "remove"])?;
 
     let actions = [
-        ("list", Action::List),
-        ("add", Action::Add),
-        ("remove", Action::Remove),
-        ("explain", Action::Explain),
+        ("list", Verb::List),
+        ("add", Verb::Add),
+        ("remove", Verb::Remove),
+        ("explain", Verb::Explain),
     ];
     let mut given = actions.iter().filter(|(name, _)| options.has(name));
 
@@ -220,18 +227,27 @@ pub(super) fn parse_action(session: &Session, options: &Options) -> Result<Actio
         ],
     )?;
 
-    for role in ["producer", "consumer"] {
+    for (role, word) in [("producer", "produce"), ("consumer", "consume")] {
+        if options.is_short() && options.has(role) && options.has("operation") {
+            return Err(Usage(format!(
+                "'{word}' and single operations cannot be used together"
+            )));
+        }
         options.conflict(role, &["operation", "deny-principal", "deny-host"])?;
     }
 
-    if options.has("principal") && !matches!(action, Action::List | Action::Explain) {
+    if options.has("principal") && !matches!(action, Verb::List | Verb::Explain) {
         let advice = "; to add or remove use --allow-principal or --deny-principal";
         let kafka_message = "The --principal option is only available if --list is set";
         return Err(options.mistake(kafka_message, format!("{kafka_message}{advice}")));
     }
 
     if options.has("producer") && !options.has("topic") {
-        return Err(Usage::new("With --producer you must specify a --topic"));
+        return Err(Usage::new(if options.is_short() {
+            "'produce' needs a topic, as in 'topic orders'"
+        } else {
+            "With --producer you must specify a --topic"
+        }));
     }
 
     if options.has("idempotent") && !options.has("producer") {
@@ -245,13 +261,16 @@ pub(super) fn parse_action(session: &Session, options: &Options) -> Result<Actio
     if options.has("consumer")
         && (!options.has("topic") || !options.has("group") || has_producer_only_resource)
     {
-        return Err(Usage::new(
+        return Err(Usage::new(if options.is_short() {
+            "'consume' needs a topic and a group, and nothing else, as in 'topic orders group \
+             readers'"
+        } else {
             "With --consumer you must specify a --topic and a --group and no --cluster or \
-             --transactional-id option should be specified.",
-        ));
+             --transactional-id option should be specified."
+        }));
     }
 
-    if action == Action::Remove
+    if action == Verb::Remove
         && !session.compat()
         && !options.has("allow-principal")
         && !options.has("deny-principal")
@@ -301,19 +320,310 @@ pub(super) fn parse_action(session: &Session, options: &Options) -> Result<Actio
     Ok(action)
 }
 
-/// Parses `--resource-pattern-type`. Kafka's tool reports an invalid one only during execution.
-pub(super) fn pattern_type(options: &Options) -> Result<PatternType, Usage> {
-    let Some(text) = options.value("resource-pattern-type")? else {
-        return Ok(PatternType::Literal);
+pub(super) fn parse(session: &mut Session, options: &Options) -> anyhow::Result<Request> {
+    let verb = parse_verb(session, options)?;
+
+    // A removal may be meant for the very ACL that has the wrong type.
+    if verb != Verb::Remove && !session.compat() {
+        let given = options.occurrences(&["principal", "allow-principal", "deny-principal"]);
+        warn_principal_type(session, given.iter().map(|(_, text)| text.trim()).collect());
+    }
+
+    let parts = parse_parts(options, verb)?;
+    let dry_run = options.has("dry-run");
+    let action = match verb {
+        Verb::List => Action::List {
+            principals: parse_principals(&parts.allowed.principals, parts.uses_kafka_errors)?,
+            resources: parts.resources,
+        },
+        Verb::Explain => {
+            let host = match options.value("host")? {
+                None => WILDCARD.to_owned(),
+                Some(text) => host_text(text.parse().map_err(|_| {
+                    Usage(format!(
+                        "--host takes the client's IP address, not '{text}'"
+                    ))
+                })?),
+            };
+            Action::Explain(access_queries(parts.entries()?, &host)?)
+        }
+        Verb::Add => {
+            let acls = parts.entries()?;
+            if acls.values().any(BTreeSet::is_empty) {
+                let text = "You must specify one of: --allow-principal, --deny-principal when \
+                            trying to add ACLs.";
+                return Err(Usage::new(text).into());
+            }
+
+            // Only the short commands' own `--host` is rejected, because Kafka's flags accept it.
+            let is_host = |word: &String| word.split('=').next() == Some("--host");
+            let ineffective_networks = if session.compat() {
+                IneffectiveNetworks::Ignore
+            } else if options.is_short() && options.typed().iter().any(is_host) {
+                IneffectiveNetworks::Reject
+            } else {
+                IneffectiveNetworks::Warn
+            };
+            Action::Add {
+                acls,
+                ineffective_networks,
+                dry_run,
+            }
+        }
+        Verb::Remove => {
+            let acls = parts.entries()?;
+            let force = options.has("force");
+            let uses_non_kafka_options =
+                dry_run || options.has("yes") || session.format() != Format::Plain;
+            let asks_as_kafka = session.compat()
+                || (session.is_script_on_terminal()
+                    && session.has_console()
+                    && !uses_non_kafka_options);
+            if asks_as_kafka {
+                Action::RemoveEach { acls, force }
+            } else {
+                Action::Remove {
+                    acls,
+                    force,
+                    dry_run,
+                }
+            }
+        }
     };
+
+    let connection = options.connection().clone();
+    Ok(Request { connection, action })
+}
+
+/// Reads the resources, principals, hosts and operations. Kafka's tool reports an invalid pattern
+/// type only during execution.
+fn parse_parts(options: &Options, verb: Verb) -> Result<Parts<'_>, Usage> {
+    let text = options.value("resource-pattern-type")?.unwrap_or("literal");
     let found = PatternType::ALL
         .iter()
         .copied()
         .find(|pattern_type| pattern_type.name().eq_ignore_ascii_case(text));
-    found.ok_or_else(|| {
+    let pattern_type = found.ok_or_else(|| {
         options.mistake(
             format!("Cannot parse argument '{text}' of option resource-pattern-type"),
             format!("--resource-pattern-type takes literal, prefixed, any or match, not '{text}'"),
         )
+    })?;
+    if verb == Verb::Add && matches!(pattern_type, PatternType::Any | PatternType::Match) {
+        let text = format!(
+            "A '--resource-pattern-type' value of '{pattern_type}' is not valid when adding acls."
+        );
+        return Err(Usage(text));
+    }
+
+    let mut resources = BTreeSet::new();
+    for (name, resource_type) in RESOURCE_FLAGS {
+        let trimmed = |text: &str| {
+            if resource_type == ResourceType::TransactionalId {
+                text.to_owned()
+            } else {
+                text.trim().to_owned()
+            }
+        };
+
+        let patterns = options
+            .values(name)
+            .into_iter()
+            .map(|text| ResourcePattern {
+                resource_type,
+                name: trimmed(text),
+                pattern_type,
+            });
+        resources.extend(patterns);
+    }
+
+    if pattern_type == PatternType::Literal && (options.has("cluster") || options.has("idempotent"))
+    {
+        resources.insert(cluster_resource());
+    }
+
+    // `--explain` checks the entries that `--add` would create for its principals. An empty
+    // `--principal` is ignored.
+    let mut principals = options.values("principal");
+    principals.retain(|text| !text.trim().is_empty());
+    principals.extend(options.values("allow-principal"));
+
+    Ok(Parts {
+        resources,
+        allowed: Subjects {
+            principals,
+            hosts: options.values("allow-host"),
+        },
+        denied: Subjects {
+            principals: options.values("deny-principal"),
+            hosts: options.values("deny-host"),
+        },
+        operations: options.values("operation"),
+        producer: options.has("producer"),
+        consumer: options.has("consumer"),
+        idempotent: options.has("idempotent"),
+        uses_kafka_errors: options.uses_kafka_errors(),
     })
+}
+
+/// Returns a query for each operation that the ACLs would allow.
+fn access_queries(acls: AclsByResource, host: &str) -> Result<Vec<AccessQuery>, Usage> {
+    let mut questions = Vec::new();
+    for (pattern, entries) in acls {
+        for entry in entries {
+            let Some(principal) = Principal::parse(&entry.principal) else {
+                continue;
+            };
+
+            let operations = if entry.operation == AclOperation::All {
+                pattern.resource_type.operations()
+            } else {
+                &[entry.operation]
+            };
+            let question = |&operation| AccessQuery {
+                principal: principal.clone(),
+                host: host.to_owned(),
+                operation,
+                pattern: pattern.clone(),
+            };
+            questions.extend(operations.iter().map(question));
+        }
+    }
+
+    if questions.is_empty() {
+        return Err(Usage::new(
+            "--explain needs a --principal, as in User:alice",
+        ));
+    }
+
+    Ok(questions)
+}
+
+/// Warns about principals such as `user:alice` or `spiffe://shop`, which brokers accept although
+/// they match no user.
+fn warn_principal_type(session: &mut Session, principals: BTreeSet<&str>) {
+    for principal in principals {
+        match principal.split_once(':') {
+            // `Group` is the usual type of custom authorizers.
+            None | Some(("User" | "Group", _)) => {}
+            Some((kind, name)) if kind.eq_ignore_ascii_case("user") => session.warn(format_args!(
+                "{principal} will not match any user: the type is case-sensitive, so use \
+                 User:{name}"
+            )),
+            Some((kind, _)) => session.warn_unless_scripted(format_args!(
+                "'{kind}' is read as the type of the principal; for a user with this name, use \
+                 User:{principal}"
+            )),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_client_core::admin::AccessControlEntry;
+
+    use super::*;
+
+    fn format_entries(line: &str) -> Result<Vec<String>, String> {
+        let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
+        let options = Options::parse(command(), &words, false).map_err(|usage| usage.0)?;
+        let parts = parse_parts(&options, Verb::Add).map_err(|usage| usage.0)?;
+        let entries = parts.entries().map_err(|error| error.to_string())?;
+
+        let line = |resource: &ResourcePattern, entry: &AccessControlEntry| {
+            format!(
+                "{} {} {} {} {} {}",
+                resource.resource_type,
+                resource.name,
+                entry.permission_type,
+                entry.principal,
+                entry.host,
+                entry.operation
+            )
+        };
+
+        Ok(entries
+            .iter()
+            .flat_map(|(resource, entries)| {
+                entries
+                    .iter()
+                    .map(|entry| line(resource, entry))
+                    .collect::<Vec<_>>()
+            })
+            .collect())
+    }
+
+    #[test]
+    fn entries_are_all_combinations() {
+        assert_eq!(
+            format_entries(
+                "--topic t --allow-principal User:a --allow-principal User:b --allow-host h \
+                 --operation read --operation WRITE"
+            ),
+            Ok([
+                "User:a h READ",
+                "User:a h WRITE",
+                "User:b h READ",
+                "User:b h WRITE"
+            ]
+            .map(|entry| format!("TOPIC t ALLOW {entry}"))
+            .into())
+        );
+        assert_eq!(
+            format_entries("--cluster --deny-principal User:*"),
+            Ok(vec!["CLUSTER kafka-cluster DENY User:* * ALL".to_owned()])
+        );
+    }
+
+    #[test]
+    fn roles_are_sets_of_operations() {
+        let both = format_entries(
+            "--topic t --group g --producer --consumer --allow-principal User:a --transactional-id \
+             x",
+        )
+        .unwrap();
+
+        let expected = [
+            "TOPIC t ALLOW User:a * READ",
+            "TOPIC t ALLOW User:a * WRITE",
+            "TOPIC t ALLOW User:a * CREATE",
+            "TOPIC t ALLOW User:a * DESCRIBE",
+            "GROUP g ALLOW User:a * READ",
+            "TRANSACTIONAL_ID x ALLOW User:a * WRITE",
+            "TRANSACTIONAL_ID x ALLOW User:a * DESCRIBE",
+        ];
+        assert_eq!(both, expected);
+
+        let idempotent =
+            format_entries("--topic t --producer --idempotent --allow-principal User:a").unwrap();
+        assert_eq!(
+            idempotent.last().unwrap(),
+            "CLUSTER kafka-cluster ALLOW User:a * IDEMPOTENT_WRITE"
+        );
+    }
+
+    #[test]
+    fn errors_suggest_a_fix() {
+        let mistake = |line: &str| format_entries(line).unwrap_err();
+        assert!(
+            mistake("--topic t --allow-principal alice")
+                .ends_with("but got alice; did you mean User:alice?")
+        );
+        assert_eq!(
+            mistake("--topic t --allow-principal User:a --operation Raed"),
+            "unknown operation 'Raed'; did you mean Read?"
+        );
+        assert_eq!(
+            mistake("--delegation-token t --allow-principal User:a --operation Write"),
+            "ResourceType DELEGATION_TOKEN only supports operations [DESCRIBE, ALL]"
+        );
+        assert!(
+            mistake("--allow-principal User:a")
+                .starts_with("You must provide at least one resource: ")
+        );
+        assert!(
+            mistake("--topic t --resource-pattern-type regex")
+                .starts_with("--resource-pattern-type takes literal, prefixed")
+        );
+    }
 }

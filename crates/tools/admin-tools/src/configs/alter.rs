@@ -1,110 +1,58 @@
-//! Runs `--alter` for topics, brokers and their loggers, groups and client metrics subscriptions.
+//! The steps of changing configs, quotas and credentials.
 //!
-//! Invariant: with `--dry-run`, every mutating request is validate-only.
+//! Invariant: in a dry run, every mutating request is validate-only.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write;
 
 use ottla_cli::exit::{Exit, Failure};
-use ottla_cli::java_exception::CausedBy;
 use ottla_cli::outcome::Outcome;
 use ottla_cli::session::Session;
-use ottla_cli::{brokers, java_exception, propagation};
-use ottla_client_core::ClientError;
+use ottla_cli::{brokers, propagation, secret};
 use ottla_client_core::admin::{
-    Admin, AlterConfigOp, AlterConfigOpType, ConfigEntry, ConfigResource, ConfigResourceType,
+    Admin, ConfigResource, UserScramCredentialAlteration as Alteration,
 };
 use ottla_log::unapplied;
-use ottla_wire::common::suggest;
-use ottla_wire::protocol::error_code::ErrorCode;
-use serde_json::{Map, Value, json};
+use ottla_operations::configs::entity::EntityType;
+use ottla_operations::configs::{checks, credentials, quotas};
 
-use super::changes::Changes;
-use super::dead_letters::warn_if_dlq_unusable;
-use super::entity::EntityType;
-use super::known;
-use super::min_isr::warn_if_leaderless;
-use super::options::Request;
+use super::report::{self, client_error};
+use super::request::{AlterConfigs, AlterCredentials, AlterQuotas};
 use crate::data_loss;
 
-const OLD_BROKER_MESSAGE: &str = "The INCREMENTAL_ALTER_CONFIGS API is not supported by the \
-                                  cluster. The API is supported starting from version 2.3.0. You \
-                                  may want to use an older version of this tool to interact with \
-                                  your cluster, or upgrade your brokers to version 2.3.0 or newer \
-                                  to avoid this error.";
-
-/// Returns the message printed after a change. An empty name means the default entity.
-pub(super) fn success_message(type_: EntityType, name: &str) -> String {
-    match name {
-        "" => format!(
-            "Completed updating default config for {} in the cluster.",
-            type_.name()
-        ),
-        _ => format!("Completed updating config for {} {name}.", type_.singular()),
-    }
-}
-
-pub(super) fn dry_run_heading(type_: EntityType, name: &str) -> String {
-    match name {
-        "" => format!("The default config for {} can be updated:", type_.name()),
-        _ => format!("The config for {} {name} can be updated:", type_.key()),
-    }
-}
-
-pub(super) async fn alter(
+pub(super) async fn configs(
     session: &mut Session,
-    request: &Request,
-    changes: &Changes,
     admin: &Admin,
+    request: &AlterConfigs,
 ) -> anyhow::Result<Exit> {
-    let type_ = request.type_();
-    let Some(resource_type) = type_.resource_type() else {
-        return Ok(Exit::SUCCESS);
-    };
+    let AlterConfigs {
+        entities, changes, ..
+    } = request;
+    let type_ = entities.type_;
+    let resources = entities.resources(&entities.names);
 
-    let mut changes = changes.clone();
-    let names: Vec<&String> = request.targets.iter().flatten().collect();
-    brokers::require_online(
-        session,
-        admin,
-        names.iter().filter_map(|name| type_.node_id(name)),
-    )
-    .await?;
-
-    for name in &names {
-        if type_ == EntityType::BrokerLoggers {
-            check_loggers(
-                session,
-                &ConfigResource::new(resource_type, *name),
-                &mut changes,
-                admin,
-            )
-            .await?;
-        } else if !session.compat() {
-            check_names(session, admin, type_, name, &changes).await?;
-        }
+    let node_ids = entities.names.iter().filter_map(|name| type_.node_id(name));
+    brokers::require_online(session, admin, node_ids).await?;
+    for resource in &resources {
+        check_names(session, admin, request, resource).await?;
     }
 
-    let resources: Vec<ConfigResource> = names
-        .iter()
-        .map(|name| ConfigResource::new(resource_type, *name))
-        .collect();
     let mut before = match request.dry_run {
         true => admin.describe_configs(&resources, None, false, false).await,
         false => BTreeMap::new(),
     };
 
-    let topics = (type_ == EntityType::Topics).then(|| names.iter().copied().cloned().collect());
-    if !session.compat()
-        && warn_if_leaderless(session, admin, topics, &changes).await
-        && request.asks
-        && !session.confirm("Change it anyway?", false)?
+    let topics = (type_ == EntityType::Topics).then(|| entities.names.clone());
+    if request.looks_for_mistakes
+        && let Some(warning) = checks::leaderless_warning(admin, topics, changes).await
     {
-        return Ok(Exit::FAILURE);
+        session.warn(warning);
+        if request.confirms_data_loss && !session.confirm("Change it anyway?", false)? {
+            return Ok(Exit::FAILURE);
+        }
     }
 
-    let ops = to_alter_ops(&changes);
-    if request.asks {
+    let ops = changes.to_ops();
+    if request.confirms_data_loss {
         let at_risk = data_loss::warn_of_changes(session, admin, &resources, &ops).await?;
         if !data_loss::confirm(session, at_risk)? {
             return Ok(Exit::FAILURE);
@@ -118,22 +66,24 @@ pub(super) async fn alter(
     let mut results =
         propagation::alter_configs(session, admin, alterations, request.dry_run).await;
 
-    if resource_type == ConfigResourceType::Group
-        && !session.compat()
+    if type_ == EntityType::Groups
+        && request.looks_for_mistakes
         && results.values().any(Result::is_ok)
+        && let Some(warning) = checks::dead_letter_warning(admin, changes).await
     {
-        warn_if_dlq_unusable(session, admin, &changes).await;
+        session.warn(warning);
     }
 
     let mut outcome = Outcome::new(resources.len());
     for resource in &resources {
         let name = &resource.name;
         if let Some(Err(error)) = results.remove(resource) {
-            outcome.failed(session, name, with_advice(session, type_, &changes, error))?;
+            let error = report::config_error(session, type_, changes, error);
+            outcome.failed(session, name, error)?;
             continue;
         }
 
-        if resource_type == ConfigResourceType::Broker && !session.compat() {
+        if type_ == EntityType::Brokers && request.looks_for_mistakes {
             let written = changes.set.iter().chain(&changes.appended);
             for warning in written
                 .flat_map(|(config, value)| unapplied::warnings(name, config, value))
@@ -143,96 +93,39 @@ pub(super) async fn alter(
             }
         }
 
-        let shown = session.shown(name);
-        // `before` has entries only in a dry run.
-        let text = match before.remove(resource) {
-            Some(before) => format!(
-                "{}{}",
-                dry_run_heading(type_, &shown),
-                format_diff(type_, &changes, &before.unwrap_or_default())
-            ),
-            None => success_message(type_, &shown),
-        };
-
-        let entity = type_.document(name);
-        let document = json!({
-            "entity": entity,
-            "change": "altered",
-            "dryRun": request.dry_run,
-            "configs": changes_json(type_, &changes),
-        });
-        outcome.done(session, Some(&text), document)?;
+        let before = before
+            .remove(resource)
+            .and_then(Result::ok)
+            .unwrap_or_default();
+        report::altered_configs(session, &mut outcome, request, name, &before)?;
     }
 
     outcome.finish(session)
 }
 
-fn to_alter_ops(changes: &Changes) -> Vec<AlterConfigOp> {
-    let with_values = |configs: &BTreeMap<String, String>, type_| -> Vec<AlterConfigOp> {
-        configs
-            .iter()
-            .map(|(name, value)| AlterConfigOp {
-                name: name.clone(),
-                type_,
-                value: Some(value.clone()),
-            })
-            .collect()
-    };
-
-    let deletions = changes.deleted.iter().map(|name| AlterConfigOp {
-        name: name.clone(),
-        type_: AlterConfigOpType::Delete,
-        value: None,
-    });
-
-    deletions
-        .chain(with_values(&changes.set, AlterConfigOpType::Set))
-        .chain(with_values(&changes.appended, AlterConfigOpType::Append))
-        .chain(with_values(
-            &changes.subtracted,
-            AlterConfigOpType::Subtract,
-        ))
-        .collect()
-}
-
-/// Rejects a likely typo of a known config name, unless the cluster knows the name.
+/// Rejects loggers that the broker does not have, and likely typos of config names. A broker
+/// accepts the configs of plugins under any name, so there a typo only needs a confirmation.
 async fn check_names(
     session: &mut Session,
     admin: &Admin,
-    type_: EntityType,
-    name: &str,
-    changes: &Changes,
+    request: &AlterConfigs,
+    resource: &ConfigResource,
 ) -> anyhow::Result<()> {
-    let mut typos = changes
-        .names()
-        .filter_map(|name| known::suggest_name(type_, name).map(|near| (name, near)))
-        .peekable();
-    let (Some(resource_type), Some(_)) = (type_.resource_type(), typos.peek()) else {
+    let type_ = request.entities.type_;
+    if type_ == EntityType::BrokerLoggers {
+        return match checks::unknown_loggers(admin, resource, &request.changes).await {
+            Ok(None) => Ok(()),
+            Ok(Some(unknown)) => Err(report::unknown_loggers_error(session, unknown).into()),
+            Err(error) => Err(client_error(session, error)),
+        };
+    }
+    if !request.looks_for_mistakes {
         return Ok(());
-    };
+    }
 
-    let resource = ConfigResource::new(resource_type, name);
-
-    // Ignore describe errors: the alter request will report them.
-    let described = admin
-        .describe_configs(std::slice::from_ref(&resource), None, false, false)
-        .await
-        .remove(&resource);
-    let Some(Ok(entries)) = described else {
-        return Ok(());
-    };
-
-    for (name, near) in typos.filter(|(name, _)| !entries.iter().any(|entry| entry.name == **name))
-    {
-        if resource_type != ConfigResourceType::Broker {
-            let failure = Failure::new(format!("Unknown {} config name: {name}", type_.singular()));
-            let code = if resource_type == ConfigResourceType::ClientMetrics {
-                ErrorCode::InvalidRequest
-            } else {
-                ErrorCode::InvalidConfig
-            };
-            let failure = failure.with_code(code);
-            return Err(failure.advise(format!("did you mean '{near}'?")).into());
+    for (name, near) in checks::misspelt_names(admin, type_, resource, &request.changes).await {
+        if type_ != EntityType::Brokers {
+            return Err(report::misspelt_name_error(type_, name, near).into());
         }
 
         session.warn(format_args!(
@@ -246,158 +139,137 @@ async fn check_names(
     Ok(())
 }
 
-/// Returns an error for loggers that the broker does not have. Levels may be written in lower case.
-async fn check_loggers(
-    session: &Session,
-    resource: &ConfigResource,
-    changes: &mut Changes,
+pub(super) async fn quotas(
+    session: &mut Session,
     admin: &Admin,
-) -> anyhow::Result<()> {
-    let described = admin
-        .describe_configs(std::slice::from_ref(resource), None, false, false)
-        .await
-        .remove(resource);
-    let entries = described.unwrap_or_else(|| Err(ErrorCode::UnknownServerError.into()));
-    let entries = entries.map_err(|error| {
-        if session.compat() {
-            java_exception::wrap_rethrown(error)
-        } else {
-            error.into()
+    request: &AlterQuotas,
+) -> anyhow::Result<Exit> {
+    let types = &request.entities.types;
+    let mut outcome = Outcome::new(request.entities.targets.len());
+    for names in &request.entities.targets {
+        let altered = async {
+            let plan = quotas::plan(
+                admin,
+                types,
+                names,
+                &request.changes,
+                request.rejects_repeats,
+            )
+            .await?;
+            let applying = quotas::apply(admin, &plan.alteration, request.dry_run);
+            let applied = session.with_progress("Changing quotas", applying).await;
+            applied.map(|()| plan).map_err(quotas::PlanError::Client)
+        };
+
+        match altered.await {
+            Ok(plan) => report::altered_quotas(session, &mut outcome, request, &names[0], &plan)?,
+            Err(error) => {
+                let error = report::quota_error(session, error);
+                outcome.failed(session, &names[0], error)?;
+            }
         }
-    })?;
-
-    let loggers: Vec<&str> = entries.iter().map(|entry| entry.name.as_str()).collect();
-    let unknown: Vec<&str> = changes
-        .deleted
-        .iter()
-        .chain(changes.set.keys())
-        .map(String::as_str)
-        .filter(|name| !loggers.contains(name))
-        .collect();
-
-    if let Some(first) = unknown.first() {
-        let failure = Failure::new(format!("Invalid broker logger(s): {}", unknown.join(",")));
-        return Err(match suggest::closest(first, loggers.iter().copied()) {
-            Some(near) if !session.compat() => failure.advise(format!("did you mean '{near}'?")),
-            _ => failure,
-        }
-        .into());
     }
-
-    if !session.compat() {
-        changes
-            .set
-            .values_mut()
-            .for_each(|level| level.make_ascii_uppercase());
-    }
-
-    Ok(())
+    outcome.finish(session)
 }
 
-fn with_advice(
-    session: &Session,
-    type_: EntityType,
-    changes: &Changes,
-    error: ClientError,
-) -> anyhow::Error {
-    if error.is_unsupported_version() {
-        return Failure::new(OLD_BROKER_MESSAGE).caused_by(&error).into();
-    }
-    if session.compat() {
-        return java_exception::wrap_rethrown(error);
-    }
-
-    let advice = match error.code() {
-        Some(ErrorCode::InvalidConfig) => changes
-            .names()
-            .find_map(|name| known::suggest_name(type_, name))
-            .map(|near| format!("did you mean '{near}'?")),
-        Some(ErrorCode::InvalidRequest)
-            if changes
-                .set
-                .keys()
-                .any(|name| changes.deleted.contains(name)) =>
-        {
-            Some("a config cannot be set and deleted at once".to_owned())
+pub(super) async fn credentials(
+    session: &mut Session,
+    admin: &Admin,
+    request: &AlterCredentials,
+) -> anyhow::Result<Exit> {
+    let mut outcome = Outcome::new(request.users.len());
+    for user in &request.users {
+        match alter_user(session, admin, request, user).await {
+            Ok(Some(changes)) => {
+                report::altered_credentials(session, &mut outcome, user, &changes, request.dry_run)?
+            }
+            Ok(None) => return Ok(Exit::INTERRUPTED),
+            Err(error) => outcome.failed(session, user, error)?,
         }
-        _ => None,
+    }
+    outcome.finish(session)
+}
+
+/// Changes the credentials of a user, and returns the changes, or `None` if a prompt was cancelled.
+async fn alter_user(
+    session: &mut Session,
+    admin: &Admin,
+    request: &AlterCredentials,
+    user: &str,
+) -> anyhow::Result<Option<Vec<Alteration>>> {
+    let Some(mut changes) = with_passwords(session, request, user)? else {
+        return Ok(None);
     };
 
-    match advice {
-        Some(advice) => Failure::new(error.to_string())
-            .caused_by(&error)
-            .advise(advice)
-            .into(),
-        None => error.into(),
+    // Controllers do not describe credentials, and the change itself reports an old broker.
+    let has_single_store = !admin.cluster().is_of_controllers()
+        && admin.has_single_user_store().await.unwrap_or(false);
+    if has_single_store && let [only] = &changes[..] {
+        let stored = credentials::of_user(admin, user).await?;
+        let other = credentials::for_other_mechanism(&stored, only);
+        if let Some(Alteration::Deletion { mechanism }) = &other {
+            session.warn(format_args!(
+                "this deletes {} too, because '{user}' has one password for all mechanisms",
+                mechanism.name()
+            ));
+            if !request.dry_run
+                && !session.confirm(&format!("Remove the password of '{user}'?"), false)?
+            {
+                return Ok(None);
+            }
+        }
+        changes.extend(other);
     }
-}
 
-fn display_value(type_: EntityType, name: &str, value: &str) -> String {
-    if known::is_secret(type_, name) {
-        "[hidden]".to_owned()
+    if request.dry_run {
+        // A deletion has no validate-only mode.
+        let stored = credentials::of_user(admin, user).await?;
+        let is_missing = |mechanism: &&_| credentials::iterations(&stored, **mechanism).is_none();
+        if let Some(mechanism) = request.deleted.iter().find(is_missing) {
+            let mechanism = mechanism.name();
+            return Err(Failure::new(format!("'{user}' has no credential for {mechanism}")).into());
+        }
     } else {
-        value.to_owned()
+        let altering =
+            credentials::alter(admin, user, &changes, request.at_once || has_single_store);
+        let altered = session
+            .with_progress("Changing credentials", altering)
+            .await;
+        altered.map_err(|error| client_error(session, error))?;
     }
+    Ok(Some(changes))
 }
 
-/// Returns one line for each config with its value before and after the change.
-fn format_diff(type_: EntityType, changes: &Changes, before: &[ConfigEntry]) -> String {
-    let mut lines = String::new();
-    let mut line = |name: &str, after: &str| {
-        let entry = before.iter().find(|entry| entry.name == name);
-        let was = entry
-            .and_then(|entry| entry.value.as_deref())
-            .map_or("not set".to_owned(), |value| {
-                display_value(type_, name, value)
-            });
-        let _ = write!(lines, "\n  {name}: {was} -> {after}");
-    };
+/// Returns a user's changes. The mechanisms that were given without a password share one from the
+/// file or a prompt. Returns `None` if the prompt is cancelled.
+fn with_passwords(
+    session: &mut Session,
+    request: &AlterCredentials,
+    user: &str,
+) -> anyhow::Result<Option<Vec<Alteration>>> {
+    let deleted = request.deleted.iter();
+    let mut changes = Vec::from_iter(deleted.map(|&mechanism| Alteration::Deletion { mechanism }));
 
-    changes
-        .deleted
-        .iter()
-        .for_each(|name| line(name, "the default"));
-    changes
-        .set
-        .iter()
-        .for_each(|(name, value)| line(name, &display_value(type_, name, value)));
-    changes
-        .appended
-        .iter()
-        .for_each(|(name, value)| line(name, &format!("the same with {value}")));
-    changes
-        .subtracted
-        .iter()
-        .for_each(|(name, value)| line(name, &format!("the same without {value}")));
-    lines
-}
+    let mut shared = None;
+    for (mechanism, credential) in &request.set {
+        if credential.password.is_none() && shared.is_none() {
+            shared = match &request.password_file {
+                Some(path) => Some(secret::from_file(path)?),
+                None => secret::prompt_new_password(session, &format!("Password for {user}"))?,
+            };
+        }
+        let Some(password) = credential.password.as_ref().or(shared.as_ref()) else {
+            return Ok(None);
+        };
+        if password.is_empty() {
+            return Err(report::empty_password_error(session));
+        }
 
-/// Returns the changes as JSON. Each config has its new value, or null for the default, or the
-/// items that are added to or removed from a list.
-fn changes_json(type_: EntityType, changes: &Changes) -> Value {
-    let mut configs: Map<String, Value> = changes
-        .deleted
-        .iter()
-        .map(|name| (name.clone(), Value::Null))
-        .collect();
-    configs.extend(
-        changes
-            .set
-            .iter()
-            .map(|(name, value)| (name.clone(), display_value(type_, name, value).into())),
-    );
-    configs.extend(
-        changes
-            .appended
-            .iter()
-            .map(|(name, value)| (name.clone(), json!({"appended": value}))),
-    );
-
-    configs.extend(
-        changes
-            .subtracted
-            .iter()
-            .map(|(name, value)| (name.clone(), json!({"subtracted": value}))),
-    );
-    configs.into()
+        changes.push(Alteration::Upsertion {
+            mechanism: *mechanism,
+            iterations: credential.iterations,
+            password: password.clone(),
+        });
+    }
+    Ok(Some(changes))
 }

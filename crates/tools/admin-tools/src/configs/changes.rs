@@ -6,21 +6,14 @@ use ottla_cli::args::Options;
 use ottla_cli::connect::{self, ConnectError};
 use ottla_cli::exit::Failure;
 use ottla_cli::session::Session;
+use ottla_cli::units;
+use ottla_operations::configs::changes::Changes;
+use ottla_operations::configs::entity::EntityType;
+use ottla_operations::configs::known;
 use ottla_wire::common::properties;
 use ottla_wire::common::scram::Mechanism;
 
-use super::entity::EntityType;
-use super::{known, pairs};
-use crate::units;
-
-/// Configs to change. The values may be secrets, so this type does not implement `Debug`.
-#[derive(Clone, Default, PartialEq, Eq)]
-pub(super) struct Changes {
-    pub(super) set: BTreeMap<String, String>,
-    pub(super) deleted: Vec<String>,
-    pub(super) appended: BTreeMap<String, String>,
-    pub(super) subtracted: BTreeMap<String, String>,
-}
+use super::pairs;
 
 /// Parses config pairs. For duplicate keys the last value wins, as in Kafka, because scripts append
 /// overrides to a list of defaults.
@@ -38,93 +31,85 @@ fn parse_last_wins(session: &mut Session, text: &str) -> anyhow::Result<BTreeMap
     Ok(configs)
 }
 
-impl Changes {
-    /// Reads the changes from the flags and any referenced files.
-    pub(super) fn read(
-        session: &mut Session,
-        options: &Options,
-        type_: EntityType,
-    ) -> anyhow::Result<Changes> {
-        let mut changes = Changes::default();
-        if session.compat() {
-            if let Some(path) = options.value("add-config-file")? {
-                changes.set = properties_as_kafka(path)?;
-            }
-            if let Some(text) = options.value("add-config")? {
-                changes.set.extend(pairs::parse_as_kafka(text)?);
-            }
-        } else {
-            for path in options.values("add-config-file") {
-                let read = connect::properties_file(session, path)?;
-                changes.set.extend(read.into_iter().map(|(name, value)| {
-                    // List values in the file may be bracketed, as in `--add-config`.
-                    let value = if known::is_list(type_, &name) {
-                        pairs::without_brackets(&value).to_owned()
-                    } else {
-                        value
-                    };
-                    (name, value)
-                }));
-            }
+/// Reads the changes from the flags and any referenced files.
+pub(super) fn parse(
+    session: &mut Session,
+    options: &Options,
+    type_: EntityType,
+) -> anyhow::Result<Changes> {
+    let mut changes = Changes::default();
+    if session.compat() {
+        if let Some(path) = options.value("add-config-file")? {
+            changes.set = properties_as_kafka(path)?;
+        }
+        if let Some(text) = options.value("add-config")? {
+            changes.set.extend(pairs::parse_as_kafka(text)?);
+        }
+    } else {
+        for path in options.values("add-config-file") {
+            let read = connect::properties_file(session, path)?;
+            changes.set.extend(read.into_iter().map(|(name, value)| {
+                // List values in the file may be bracketed, as in `--add-config`.
+                let value = if known::is_list(type_, &name) {
+                    pairs::without_brackets(&value).to_owned()
+                } else {
+                    value
+                };
+                (name, value)
+            }));
+        }
 
-            for text in options.values("add-config") {
-                changes
-                    .set
-                    .extend(parse_last_wins(session, &with_bare_mechanisms(text))?);
-            }
+        for text in options.values("add-config") {
+            changes
+                .set
+                .extend(parse_last_wins(session, &with_bare_mechanisms(text))?);
+        }
 
-            for (name, value) in &mut changes.set {
-                *value = units::resolve(name, value)?;
-            }
-
-            for (flag, into) in [
-                ("append-config", &mut changes.appended),
-                ("subtract-config", &mut changes.subtracted),
-            ] {
-                for text in options.values(flag) {
-                    into.extend(parse_last_wins(session, text)?);
-                }
+        for (name, value) in &mut changes.set {
+            *value = units::resolve(name, value)?;
+            // Levels may be written in lower case.
+            if type_ == EntityType::BrokerLoggers {
+                value.make_ascii_uppercase();
             }
         }
 
-        let names = changes
-            .set
-            .keys()
-            .chain(changes.appended.keys())
-            .chain(changes.subtracted.keys());
-
-        // Differs: Kafka's tool rejects colons, but ottla's logger names contain them.
-        let allowed_punctuation = if type_ == EntityType::BrokerLoggers {
-            "$._-:"
-        } else {
-            "$._-"
-        };
-
-        if let Some(name) = names.into_iter().find(|name| {
-            !name.chars().all(|character| {
-                character.is_ascii_alphanumeric() || allowed_punctuation.contains(character)
-            })
-        }) {
-            return Err(
-                Failure::new(format!("Invalid character found for config key: {name}")).into(),
-            );
+        for (flag, into) in [
+            ("append-config", &mut changes.appended),
+            ("subtract-config", &mut changes.subtracted),
+        ] {
+            for text in options.values(flag) {
+                into.extend(parse_last_wins(session, text)?);
+            }
         }
-
-        changes.deleted = options
-            .values("delete-config")
-            .into_iter()
-            .flat_map(split_names)
-            .collect();
-        Ok(changes)
     }
 
-    pub(super) fn names(&self) -> impl Iterator<Item = &String> {
-        self.set
-            .keys()
-            .chain(&self.deleted)
-            .chain(self.appended.keys())
-            .chain(self.subtracted.keys())
+    let names = changes
+        .set
+        .keys()
+        .chain(changes.appended.keys())
+        .chain(changes.subtracted.keys());
+
+    // Differs: Kafka's tool rejects colons, but ottla's logger names contain them.
+    let allowed_punctuation = if type_ == EntityType::BrokerLoggers {
+        "$._-:"
+    } else {
+        "$._-"
+    };
+
+    if let Some(name) = names.into_iter().find(|name| {
+        !name.chars().all(|character| {
+            character.is_ascii_alphanumeric() || allowed_punctuation.contains(character)
+        })
+    }) {
+        return Err(Failure::new(format!("Invalid character found for config key: {name}")).into());
     }
+
+    changes.deleted = options
+        .values("delete-config")
+        .into_iter()
+        .flat_map(split_names)
+        .collect();
+    Ok(changes)
 }
 
 /// Splits `--delete-config` at commas. Repeated commas count as one, as in Kafka's parser.

@@ -1,4 +1,4 @@
-//! Defines the arguments of `kafka-configs` and checks which of them can be combined.
+//! Defines the arguments of `kafka-configs` and parses them into a request.
 //!
 //! Source: `ConfigCommand.ConfigCommandOptions`.
 
@@ -8,9 +8,19 @@ use clap::Command;
 use ottla_cli::args::{self, Options, connection_args, file, flag, join_names, value};
 use ottla_cli::connect;
 use ottla_cli::exit::{Failure, Usage};
+use ottla_cli::output::Format;
 use ottla_cli::session::Session;
+use ottla_operations::configs::changes::Changes;
+use ottla_operations::configs::entity::{EntityType, TYPES};
+use ottla_wire::common::scram::Mechanism;
 
-use super::entity::{DEFAULTS_FLAGS, EntityType, NAME_FLAGS, TYPES};
+use super::entity_flags::{self, DEFAULTS_FLAGS, NAME_FLAGS};
+use super::request::{
+    Action, AlterConfigs, AlterCredentials, AlterQuotas, ConfigEntities, DescribeConfigs,
+    QuotaEntities, Request,
+};
+use super::{changes, quota_names, scram};
+use crate::data_loss;
 
 pub(crate) fn command() -> Command {
     let command = args::command(
@@ -112,223 +122,192 @@ pub(crate) fn command() -> Command {
     args::with_general_args(command)
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Action {
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Verb {
     Describe,
     Alter,
 }
 
-/// The parsed action and its target entities.
-#[derive(Clone, Debug)]
-pub(super) struct Request {
-    pub(super) action: Action,
-    /// The entity type, or both users and clients in command-line order.
-    pub(super) types: Vec<EntityType>,
-    /// The target entities, each with one name per entity type. An empty name means the default
-    /// entity. With `--describe`, an omitted name selects all entities of that type.
-    pub(super) targets: Vec<Vec<String>>,
-    pub(super) all: bool,
-    pub(super) dry_run: bool,
-    /// Whether to prompt before a change that may delete records.
-    pub(super) asks: bool,
-}
+/// Checks the arguments in the order of Kafka's tool, and returns the request.
+pub(super) fn parse(session: &mut Session, options: &Options) -> anyhow::Result<Request> {
+    let verb = match (options.has("describe"), options.has("alter")) {
+        (true, false) => Verb::Describe,
+        (false, true) => Verb::Alter,
+        _ => {
+            return Err(
+                Usage::new("Command must include exactly one action: --describe, --alter").into(),
+            );
+        }
+    };
 
-/// Returns an argument error, which Kafka's tool reports without its usage text.
-fn arg_error(
-    session: &Session,
-    kafkas: impl Into<String>,
-    ours: impl Into<String>,
-) -> anyhow::Error {
-    if session.compat() {
-        Failure::new(kafkas).into()
-    } else {
-        Usage(ours.into()).into()
-    }
-}
+    options.conflict(
+        "describe",
+        &[
+            "add-config",
+            "delete-config",
+            "append-config",
+            "subtract-config",
+        ],
+    )?;
 
-/// Like [`arg_error`], with the same message in and outside compatibility mode.
-fn invalid_argument(session: &Session, text: impl Into<String>) -> anyhow::Error {
-    let text = text.into();
-    arg_error(session, text.clone(), text)
-}
+    let (types, names) = parse_entities(session, options, verb)?;
 
-impl Request {
-    pub(super) fn read(session: &mut Session, options: &Options) -> anyhow::Result<Request> {
-        let action = match (options.has("describe"), options.has("alter")) {
-            (true, false) => Action::Describe,
-            (false, true) => Action::Alter,
-            _ => {
-                return Err(Usage::new(
-                    "Command must include exactly one action: --describe, --alter",
-                )
-                .into());
+    let is_compat = session.compat();
+    let type_ = types[0];
+    let changes = match verb {
+        Verb::Describe => {
+            for flag in ["add-config-file", "password-file", "dry-run"] {
+                if options.has(flag) && !session.compat() {
+                    session.warn(format_args!("--{flag} has no effect without --alter"));
+                }
             }
-        };
-
-        options.conflict(
-            "describe",
-            &[
+            Changes::default()
+        }
+        Verb::Alter => {
+            let changes = [
                 "add-config",
+                "add-config-file",
                 "delete-config",
                 "append-config",
                 "subtract-config",
-            ],
-        )?;
+            ];
 
-        let type_args = parse_entity_types(session, options)?;
-        check_connection(session, options)?;
-
-        let parse_type = |text: &String| {
-            EntityType::parse(text, !session.compat()).ok_or_else(|| {
-                let kafkas = format!(
-                    "Invalid entity type {text}, the entity type must be one of {} with a \
-                     --bootstrap-server or --bootstrap-controller argument",
-                    TYPES.map(EntityType::name).join(", ")
-                );
-                arg_error(
-                    session,
-                    kafkas,
-                    format!(
-                        "--entity-type takes {}, not '{text}'",
-                        join_names(TYPES.map(EntityType::name), "or")
-                    ),
-                )
-            })
-        };
-
-        let types: Vec<EntityType> = type_args.iter().map(parse_type).collect::<Result<_, _>>()?;
-        match types[..] {
-            [] => {
-                return Err(arg_error(
-                    session,
-                    "At least one entity type must be specified",
-                    "specify an entity: --topic TOPIC, --broker ID, ...",
-                ));
-            }
-            [_]
-            | [EntityType::Users, EntityType::Clients]
-            | [EntityType::Clients, EntityType::Users] => {}
-            _ => {
+            if session.compat() && options.has("add-config") && options.has("add-config-file") {
                 return Err(invalid_argument(
                     session,
-                    "Only 'users' and 'clients' entity types may be specified together",
+                    "Only one of --add-config or --add-config-file must be specified",
                 ));
             }
-        }
 
-        let has_generic = ["entity-name", "entity-type", "entity-default"]
-            .iter()
-            .any(|name| options.has(name));
-        let has_specific = NAME_FLAGS
-            .iter()
-            .chain(&DEFAULTS_FLAGS)
-            .any(|(name, _)| options.has(name));
-
-        if has_generic && has_specific {
-            return Err(invalid_argument(
-                session,
-                "--entity-{type,name,default} should not be used in conjunction with specific \
-                 entity flags",
-            ));
-        }
-
-        let names = parse_entity_names(session, options)?;
-        if session.compat()
-            && options.has("bootstrap-server")
-            && options.has("bootstrap-controller")
-        {
-            return Err(invalid_argument(
-                session,
-                "Only one of --bootstrap-server or --bootstrap-controller can be specified",
-            ));
-        }
-
-        check_names(session, options, &types, &names)?;
-        match action {
-            Action::Describe => check_describe(session, options, &types, &names)?,
-            Action::Alter => check_alter(session, options, &types, &names)?,
-        }
-
-        let targets = match types[..] {
-            // Kafka's tool uses only the first name.
-            [type_] if session.compat() && type_.resource_type().is_some() => {
-                vec![names.into_iter().take(1).collect()]
-            }
-            [_] if names.len() > 1 && !session.compat() => {
-                names.into_iter().map(|name| vec![name]).collect()
-            }
-            _ if names.len() > types.len() => {
+            if !changes.iter().any(|flag| options.has(flag)) {
                 return Err(invalid_argument(
                     session,
-                    "More entity names specified than entity types",
+                    "At least one of --add-config, --add-config-file, or --delete-config must be \
+                     specified with --alter",
                 ));
             }
-            _ => vec![names],
+
+            // An empty name may be an unset shell variable, so it must not change the defaults.
+            let is_blank = |flag: &&str| {
+                options
+                    .values(flag)
+                    .iter()
+                    .any(|name| name.trim().is_empty())
+            };
+            let mut name_flags = NAME_FLAGS
+                .iter()
+                .map(|(flag, _)| *flag)
+                .chain(["entity-name"]);
+            check_names_to_alter(session, &types, &names, name_flags.find(is_blank))?;
+            changes::parse(session, options, type_)?
+        }
+    };
+
+    let all = options.has("all");
+    let dry_run = options.has("dry-run");
+    let action = if let Some(resource_type) = type_.resource_type() {
+        // Kafka's tool uses only the first name.
+        let names = names
+            .into_iter()
+            .take(if is_compat { 1 } else { usize::MAX })
+            .collect();
+        let entities = ConfigEntities {
+            type_,
+            resource_type,
+            names,
         };
+        match verb {
+            Verb::Describe => Action::DescribeConfigs(DescribeConfigs {
+                entities,
+                all,
+                with_documentation: session.format() != Format::Plain,
+                // With `--all`, Kafka's tool prints the heading before it checks the name.
+                validates_names: type_ == EntityType::Topics && !(all && is_compat),
+                checks_existence: !(all && (is_compat || type_ == EntityType::Groups)),
+                explains_absence: !is_compat,
+            }),
+            Verb::Alter => Action::AlterConfigs(AlterConfigs {
+                entities,
+                changes,
+                dry_run,
+                looks_for_mistakes: !is_compat,
+                confirms_data_loss: !dry_run && data_loss::can_prompt(session),
+            }),
+        }
+    } else {
+        let entities = quota_entities(session, types, names)?;
+        quota_names::check(session, &entities, &changes)?;
+        match verb {
+            Verb::Describe => Action::DescribeQuotas(entities),
+            Verb::Alter if changes.names().any(|name| quota_names::is_scram(name)) => {
+                let password_file = options.value("password-file")?;
+                Action::AlterCredentials(AlterCredentials {
+                    users: entities.targets.concat(),
+                    set: scram::parse_credentials(session, &changes, password_file.is_some())?,
+                    deleted: changes
+                        .deleted
+                        .iter()
+                        .filter_map(|name| Mechanism::from_name(name))
+                        .collect(),
+                    password_file: password_file.map(str::to_owned),
+                    dry_run,
+                    at_once: is_compat,
+                })
+            }
+            Verb::Alter => Action::AlterQuotas(AlterQuotas {
+                entities,
+                changes,
+                dry_run,
+                rejects_repeats: is_compat,
+            }),
+        }
+    };
 
-        Ok(Request {
-            action,
-            types,
-            targets,
-            all: options.has("all"),
-            dry_run: options.has("dry-run"),
-            asks: crate::data_loss::can_prompt(session, options),
-        })
-    }
-
-    /// Returns the entity type of a config request (not a quota or credential request).
-    pub(super) fn type_(&self) -> EntityType {
-        self.types[0]
-    }
+    let connection = options.connection().clone();
+    Ok(Request { connection, action })
 }
 
-/// Returns the `--entity-type` values, plus the types implied by flags such as `--topic`.
-fn parse_entity_types(session: &Session, options: &Options) -> anyhow::Result<Vec<String>> {
-    let specific = NAME_FLAGS
+/// Returns the entity types, and the names in the order of the types. An empty name means the
+/// default entity.
+fn parse_entities(
+    session: &Session,
+    options: &Options,
+    verb: Verb,
+) -> anyhow::Result<(Vec<EntityType>, Vec<String>)> {
+    // Flags such as `--topic` imply a type.
+    let implied: Vec<&str> = NAME_FLAGS
         .iter()
         .chain(&DEFAULTS_FLAGS)
-        .filter(|(name, _)| options.has(name))
-        .map(|(_, type_)| type_.name().to_owned());
-    let mut types: Vec<String> = options
-        .values("entity-type")
-        .into_iter()
-        .map(str::to_owned)
-        .chain(specific)
+        .filter(|(flag, _)| options.has(flag))
+        .map(|(_, type_)| type_.name())
         .collect();
-    // Only compatibility mode rejects a single type that is given several times.
-    if !session.compat() && types.iter().all(|type_| *type_ == types[0]) {
-        types.truncate(1);
-    }
-
-    let is_repeated = |at: &usize| types[..*at].contains(&types[*at]);
-    let repeated: Vec<&str> = (0..types.len())
-        .filter(is_repeated)
-        .map(|at| types[at].as_str())
-        .collect();
-    if repeated.is_empty() {
-        return Ok(types);
-    }
-
-    Err(invalid_argument(
+    let type_names = distinct_types(
         session,
-        format!("Duplicate entity type(s) specified: {}", repeated.join(",")),
-    ))
-}
+        [&options.values("entity-type")[..], &implied].concat(),
+    )?;
 
-fn check_connection(session: &Session, options: &Options) -> anyhow::Result<()> {
-    if options.has("bootstrap-controller") || connect::has_servers(session, options.connection()) {
-        return Ok(());
+    if !options.has("bootstrap-controller") && !connect::has_servers(session, options.connection())
+    {
+        return Err(arg_error(
+            session,
+            "Either --bootstrap-server or --bootstrap-controller must be specified.",
+            "--bootstrap-server is missing (or --bootstrap-controller, KAFKA_BOOTSTRAP_SERVERS, or \
+             bootstrap.servers in the --command-config file)",
+        ));
     }
-    Err(arg_error(
-        session,
-        "Either --bootstrap-server or --bootstrap-controller must be specified.",
-        "--bootstrap-server is missing (or --bootstrap-controller, KAFKA_BOOTSTRAP_SERVERS, or \
-         bootstrap.servers in the --command-config file)",
-    ))
-}
+    let types = parse_types(session, &type_names)?;
 
-/// Returns the entity names, in entity type order. An empty name means the default entity.
-fn parse_entity_names(session: &Session, options: &Options) -> anyhow::Result<Vec<String>> {
+    let has_generic = ["entity-name", "entity-type", "entity-default"]
+        .iter()
+        .any(|name| options.has(name));
+    if has_generic && !implied.is_empty() {
+        return Err(invalid_argument(
+            session,
+            "--entity-{type,name,default} should not be used in conjunction with specific entity \
+             flags",
+        ));
+    }
+
     let mut names: Vec<String> = options
         .occurrences(&["entity-name", "entity-default"])
         .into_iter()
@@ -354,181 +333,141 @@ fn parse_entity_names(session: &Session, options: &Options) -> anyhow::Result<Ve
             .filter(|(flag, _)| options.has(flag))
             .map(|_| String::new()),
     );
-    Ok(names)
-}
 
-/// Converts a usage error for an invalid value, which Kafka's tool reports without its usage text.
-fn strip_usage_text(mistake: Usage) -> anyhow::Error {
-    Failure::new(mistake.0).into()
-}
-
-/// Validates entity names that must be broker ids or IP addresses.
-fn check_names(
-    session: &Session,
-    options: &Options,
-    types: &[EntityType],
-    names: &[String],
-) -> anyhow::Result<()> {
-    if names.iter().all(String::is_empty) {
-        return Ok(());
+    if session.compat() && options.has("bootstrap-server") && options.has("bootstrap-controller") {
+        return Err(invalid_argument(
+            session,
+            "Only one of --bootstrap-server or --bootstrap-controller can be specified",
+        ));
     }
 
-    let given = |flags: &[&'static str]| -> anyhow::Result<Vec<&str>> {
-        let mut given = Vec::new();
-        for flag in flags.iter().filter(|flag| options.has(flag)) {
-            if session.compat() {
-                given.extend(options.value(flag).map_err(strip_usage_text)?);
-            } else {
-                given.extend(
-                    options
-                        .values(flag)
-                        .into_iter()
-                        .filter(|name| !name.is_empty()),
-                );
-            }
-        }
+    let has_name = names.iter().any(|name| !name.is_empty());
+    let has_typed_names = matches!(
+        types[0],
+        EntityType::Brokers | EntityType::BrokerLoggers | EntityType::Ips
+    );
+    if has_name && has_typed_names && session.compat() {
+        options.value("entity-name").map_err(strip_usage_text)?;
+    }
+    for name in names.iter().filter(|name| !name.is_empty()) {
+        check_name(session, types[0], name)?;
+    }
 
-        Ok(given)
+    let has_defaults = types.iter().copied().any(entity_flags::has_defaults);
+    let listed = Vec::from_iter(types.iter().map(|type_| type_.name())).join(",");
+    let mistake = match verb {
+        Verb::Describe if options.has("entity-default") && !has_defaults => {
+            format!("--entity-default must not be specified with --describe of {listed}")
+        }
+        Verb::Describe if types[0] == EntityType::BrokerLoggers && !has_name => {
+            format!("An entity name must be specified with --describe of {listed}")
+        }
+        Verb::Alter if has_defaults && names.is_empty() => {
+            "An entity-name or default entity must be specified with --alter of users, clients, \
+             brokers or ips"
+                .to_owned()
+        }
+        Verb::Alter if !has_defaults && !has_name => {
+            format!("An entity name must be specified with --alter of {listed}")
+        }
+        _ => return Ok((types, names)),
+    };
+    Err(invalid_argument(session, mistake))
+}
+
+fn distinct_types<'a>(session: &Session, mut types: Vec<&'a str>) -> anyhow::Result<Vec<&'a str>> {
+    // Only compatibility mode rejects a single type that is given several times.
+    if !session.compat() && types.iter().all(|type_| *type_ == types[0]) {
+        types.truncate(1);
+    }
+
+    let is_repeated = |at: &usize| types[..*at].contains(&types[*at]);
+    let repeated: Vec<&str> = (0..types.len())
+        .filter(is_repeated)
+        .map(|at| types[at])
+        .collect();
+    if repeated.is_empty() {
+        return Ok(types);
+    }
+
+    Err(invalid_argument(
+        session,
+        format!("Duplicate entity type(s) specified: {}", repeated.join(",")),
+    ))
+}
+
+fn parse_types(session: &Session, type_names: &[&str]) -> anyhow::Result<Vec<EntityType>> {
+    let parse_type = |text: &&str| {
+        entity_flags::parse_type(text, !session.compat()).ok_or_else(|| {
+            let kafkas = format!(
+                "Invalid entity type {text}, the entity type must be one of {} with a \
+                 --bootstrap-server or --bootstrap-controller argument",
+                TYPES.map(EntityType::name).join(", ")
+            );
+            arg_error(
+                session,
+                kafkas,
+                format!(
+                    "--entity-type takes {}, not '{text}'",
+                    join_names(TYPES.map(EntityType::name), "or")
+                ),
+            )
+        })
     };
 
-    let type_ = types[0].name();
-    if types.contains(&EntityType::Brokers) || types.contains(&EntityType::BrokerLoggers) {
-        for id in given(&["entity-name", "broker", "broker-logger"])? {
-            if id.parse::<i32>().is_err() {
-                return Err(arg_error(
-                    session,
-                    format!(
-                        "The entity name for {type_} must be a valid integer broker id, but it is: \
-                         {id}"
-                    ),
-                    format!("invalid broker id '{id}': expected a number"),
-                ));
-            }
-        }
-    }
-
-    if types.contains(&EntityType::Ips) {
-        for ip in given(&["entity-name", "ip"])? {
-            if !is_address(ip) {
-                return Err(arg_error(
-                    session,
-                    format!(
-                        "The entity name for {type_} must be a valid IP or resolvable host, but it \
-                         is: {ip}"
-                    ),
-                    format!("'{ip}' is not an IP address or a resolvable hostname"),
-                ));
-            }
-        }
-    }
-
-    Ok(())
-}
-
-/// Returns whether `text` is an IP address or a resolvable hostname.
-fn is_address(text: &str) -> bool {
-    let can_be_name = text
-        .bytes()
-        .all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b'_'));
-    text.is_empty()
-        || text.parse::<IpAddr>().is_ok()
-        || can_be_name
-            && (text, 0)
-                .to_socket_addrs()
-                .is_ok_and(|mut found| found.next().is_some())
-}
-
-fn type_names(types: &[EntityType]) -> String {
-    types
+    let types: Vec<EntityType> = type_names
         .iter()
-        .map(|type_| type_.name())
-        .collect::<Vec<_>>()
-        .join(",")
-}
-
-fn check_describe(
-    session: &mut Session,
-    options: &Options,
-    types: &[EntityType],
-    names: &[String],
-) -> anyhow::Result<()> {
-    if options.has("entity-default") && !types.iter().any(|type_| type_.has_defaults()) {
-        return Err(invalid_argument(
-            session,
-            format!(
-                "--entity-default must not be specified with --describe of {}",
-                type_names(types)
-            ),
-        ));
-    }
-
-    if types.contains(&EntityType::BrokerLoggers) && names.iter().all(String::is_empty) {
-        return Err(invalid_argument(
-            session,
-            format!(
-                "An entity name must be specified with --describe of {}",
-                type_names(types)
-            ),
-        ));
-    }
-
-    for flag in ["add-config-file", "password-file", "dry-run"] {
-        if options.has(flag) && !session.compat() {
-            session.warn(format_args!("--{flag} has no effect without --alter"));
-        }
-    }
-
-    Ok(())
-}
-
-fn check_alter(
-    session: &mut Session,
-    options: &Options,
-    types: &[EntityType],
-    names: &[String],
-) -> anyhow::Result<()> {
-    let has_name = names.iter().any(|name| !name.is_empty());
-    if types.iter().any(|type_| type_.has_defaults()) {
-        if names.is_empty() {
-            return Err(invalid_argument(
+        .map(parse_type)
+        .collect::<Result<_, _>>()?;
+    match types[..] {
+        [] => {
+            return Err(arg_error(
                 session,
-                "An entity-name or default entity must be specified with --alter of users, \
-                 clients, brokers or ips",
+                "At least one entity type must be specified",
+                "specify an entity: --topic TOPIC, --broker ID, ...",
             ));
         }
-    } else if !has_name {
-        return Err(invalid_argument(
-            session,
-            format!(
-                "An entity name must be specified with --alter of {}",
-                type_names(types)
-            ),
-        ));
+        [_]
+        | [EntityType::Users, EntityType::Clients]
+        | [EntityType::Clients, EntityType::Users] => {}
+        _ => {
+            return Err(invalid_argument(
+                session,
+                "Only 'users' and 'clients' entity types may be specified together",
+            ));
+        }
     }
 
-    let changes = [
-        "add-config",
-        "add-config-file",
-        "delete-config",
-        "append-config",
-        "subtract-config",
-    ];
+    Ok(types)
+}
 
-    if session.compat() && options.has("add-config") && options.has("add-config-file") {
-        return Err(invalid_argument(
-            session,
-            "Only one of --add-config or --add-config-file must be specified",
-        ));
-    }
+/// Validates a name that must be a broker id or an IP address.
+fn check_name(session: &Session, type_: EntityType, name: &str) -> anyhow::Result<()> {
+    let (expected, ours) = match type_ {
+        EntityType::Brokers | EntityType::BrokerLoggers if name.parse::<i32>().is_err() => (
+            "integer broker id",
+            format!("invalid broker id '{name}': expected a number"),
+        ),
+        EntityType::Ips if !is_address(name) => (
+            "IP or resolvable host",
+            format!("'{name}' is not an IP address or a resolvable hostname"),
+        ),
+        _ => return Ok(()),
+    };
 
-    if !changes.iter().any(|flag| options.has(flag)) {
-        return Err(invalid_argument(
-            session,
-            "At least one of --add-config, --add-config-file, or --delete-config must be specified \
-             with --alter",
-        ));
-    }
+    let type_ = type_.name();
+    let kafkas =
+        format!("The entity name for {type_} must be a valid {expected}, but it is: {name}");
+    Err(arg_error(session, kafkas, ours))
+}
 
+/// Checks that each type has a name. `blank_flag` is a flag that was given a blank one.
+fn check_names_to_alter(
+    session: &Session,
+    types: &[EntityType],
+    names: &[String],
+    blank_flag: Option<&str>,
+) -> anyhow::Result<()> {
     if session.compat() {
         let is_complete = types.len() == names.len();
         return if is_complete {
@@ -541,18 +480,7 @@ fn check_alter(
         };
     }
 
-    // An empty name may be an unset shell variable, so it must not change the defaults.
-    let mut flags = NAME_FLAGS
-        .iter()
-        .map(|(flag, _)| *flag)
-        .chain(["entity-name"]);
-
-    if let Some(flag) = flags.find(|flag| {
-        options
-            .values(flag)
-            .iter()
-            .any(|name| name.trim().is_empty())
-    }) {
+    if let Some(flag) = blank_flag {
         let defaults = DEFAULTS_FLAGS.iter().find(|(_, type_)| *type_ == types[0]);
         let hint = defaults
             .map(|(flag, _)| format!(" Use --{flag} to select the defaults"))
@@ -568,4 +496,58 @@ fn check_alter(
     }
 
     Err(Usage::new("--alter needs a name, or the defaults, for each entity type").into())
+}
+
+fn quota_entities(
+    session: &Session,
+    types: Vec<EntityType>,
+    names: Vec<String>,
+) -> anyhow::Result<QuotaEntities> {
+    let targets = if types.len() == 1 && names.len() > 1 && !session.compat() {
+        names.into_iter().map(|name| vec![name]).collect()
+    } else if names.len() > types.len() {
+        return Err(invalid_argument(
+            session,
+            "More entity names specified than entity types",
+        ));
+    } else {
+        vec![names]
+    };
+    Ok(QuotaEntities { types, targets })
+}
+
+/// Returns an argument error, which Kafka's tool reports without its usage text.
+fn arg_error(
+    session: &Session,
+    kafkas: impl Into<String>,
+    ours: impl Into<String>,
+) -> anyhow::Error {
+    if session.compat() {
+        Failure::new(kafkas).into()
+    } else {
+        Usage(ours.into()).into()
+    }
+}
+
+/// Like [`arg_error`], with the same message in and outside compatibility mode.
+fn invalid_argument(session: &Session, text: impl Into<String>) -> anyhow::Error {
+    let text = text.into();
+    arg_error(session, text.clone(), text)
+}
+
+/// Converts a usage error for an invalid value, which Kafka's tool reports without its usage text.
+fn strip_usage_text(mistake: Usage) -> anyhow::Error {
+    Failure::new(mistake.0).into()
+}
+
+/// Returns whether `text` is an IP address or a resolvable hostname.
+fn is_address(text: &str) -> bool {
+    let can_be_name = text
+        .bytes()
+        .all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b'_'));
+    text.parse::<IpAddr>().is_ok()
+        || can_be_name
+            && (text, 0)
+                .to_socket_addrs()
+                .is_ok_and(|mut found| found.next().is_some())
 }

@@ -1,27 +1,15 @@
-//! Parses SCRAM credentials from `--add-config SCRAM-SHA-256=[iterations=8192,password=…]`, and
-//! reads passwords that are not given on the command line.
+//! Parses SCRAM credentials from `--add-config SCRAM-SHA-256=[iterations=8192,password=…]`.
 //!
 //! Invariant: a password is never printed.
 
-use ottla_cli::args::Options;
 use ottla_cli::exit::Failure;
 use ottla_cli::session::Session;
-use ottla_cli::{java_exception, secret};
-use ottla_client_core::ApiError;
-use ottla_client_core::admin::UserScramCredentialAlteration;
+use ottla_operations::configs::changes::Changes;
 use ottla_wire::common::scram::Mechanism;
-use ottla_wire::protocol::error_code::ErrorCode;
 
-use super::changes::Changes;
+use super::request::Credential;
 
 const DEFAULT_ITERATIONS: i32 = 4096;
-const EMPTY_PASSWORD: &str = "Password must not be empty";
-
-struct Credential<'a> {
-    iterations: i32,
-    password: Option<&'a str>,
-}
-
 /// Returns the value with its password hidden, even if the word `password` is misspelt.
 fn without_password(value: &str) -> String {
     let shown = |part: &str| match part.split_once('=') {
@@ -33,7 +21,7 @@ fn without_password(value: &str) -> String {
 }
 
 /// Parses a credential in Kafka's syntax: `password=…` or `iterations=N,password=…`.
-fn parse_as_kafka(mechanism: Mechanism, value: &str) -> Result<Credential<'_>, Failure> {
+fn parse_as_kafka(mechanism: Mechanism, value: &str) -> Result<Credential, Failure> {
     let with_iterations = value.strip_prefix("iterations=").and_then(|rest| {
         let (iterations, password) = rest.split_once(",password=")?;
         let digits = iterations.strip_prefix('-').unwrap_or(iterations);
@@ -63,12 +51,12 @@ fn parse_as_kafka(mechanism: Mechanism, value: &str) -> Result<Credential<'_>, F
     };
     Ok(Credential {
         iterations,
-        password: Some(password),
+        password: Some(password.to_owned()),
     })
 }
 
 /// Parses a SCRAM credential. The password is optional.
-fn parse(mechanism: Mechanism, value: &str) -> Result<Credential<'_>, Failure> {
+fn parse(mechanism: Mechanism, value: &str) -> Result<Credential, Failure> {
     let name = mechanism.name();
     let (before, password) = match value.split_once("password=") {
         // Kafka would treat `,iterations=` as part of the password, which is almost never intended.
@@ -80,7 +68,7 @@ fn parse(mechanism: Mechanism, value: &str) -> Result<Credential<'_>, Failure> {
                 "write iterations=N before it, or keep the password in a --password-file",
             ));
         }
-        Some((before, password)) => (before, Some(password)),
+        Some((before, password)) => (before, Some(password.to_owned())),
         None => (value, None),
     };
 
@@ -111,25 +99,13 @@ fn parse(mechanism: Mechanism, value: &str) -> Result<Credential<'_>, Failure> {
     })
 }
 
-/// Builds a user's credential alterations, prompting for a password if needed. Returns `None` if
-/// the prompt is cancelled.
-pub(super) fn build_alterations(
-    session: &mut Session,
-    options: &Options,
-    user: &str,
+/// Returns the credentials that the changes set.
+pub(super) fn parse_credentials(
+    session: &Session,
     changes: &Changes,
-) -> anyhow::Result<Option<Vec<UserScramCredentialAlteration>>> {
-    let deleted = changes
-        .deleted
-        .iter()
-        .filter_map(|name| Mechanism::from_name(name));
-    let mut alterations: Vec<_> = deleted
-        .map(|mechanism| UserScramCredentialAlteration::Deletion { mechanism })
-        .collect();
-    let file = options.value("password-file")?;
-
-    // The shared password for mechanisms given without one.
-    let mut shared_password: Option<String> = None;
+    has_password_file: bool,
+) -> Result<Vec<(Mechanism, Credential)>, Failure> {
+    let mut credentials = Vec::new();
     for (name, value) in &changes.set {
         let Some(mechanism) = Mechanism::from_name(name) else {
             continue;
@@ -145,53 +121,22 @@ pub(super) fn build_alterations(
         if iterations < minimum {
             return Err(Failure::new(format!(
                 "Iterations {iterations} is less than the minimum {minimum} required for {name}"
-            ))
-            .into());
+            )));
         }
 
-        let password = match (credential.password, &shared_password) {
-            (Some(_), _) if file.is_some() => {
-                return Err(Failure::new(
-                    "the password is given twice: in --add-config and in --password-file",
-                )
-                .into());
-            }
-            (Some(password), _) => password.to_owned(),
-            (None, Some(password)) => password.clone(),
-            (None, None) => {
-                let password = match file {
-                    Some(path) => Some(secret::from_file(path)?),
-                    None => secret::prompt_new_password(session, &format!("Password for {user}"))?,
-                };
-                let Some(password) = password else {
-                    return Ok(None);
-                };
-                shared_password.insert(password).clone()
-            }
-        };
-
-        if password.is_empty() {
-            return Err(match session.compat() {
-                // In Kafka the client rejects an empty password, not the tool.
-                true => java_exception::wrap_rethrown(
-                    ApiError::new(
-                        ErrorCode::UnacceptableCredential,
-                        Some(EMPTY_PASSWORD.to_owned()),
-                    )
-                    .into(),
-                ),
-                false => Failure::new(EMPTY_PASSWORD).into(),
-            });
+        if credential.password.is_some() && has_password_file {
+            let place = if session.is_short() {
+                "after the mechanism"
+            } else {
+                "in --add-config"
+            };
+            return Err(Failure::new(format!(
+                "the password is given twice: {place} and in --password-file"
+            )));
         }
-
-        alterations.push(UserScramCredentialAlteration::Upsertion {
-            mechanism,
-            iterations,
-            password,
-        });
+        credentials.push((mechanism, credential));
     }
-
-    Ok(Some(alterations))
+    Ok(credentials)
 }
 
 #[cfg(test)]
@@ -202,12 +147,7 @@ mod tests {
         [parse_as_kafka, parse].map(|parse| {
             let credential = parse(Mechanism::ScramSha256, value);
             credential
-                .map(|credential| {
-                    (
-                        credential.iterations,
-                        credential.password.map(str::to_owned),
-                    )
-                })
+                .map(|credential| (credential.iterations, credential.password))
                 .map_err(|failure| failure.to_string())
         })
     }

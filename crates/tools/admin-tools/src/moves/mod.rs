@@ -19,7 +19,7 @@ use ottla_cli::args::Options;
 use ottla_cli::exit::Usage;
 use ottla_wire::common::topic_partition::TopicPartition;
 
-use crate::units;
+use ottla_cli::units;
 
 /// The replica list of each partition. The first replica is the preferred leader.
 pub(crate) type Assignment = BTreeMap<TopicPartition, Vec<i32>>;

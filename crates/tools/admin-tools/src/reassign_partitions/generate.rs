@@ -26,7 +26,7 @@ use crate::moves::disks::Disks;
 use crate::moves::spread::{PlacementGoal, spread};
 use crate::moves::summary::Summary;
 use crate::moves::{Assignment, guard};
-use crate::topic_partitions::Partitions;
+use ottla_operations::topics::partitions::Partitions;
 
 /// The partitions to move, and their possible destinations.
 #[derive(Clone, Debug, Default)]

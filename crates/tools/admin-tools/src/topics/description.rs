@@ -1,257 +1,135 @@
-//! A described topic, the filters of `--describe`, and its output: Kafka's lines, tables and JSON.
+//! Prints listed and described topics: Kafka's lines, tables and JSON.
 //!
 //! Source: `TopicCommand.TopicDescription`, `TopicCommand.PartitionDescription`.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write;
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::io::Write as _;
+use std::time::Duration;
 
-use ottla_cli::output::{Table, TableCell, Tone, number, paint, printable, text};
-use ottla_client_core::admin::{self, Admin, ConfigEntry};
-use ottla_client_core::{ClientError, TopicPartition};
-use ottla_wire::protocol::error_code::ErrorCode;
-use serde::Serialize;
+use indicatif::{HumanBytes, HumanCount, HumanDuration};
+use ottla_cli::output::{
+    Elide, Format, Table, TableCell, Tone, number, or_dash, paint, print_json, printable, text,
+};
+use ottla_cli::report::Report;
+use ottla_cli::session::Session;
+use ottla_cli::units;
+use ottla_client_core::metadata::Metadata;
+use ottla_operations::topics::describe::{Filters, PartitionDescription, TopicDescription};
+use ottla_operations::topics::stats::{GroupSummary, TopicStats, Totals};
+use ottla_wire::common::topic_owner::TopicOwner;
 
-use super::Filters;
-use super::stats::{self, PartitionStats, TopicStats};
+use ottla_operations::counts::pluralize_with_commas;
 
-const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
+const MAX_GROUPS: usize = 10;
 
-#[derive(Clone, Debug, Serialize)]
-#[serde(rename_all = "camelCase")]
-pub(super) struct TopicDescription {
-    pub(super) topic: String,
-    /// `None` if the brokers predate topic ids.
-    topic_id: Option<String>,
-    pub(super) partition_count: usize,
-    pub(super) replication_factor: usize,
-    /// Configs that differ from the default, in the broker's order. `None` if they are unreadable.
-    #[serde(serialize_with = "as_map")]
-    pub(super) configs: Option<Vec<(String, String)>>,
-    #[serde(skip)]
-    min_insync_replicas: usize,
-    #[serde(flatten)]
-    stats: Option<TopicStats>,
-    partitions: Vec<PartitionDescription>,
+struct Listing<'a> {
+    name: &'a str,
+    id: Option<String>,
+    partitions: usize,
+    replicas: usize,
+    is_internal: bool,
+    totals: &'a Totals,
 }
 
-#[derive(Clone, Debug, Default, Serialize)]
-#[serde(rename_all = "camelCase")]
-struct PartitionDescription {
-    partition: i32,
-    leader: Option<i32>,
-    replicas: Vec<i32>,
-    isr: Vec<i32>,
-    /// Set while the partition is being reassigned.
-    #[serde(flatten)]
-    reassignment: Option<Reassignment>,
-    /// The eligible leader replicas, or `None` if the brokers do not support ELR.
-    elr: Option<Vec<i32>>,
-    last_known_elr: Option<Vec<i32>>,
-    #[serde(flatten)]
-    stats: Option<PartitionStats>,
-}
-
-#[derive(Clone, Debug, Default, Serialize)]
-#[serde(rename_all = "camelCase")]
-pub(super) struct Reassignment {
-    #[serde(skip)]
-    replicas: Vec<i32>,
-    adding_replicas: Vec<i32>,
-    removing_replicas: Vec<i32>,
-}
-
-fn as_map<S: serde::Serializer>(
-    pairs: &Option<Vec<(String, String)>>,
-    serializer: S,
-) -> Result<S::Ok, S::Error> {
-    pairs
-        .as_ref()
-        .map(|pairs| {
-            pairs
-                .iter()
-                .map(|(key, value)| (key, value))
-                .collect::<BTreeMap<_, _>>()
-        })
-        .serialize(serializer)
-}
-
-impl TopicDescription {
-    /// Combines a topic with its configs, and takes its partitions' entries from `reassignments`.
-    pub(super) fn new(
-        topic: admin::TopicDescription,
-        entries: Option<Vec<ConfigEntry>>,
-        stats: Option<TopicStats>,
-        reassignments: &mut BTreeMap<TopicPartition, Reassignment>,
-    ) -> TopicDescription {
-        let min_insync_replicas = entries
-            .iter()
-            .flatten()
-            .find(|entry| entry.name == MIN_INSYNC_REPLICAS)
-            .and_then(|entry| entry.value.as_deref()?.parse().ok())
-            .unwrap_or(1);
-        let configs = entries.map(|entries| {
-            entries
-                .into_iter()
-                .filter(|entry| !entry.is_default())
-                // Kafka's tool prints "null" for a sensitive value.
-                .map(|entry| (entry.name, entry.value.unwrap_or_else(|| "null".to_owned())))
-                .collect()
-        });
-
-        let partitions: Vec<PartitionDescription> = topic
-            .partitions
-            .into_iter()
-            .map(|info| PartitionDescription {
-                partition: info.partition,
-                leader: info.leader,
-                replicas: info.replicas,
-                isr: info.isr,
-                reassignment: reassignments
-                    .remove(&TopicPartition::new(&topic.name, info.partition)),
-                elr: info.elr,
-                last_known_elr: info.last_known_elr,
-                stats: stats
-                    .as_ref()
-                    .and_then(|stats| stats.partitions.get(&info.partition).copied()),
-            })
-            .collect();
-
-        TopicDescription {
-            topic: topic.name,
-            topic_id: (!topic.topic_id.is_zero()).then(|| topic.topic_id.to_string()),
-            partition_count: partitions.len(),
-            replication_factor: partitions
+/// Prints the names, or the topics with their statistics. A table has the user's topics, and a
+/// second one the internal topics of the brokers and services.
+pub(super) fn print_list(
+    session: &mut Session,
+    names: &[String],
+    stats: &BTreeMap<String, TopicStats>,
+    metadata: &Metadata,
+) -> anyhow::Result<()> {
+    let listings = stats.iter().filter_map(|(name, stats)| {
+        let topic = metadata.topic(name)?;
+        Some(Listing {
+            name,
+            id: (!topic.id.is_zero()).then(|| topic.id.to_string()),
+            partitions: topic.partitions.len(),
+            replicas: topic
+                .partitions
                 .first()
-                .map_or(0, PartitionDescription::replication_factor),
-            configs,
-            min_insync_replicas,
-            stats,
-            partitions,
-        }
-    }
-}
+                .map_or(0, |partition| partition.replicas.len()),
+            is_internal: topic.is_internal,
+            totals: &stats.totals,
+        })
+    });
 
-impl PartitionDescription {
-    /// Returns the target number of replicas, ignoring the extra ones during a reassignment.
-    fn replication_factor(&self) -> usize {
-        let Some(reassignment) = &self.reassignment else {
-            return self.replicas.len();
-        };
-        let Reassignment {
-            replicas,
-            adding_replicas,
-            removing_replicas,
-        } = reassignment;
+    match session.format() {
+        // Kafka's tool prints an empty line if there is no topic.
+        Format::Plain => writeln!(session.out, "{}", names.join("\n"))?,
+        Format::Json => list_report(&Vec::from_iter(listings), false).print(session)?,
+        Format::Table => {
+            let exists = |name: &str| metadata.topic(name).is_some();
+            let (internal, own): (Vec<_>, Vec<_>) = listings.partition(|topic| {
+                topic.is_internal || TopicOwner::from_name(topic.name, &exists).is_some()
+            });
 
-        let is_moving = |id: &i32| adding_replicas.contains(id) || removing_replicas.contains(id);
-        if self.replicas.iter().any(is_moving) {
-            replicas.len().saturating_sub(adding_replicas.len())
-        } else {
-            self.replicas.len()
-        }
-    }
-
-    fn is_under_replicated(&self) -> bool {
-        self.replication_factor() > self.isr.len()
-    }
-
-    fn is_unavailable(&self, live_brokers: &BTreeSet<i32>) -> bool {
-        self.leader
-            .is_none_or(|leader| !live_brokers.contains(&leader))
-    }
-
-    fn is_under_min_isr(&self, min_insync_replicas: usize) -> bool {
-        self.leader.is_none() || self.isr.len() < min_insync_replicas
-    }
-
-    /// Returns whether the filters of `--describe` select this partition.
-    fn passes(
-        &self,
-        filters: &Filters,
-        min_insync_replicas: usize,
-        live_brokers: &BTreeSet<i32>,
-    ) -> bool {
-        let is_selected = filters
-            .partitions
-            .as_ref()
-            .is_none_or(|partitions| partitions.contains(self.partition));
-        let has_state = !filters.has_partition_filter()
-            || filters.under_replicated && self.is_under_replicated()
-            || filters.unavailable && self.is_unavailable(live_brokers)
-            || filters.under_min_isr && self.is_under_min_isr(min_insync_replicas)
-            || filters.at_min_isr && self.isr.len() == min_insync_replicas;
-
-        is_selected && has_state
-    }
-}
-
-/// Removes the partitions that do not match the filters, and then topics with nothing to show.
-pub(super) fn filter(
-    topics: Vec<TopicDescription>,
-    filters: &Filters,
-    live_brokers: &BTreeSet<i32>,
-) -> Vec<TopicDescription> {
-    topics
-        .into_iter()
-        .filter_map(|mut topic| {
-            // Show only topics that have config overrides, without their partitions.
-            if filters.overrides {
-                topic.partitions.clear();
-                return (!topic.configs.as_ref()?.is_empty()).then_some(topic);
+            // Without any topic, the first table is printed empty.
+            if !own.is_empty() || internal.is_empty() {
+                list_report(&own, false).print(session)?;
             }
-
-            let min_insync_replicas = topic.min_insync_replicas;
-            topic
-                .partitions
-                .retain(|partition| partition.passes(filters, min_insync_replicas, live_brokers));
-            let is_filtered_out = filters.has_partition_filter() && topic.partitions.is_empty();
-            (!is_filtered_out).then_some(topic)
-        })
-        .collect()
+            if !internal.is_empty() {
+                if !own.is_empty() {
+                    writeln!(session.out)?;
+                }
+                list_report(&internal, true).print(session)?;
+            }
+        }
+    }
+    Ok(())
 }
 
-/// Returns the ongoing reassignments, or none if the request is unsupported or denied.
-pub(super) async fn reassignments(
-    admin: &Admin,
-    topics: &[admin::TopicDescription],
-) -> Result<BTreeMap<TopicPartition, Reassignment>, ClientError> {
-    let partitions: Vec<TopicPartition> = topics
-        .iter()
-        .flat_map(|topic| {
-            topic
-                .partitions
-                .iter()
-                .map(|partition| TopicPartition::new(topic.name.clone(), partition.partition))
-        })
-        .collect();
-    if partitions.is_empty() {
-        return Ok(BTreeMap::new());
-    }
-
-    let ongoing = match admin.list_partition_reassignments(Some(&partitions)).await {
-        Ok(ongoing) => ongoing,
-        Err(error)
-            if error.is_unsupported_version()
-                || error.is(ErrorCode::ClusterAuthorizationFailed) =>
-        {
-            BTreeMap::new()
-        }
-        Err(error) => return Err(error),
+fn list_report<'a>(topics: &'a [Listing<'a>], are_internal: bool) -> Report<'a, Listing<'a>> {
+    let (title, tone) = if are_internal {
+        ("INTERNAL TOPIC", Tone::Quiet)
+    } else {
+        ("TOPIC", Tone::Normal)
     };
 
-    let reassignments = ongoing.into_iter().map(|(partition, ongoing)| {
-        let reassignment = Reassignment {
-            replicas: ongoing.replicas,
-            adding_replicas: ongoing.adding_replicas,
-            removing_replicas: ongoing.removing_replicas,
-        };
-        (partition, reassignment)
-    });
-    Ok(reassignments.collect::<BTreeMap<_, _>>())
+    Report::new(topics)
+        .column("topic", text(title).cut(Elide::Middle), |topic| topic.name)
+        .shown_as(move |topic| TableCell::with_tone(topic.name, tone))
+        .json_only("topicId", |topic| &topic.id)
+        .column(
+            "partitionCount",
+            number("PARTITIONS").or("PARTS"),
+            |topic| topic.partitions,
+        )
+        .column(
+            "replicationFactor",
+            number("REPLICAS").or("REPL"),
+            |topic| topic.replicas,
+        )
+        .json_only("internal", |topic| topic.is_internal)
+        .column("records", number("RECORDS"), |topic| topic.totals.records)
+        .shown_as(|topic| or_dash(&topic.totals.records.map(HumanCount)))
+        .column("sizeBytes", number("SIZE"), |topic| topic.totals.size_bytes)
+        .shown_as(|topic| or_dash(&topic.totals.size_bytes.map(format_size)))
+}
+
+pub(super) fn print(
+    session: &mut Session,
+    mut topics: Vec<TopicDescription>,
+    filters: &Filters,
+) -> anyhow::Result<()> {
+    let text = match session.format() {
+        Format::Json => return print_json(session, &topics),
+        Format::Plain => format_plain(&topics, filters),
+        Format::Table => {
+            let configs = topics.iter_mut().flat_map(|topic| &mut topic.configs);
+            for (name, value) in configs.flatten() {
+                let readable = units::format_with_unit(name, value);
+                value.extend(readable.map(|readable| format!(" ({readable})")));
+            }
+            session.complete_commands(&format_table(&topics, session.width(), session.color()))
+        }
+    };
+    Ok(session.out.write_all(text.as_bytes())?)
 }
 
 /// Formats the topics as Kafka's tool does. A partition filter omits the topic summary lines.
-pub(super) fn format_plain(topics: &[TopicDescription], filters: &Filters) -> String {
+fn format_plain(topics: &[TopicDescription], filters: &Filters) -> String {
     let mut lines = String::new();
     for topic in topics {
         if !filters.has_partition_filter() {
@@ -305,11 +183,7 @@ pub(super) fn format_plain(topics: &[TopicDescription], filters: &Filters) -> St
 }
 
 /// Returns a heading, the configs and a table of the partitions for each topic.
-pub(super) fn format_table(
-    topics: &[TopicDescription],
-    width: Option<usize>,
-    color: bool,
-) -> String {
+fn format_table(topics: &[TopicDescription], width: Option<usize>, color: bool) -> String {
     let mut drawn = String::new();
     for (at, topic) in topics.iter().enumerate() {
         if at > 0 {
@@ -324,51 +198,40 @@ pub(super) fn format_table(
             continue;
         }
 
-        let shows_elr = topic
-            .partitions
-            .iter()
-            .any(|info| info.elr.as_ref().is_some_and(|elr| !elr.is_empty()));
-
-        let mut columns = vec![
-            number("PARTITION").or("PART"),
-            number("LEADER"),
-            text("REPLICAS"),
-            text("ISR"),
-        ];
-        if shows_elr {
-            columns.push(text("ELR"));
-        }
-        if topic.stats.is_some() {
-            columns.extend(stats::COLUMNS);
-        }
-        columns.push(text("STATE"));
-
-        let mut table = Table::new(columns);
-        for partition in &topic.partitions {
-            let mut cells: Vec<TableCell> = vec![
-                partition.partition.into(),
-                format_leader(partition).into(),
-                format_ids(&partition.replicas).into(),
-                format_ids(&partition.isr).into(),
-            ];
-            if shows_elr {
-                let elr = partition.elr.as_deref().unwrap_or_default();
-                cells.push(format_ids(elr).into());
-            }
-            if topic.stats.is_some() {
-                cells.extend(partition.stats.unwrap_or_default().cells());
-            }
-            cells.push(state(partition, topic.min_insync_replicas));
-
-            table.row(cells);
-        }
-
-        drawn.push_str(&table.render(width, color));
+        drawn.push_str(&partition_table(topic).render(width, color));
         if let Some(stats) = &topic.stats {
-            drawn.push_str(&stats.summary(&topic.topic));
+            drawn.push_str(&summary(stats, &topic.topic));
         }
     }
     drawn
+}
+
+fn partition_table(topic: &TopicDescription) -> Table {
+    let elr = |info: &PartitionDescription| format_ids(info.elr.as_deref().unwrap_or_default());
+    let stats = |info: &PartitionDescription| info.stats.unwrap_or_default();
+    let has_stats = topic.stats.is_some();
+
+    Report::new(&topic.partitions)
+        .table_only(number("PARTITION").or("PART"), |info| info.partition)
+        .table_only(number("LEADER"), format_leader)
+        .table_only(text("REPLICAS"), |info| format_ids(&info.replicas))
+        .table_only(text("ISR"), |info| format_ids(&info.isr))
+        .table_only(text("ELR"), elr)
+        .shown_if(topic.partitions.iter().any(|info| !elr(info).is_empty()))
+        .table_only(number("FIRST"), |info| or_dash(&stats(info).first_offset))
+        .shown_if(has_stats)
+        .table_only(number("END"), |info| or_dash(&stats(info).end_offset))
+        .shown_if(has_stats)
+        .table_only(number("SIZE").optional(), |info| {
+            or_dash(&stats(info).size_bytes.map(format_size))
+        })
+        .shown_if(has_stats)
+        .table_only(number("LAST-WRITE").optional(), |info| {
+            or_dash(&stats(info).age_ms.map(format_age))
+        })
+        .shown_if(has_stats)
+        .table_only(text("STATE"), |info| state(info, topic.min_insync_replicas))
+        .table()
 }
 
 /// Returns a heading such as `orders: 3 partitions, replication factor 1, id …`, wrapped to the
@@ -427,8 +290,66 @@ fn format_ids(ids: &[i32]) -> String {
         .join(",")
 }
 
+/// Returns the lines below a topic's partitions: its totals, and its consumer groups.
+fn summary(stats: &TopicStats, topic: &str) -> String {
+    let records = match stats.totals.records {
+        None => "unknown".to_owned(),
+        Some(0) => "no records".to_owned(),
+        Some(count) => format!("up to {}", pluralize_with_commas(count, "record")),
+    };
+
+    // `None` sorts first, so one unknown age makes the result unknown.
+    let newest_age_ms = stats
+        .partitions
+        .values()
+        .filter(|stats| stats.records() != Some(0))
+        .map(|stats| stats.age_ms)
+        .min()
+        .flatten();
+
+    let mut totals = vec![records];
+    totals.extend(stats.totals.size_bytes.map(format_size));
+    totals.extend(newest_age_ms.map(|ms| format!("last write {}", format_age(ms))));
+
+    let groups = match stats.groups.as_deref() {
+        None => format!(" unknown; run 'ottla lag -t {topic}'"),
+        Some([]) => " none found".to_owned(),
+        Some(groups) => {
+            let mut lines: String = groups
+                .iter()
+                .take(MAX_GROUPS)
+                .map(|GroupSummary { group, summary }| {
+                    format!("\n  {}: {}", printable(group), printable(summary))
+                })
+                .collect();
+            let more = groups.len().saturating_sub(MAX_GROUPS);
+            if more > 0 {
+                lines += &format!("\n  and {more} more; run 'ottla lag -t {topic}'");
+            }
+            lines
+        }
+    };
+
+    format!("Total: {}\nConsumer groups:{groups}\n", totals.join(", "))
+}
+
+fn format_size(bytes: i64) -> String {
+    HumanBytes(bytes.max(0).unsigned_abs()).to_string()
+}
+
+fn format_age(ms: i64) -> String {
+    let duration = HumanDuration(Duration::from_millis(ms.unsigned_abs()));
+    if ms <= -1000 {
+        format!("in {duration:#}")
+    } else {
+        format!("{duration:#} ago")
+    }
+}
+
 #[cfg(test)]
 mod tests {
+    use ottla_operations::topics::describe::{Reassignment, filter};
+
     use super::*;
 
     fn topic() -> TopicDescription {

@@ -1,22 +1,26 @@
-//! Defines the arguments of `kafka-topics` and checks which of them can be combined.
+//! Defines the arguments of `kafka-topics` and parses them into a request.
 //!
 //! Source: `TopicCommand.TopicCommandOptions`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
+use std::time::Duration;
 
 use clap::Command;
 use ottla_cli::args::{self, Options, connection_args, flag, value};
-use ottla_cli::connect;
 use ottla_cli::exit::{Failure, Usage};
+use ottla_cli::output::Format;
 use ottla_cli::session::Session;
+use ottla_cli::{connect, units};
+use ottla_client_core::admin::NewTopic;
 use ottla_log::metadata::config::{self, ConfigError};
+use ottla_operations::topics::describe::Filters;
+use ottla_operations::topics::partitions::Partitions;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::error_code::ErrorCode;
 
-use super::{Filters, Mode, Request};
-use crate::topic_partitions::Partitions;
-use crate::units;
+use super::request::{Alter, Create, Delete, Describe, List, Request, Selector, Wanted};
+use crate::data_loss;
 
 pub(crate) fn command() -> Command {
     let command = args::command(
@@ -137,6 +141,27 @@ pub(super) enum Action {
     Delete,
 }
 
+/// Whose rules and messages apply to the arguments.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Mode {
+    Native,
+    /// Exactly those of Kafka's tool.
+    Compat,
+}
+
+impl Mode {
+    fn of(session: &Session) -> Mode {
+        if session.compat() {
+            Mode::Compat
+        } else {
+            Mode::Native
+        }
+    }
+}
+
+/// The timeout for listing reassignments in `--describe`, in case no controller is available.
+const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(3);
+
 const ACTIONS: [(&str, Action); 5] = [
     ("list", Action::List),
     ("describe", Action::Describe),
@@ -153,11 +178,8 @@ const FILTERS: [&str; 4] = [
 ];
 
 /// Returns the action, after checking that the other flags fit it.
-pub(super) fn parse_action(
-    session: &mut Session,
-    options: &Options,
-    mode: Mode,
-) -> Result<Action, Usage> {
+pub(super) fn parse_action(session: &mut Session, options: &Options) -> Result<Action, Usage> {
+    let mode = Mode::of(session);
     let mut actions = ACTIONS.iter().filter(|(name, _)| options.has(name));
     let (Some(&(_, action)), None) = (actions.next(), actions.next()) else {
         return Err(Usage::new(
@@ -204,7 +226,32 @@ pub(super) fn parse_action(
         options.require("topic")?;
     }
     if action == Action::Alter {
-        check_alter(options, mode)?;
+        // Kafka's tool can only add partitions.
+        let has_change = ["partitions", "config", "delete-config"]
+            .iter()
+            .any(|name| options.has(name));
+        match mode {
+            Mode::Native if has_change => {}
+            Mode::Native => {
+                let subject = if options.is_short() {
+                    "name"
+                } else {
+                    "--alter needs"
+                };
+                return Err(Usage(format!(
+                    "{subject} something to change: --partitions N, --config NAME=VALUE or \
+                     --delete-config NAME"
+                )));
+            }
+            Mode::Compat if options.has("bootstrap-server") && options.has("config") => {
+                return Err(Usage::new(
+                    "Option combination \"[[bootstrap-server], [config]]\" can't be used with \
+                     option \"[alter]\" (To alter topic configurations, the kafka-configs tool can \
+                     be used.)",
+                ));
+            }
+            Mode::Compat => options.require("partitions")?,
+        }
     }
 
     let only_with = |used: &str, allowed: &[Action]| {
@@ -243,119 +290,153 @@ pub(super) fn parse_action(
     Ok(action)
 }
 
-/// Checks that `--alter` has something to change. Kafka's tool can only add partitions.
-fn check_alter(options: &Options, mode: Mode) -> Result<(), Usage> {
-    let has_change =
-        options.has("partitions") || options.has("config") || options.has("delete-config");
+/// Reads the values of the arguments. Kafka's tool does this only after it has created a client, so
+/// with `KAFKA_CLI_COMPAT` errors count as execution failures.
+pub(super) fn parse_request(
+    session: &Session,
+    options: &Options,
+    action: Action,
+) -> anyhow::Result<Request> {
+    let mode = Mode::of(session);
 
-    match mode {
-        Mode::Native if has_change => Ok(()),
-        Mode::Native => Err(Usage::new(
-            "--alter needs something to change: --partitions N, --config NAME=VALUE or \
-             --delete-config NAME",
-        )),
-        Mode::Compat if options.has("bootstrap-server") && options.has("config") => {
-            Err(Usage::new(
-                "Option combination \"[[bootstrap-server], [config]]\" can't be used with option \
-                 \"[alter]\" (To alter topic configurations, the kafka-configs tool can be used.)",
-            ))
+    // Kafka's tool takes one `--topic`, and ignores `--delete-config`.
+    let (topics, deleted_configs) = match mode {
+        Mode::Native => (options.values("topic"), options.values("delete-config")),
+        Mode::Compat => (Vec::from_iter(options.value("topic")?), Vec::new()),
+    };
+
+    // `ottla topics describe` has a list of partitions where the other actions have a count.
+    let (partitions, listed): (Option<i32>, _) = match action {
+        Action::Describe => (None, options.value("partitions")?),
+        _ => (options.parsed("partitions")?, None),
+    };
+    let replication_factor: Option<i32> = options.parsed("replication-factor")?;
+    if action == Action::Create {
+        let max_factor = i32::from(i16::MAX);
+        if replication_factor.is_some_and(|factor| !(1..=max_factor).contains(&factor)) {
+            let text =
+                format!("The replication factor must be between 1 and {max_factor} inclusive");
+            return Err(Failure::new(text).illegal_argument().into());
         }
-        Mode::Compat => options.require("partitions"),
+
+        if partitions.is_some_and(|partitions| partitions < 1) {
+            let text = match mode {
+                Mode::Native => "--partitions must be at least 1",
+                Mode::Compat => "The partitions must be greater than 0",
+            };
+            return Err(Failure::new(text).illegal_argument().into());
+        }
     }
-}
 
-impl Request {
-    /// Reads the values of the arguments. Kafka's tool does this only after it has created a
-    /// client, so with `KAFKA_CLI_COMPAT` errors count as execution failures.
-    pub(super) fn read(action: Action, options: &Options, mode: Mode) -> anyhow::Result<Request> {
-        // Kafka's tool takes one `--topic`, and ignores `--delete-config`.
-        let (topics, deleted_configs) = match mode {
-            Mode::Native => (options.values("topic"), options.values("delete-config")),
-            Mode::Compat => (Vec::from_iter(options.value("topic")?), Vec::new()),
-        };
-
-        // `ottla topics describe` has a list of partitions where the other actions have a count.
-        let (partitions, listed): (Option<i32>, _) = match action {
-            Action::Describe => (None, options.value("partitions")?),
-            _ => (options.parsed("partitions")?, None),
-        };
-        let replication_factor: Option<i32> = options.parsed("replication-factor")?;
-        if action == Action::Create {
-            let max_factor = i32::from(i16::MAX);
-            if replication_factor.is_some_and(|factor| !(1..=max_factor).contains(&factor)) {
-                let text =
-                    format!("The replication factor must be between 1 and {max_factor} inclusive");
-                return Err(Failure::new(text).illegal_argument().into());
-            }
-
-            if partitions.is_some_and(|partitions| partitions < 1) {
-                let text = match mode {
-                    Mode::Native => "--partitions must be at least 1",
-                    Mode::Compat => "The partitions must be greater than 0",
-                };
-                return Err(Failure::new(text).illegal_argument().into());
-            }
+    let is_change = matches!(action, Action::Create | Action::Alter);
+    let replica_assignment = match options.value("replica-assignment")? {
+        Some(text) if is_change && !text.is_empty() => Some(parse_replica_assignment(text)?),
+        _ => None,
+    };
+    let topic_id = match options.value("topic-id")? {
+        Some(text) => {
+            let id: Uuid = text.parse().map_err(|_| match mode {
+                Mode::Native => {
+                    let describe = if options.is_short() {
+                        "'ottla topics describe TOPIC'"
+                    } else {
+                        "--describe --topic NAME"
+                    };
+                    Failure::new(format!("'{text}' is not a topic id"))
+                        .advise(format!("{describe} shows a topic's id"))
+                }
+                Mode::Compat => Failure::new(kafkas_uuid_error(text)),
+            })?;
+            Some(id).filter(|id| !id.is_zero())
         }
+        None => None,
+    };
+    let configs = if is_change {
+        parse_configs(&options.values("config"), mode)?
+    } else {
+        BTreeMap::new()
+    };
 
-        let is_change = matches!(action, Action::Create | Action::Alter);
-        let replica_assignment = match options.value("replica-assignment")? {
-            Some(text) if is_change && !text.is_empty() => Some(parse_replica_assignment(text)?),
-            _ => None,
-        };
-        let topic_id = match options.value("topic-id")? {
-            Some(text) => {
-                let id: Uuid = text.parse().map_err(|_| match mode {
-                    Mode::Native => Failure::new(format!("'{text}' is not a topic id"))
-                        .advise("--describe --topic NAME shows a topic's id"),
-                    Mode::Compat => Failure::new(kafkas_uuid_error(text)),
-                })?;
-                Some(id).filter(|id| !id.is_zero())
-            }
-            None => None,
-        };
-        let configs = if is_change {
-            parse_configs(&options.values("config"), mode)?
-        } else {
-            BTreeMap::new()
-        };
+    let partitions_per_response = options
+        .parsed("partition-size-limit-per-response")?
+        .unwrap_or(2000);
 
-        // A pattern such as `.*` must not change or delete the brokers' own topics.
-        let include = options.value_if_defined("include")?.map(str::to_owned);
-        let spares_internal = include.is_some() && matches!(action, Action::Alter | Action::Delete);
+    let names: Vec<String> = topics.into_iter().map(str::to_owned).collect();
+    let include = options.value_if_defined("include")?;
+    // A pattern such as `.*` must not change or delete the brokers' own topics.
+    let spares_internal = include.is_some() && matches!(action, Action::Alter | Action::Delete);
+    let topics = Selector {
+        wanted: match (include, action) {
+            (Some(expression), _) => Wanted::Include(expression.to_owned()),
+            _ if mode == Mode::Compat => Wanted::Patterns(names.clone()),
+            (_, Action::List) => Wanted::NamesOrPatterns(names.clone()),
+            (_, Action::Describe) if !options.is_short() => Wanted::NamesOrPatterns(names.clone()),
+            _ => Wanted::Names(names.clone()),
+        },
+        exclude_internal: options.has("exclude-internal") || spares_internal,
+        may_be_missing: options.has("if-exists") || action == Action::List,
+    };
 
-        Ok(Request {
-            mode,
-            topics: topics.into_iter().map(str::to_owned).collect(),
-            are_names: match action {
-                Action::List => false,
-                Action::Describe => options.is_short(),
-                Action::Create | Action::Alter | Action::Delete => true,
-            },
-            include,
-            topic_id,
-            partitions,
-            replication_factor: replication_factor.and_then(|factor| i16::try_from(factor).ok()),
-            replica_assignment,
-            configs,
-            deleted_configs: deleted_configs.into_iter().map(str::to_owned).collect(),
-            exclude_internal: options.has("exclude-internal") || spares_internal,
-            if_exists: options.has("if-exists") || action == Action::List,
-            if_not_exists: options.has("if-not-exists"),
-            dry_run: options.has("dry-run"),
-            confirms_data_loss: false,
-            partitions_per_response: options
-                .parsed("partition-size-limit-per-response")?
-                .unwrap_or(2000),
-            filters: Filters {
+    let dry_run = options.has("dry-run");
+    let confirms_data_loss = !dry_run && data_loss::can_prompt(session);
+    // The plain format has only what Kafka's tool prints.
+    let with_stats = session.format() != Format::Plain;
+
+    Ok(match action {
+        Action::List => Request::List(List { topics, with_stats }),
+        Action::Describe => {
+            let filters = Filters {
                 partitions: listed.and_then(Partitions::parse),
                 under_replicated: options.has("under-replicated-partitions"),
                 unavailable: options.has("unavailable-partitions"),
                 under_min_isr: options.has("under-min-isr-partitions"),
                 at_min_isr: options.has("at-min-isr-partitions"),
                 overrides: options.has("topics-with-overrides"),
+            };
+            Request::Describe(Describe {
+                topics,
+                topic_id,
+                partitions_per_response,
+                controller_timeout: (mode == Mode::Native).then_some(CONTROLLER_TIMEOUT),
+                with_stats: with_stats && !filters.has_partition_filter() && !filters.overrides,
+                // Scripts rely on `kafka-topics` to fail without the configs, as Kafka's tool does.
+                needs_configs: filters.depends_on_configs()
+                    || mode == Mode::Compat
+                    || session.program().starts_with("kafka-"),
+                filters,
+            })
+        }
+        Action::Create => Request::Create(Create {
+            names,
+            template: NewTopic {
+                name: String::new(),
+                num_partitions: partitions,
+                replication_factor: replication_factor
+                    .and_then(|factor| i16::try_from(factor).ok()),
+                replicas_assignments: (0..)
+                    .zip(replica_assignment.into_iter().flatten())
+                    .collect(),
+                configs,
             },
-        })
-    }
+            if_not_exists: options.has("if-not-exists"),
+            dry_run,
+        }),
+        Action::Alter => Request::Alter(Alter {
+            topics,
+            partitions,
+            replica_assignment,
+            configs,
+            deleted_configs: deleted_configs.into_iter().map(str::to_owned).collect(),
+            dry_run,
+            confirms_data_loss,
+            confirms_moved_keys: mode == Mode::Native,
+        }),
+        Action::Delete => Request::Delete(Delete {
+            topics,
+            dry_run,
+            confirms_data_loss,
+        }),
+    })
 }
 
 /// Returns the error of Java's `Uuid.fromString` for an invalid id.

@@ -1,8 +1,8 @@
 //! Chooses the target topic's configs, and detects any that would alter or delete records.
 
-use ottla_admin_tools::config_values::{Configs, topic_overrides, values};
 use ottla_cli::time;
 use ottla_client_core::admin::ConfigEntry;
+use ottla_operations::configs::values::{Configs, topic_overrides, values};
 use ottla_record_tools::relay::Description;
 use ottla_wire::common::validation_configs;
 

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::{Arg, Command, ValueHint};
-use ottla_admin_tools::units;
 use ottla_cli::args::{self, Options, connection_args, file, flag, value};
 use ottla_cli::exit::Usage;
 use ottla_cli::time;
+use ottla_cli::units;
 use ottla_record_tools::relay::Period;
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::topic_name;

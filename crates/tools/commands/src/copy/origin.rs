@@ -339,7 +339,7 @@ async fn add_sizes_and_times(topic: &Topic, description: &mut Description) -> an
         *largest = replica.size.max(*largest);
     }
 
-    ottla_admin_tools::tiered::add_remote_bytes(&topic.admin, &mut sizes).await;
+    ottla_operations::topics::tiered::add_remote_bytes(&topic.admin, &mut sizes).await;
     for (partition, size) in sizes {
         if let Some(extent) = description
             .partitions

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Context;
-use ottla_admin_tools::config_values::Configs;
 use ottla_cli::exit::Failure;
 use ottla_client_core::admin::{
     AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType, CreatedTopic, NewTopic,
 };
 use ottla_client_core::{ApiError, ClientError};
+use ottla_operations::configs::values::Configs;
 use ottla_record_tools::relay::{Description, JournalMeta, RetryBackoff, Topic, TopicSink};
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -61,7 +61,7 @@ impl PlannedTopic {
             created
                 .configs
                 .as_deref()
-                .map(ottla_admin_tools::config_values::values)
+                .map(ottla_operations::configs::values::values)
                 .filter(|values| !values.is_empty())
                 .ok_or(unknown)
         };

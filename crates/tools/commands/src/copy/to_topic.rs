@@ -4,13 +4,13 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
-use ottla_admin_tools::config_values::Configs;
 use ottla_admin_tools::counts::pluralize;
 use ottla_cli::args::{Options, join_names};
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::propagation::{CommittedChanges, ExpectedTopic};
 use ottla_cli::session::Session;
 use ottla_client_core::admin::IsolationLevel;
+use ottla_operations::configs::values::Configs;
 use ottla_record_tools::relay::{
     Description, Journal, JournalMeta, RetryBackoff, Sink, Topic, TopicSink, WriteOptions,
 };
@@ -191,8 +191,8 @@ impl Target {
         }
 
         let entries = side.configs(name).await?;
-        let values = ottla_admin_tools::config_values::values(&entries);
-        let own = ottla_admin_tools::config_values::topic_overrides(&entries);
+        let values = ottla_operations::configs::values::values(&entries);
+        let own = ottla_operations::configs::values::topic_overrides(&entries);
 
         let journal = Journal::open(&journal_path(dir, source, &found))?;
         let is_changed = |name: &String| {

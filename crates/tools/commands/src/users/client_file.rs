@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::{Context, bail};
-use ottla_cli::args::Options;
-use ottla_cli::connect;
+use ottla_cli::connect::{self, Connection};
 use ottla_cli::session::Session;
 use ottla_security::certificates::{escape_property, service_lines, service_url_property};
 use ottla_security::http::split_urls;
@@ -17,20 +16,24 @@ type Properties = BTreeMap<String, String>;
 
 const CA_FILE: &str = "kafka-ca.pem";
 
-pub(super) fn is_for_librdkafka(options: &Options) -> bool {
-    options.last("format") == Some("librdkafka")
+/// Where a client file goes, and in which format.
+pub(super) struct ClientFile {
+    /// `None` is standard output.
+    pub(super) path: Option<String>,
+    pub(super) is_for_librdkafka: bool,
 }
 
 /// Returns the addresses and CA of the caller's connection, with the user's login. For librdkafka,
 /// it writes the CA to a file.
 pub(super) fn properties(
     session: &mut Session,
-    options: &Options,
+    connection: &Connection,
+    target: &ClientFile,
     mechanism: &str,
     user: &str,
     password: &str,
 ) -> anyhow::Result<Properties> {
-    let mut caller = connect::resolve_profile(session, options.connection())?.properties;
+    let mut caller = connect::resolve_profile(session, connection)?.properties;
     config_providers::resolve(&mut caller)?;
     let mut file = caller.clone();
     let services = ["schema-registry", "connect", "sql", "ui"].map(service_url_property);
@@ -52,7 +55,7 @@ pub(super) fn properties(
     );
 
     set("sasl.mechanism", mechanism);
-    if is_for_librdkafka(options) {
+    if target.is_for_librdkafka {
         // The format has no quotes or escapes.
         if password.trim() != password || password.contains(char::is_control) {
             bail!(
@@ -85,10 +88,10 @@ pub(super) fn properties(
         pem.filter(|pem| pem.contains("BEGIN CERTIFICATE") && !pem.contains("PRIVATE KEY"))
     {
         let words: Vec<&str> = pem.split_whitespace().collect();
-        if is_for_librdkafka(options) {
+        if target.is_for_librdkafka {
             // Rebuild the PEM lines: one word each, except for the BEGIN and END markers.
             let pem = words.join("\n").replace("\nCERTIFICATE-", " CERTIFICATE-") + "\n";
-            set("ssl.ca.location", &write_ca(options, &pem)?);
+            set("ssl.ca.location", &write_ca(target, &pem)?);
         } else {
             set("ssl.truststore.type", "PEM");
             set("ssl.truststore.certificates", &words.join(" "));
@@ -104,8 +107,8 @@ pub(super) fn properties(
 
 /// Writes the CA beside the client file, or to the current directory, and returns its path. A value
 /// in librdkafka's files cannot have line breaks, which PEM needs.
-fn write_ca(options: &Options, pem: &str) -> anyhow::Result<String> {
-    let client_file = options.value("file")?.unwrap_or(CA_FILE);
+fn write_ca(target: &ClientFile, pem: &str) -> anyhow::Result<String> {
+    let client_file = target.path.as_deref().unwrap_or(CA_FILE);
     let path = std::path::absolute(client_file)?.with_file_name(CA_FILE);
     let shown = path.display().to_string();
 
@@ -117,8 +120,8 @@ fn write_ca(options: &Options, pem: &str) -> anyhow::Result<String> {
     Ok(shown)
 }
 
-pub(super) fn to_text(options: &Options, properties: &Properties) -> String {
-    let is_java = !is_for_librdkafka(options);
+pub(super) fn to_text(target: &ClientFile, properties: &Properties) -> String {
+    let is_java = !target.is_for_librdkafka;
     let mut text = if is_java {
         "# Keep this file private. To use it: ottla profile create NAME --command-config FILE \
          --use\n"

@@ -11,26 +11,48 @@ use anyhow::{Context, bail};
 use clap::{Arg, Command};
 use ottla_admin_tools::counts::pluralize;
 use ottla_cli::args::{self, Options, file, flag, value};
+use ottla_cli::connect::{self, Connection};
 use ottla_cli::exit::{Exit, Failure, Usage};
-use ottla_cli::output::{Format, Table, print_json, text};
+use ottla_cli::output::{Format, print_json, text};
 use ottla_cli::propagation::CommittedChanges;
+use ottla_cli::report::Report;
+use ottla_cli::secret;
 use ottla_cli::session::Session;
-use ottla_cli::{connect, secret};
 use ottla_client_core::Admin;
 use ottla_client_core::admin::{
-    AclBinding, AclBindingFilter, ClientQuotaAlteration, ClientQuotaFilter, ClientQuotaMatch,
-    UserScramCredentialAlteration as Alteration,
+    AclBindingFilter, ScramCredentialInfo, UserScramCredentialAlteration as Alteration,
 };
+use ottla_operations::acls::{exact_filter, remove as remove_acls};
+use ottla_operations::configs::{credentials, quotas};
 use ottla_security::command::PASSWORD_COMMAND;
 use ottla_security::os_random::random_password;
 use ottla_security::sasl::user_and_password;
 use ottla_wire::common::escape::{escaped, shell_word};
 use ottla_wire::common::scram::Mechanism;
-use serde_json::{Value, json};
+use serde_json::json;
 use tempfile::NamedTempFile;
 
-/// A user's mechanisms, each with its number of iterations.
-type Credentials = Vec<(Mechanism, i32)>;
+use client_file::ClientFile;
+
+struct Request {
+    connection: Connection,
+    /// Empty for a list.
+    user: String,
+    action: Action,
+}
+
+enum Action {
+    List,
+    Add(NewPassword),
+    ChangePassword(NewPassword),
+    Remove { with_acls: bool },
+}
+
+struct NewPassword {
+    /// The file with the password. Without it, a password is generated.
+    source: Option<String>,
+    client_file: ClientFile,
+}
 
 pub(super) fn command() -> Command {
     let command = args::command("users", "Add and remove users, and change passwords").args([
@@ -69,74 +91,56 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
         return Ok(Exit::SUCCESS);
     };
 
-    let (action, user) = parse_action(&options)?;
+    let request = parse(&options)?;
     session.set_wait_limit(options.wait_limit()?);
 
     connect::with_admin(
         session,
-        options.connection(),
+        &request.connection,
         "describeUserScramCredentials",
         async |session, admin| {
-            let mut users: BTreeMap<String, Credentials> = BTreeMap::new();
-            for (name, infos) in admin.describe_user_scram_credentials(&[]).await? {
-                users.insert(
-                    name,
-                    infos?
-                        .iter()
-                        .filter_map(|info| Some((info.mechanism?, info.iterations)))
-                        .collect(),
-                );
-            }
-
-            match (action, users.get(user)) {
-                ("list", _) => list(session, &users)?,
-                ("add", Some(_)) => {
-                    bail!(
-                        Failure::new(format!("user '{user}' already exists"))
-                            .advise("'ottla users password' sets a new password")
-                    )
-                }
-                ("add", None) => {
-                    set_password(session, &options, admin, user, &[]).await?;
-                    CommittedChanges {
-                        new_user: Some(user.to_owned()),
-                        ..Default::default()
-                    }
-                    .wait_for_brokers(session, admin)
-                    .await;
-                }
-                ("remove", credentials) => {
-                    remove(
-                        session,
-                        &options,
-                        admin,
-                        user,
-                        credentials.map_or(&[], Vec::as_slice),
-                    )
-                    .await?
-                }
-                // The only remaining action is `password`.
-                (_, None) => bail!(unknown_user(user)),
-                (_, Some(credentials)) => {
-                    if session.confirm(
-                        &format!(
-                            "Replace the password of '{user}'? Clients with the old one can no \
-                             longer log in."
-                        ),
-                        false,
-                    )? {
-                        set_password(session, &options, admin, user, credentials).await?;
-                    }
-                }
-            }
-
+            execute(session, admin, &request).await?;
             Ok(Exit::SUCCESS)
         },
     )
 }
 
-/// Returns the action and the user, which is empty for `list`.
-fn parse_action(options: &Options) -> Result<(&str, &str), Usage> {
+async fn execute(session: &mut Session, admin: &Admin, request: &Request) -> anyhow::Result<()> {
+    let user = &request.user;
+    let users = credentials::of_all_users(admin).await?;
+
+    match (&request.action, users.get(user)) {
+        (Action::List, _) => list(session, &users)?,
+        (Action::Add(_), Some(_)) => {
+            let failure = Failure::new(format!("user '{user}' already exists"));
+            bail!(failure.advise("'ottla users password' sets a new password"))
+        }
+        (Action::Add(new), None) => {
+            set_password(session, admin, request, new, &[]).await?;
+            let committed = CommittedChanges {
+                new_user: Some(user.clone()),
+                ..Default::default()
+            };
+            committed.wait_for_brokers(session, admin).await;
+        }
+        (Action::ChangePassword(_), None) => bail!(unknown_user(user)),
+        (Action::ChangePassword(new), Some(stored)) => {
+            let question = format!(
+                "Replace the password of '{user}'? Clients with the old one can no longer log in."
+            );
+            if session.confirm(&question, false)? {
+                set_password(session, admin, request, new, stored).await?;
+            }
+        }
+        (Action::Remove { with_acls }, stored) => {
+            let stored = stored.map_or(&[][..], Vec::as_slice);
+            remove(session, admin, user, stored, *with_acls).await?;
+        }
+    }
+    Ok(())
+}
+
+fn parse(options: &Options) -> Result<Request, Usage> {
     let words: Vec<&str> = options.stray().iter().map(String::as_str).collect();
     let (action, user, allowed_flags): (_, _, &[&str]) = match words[..] {
         [] | ["list"] => ("list", "", &[]),
@@ -169,47 +173,62 @@ fn parse_action(options: &Options) -> Result<(&str, &str), Usage> {
         }
     };
 
-    match ["file", "format", "password-file", "acls"]
+    let is_misplaced = |flag: &&str| options.has(flag) && !allowed_flags.contains(flag);
+    if let Some(flag) = ["file", "format", "password-file", "acls"]
         .into_iter()
-        .find(|flag| options.has(flag) && !allowed_flags.contains(flag))
+        .find(is_misplaced)
     {
-        Some(flag) => Err(Usage(format!("{action} does not take --{flag}"))),
-        None => Ok((action, user)),
+        return Err(Usage(format!("{action} does not take --{flag}")));
     }
+
+    let new = NewPassword {
+        source: options.value("password-file")?.map(str::to_owned),
+        client_file: ClientFile {
+            path: options.value("file")?.map(str::to_owned),
+            is_for_librdkafka: options.last("format") == Some("librdkafka"),
+        },
+    };
+    Ok(Request {
+        connection: options.connection().clone(),
+        user: user.to_owned(),
+        action: match action {
+            "add" => Action::Add(new),
+            "password" => Action::ChangePassword(new),
+            "remove" => Action::Remove {
+                with_acls: options.has("acls"),
+            },
+            _ => Action::List,
+        },
+    })
 }
 
 fn unknown_user(user: &str) -> Failure {
     Failure::new(format!("there is no user '{user}'")).advise("'ottla users' lists them")
 }
 
-fn list(session: &mut Session, users: &BTreeMap<String, Credentials>) -> anyhow::Result<()> {
-    let rows = users.iter().map(|(name, all)| {
-        (
-            name,
-            all.iter()
-                .map(|(mechanism, _)| mechanism.name())
-                .collect::<Vec<_>>(),
-        )
-    });
+fn mechanisms(stored: &[ScramCredentialInfo]) -> impl Iterator<Item = Mechanism> {
+    stored.iter().filter_map(|info| info.mechanism)
+}
 
-    match session.format() {
-        Format::Json => print_json(
-            session,
-            &rows
-                .map(|(name, all)| json!({"name": name, "mechanisms": all}))
-                .collect::<Value>(),
-        ),
-        Format::Plain => Ok(users
-            .keys()
-            .try_for_each(|name| writeln!(session.out, "{}", escaped(name, &[])))?),
-        Format::Table => {
-            let mut table = Table::new([text("USER"), text("MECHANISMS")]);
-            for (name, mechanisms) in rows {
-                table.row([name.into(), mechanisms.join(", ").into()]);
-            }
-            Ok(table.print(session)?)
+fn list(
+    session: &mut Session,
+    users: &BTreeMap<String, Vec<ScramCredentialInfo>>,
+) -> anyhow::Result<()> {
+    if session.format() == Format::Plain {
+        for name in users.keys() {
+            writeln!(session.out, "{}", escaped(name, &[]))?;
         }
+        return Ok(());
     }
+
+    let names = |stored: &[_]| Vec::from_iter(mechanisms(stored).map(Mechanism::name));
+    Report::new(&Vec::from_iter(users))
+        .column("name", text("USER"), |(name, _)| name)
+        .column("mechanisms", text("MECHANISMS"), |(_, stored)| {
+            names(stored)
+        })
+        .shown_as(|(_, stored)| names(stored).join(", "))
+        .print(session)
 }
 
 async fn alter(
@@ -219,16 +238,8 @@ async fn alter(
     alterations: Vec<Alteration>,
 ) -> anyhow::Result<()> {
     let has_single_store = admin.has_single_user_store().await?;
-    // Other brokers accept only one change per user in a request.
-    for chunk in alterations.chunks(if has_single_store { usize::MAX } else { 1 }) {
-        for result in admin
-            .alter_user_scram_credentials(&[(user.to_owned(), chunk.to_vec())].into())
-            .await
-            .into_values()
-        {
-            result?;
-        }
-    }
+    credentials::alter(admin, user, &alterations, has_single_store).await?;
+
     if !has_single_store && !session.quiet() {
         session.warn(
             "this applies only to SCRAM logins, because the cluster does not use the single user \
@@ -238,25 +249,34 @@ async fn alter(
     Ok(())
 }
 
-/// Sets a given or random password, and prints or writes the user's client file. `credentials` are
-/// the user's current mechanisms with their iteration counts.
+/// Sets a given or random password, and prints or writes the user's client file.
 async fn set_password(
     session: &mut Session,
-    options: &Options,
     admin: &Admin,
-    user: &str,
-    credentials: &[(Mechanism, i32)],
+    request: &Request,
+    new: &NewPassword,
+    stored: &[ScramCredentialInfo],
 ) -> anyhow::Result<()> {
-    let password = options.value("password-file")?.map_or_else(
-        || random_password().map_err(anyhow::Error::msg),
-        secret::from_file,
+    let Request {
+        connection, user, ..
+    } = request;
+    let target = &new.client_file;
+    let password = match &new.source {
+        Some(path) => secret::from_file(path)?,
+        None => random_password().map_err(anyhow::Error::msg)?,
+    };
+
+    let mechanism = mechanisms(stored).last().unwrap_or(Mechanism::ScramSha512);
+    let properties = client_file::properties(
+        session,
+        connection,
+        target,
+        mechanism.name(),
+        user,
+        &password,
     )?;
-    let mechanism = credentials
-        .last()
-        .map_or(Mechanism::ScramSha512, |&(mechanism, _)| mechanism);
-    let properties = client_file::properties(session, options, mechanism.name(), user, &password)?;
-    let path = options.value("file")?;
-    let content = client_file::to_text(options, &properties);
+    let path = target.path.as_deref();
+    let content = client_file::to_text(target, &properties);
 
     // Write the file first, so that a wrong path cannot lose a generated password.
     let staged = path
@@ -267,16 +287,8 @@ async fn set_password(
         .transpose()?;
 
     // Set both mechanisms, because some clients have only one.
-    let upsertions = [Mechanism::ScramSha512, Mechanism::ScramSha256].map(|mechanism| {
-        let known = credentials
-            .iter()
-            .find(|(existing, _)| *existing == mechanism);
-        Alteration::Upsertion {
-            mechanism,
-            iterations: known.map_or(mechanism.min_iterations(), |&(_, count)| count),
-            password: password.clone(),
-        }
-    });
+    let upsertions = [Mechanism::ScramSha512, Mechanism::ScramSha256]
+        .map(|mechanism| credentials::new_password(stored, mechanism, &password));
     alter(session, admin, user, upsertions.into()).await?;
 
     if let Some((path, staged)) = path.zip(staged) {
@@ -290,9 +302,9 @@ async fn set_password(
     }
 
     // Check this last, because the new file may have replaced the caller's.
-    if own_login(session, options)
+    if own_login(session, connection)
         .await
-        .is_some_and(|(name, own)| name == user && own != password)
+        .is_some_and(|(name, own)| name == *user && own != password)
     {
         session.warn(
             "your own profile or client file still has the old password; switch to the new \
@@ -312,7 +324,7 @@ async fn set_password(
                 "The password of {user} is in {path}. With that file, {user} runs:"
             )?;
             let file = shell_word(path);
-            if client_file::is_for_librdkafka(options) {
+            if target.is_for_librdkafka {
                 writeln!(session.out, "  kcat -F {file} -L")?;
             } else {
                 writeln!(
@@ -328,8 +340,8 @@ async fn set_password(
 }
 
 /// Returns the user and password that the caller's settings now have.
-async fn own_login(session: &mut Session, options: &Options) -> Option<(String, String)> {
-    let mut properties = connect::resolve_profile(session, options.connection())
+async fn own_login(session: &mut Session, connection: &Connection) -> Option<(String, String)> {
+    let mut properties = connect::resolve_profile(session, connection)
         .ok()?
         .properties;
     // A password command may prompt, so do not run it again.
@@ -360,32 +372,12 @@ fn stage_file(session: &mut Session, path: &Path, content: &str) -> anyhow::Resu
     Ok(file)
 }
 
-/// Removes the quotas of `user`, including those for one of the user's client ids.
-async fn remove_quotas(admin: &Admin, user: &str) -> Result<(), ottla_client_core::ClientError> {
-    let filter = ClientQuotaFilter {
-        components: vec![("user".to_owned(), ClientQuotaMatch::Exact(user.to_owned()))],
-        strict: false,
-    };
-    for (entity, quotas) in admin.describe_client_quotas(&filter).await? {
-        let ops = quotas.into_keys().map(|name| (name, None)).collect();
-        let removal = [ClientQuotaAlteration { entity, ops }];
-        for result in admin
-            .alter_client_quotas(&removal, false)
-            .await
-            .into_values()
-        {
-            result?;
-        }
-    }
-    Ok(())
-}
-
 async fn remove(
     session: &mut Session,
-    options: &Options,
     admin: &Admin,
     user: &str,
-    credentials: &[(Mechanism, i32)],
+    stored: &[ScramCredentialInfo],
+    with_acls: bool,
 ) -> anyhow::Result<()> {
     let mut acls = match admin.describe_acls(&AclBindingFilter::ANY).await {
         Err(error) if error.is(ottla_client_core::ErrorCode::SecurityDisabled) => Vec::new(),
@@ -394,12 +386,12 @@ async fn remove(
     acls.retain(|acl| acl.entry.principal.strip_prefix("User:") == Some(user));
 
     // Afterwards, `acls` has only those that stay in place.
-    let removed = if options.has("acls") {
+    let removed = if with_acls {
         std::mem::take(&mut acls)
     } else {
         Vec::new()
     };
-    if credentials.is_empty() && removed.is_empty() {
+    if stored.is_empty() && removed.is_empty() {
         bail!(unknown_user(user));
     }
 
@@ -408,34 +400,18 @@ async fn remove(
         return Ok(());
     }
 
-    alter(
-        session,
-        admin,
-        user,
-        credentials
-            .iter()
-            .map(|&(mechanism, _)| Alteration::Deletion { mechanism })
-            .collect(),
-    )
-    .await?;
+    let deletions = mechanisms(stored).map(|mechanism| Alteration::Deletion { mechanism });
+    alter(session, admin, user, deletions.collect()).await?;
 
-    let exact = |AclBinding { pattern, entry }| AclBindingFilter {
-        resource_type: pattern.resource_type,
-        name: Some(pattern.name),
-        pattern_type: pattern.pattern_type,
-        entry: Some(entry),
-    };
-    let filters: Vec<AclBindingFilter> = removed.into_iter().map(exact).collect();
-    for result in admin.delete_acls(&filters).await.into_values() {
-        result?;
-    }
+    let filters: Vec<AclBindingFilter> = removed.iter().map(exact_filter).collect();
+    remove_acls(admin, &filters).await?;
 
-    if options.has("acls") {
-        match remove_quotas(admin, user).await {
+    if with_acls {
+        match quotas::remove_of_user(admin, user).await {
             Err(error) if error.is(ottla_client_core::ErrorCode::ClusterAuthorizationFailed) => {
                 session.warn(
                     "any quotas of the user remain; removing them needs DescribeConfigs and \
-                 AlterConfigs on the cluster",
+                     AlterConfigs on the cluster",
                 )
             }
             result => result?,

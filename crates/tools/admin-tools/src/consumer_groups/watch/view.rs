@@ -237,7 +237,8 @@ fn rate_text(rate: Option<f64>) -> String {
 mod tests {
     use super::*;
     use ottla_client_core::admin::GroupState;
-    use ottla_operations::groups::status::samples::{self as samples, finish_sample};
+    use ottla_operations::groups::status::samples;
+    use ottla_operations::groups::status::samples::finish_sample;
 
     /// Returns a test group consuming topic `t`, whose partitions all have end offset `end`.
     fn group(name: &str, committed: &[Option<i64>], end: i64) -> GroupStatus {

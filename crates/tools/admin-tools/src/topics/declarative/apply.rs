@@ -15,6 +15,7 @@ use ottla_cli::session::Session;
 use ottla_cli::tool::Tool;
 use ottla_client_core::ClientError;
 use ottla_client_core::admin::Admin;
+use ottla_operations::topics::repartitioning::{PartitionIncrease, repartition_warnings};
 use serde_json::json;
 
 use super::file::{self, TopicSpec};
@@ -22,8 +23,7 @@ use super::plan::{self, Action, TopicChange};
 use super::{cluster, requests};
 use crate::counts::pluralize;
 use crate::data_loss;
-use crate::repartitioning::{PartitionIncrease, repartition_warnings};
-use crate::topics::explain::similar_config;
+use crate::topics::report::similar_config;
 
 pub const TOOL: Tool = Tool {
     command,
@@ -55,8 +55,21 @@ fn command() -> Command {
     args::with_general_args(command.args(connection_args()))
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Goal {
+    Preview,
+    /// Only finds out whether the cluster differs from the file.
+    Check,
+    Execute,
+}
+
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     options.conflict("execute", &["check", "dry-run"])?;
+    let goal = match (options.has("execute"), options.has("check")) {
+        (true, _) => Goal::Execute,
+        (_, true) => Goal::Check,
+        _ => Goal::Preview,
+    };
 
     let paths: Vec<Option<&Path>> = options
         .values("file")
@@ -79,13 +92,13 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             session,
             options.connection(),
             "describeTopics",
-            async |session, admin| apply(session, options, admin, &specs).await,
+            async |session, admin| apply(session, goal, admin, &specs).await,
         )
     });
 
     match result {
         // With `--check`, exit code 1 means drift, so a failure needs a code of its own.
-        Err(error) if options.has("check") => {
+        Err(error) if goal == Goal::Check => {
             session.report(&error);
             Ok(EXIT_UNKNOWN)
         }
@@ -95,7 +108,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 
 async fn apply(
     session: &mut Session,
-    options: &Options,
+    goal: Goal,
     admin: &Admin,
     specs: &[TopicSpec],
 ) -> anyhow::Result<Exit> {
@@ -137,7 +150,7 @@ async fn apply(
     // The JSON document is printed even if a step fails, so the error is kept until then.
     let mut executed = false;
     let succeeded = async {
-        if options.has("check") || plan.is_empty() {
+        if goal == Goal::Check || plan.is_empty() {
             // `--check` succeeds only if the cluster already matches the file.
             record_errors(session, &mut plan, &BTreeMap::new());
             return anyhow::Ok(plan.is_empty());
@@ -152,9 +165,9 @@ async fn apply(
                 .into());
         }
 
-        if !confirm(session, options, admin, &plan).await? {
+        if !confirm(session, goal, admin, &plan).await? {
             // A preview is a success, but a declined prompt is not.
-            return Ok(!options.has("execute"));
+            return Ok(goal == Goal::Preview);
         }
 
         let errors = session
@@ -201,7 +214,7 @@ async fn apply(
 /// Prints the warnings about a valid plan, and returns whether to execute it.
 async fn confirm(
     session: &mut Session,
-    options: &Options,
+    goal: Goal,
     admin: &Admin,
     plan: &[TopicChange<'_>],
 ) -> anyhow::Result<bool> {
@@ -226,7 +239,7 @@ async fn confirm(
         .collect();
     let needs_yes = affects_service || !destructive.is_empty();
 
-    if !options.has("execute") {
+    if goal == Goal::Preview {
         if !session.quiet() {
             let yes = if needs_yes { " --yes" } else { "" };
             session.warn(format_args!(
@@ -236,7 +249,7 @@ async fn confirm(
         return Ok(false);
     }
 
-    if options.has("yes") || (!needs_yes && warnings.is_empty()) {
+    if session.has_yes_flag() || (!needs_yes && warnings.is_empty()) {
         return Ok(true);
     }
     if !destructive.is_empty() {

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use anyhow::Context;
 use ottla_client_core::admin::{Admin, ConfigResource, ConfigResourceType};
 use ottla_log::metadata::config::{self, synonyms};
+use ottla_operations::configs::values::{Configs, topic_overrides, values};
+use ottla_operations::topics::describe::{TopicDescription, reassignments};
 use ottla_wire::protocol::error_code::ErrorCode;
 use serde::Serialize;
 
-use crate::config_values::{Configs, topic_overrides, values};
-use crate::topics::description::{TopicDescription, reassignments};
-use crate::topics::explain::unreadable_configs;
+use crate::topics::report::unreadable_configs;
 
 /// Limits the size of a response, which has about 40 configs for each topic.
 const TOPICS_PER_REQUEST: usize = 500;
@@ -65,7 +65,7 @@ pub(super) async fn topics(
                 .unwrap_or_else(|| Err(ErrorCode::UnknownServerError.into()));
             let entries = entries.map_err(|error| unreadable_configs(&topic.name, &error))?;
 
-            let topic = TopicDescription::new(topic, None, None, &mut reassignments);
+            let topic = TopicDescription::new(topic, None, &mut reassignments);
             let state = TopicState {
                 name: topic.topic,
                 partitions: topic.partition_count.try_into()?,

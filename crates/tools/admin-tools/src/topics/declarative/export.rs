@@ -10,6 +10,7 @@ use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
 use ottla_cli::tool::Tool;
 use ottla_cli::{connect, select};
+use ottla_client_core::admin::Admin;
 use ottla_wire::common::topic_owner::TopicOwner;
 
 use super::cluster::{self, TopicState};
@@ -31,40 +32,19 @@ fn command() -> Command {
 }
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
+    let names = options
+        .values("topic")
+        .into_iter()
+        .map(str::to_owned)
+        .collect();
+    let include = options.value_if_defined("include")?;
+
     connect::with_admin(
         session,
         options.connection(),
         "listTopics",
         async |session, admin| {
-            let all = candidates(session, admin).await?;
-            let metadata = admin.cluster().metadata();
-            let exists = |name: &str| metadata.topic(name).is_some();
-
-            let mut names: Vec<String> = options
-                .values("topic")
-                .into_iter()
-                .map(str::to_owned)
-                .collect();
-            if let Some(missing) = names.iter().find(|name| !exists(name)) {
-                return Err(select::unlisted_topic_error(admin, missing, &all, false)
-                    .await
-                    .into());
-            }
-
-            // By default, export the topics that belong neither to the brokers nor to a service.
-            if let Some(expression) = options.value_if_defined("include")? {
-                names = select::include(&all, expression, true, false)?.names;
-            } else if names.is_empty() {
-                for topic in all.into_iter().filter(|topic| !topic.internal) {
-                    // For most topics the name alone shows that no service owns them, which saves a
-                    // request.
-                    if TopicOwner::from_name(&topic.name, &exists).is_none()
-                        || admin.topic_owner(&topic.name).await?.is_none()
-                    {
-                        names.push(topic.name);
-                    }
-                }
-            }
+            let names = select_topics(session, admin, names, include).await?;
 
             let topics = session
                 .with_progress("Describing topics", cluster::topics(admin, &names))
@@ -87,4 +67,38 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             Ok(Exit::SUCCESS)
         },
     )
+}
+
+/// Returns the named topics, or those that match the expression `include`.
+async fn select_topics(
+    session: &Session,
+    admin: &Admin,
+    mut names: Vec<String>,
+    include: Option<&str>,
+) -> anyhow::Result<Vec<String>> {
+    let all = candidates(session, admin).await?;
+    let metadata = admin.cluster().metadata();
+    let exists = |name: &str| metadata.topic(name).is_some();
+
+    if let Some(missing) = names.iter().find(|name| !exists(name)) {
+        return Err(select::unlisted_topic_error(admin, missing, &all, false)
+            .await
+            .into());
+    }
+
+    // By default, export the topics that belong neither to the brokers nor to a service.
+    if let Some(expression) = include {
+        names = select::include(&all, expression, true, false)?.names;
+    } else if names.is_empty() {
+        for topic in all.into_iter().filter(|topic| !topic.internal) {
+            // For most topics the name alone shows that no service owns them, which saves a
+            // request.
+            if TopicOwner::from_name(&topic.name, &exists).is_none()
+                || admin.topic_owner(&topic.name).await?.is_none()
+            {
+                names.push(topic.name);
+            }
+        }
+    }
+    Ok(names)
 }

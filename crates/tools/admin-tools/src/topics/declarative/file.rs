@@ -11,13 +11,13 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
 use ottla_cli::exit::{Failure, excerpt};
+use ottla_cli::units;
 use ottla_wire::common::text::Encoding;
 use ottla_wire::common::topic_name;
 use serde::{Deserialize, Deserializer};
 use serde_saphyr::{MessageFormatter, Spanned, UserMessageFormatter};
 
 use crate::counts::pluralize;
-use crate::units;
 
 /// The maximum size of all files together.
 const MAX_BYTES: usize = 32 << 20;

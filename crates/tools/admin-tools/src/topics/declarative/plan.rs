@@ -5,15 +5,15 @@ use std::fmt::Display;
 
 use ottla_cli::exit::Failure;
 use ottla_cli::output::{Tone, paint, printable};
+use ottla_cli::units;
 use ottla_log::metadata::config;
+use ottla_operations::configs::data_loss::data_loss_warning;
+use ottla_operations::configs::values::Configs;
+use ottla_operations::topics::repartitioning::PartitionIncrease;
 use serde::Serialize;
 
 use super::cluster::{TopicState, is_throttle};
 use super::file::TopicSpec;
-use crate::config_values::Configs;
-use crate::data_loss::data_loss_warning;
-use crate::repartitioning::PartitionIncrease;
-use crate::units;
 
 /// How one topic differs from the file. It serializes as an entry of `--output json`.
 #[derive(Serialize)]

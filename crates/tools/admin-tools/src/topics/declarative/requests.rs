@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use ottla_cli::propagation::{CommittedChanges, ExpectedTopic};
 use ottla_client_core::ClientError;
 use ottla_client_core::admin::{
-    Admin, AlterConfigOp, AlterConfigOpType, ConfigResource, NewPartitions, NewTopic, Results,
+    Admin, AlterConfigOp, ConfigResource, NewPartitions, NewTopic, Results,
 };
+use ottla_operations::configs::changes::set_or_delete;
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::file::TopicSpec;
@@ -127,19 +128,10 @@ fn new_topic(spec: &TopicSpec) -> NewTopic {
 }
 
 fn config_ops(change: &TopicChange) -> Vec<AlterConfigOp> {
-    let ops = change.configs.iter().map(|(name, config)| {
-        let type_ = if config.to.is_some() {
-            AlterConfigOpType::Set
-        } else {
-            AlterConfigOpType::Delete
-        };
-        AlterConfigOp {
-            name: (*name).to_owned(),
-            type_,
-            value: config.to.map(str::to_owned),
-        }
-    });
-    ops.collect()
+    let configs = change.configs.iter();
+    configs
+        .map(|(name, config)| set_or_delete(name, config.to))
+        .collect()
 }
 
 /// Returns what the brokers must show for the topics of an executed plan that have no errors.

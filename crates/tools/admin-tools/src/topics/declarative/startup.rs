@@ -12,7 +12,7 @@ use ottla_wire::protocol::messages::create_topics_request::{CreatableTopic, Crea
 
 use super::file::{self, TopicSpec};
 use super::requests::{batches, records_to_create};
-use crate::topics::explain::similar_config;
+use crate::topics::report::similar_config;
 
 /// Returns the topics of a file or directory, in batches that each fit into one request.
 pub fn read_topics_file(

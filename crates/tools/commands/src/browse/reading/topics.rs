@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
-use ottla_admin_tools::offset_ranges::offset_ranges;
 use ottla_admin_tools::rate_meter::Meter;
 use ottla_client_core::admin::Admin;
 use ottla_client_core::{ClientError, TopicPartition};
+use ottla_operations::topics::offset_ranges::offset_ranges;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::MetadataRequest;
 use tokio::sync::watch;
@@ -183,7 +183,7 @@ async fn measure(
         |measured: &TopicMeter| measured.size.is_none_or(|(at, _)| now - at >= SIZES_TTL);
     led.retain(|(partition, _)| measured.get(&partition.topic).is_some_and(lacks_size));
 
-    let sizes = ottla_admin_tools::tiered::partition_sizes(admin, &led).await;
+    let sizes = ottla_operations::topics::tiered::partition_sizes(admin, &led).await;
     let mut all = Vec::new();
     for (name, listed) in topics {
         let Some(measured) = measured.get_mut(name) else {

@@ -8,7 +8,7 @@ use ottla_log::settings;
 
 use super::entity::EntityType;
 
-pub(super) const USER_AND_CLIENT_QUOTAS: [(&str, &str); 4] = [
+pub const USER_AND_CLIENT_QUOTAS: [(&str, &str); 4] = [
     (
         "producer_byte_rate",
         "Bytes a second that may be sent to each broker.",
@@ -26,7 +26,7 @@ pub(super) const USER_AND_CLIENT_QUOTAS: [(&str, &str); 4] = [
         "Partitions a second that may be created or deleted.",
     ),
 ];
-pub(super) const IP_QUOTAS: [(&str, &str); 1] = [(
+pub const IP_QUOTAS: [(&str, &str); 1] = [(
     "connection_creation_rate",
     "New connections a second that each broker accepts.",
 )];
@@ -47,7 +47,7 @@ fn quota_names(type_: EntityType) -> Vec<&'static str> {
     names
 }
 
-pub(super) fn is_user_or_client_quota(name: &str) -> bool {
+pub fn is_user_or_client_quota(name: &str) -> bool {
     USER_AND_CLIENT_QUOTAS
         .iter()
         .any(|(known, _)| *known == name)
@@ -66,7 +66,7 @@ fn definitions(type_: EntityType) -> Option<&'static ConfigDef> {
 }
 
 /// Returns the names of all configs that can be set on an entity, sorted.
-pub(super) fn names(type_: EntityType) -> Vec<&'static str> {
+pub fn names(type_: EntityType) -> Vec<&'static str> {
     let public_names = |def: &'static ConfigDef| {
         def.iter()
             .filter(|definition| !definition.internal)
@@ -83,23 +83,23 @@ pub(super) fn names(type_: EntityType) -> Vec<&'static str> {
 }
 
 /// Looks up a config definition. Broker config names may have a listener prefix.
-pub(super) fn definition(type_: EntityType, name: &str) -> Option<&'static Definition> {
+pub fn definition(type_: EntityType, name: &str) -> Option<&'static Definition> {
     match type_ {
         EntityType::Brokers => Some(&settings::find(name)?.definition),
         _ => definitions(type_)?.get(name),
     }
 }
 
-pub(super) fn is_list(type_: EntityType, name: &str) -> bool {
+pub fn is_list(type_: EntityType, name: &str) -> bool {
     definition(type_, name).is_some_and(|definition| definition.config_type == ConfigType::List)
 }
 
 /// Returns whether the value must be hidden. An unknown broker config may be a plugin's password.
-pub(super) fn is_secret(type_: EntityType, name: &str) -> bool {
+pub fn is_secret(type_: EntityType, name: &str) -> bool {
     type_ == EntityType::Brokers && settings::may_be_secret(name)
 }
 
-pub(super) fn suggest_name(type_: EntityType, name: &str) -> Option<&'static str> {
+pub fn suggest_name(type_: EntityType, name: &str) -> Option<&'static str> {
     match type_ {
         _ if definition(type_, name).is_some() => None,
         EntityType::Brokers => settings::similar(name),

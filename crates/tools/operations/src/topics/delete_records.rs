@@ -1,20 +1,28 @@
-//! Computes what a request would delete, before anything is deleted.
+//! Computes what a deletion of records would delete, before anything is deleted.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_cli::exit::{Exit, Failure};
-use ottla_cli::java_exception::CausedBy;
-use ottla_cli::select;
-use ottla_cli::session::Session;
 use ottla_client_core::ClientError;
 use ottla_client_core::admin::{Admin, ConfigEntry, ConfigResource, IsolationLevel, OffsetSpec};
+use ottla_wire::common::errors::Failure;
 use ottla_wire::common::escape::shell_word;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;
 
-use super::request::{Cutoff, END_OFFSET, Request};
-use crate::config_values::{topic_overrides, values};
-use crate::topics::candidates;
+use super::partitions::Partitions;
+use crate::configs::values::{topic_overrides, values};
+
+/// The offset that means the end of a partition.
+pub const END_OFFSET: i64 = -1;
+
+/// The point before which all records are deleted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cutoff {
+    /// An explicit offset. [`END_OFFSET`] deletes all records.
+    Offset(i64),
+    /// The first record at or after this time, in milliseconds since 1970.
+    Time(i64),
+}
 
 /// The configs with which brokers accept a deletion in a compacted topic. The policy alone would
 /// also enable retention, which deletes the old records of every partition.
@@ -24,29 +32,48 @@ const DELETABLE: [(&str, &str); 3] = [
     ("retention.bytes", "-1"),
 ];
 
+pub enum Selection {
+    /// The first offset to keep in each partition, or [`END_OFFSET`].
+    Offsets(BTreeMap<TopicPartition, i64>),
+    Topics(Vec<(String, Partitions)>, Cutoff),
+}
+
+pub struct Plan {
+    pub deletions: Vec<PlannedDeletion>,
+    /// Nothing should be deleted unless this is empty.
+    pub problems: Vec<Problem>,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum Problem {
+    /// The topic does not exist, or the ACLs hide it.
+    #[error("topic '{0}' does not exist")]
+    UnlistedTopic(String),
+    #[error("{0}: {1}")]
+    UnreadableOffsets(TopicPartition, ClientError),
+    #[error("{0}")]
+    Invalid(Failure),
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct PlannedDeletion {
-    pub(super) partition: TopicPartition,
+pub struct PlannedDeletion {
+    pub partition: TopicPartition,
     /// The current log start offset.
-    pub(super) start: i64,
+    pub start: i64,
     /// All records before this offset will be deleted.
-    pub(super) before: i64,
+    pub before: i64,
 }
 
 impl PlannedDeletion {
     /// Returns the number of offsets to delete. Compaction may have left fewer records.
-    pub(super) fn records(&self) -> i64 {
+    pub fn records(&self) -> i64 {
         (self.before - self.start).max(0)
     }
 }
 
-/// Returns the plan, or reports every invalid part of the request and returns the exit code.
-pub(super) async fn build_plan(
-    session: &mut Session,
-    admin: &Admin,
-    request: &Request,
-) -> anyhow::Result<Result<Vec<PlannedDeletion>, Exit>> {
-    let (wanted, mut failures) = partitions(session, admin, request).await?;
+/// Returns the deletions, and every invalid part of the selection.
+pub async fn plan(admin: &Admin, selection: &Selection) -> Result<Plan, ClientError> {
+    let (wanted, mut problems) = partitions(admin, selection).await?;
     let list_offsets_at = |spec: OffsetSpec| {
         let specs = wanted
             .keys()
@@ -59,17 +86,15 @@ pub(super) async fn build_plan(
         }
     };
 
-    let mut starts = session
-        .with_progress("Reading offsets", list_offsets_at(OffsetSpec::Earliest))
-        .await;
+    let mut starts = list_offsets_at(OffsetSpec::Earliest).await;
     let mut ends = list_offsets_at(OffsetSpec::Latest).await;
     let mut offsets_at_time = BTreeMap::new();
-    // A time comes only from the flags, which give all partitions the same cutoff.
+    // A selection by time gives all partitions the same cutoff.
     if let Some(Cutoff::Time(moment)) = wanted.values().next() {
         offsets_at_time = list_offsets_at(OffsetSpec::Timestamp(*moment)).await;
     }
 
-    let mut rows = Vec::new();
+    let mut deletions = Vec::new();
     for (partition, before) in &wanted {
         let missing = || Err(ClientError::from(ErrorCode::UnknownServerError));
         let take_result =
@@ -88,19 +113,19 @@ pub(super) async fn build_plan(
         });
 
         match found {
-            Err(error) => {
-                failures.push(Failure::new(format!("{partition}: {error}")).caused_by(&error))
+            Err(error) => problems.push(Problem::UnreadableOffsets(partition.clone(), error)),
+            Ok((_, _, before)) if before < 0 => {
+                let failure = Failure::new(format!("{partition}: {before} is not an offset"));
+                problems.push(Problem::Invalid(failure));
             }
-            Ok((_, _, before)) if before < 0 => failures.push(Failure::new(format!(
-                "{partition}: {before} is not an offset"
-            ))),
             Ok((_, end, before)) if before > end => {
-                failures.push(
-                    Failure::new(format!("{partition} ends at {end}, before offset {before}"))
-                        .with_code(ErrorCode::OffsetOutOfRange),
-                );
+                let failure =
+                    Failure::new(format!("{partition} ends at {end}, before offset {before}"));
+                problems.push(Problem::Invalid(
+                    failure.with_code(ErrorCode::OffsetOutOfRange),
+                ));
             }
-            Ok((start, _, before)) => rows.push(PlannedDeletion {
+            Ok((start, _, before)) => deletions.push(PlannedDeletion {
                 partition: partition.clone(),
                 start,
                 before,
@@ -108,30 +133,21 @@ pub(super) async fn build_plan(
         }
     }
 
-    failures.extend(compacted_topic_errors(admin, &rows).await);
-    if failures.is_empty() {
-        return Ok(Ok(rows));
-    }
-
-    let mut exit = Exit::FAILURE;
-    for failure in failures {
-        exit = session.report(&failure.into());
-    }
-
-    if !rows.is_empty() {
-        session.warn("nothing was deleted");
-    }
-
-    Ok(Err(exit))
+    let compacted = compacted_topic_errors(admin, &deletions).await;
+    problems.extend(compacted.into_iter().map(Problem::Invalid));
+    Ok(Plan {
+        deletions,
+        problems,
+    })
 }
 
-/// Returns the partitions that the request names, and an error for each one that does not exist.
+/// Returns the selected partitions, and a problem for each one that does not exist.
 async fn partitions(
-    session: &mut Session,
     admin: &Admin,
-    request: &Request,
-) -> anyhow::Result<(BTreeMap<TopicPartition, Cutoff>, Vec<Failure>)> {
-    let all = candidates(session, admin).await?;
+    selection: &Selection,
+) -> Result<(BTreeMap<TopicPartition, Cutoff>, Vec<Problem>), ClientError> {
+    // Listing refreshes the metadata of all topics.
+    admin.list_topics().await?;
     let metadata = admin.cluster().metadata();
     let count = |topic: &str| {
         metadata
@@ -147,8 +163,8 @@ async fn partitions(
     let mut missing_topics = BTreeSet::new();
     let mut failures = Vec::new();
 
-    match request {
-        Request::File(offsets) => {
+    match selection {
+        Selection::Offsets(offsets) => {
             for (partition, offset) in offsets {
                 match count(&partition.topic) {
                     None => {
@@ -163,20 +179,8 @@ async fn partitions(
                 }
             }
         }
-        Request::Flags {
-            topics,
-            include,
-            before,
-        } => {
-            let mut topics = topics.clone();
-            if let Some((pattern, partitions)) = include {
-                // A pattern never selects the brokers' own topics.
-                for name in select::include(&all, pattern, true, false)?.names {
-                    topics.push((name, partitions.clone()));
-                }
-            }
-
-            for (topic, partitions) in &topics {
+        Selection::Topics(topics, before) => {
+            for (topic, partitions) in topics {
                 let Some(count) = count(topic) else {
                     missing_topics.insert(topic.clone());
                     continue;
@@ -194,11 +198,9 @@ async fn partitions(
         }
     }
 
-    for topic in &missing_topics {
-        failures.push(select::unlisted_topic_error(admin, topic, &all, false).await);
-    }
-
-    Ok((wanted, failures))
+    let mut problems = Vec::from_iter(failures.into_iter().map(Problem::Invalid));
+    problems.extend(missing_topics.into_iter().map(Problem::UnlistedTopic));
+    Ok((wanted, problems))
 }
 
 /// Returns an error for each compact-only topic, because brokers do not delete its records. Topics

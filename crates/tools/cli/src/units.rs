@@ -3,8 +3,8 @@
 //! The unit is inferred from the config name's suffix. Plain numbers and unparsable values are
 //! passed to the cluster unchanged.
 
-use ottla_cli::exit::Failure;
-use ottla_cli::time;
+use crate::exit::Failure;
+use crate::time;
 
 /// Name suffixes of duration configs, each with its unit in milliseconds.
 const DURATION_CONFIG_SUFFIXES: [(&str, i64); 4] = [
@@ -110,7 +110,7 @@ pub fn resolve(name: &str, value: &str) -> Result<String, Failure> {
 }
 
 /// Converts a size with a unit to bytes; other values are unchanged. `name` is used in errors.
-pub(crate) fn bytes(name: &str, value: &str) -> Result<String, Failure> {
+pub fn bytes(name: &str, value: &str) -> Result<String, Failure> {
     let digits = value.trim_end_matches(|c: char| c.is_ascii_alphabetic());
     let suffix = value[digits.len()..].to_ascii_lowercase();
     let Ok(count) = digits.trim().parse::<i64>() else {
@@ -142,7 +142,7 @@ pub(crate) fn bytes(name: &str, value: &str) -> Result<String, Failure> {
 
 /// Formats a topic config in milliseconds or bytes without rounding it, as in `1d 12h` or `512
 /// MiB`. Returns `None` if a unit would not improve readability.
-pub(crate) fn format_with_unit(name: &str, value: &str) -> Option<String> {
+pub fn format_with_unit(name: &str, value: &str) -> Option<String> {
     let mut rest: i64 = value.parse().ok()?;
     if rest == i64::MAX || Some(rest) == unlimited_value(name) {
         return Some(UNLIMITED.to_owned());

@@ -10,15 +10,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use ottla_cli::args::join_names;
 use ottla_client_core::admin::{
     Admin, ConfigResource, GroupType, ListGroupsFilter, TopicDescription,
 };
 use ottla_client_core::{TopicPartition, with_latency_allowance};
 use tokio::time::Instant;
 
-use crate::config_values::values;
-use crate::offset_ranges::offset_ranges;
+use super::offset_ranges::offset_ranges;
+use crate::configs::values::values;
 
 /// Limits the wait for a broker that has failed, which adding partitions does not need.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -78,7 +77,7 @@ pub async fn repartition_warnings(
                 "topic '{name}' is the input of {}, whose state depends on its partitions: with \
                  more of them, such a Streams application or SQL query stops until it is reset, \
                  which deletes the state",
-                join_names(groups, "and")
+                Vec::from_iter(groups).join(" and ")
             ));
         }
 
