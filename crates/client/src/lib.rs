@@ -73,6 +73,7 @@ pub use config::logging::{
     IGNORED_KEYS_WARNING, UNKNOWN_KEYS_WARNING, disable_config_logging, log_config_warnings,
 };
 pub use conn::login::prefetch_credentials;
+pub use consumer::aborted::{AbortedFilter, control_type};
 pub use consumer::observer::observe_fetches;
 pub use consumer::offsets::fetch_committed;
 pub use consumer::partition_reader::{Batches, PartitionPoll, PartitionReader};

@@ -7,19 +7,19 @@
 //! Invariant: records are returned in offset order, starting at the fetch offset. A batch is
 //! decompressed only after the previous batch is consumed.
 //!
-//! Source: `CompletedFetch` (aborted transactions, control batches, trimming).
+//! Source: `CompletedFetch` (control batches, trimming).
 
-use std::collections::{HashSet, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::batch::{
-    BatchError, BatchView, ControlRecordType, DecompressionLimits, OldMessage, OldMessages, Record,
-    TimestampType,
+    BatchError, BatchView, DecompressionLimits, OldMessage, OldMessages, Record, TimestampType,
 };
 use ottla_wire::protocol::messages::fetch_response::AbortedTransaction;
 
+use super::aborted::AbortedFilter;
 use super::{ConsumerRecord, LentRecord};
 use crate::admin::IsolationLevel;
 
@@ -53,10 +53,7 @@ pub(crate) struct CompletedFetch {
     timestamp_type: TimestampType,
     /// The next offset after all records of the batch have been read.
     batch_end: i64,
-    /// The aborted transactions, sorted by first offset.
-    aborted: VecDeque<AbortedTransaction>,
-    /// The producers that are inside an aborted transaction at the current position.
-    aborting: HashSet<i64>,
+    aborted: AbortedFilter,
 }
 
 impl CompletedFetch {
@@ -65,10 +62,9 @@ impl CompletedFetch {
         serial: u64,
         fetch_offset: i64,
         bytes: Bytes,
-        mut aborted: Vec<AbortedTransaction>,
+        aborted: Vec<AbortedTransaction>,
         reading: ReadOptions,
     ) -> CompletedFetch {
-        aborted.sort_by_key(|transaction| transaction.first_offset);
         CompletedFetch {
             topic: Arc::from(partition.topic.as_str()),
             partition,
@@ -85,8 +81,7 @@ impl CompletedFetch {
             unpacked: Vec::new(),
             timestamp_type: TimestampType::CreateTime,
             batch_end: fetch_offset,
-            aborted: aborted.into(),
-            aborting: HashSet::new(),
+            aborted: AbortedFilter::new(aborted),
         }
     }
 
@@ -366,31 +361,9 @@ impl CompletedFetch {
             (header.partition_leader_epoch >= 0).then_some(header.partition_leader_epoch);
         self.timestamp_type = header.timestamp_type();
 
-        // A producer's batches are skipped from the first offset of its aborted transaction until
-        // the abort marker.
-        if self.reading.isolation_level == IsolationLevel::ReadCommitted && header.has_producer_id()
-        {
-            while let Some(transaction) = self.aborted.front()
-                && transaction.first_offset <= header.last_offset()
-            {
-                self.aborting.insert(transaction.producer_id);
-                self.aborted.pop_front();
-            }
-
-            if header.is_control() {
-                let marker = batch.records_shared(rest).next().transpose()?;
-                let kind = marker.and_then(|record| {
-                    ControlRecordType::parse(record.key.as_deref().unwrap_or_default())
-                });
-                if kind == Some(ControlRecordType::Abort) {
-                    self.aborting.remove(&header.producer_id);
-                }
-            } else if header.is_transactional() && self.aborting.contains(&header.producer_id) {
-                return Ok(Some(None));
-            }
-        }
-
-        Ok(Some((!header.is_control()).then_some(batch)))
+        let is_aborted = self.reading.isolation_level == IsolationLevel::ReadCommitted
+            && self.aborted.is_aborted(&batch)?;
+        Ok(Some((!is_aborted && !header.is_control()).then_some(batch)))
     }
 }
 

@@ -18,6 +18,7 @@
 //! Source: `ClassicKafkaConsumer`, `AsyncKafkaConsumer`; KIP-227, KIP-320, KIP-345, KIP-429,
 //! KIP-848.
 
+pub(crate) mod aborted;
 pub mod assignors;
 mod commits;
 mod driver;

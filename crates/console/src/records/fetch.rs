@@ -4,7 +4,7 @@
 //! `read_committed` fetches, which stop at the last stable offset. This module therefore uses
 //! `read_committed` below that offset, and `read_uncommitted` from there on.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -13,7 +13,8 @@ use futures_util::future::join_all;
 use ottla_client_core::admin::{IsolationLevel, OffsetSpec};
 use ottla_client_core::metadata::TopicMetadata;
 use ottla_client_core::{
-    Admin, ApiError, ClientError, Cluster, ConsumerRecord, ErrorCode, TopicPartition,
+    AbortedFilter, Admin, ApiError, ClientError, Cluster, ConsumerRecord, ErrorCode,
+    TopicPartition, control_type,
 };
 use ottla_wire::protocol::batch::{
     BatchError, BatchView, ControlRecordType, DecompressionLimits, OldMessage, Record,
@@ -332,75 +333,49 @@ impl FetchedPartition {
     }
 }
 
-/// Marks batches from the broker's list of aborted transactions. Source: `CompletedFetch`.
+/// Marks the batches below the last stable offset from the broker's list.
 fn apply_aborted_list(batches: &mut [Batch<'_>], aborted: &[AbortedTransaction]) {
-    let mut aborted: Vec<(i64, i64)> = aborted
-        .iter()
-        .map(|transaction| (transaction.first_offset, transaction.producer_id))
-        .collect();
-    aborted.sort_unstable();
-
-    let mut aborted = aborted.into_iter().peekable();
-    let mut aborting = HashSet::new();
+    let mut filter = AbortedFilter::new(aborted.to_vec());
     for batch in batches {
-        let Some((producer, marker)) = batch.transaction() else {
-            continue;
-        };
-        while let Some((_, producer)) =
-            aborted.next_if(|(first_offset, _)| *first_offset < batch.next_offset)
-        {
-            aborting.insert(producer);
+        if let Some(view) = batch.transactional() {
+            // `Batch::records` reports a marker that cannot be read.
+            batch.txn_outcome = match filter.is_aborted(view) {
+                Ok(true) => TxnOutcome::Aborted,
+                Ok(false) | Err(_) => TxnOutcome::Committed,
+            };
         }
-
-        if marker == Some(TxnOutcome::Aborted) {
-            aborting.remove(&producer);
-        }
-
-        batch.txn_outcome = if aborting.contains(&producer) {
-            TxnOutcome::Aborted
-        } else {
-            TxnOutcome::Committed
-        };
     }
 }
 
+/// Marks the batches beyond the last stable offset from the markers that follow them.
 fn apply_txn_markers(batches: &mut [Batch<'_>]) {
     let mut next_markers = HashMap::new();
     for batch in batches.iter_mut().rev() {
-        let Some((producer, marker)) = batch.transaction() else {
+        let Some(view) = batch.transactional() else {
             continue;
         };
-        next_markers.extend(marker.map(|txn_outcome| (producer, txn_outcome)));
-        batch.txn_outcome = next_markers
-            .get(&producer)
-            .copied()
-            .unwrap_or(TxnOutcome::Open);
+
+        let outcome = next_markers
+            .entry(view.header().producer_id)
+            .or_insert(TxnOutcome::Open);
+        match control_type(view) {
+            Ok(Some(ControlRecordType::Abort)) => *outcome = TxnOutcome::Aborted,
+            Ok(Some(ControlRecordType::Commit)) => *outcome = TxnOutcome::Committed,
+            _ => {}
+        }
+        batch.txn_outcome = *outcome;
     }
 }
 
 type RecordIter<'a> = Box<dyn Iterator<Item = std::result::Result<Record, BatchError>> + 'a>;
 
 impl Batch<'_> {
-    /// Returns a transactional batch's producer id, and the outcome if it is a control batch.
-    fn transaction(&self) -> Option<(i64, Option<TxnOutcome>)> {
-        let BatchContent::Batch(view) = &self.content else {
-            return None;
-        };
-        let marker = view
-            .header()
-            .is_control()
-            .then(|| view.records_within(DECOMPRESSION_LIMITS).next()?.ok()?.key)
-            .flatten();
-        let txn_outcome = marker.map(|key| {
-            if ControlRecordType::parse(&key) == Some(ControlRecordType::Abort) {
-                TxnOutcome::Aborted
-            } else {
-                TxnOutcome::Committed
-            }
-        });
-        view.header()
-            .is_transactional()
-            .then_some((view.header().producer_id, txn_outcome))
+    /// Returns the batch if it has records of a transaction, or its marker.
+    fn transactional(&self) -> Option<&BatchView<'_>> {
+        match &self.content {
+            BatchContent::Batch(view) if view.header().is_transactional() => Some(view),
+            _ => None,
+        }
     }
 
     /// Returns the records, or none for a control batch. The caller must stop after an error.
@@ -445,7 +420,12 @@ impl Batch<'_> {
     /// Verifies the checksum and returns an iterator over the records. A control batch has none.
     fn open(&self) -> std::result::Result<RecordIter<'_>, BatchError> {
         Ok(match &self.content {
-            BatchContent::Batch(view) if view.header().is_control() => Box::new(std::iter::empty()),
+            BatchContent::Batch(view) if view.header().is_control() => {
+                // After a damaged marker, the outcomes of its producer's batches may be wrong.
+                view.verify_crc()?;
+                control_type(view)?;
+                Box::new(std::iter::empty())
+            }
             BatchContent::Batch(view) => {
                 view.verify_crc()?;
                 let is_uncompressed = view.header().compression()? == Compression::None;

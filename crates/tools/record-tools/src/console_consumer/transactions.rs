@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use ottla_client_core::admin::IsolationLevel;
-use ottla_client_core::{Cluster, PeekRequest, peek};
+use ottla_client_core::{Cluster, PeekRequest, control_type, peek};
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::batch::{BatchView, ControlRecordType};
 use ottla_wire::protocol::messages::fetch_response::PartitionData;
@@ -72,9 +72,7 @@ impl FetchedBatches {
             state.next_offset = header.next_offset();
 
             if header.is_control() {
-                let key = batch.records().next().and_then(|marker| marker.ok()?.key);
-                let is_abort = key.and_then(|key| ControlRecordType::parse(&key))
-                    == Some(ControlRecordType::Abort);
+                let is_abort = control_type(&batch) == Ok(Some(ControlRecordType::Abort));
                 state.end_transaction(header.producer_id, header.base_offset, is_abort);
             } else if header.is_transactional() {
                 self.has_transactions.store(true, Ordering::Relaxed);

@@ -1,15 +1,14 @@
 //! Extracts the committed records in an offset range from a fetch response.
-//!
-//! Source: the aborted transaction filtering in `CompletedFetch`.
 
-use std::collections::BTreeSet;
 use std::ops::Range;
 
 use bytes::Bytes;
+use ottla_client_core::AbortedFilter;
 use ottla_wire::protocol::batch::{
-    BatchBuilder, BatchError, BatchView, ControlRecordType, DecompressionLimits, OldMessage,
+    BatchBuilder, BatchError, BatchView, DecompressionLimits, OldMessage,
 };
 use ottla_wire::protocol::compression::Compression;
+use ottla_wire::protocol::messages::fetch_response::AbortedTransaction;
 
 /// A consecutive range of batches from one partition.
 #[derive(Debug)]
@@ -34,18 +33,14 @@ impl PartitionChunk {
     }
 }
 
-/// Returns the committed batches from `wanted.start`. `aborted` has the first offset and the
-/// producer id of each aborted transaction. The last batch in `bytes` may be incomplete.
+/// Returns the committed batches from `wanted.start`. The last batch in `bytes` may be incomplete.
 pub(super) fn select_committed(
     partition: i32,
     bytes: &Bytes,
-    mut aborted: Vec<(i64, i64)>,
+    aborted: Vec<AbortedTransaction>,
     wanted: Range<i64>,
 ) -> Result<PartitionChunk, BatchError> {
-    aborted.sort_unstable();
-    let mut aborted = aborted.into_iter().peekable();
-    // The producers whose aborted transaction has begun, until their abort marker.
-    let mut aborting = BTreeSet::new();
+    let mut filter = AbortedFilter::new(aborted);
     let mut piece = PartitionChunk::empty(partition, wanted.start);
     let mut at = 0;
 
@@ -69,22 +64,8 @@ pub(super) fn select_committed(
         let whole = bytes.slice(at..at + batch.bytes().len());
         at += whole.len();
 
-        while let Some((_, producer)) = aborted.next_if(|(first, _)| *first <= header.last_offset())
-        {
-            aborting.insert(producer);
-        }
-
-        let is_aborted = header.is_transactional() && aborting.contains(&header.producer_id);
-        if header.is_control() {
-            let marker = batch
-                .records()
-                .next()
-                .transpose()?
-                .and_then(|record| ControlRecordType::parse(&record.key?));
-            if marker == Some(ControlRecordType::Abort) {
-                aborting.remove(&header.producer_id);
-            }
-        } else if !is_aborted && header.record_count > 0 && header.next_offset() > piece.next {
+        let is_committed = !filter.is_aborted(&batch)? && !header.is_control();
+        if is_committed && header.record_count > 0 && header.next_offset() > piece.next {
             let is_within = header.base_offset >= piece.next && header.next_offset() <= wanted.end;
             piece.batches.extend(if is_within {
                 Some(whole)

@@ -178,13 +178,7 @@ impl Source {
                 piece.lost.push(lost);
                 piece
             } else {
-                let aborted = data
-                    .aborted_transactions
-                    .iter()
-                    .flatten()
-                    .map(|transaction| (transaction.first_offset, transaction.producer_id))
-                    .collect();
-
+                let aborted = data.aborted_transactions.clone().unwrap_or_default();
                 select_committed(partition, &topic.bytes_of(&data)?, aborted, unread.clone())
                     .with_context(|| {
                         format!(

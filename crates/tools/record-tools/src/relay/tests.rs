@@ -6,6 +6,7 @@ use ottla_wire::common::random::Random;
 use ottla_wire::common::validation_configs;
 use ottla_wire::protocol::batch::{BatchBuilder, BatchView, ControlRecord, Record};
 use ottla_wire::protocol::compression::Compression;
+use ottla_wire::protocol::messages::fetch_response::AbortedTransaction;
 
 use super::archive::{ArchiveError, ArchiveScan, MAGIC};
 use super::journal::JournalStep;
@@ -16,7 +17,7 @@ use super::*;
 const SAMPLE: &[u8] = include_bytes!("../../../../../tests/released/copy/version-1.ottla");
 
 /// A random log, its aborted transactions and its committed records.
-fn log(random: &mut Random) -> (Vec<Bytes>, Vec<(i64, i64)>, Vec<Record>) {
+fn log(random: &mut Random) -> (Vec<Bytes>, Vec<AbortedTransaction>, Vec<Record>) {
     let mut batches = Vec::new();
     let mut aborted = Vec::new();
     let mut committed = Vec::new();
@@ -52,7 +53,11 @@ fn log(random: &mut Random) -> (Vec<Bytes>, Vec<(i64, i64)>, Vec<Record>) {
 
         let batch = builder.finish().unwrap();
         match kind {
-            2 => aborted.push((first, 5)),
+            2 => aborted.push(AbortedTransaction {
+                producer_id: 5,
+                first_offset: first,
+                ..Default::default()
+            }),
             _ => committed.extend(
                 BatchView::parse(&batch)
                     .unwrap()

@@ -5,9 +5,10 @@
 //! records have offsets. The batch headers tell these cases apart. Offsets beyond the fetched ones
 //! count as records, as in Kafka's lag.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Range;
 
+use ottla_client_core::AbortedFilter;
 use ottla_client_core::admin::{Admin, IsolationLevel};
 use ottla_client_core::lag::{Fetcher, NextRecord};
 use ottla_wire::common::topic_partition::TopicPartition;
@@ -145,15 +146,13 @@ pub(crate) async fn count_offsets(admin: &Admin, group: &mut GroupStatus, is_tho
 
 impl Scan<'_> {
     /// Counts the offsets in batches that were fetched from the start of `offsets`.
-    fn add(&mut self, batches: &[u8], mut aborted: Vec<AbortedTransaction>) {
+    fn add(&mut self, batches: &[u8], aborted: Vec<AbortedTransaction>) {
         let Scan {
             offsets,
             gap,
             counts,
         } = self;
-        aborted.sort_by_key(|transaction| transaction.first_offset);
-        let mut aborted = aborted.iter().peekable();
-        let mut aborting_producers = BTreeSet::new();
+        let mut filter = AbortedFilter::new(aborted);
 
         for batch in Batches::new(batches).flatten() {
             let header = batch.header();
@@ -161,14 +160,10 @@ impl Scan<'_> {
                 break;
             }
 
-            while let Some(transaction) =
-                aborted.next_if(|transaction| transaction.first_offset <= header.last_offset())
-            {
-                aborting_producers.insert(transaction.producer_id);
-            }
-            if header.is_control() {
-                aborting_producers.remove(&header.producer_id);
-            }
+            // The offsets after a marker that cannot be read count as records.
+            let Ok(is_aborted) = filter.is_aborted(&batch) else {
+                break;
+            };
             counts.has_transactions |= header.is_transactional();
 
             let missing_before = (header.base_offset - offsets.start).max(0);
@@ -181,7 +176,7 @@ impl Scan<'_> {
             }
             if header.last_offset() >= gap.end {
                 counts.missing += missing_within;
-                if header.is_control() || aborting_producers.contains(&header.producer_id) {
+                if header.is_control() || is_aborted {
                     counts.non_records += i64::from(header.record_count);
                 }
             }
