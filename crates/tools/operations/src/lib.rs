@@ -10,4 +10,5 @@ pub mod acls;
 pub mod configs;
 pub mod counts;
 pub mod groups;
+pub mod scan;
 pub mod topics;

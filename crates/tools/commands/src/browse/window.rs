@@ -5,12 +5,13 @@
 
 use std::collections::VecDeque;
 
+use ottla_operations::scan::Direction;
 use ottla_wire::common::uuid::Uuid;
 
 use super::job::{Context, Job};
 use super::keys::ScrollStep;
 use super::list::Selection;
-use super::reading::pages::{self, Direction, Extent, NewRows, Origin, Progress};
+use super::reading::pages::{self, Extent, NewRows, Origin, Progress};
 use super::reading::row::Row;
 use super::reading::source::{Offsets, Scope};
 

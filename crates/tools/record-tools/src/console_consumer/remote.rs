@@ -14,6 +14,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::session::Session;
 use ottla_client_core::consumer::ConsumerRecord;
+use ottla_operations::scan::Newest;
 use ottla_tiered_storage::backup::Store;
 use ottla_tiered_storage::{History, RemoteError, RemoteStorage};
 
@@ -86,7 +87,11 @@ async fn read(
 
     // The number of gaps in the output, and with `--tail` the records to print at the end.
     let mut holes = 0;
-    let mut newest = Vec::new();
+    let tail = match request.start {
+        StartPosition::Tail(count) => Some(count as usize),
+        _ => None,
+    };
+    let mut newest = Newest::new(tail.unwrap_or(0));
     for history in tiered {
         if printer.has_reached_limit() {
             break;
@@ -94,13 +99,12 @@ async fn read(
 
         let partition = Partition::new(request, &storage, &history).await?;
         let wanted = partition.wanted(&history).await?;
-        let covered = if let StartPosition::Tail(count) = request.start {
-            let count = count as usize;
+        let covered = if let Some(count) = tail {
             let mut last = VecDeque::new();
             let start = partition
                 .extend_tail(printer, wanted.clone(), count, &mut last)
                 .await?;
-            merge_tail(last, count, &mut newest);
+            last.into_iter().for_each(|record| newest.add(record, true));
             start..wanted.end
         } else {
             partition.print(session, printer, writer, wanted).await?
@@ -117,9 +121,7 @@ async fn read(
 
         let store = Store::new(storage.clone());
         let last = compacted::read(session, request, &store, backup, printer, writer).await?;
-        if let StartPosition::Tail(count) = request.start {
-            merge_tail(last, count as usize, &mut newest);
-        }
+        last.into_iter().for_each(|record| newest.add(record, true));
         holes += usize::from(backup.has_missing_objects);
     }
 
@@ -129,8 +131,7 @@ async fn read(
 
     // Report and reset the counters now, since printing filters the tail again.
     printer.search.conclude(session);
-    let newest: Vec<ConsumerRecord> = newest.into_iter().map(|(_, record)| record).collect();
-    let printed = printer.print_all(session, &newest).await;
+    let printed = printer.print_all(session, &newest.into_records()).await;
     printer.search.restart();
 
     if holes > 0 {
@@ -140,21 +141,6 @@ async fn read(
         return Err(failure.into());
     }
     printed
-}
-
-/// A record with its `--tail` sort key: the maximum timestamp so far in its partition.
-type TimestampedRecord = (i64, ConsumerRecord);
-
-/// Merges a partition's last records into the `count` newest of all partitions.
-fn merge_tail(last: VecDeque<ConsumerRecord>, count: usize, newest: &mut Vec<TimestampedRecord>) {
-    let mut time = i64::MIN;
-    for record in last {
-        time = time.max(record.timestamp);
-        newest.push((time, record));
-    }
-
-    newest.sort_by_key(|(time, record)| (*time, record.partition, record.offset));
-    newest.drain(..newest.len().saturating_sub(count));
 }
 
 struct Partition<'a> {

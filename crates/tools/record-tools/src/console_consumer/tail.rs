@@ -4,11 +4,11 @@
 //! gaps where transactions ended and where a topic was compacted. If a partition returns too few
 //! records for this reason, reading starts again from an earlier offset.
 
-use std::cmp::Reverse;
-use std::collections::{BTreeMap, BinaryHeap};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ottla_client_core::consumer::{Consumer, ConsumerRecord};
+use ottla_operations::scan::Newest;
 use ottla_wire::common::topic_partition::TopicPartition;
 
 use super::decoding::RecordDecoder;
@@ -78,8 +78,7 @@ pub(super) async fn last_records(
         });
         let mut pass = ScanPass {
             ranges: ranges.collect(),
-            newest: BinaryHeap::new(),
-            count,
+            newest: Newest::new(count),
         };
         filter.search.restart();
         pass.read(consumer, &mut filter).await?;
@@ -92,12 +91,7 @@ pub(super) async fn last_records(
             range.records < count && range.start > beginning
         };
         if !pass.ranges.iter().any(may_have_more) {
-            let newest = pass.newest.into_sorted_vec();
-            return Ok(newest
-                .into_iter()
-                .rev()
-                .map(|Reverse(candidate)| candidate.record)
-                .collect());
+            return Ok(pass.newest.into_records());
         }
 
         window = window.saturating_mul(GROWTH_FACTOR);
@@ -143,8 +137,6 @@ struct ScanRange {
     start: i64,
     end: i64,
     records: usize,
-    /// The maximum timestamp so far, used as the sort key to preserve partition order.
-    time: i64,
     is_read: bool,
 }
 
@@ -154,47 +146,15 @@ impl ScanRange {
             start,
             end,
             records: 0,
-            time: i64::MIN,
             is_read: start >= end,
         }
-    }
-}
-
-/// A candidate record for the `--tail` output.
-struct TailRecord {
-    /// The sort key: (timestamp, partition, offset).
-    sort_key: (i64, i32, i64),
-    record: ConsumerRecord,
-}
-
-impl PartialEq for TailRecord {
-    fn eq(&self, other: &TailRecord) -> bool {
-        self.cmp(other).is_eq()
-    }
-}
-
-impl Eq for TailRecord {}
-
-impl PartialOrd for TailRecord {
-    fn partial_cmp(&self, other: &TailRecord) -> Option<std::cmp::Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl Ord for TailRecord {
-    fn cmp(&self, other: &TailRecord) -> std::cmp::Ordering {
-        self.sort_key
-            .cmp(&other.sort_key)
-            .then_with(|| self.record.topic.cmp(&other.record.topic))
     }
 }
 
 /// Reads each range once and keeps the newest records.
 struct ScanPass {
     ranges: BTreeMap<TopicPartition, ScanRange>,
-    /// A min-heap of the newest records, so that the oldest is evicted first.
-    newest: BinaryHeap<Reverse<TailRecord>>,
-    count: usize,
+    newest: Newest,
 }
 
 impl ScanPass {
@@ -245,20 +205,8 @@ impl ScanPass {
             return;
         };
 
-        // Sorting by the running maximum keeps a partition's records in offset order.
-        range.time = range.time.max(record.timestamp);
-        if !is_wanted {
-            return;
-        }
-
-        range.records += 1;
-        self.newest.push(Reverse(TailRecord {
-            sort_key: (range.time, record.partition, record.offset),
-            record,
-        }));
-        if self.newest.len() > self.count {
-            self.newest.pop();
-        }
+        range.records += usize::from(is_wanted);
+        self.newest.add(record, is_wanted);
     }
 }
 
@@ -287,8 +235,7 @@ mod tests {
             [0, 1].map(|partition| (TopicPartition::new("t", partition), ScanRange::new(0, 10)));
         let mut pass = ScanPass {
             ranges: BTreeMap::from(ranges),
-            newest: BinaryHeap::new(),
-            count: 4,
+            newest: Newest::new(4),
         };
 
         // Partition 0's third record has an old timestamp, but must still sort in offset order.
@@ -307,10 +254,9 @@ mod tests {
 
         let kept = pass
             .newest
-            .into_sorted_vec()
+            .into_records()
             .into_iter()
-            .rev()
-            .map(|Reverse(held)| (held.record.partition, held.record.offset));
+            .map(|record| (record.partition, record.offset));
         assert_eq!(kept.collect::<Vec<_>>(), [(1, 1), (0, 1), (0, 2), (1, 2)]);
     }
 }

@@ -6,13 +6,13 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::row::Row;
-pub(in crate::browse) use super::scan::Direction;
 use ottla_admin_tools::rate_meter::Meter;
 use ottla_client_core::admin::OffsetSpec;
 use ottla_client_core::{ErrorCode, PeekRequest, TopicPartition};
+use ottla_operations::scan::Direction;
 use ottla_wire::common::uuid::Uuid;
 
-use super::scan::{MAX_PAGE_ROWS, Scan};
+use super::scan::{MAX_PAGE_ROWS, PageReader};
 use super::source::{Offsets, Ranges, Scope, Source};
 use crate::browse::job::{Context, Reporter};
 
@@ -73,7 +73,7 @@ pub(in crate::browse) async fn page(
     reporter: Reporter<Progress>,
 ) {
     let mut source = Source::new(context, scope);
-    let (mut scan, extent) = loop {
+    let (mut reader, extent) = loop {
         match start_scan(&source, &origin, direction).await {
             Ok(begun) => break begun,
             Err(problem) => reporter.report_and_wait(problem).await,
@@ -84,16 +84,16 @@ pub(in crate::browse) async fn page(
     let mut reported = None::<Instant>;
 
     loop {
-        let is_last = is_full(&scan, &source, taken);
+        let is_last = is_full(&reader, &source, taken);
         if is_last || reported.is_none_or(|at| at.elapsed() >= UPDATE_INTERVAL) {
             let rows = std::mem::take(&mut rows);
             let incomplete_reason = source.incomplete_reason();
             let remarks = source.lens.remarks();
             reporter.report(Progress {
                 rows,
-                boundary_offsets: scan.boundary_offsets(),
+                boundary_offsets: reader.scan.boundaries(),
                 extent,
-                left: scan.left(),
+                left: reader.scan.left(),
                 is_last,
                 incomplete_reason,
                 remarks,
@@ -105,11 +105,14 @@ pub(in crate::browse) async fn page(
             return;
         }
 
-        while let Err(problem) = scan.read(&mut source).await {
+        while let Err(problem) = reader.read(&mut source).await {
             reporter.report_and_wait(problem).await;
             // Refresh the offset bounds, because retention may have deleted the requested offsets.
             if let Ok(bounds) = source.bounds().await {
-                scan.confine(&bounds);
+                for partition in reader.scan.boundaries().into_keys() {
+                    let existing = bounds.get(&partition).cloned().unwrap_or(0..0);
+                    reader.scan.confine(partition, existing);
+                }
             }
         }
 
@@ -118,17 +121,17 @@ pub(in crate::browse) async fn page(
         }
 
         let before = rows.len();
-        rows.extend(std::iter::from_fn(|| scan.take()).take(MAX_PAGE_ROWS - taken));
+        rows.extend(reader.take(MAX_PAGE_ROWS - taken));
         taken += rows.len() - before;
     }
 }
 
-fn is_full(scan: &Scan, source: &Source, rows: usize) -> bool {
-    scan.left() == 0
+fn is_full(reader: &PageReader, source: &Source, rows: usize) -> bool {
+    reader.scan.left() == 0
         || rows >= MAX_PAGE_ROWS
         || (rows >= ROWS_PER_SCREEN
             && source.scope.search.is_none()
-            && scan.bytes_read > LARGE_PAGE_BYTES)
+            && reader.bytes_read > LARGE_PAGE_BYTES)
 }
 
 /// Resolves `origin` to an offset in each partition, and starts a scan from there in `direction`.
@@ -136,7 +139,7 @@ async fn start_scan(
     source: &Source,
     origin: &Origin,
     direction: Direction,
-) -> Result<(Scan, Extent), String> {
+) -> Result<(PageReader, Extent), String> {
     source.forget_partitions();
     let bounds = source.bounds().await?;
     let topic_id = source.topic_id().await?;
@@ -174,7 +177,7 @@ async fn start_scan(
     });
 
     Ok((
-        Scan::new(direction, ranges.collect::<BTreeMap<_, _>>()),
+        PageReader::new(source, direction, ranges.collect()),
         extent(topic_id, &bounds),
     ))
 }
@@ -285,16 +288,14 @@ async fn poll_new(
         range.start = range.start.max(seen.get(partition).copied().unwrap_or(0));
     }
 
-    let mut scan = Scan::new(Direction::Older, ranges);
-    while !is_full(&scan, source, fresh.rows.len()) {
-        scan.read(source).await?;
+    let mut reader = PageReader::new(source, Direction::Older, ranges);
+    while !is_full(&reader, source, fresh.rows.len()) {
+        reader.read(source).await?;
         let room = MAX_PAGE_ROWS - fresh.rows.len();
-        fresh
-            .rows
-            .extend(std::iter::from_fn(|| scan.take()).take(room));
+        fresh.rows.extend(reader.take(room));
     }
 
-    fresh.gap = (has_shrunk || scan.left() > 0).then(|| scan.boundary_offsets());
+    fresh.gap = (has_shrunk || reader.scan.left() > 0).then(|| reader.scan.boundaries());
     fresh.incomplete_reason = source.incomplete_reason();
     Ok(fresh)
 }

@@ -1,0 +1,50 @@
+//! Keeps the newest records of several partitions that are read forward.
+//!
+//! A record counts as at least as new as those before it in its partition. That keeps each
+//! partition in offset order, and one old timestamp at its end does not hide the other records.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+use ottla_client_core::ConsumerRecord;
+
+/// The newest records so far. It holds no more than their number, however many partitions it sees.
+pub struct Newest {
+    count: usize,
+    /// The largest timestamp so far in each topic and partition.
+    times: HashMap<(Arc<str>, i32), i64>,
+    /// The records by that timestamp, and then by partition, offset and topic.
+    records: BTreeMap<(i64, i32, i64, Arc<str>), ConsumerRecord>,
+}
+
+impl Newest {
+    pub fn new(count: usize) -> Newest {
+        Newest {
+            count,
+            times: HashMap::new(),
+            records: BTreeMap::new(),
+        }
+    }
+
+    /// Notes the next record of its partition, and keeps it if it `is_wanted` and new enough.
+    pub fn add(&mut self, record: ConsumerRecord, is_wanted: bool) {
+        let partition = (Arc::clone(&record.topic), record.partition);
+        let time = self.times.entry(partition).or_insert(i64::MIN);
+        *time = record.timestamp.max(*time);
+        if !is_wanted {
+            return;
+        }
+
+        let topic = Arc::clone(&record.topic);
+        self.records
+            .insert((*time, record.partition, record.offset, topic), record);
+        if self.records.len() > self.count {
+            self.records.pop_first();
+        }
+    }
+
+    /// Returns the records, with the newest last.
+    pub fn into_records(self) -> Vec<ConsumerRecord> {
+        self.records.into_values().collect()
+    }
+}
