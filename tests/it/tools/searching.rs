@@ -257,6 +257,8 @@ async fn a_key_is_looked_for_in_its_partition() {
         "17 --key-deserializer long",
         "0x0000000000000011 --key-deserializer hex",
         "long --key-deserializer string",
+        // A key that looks like the name of a deserializer is still a key.
+        "long",
     ] {
         assert_eq!(
             stdout_and_stderr(search(&format!("--key {flags}"))).await,
@@ -312,13 +314,6 @@ async fn a_key_is_looked_for_in_its_partition() {
     )
     .await;
 
-    // For backward compatibility, `--key` still works as an abbreviation of `--key-deserializer`.
-    assert!(run_ok(search("--key long --skip-message-on-error --format %k;")).await == "17;");
-    assert_fails(
-        search("--key com.example.KeyDeserializer"),
-        "unknown deserializer",
-    )
-    .await;
     assert_eq!(
         run_ok(search("--key eu --partitioner murmur2").variable("KAFKA_CLI_COMPAT", "4.3")).await,
         "home\n"

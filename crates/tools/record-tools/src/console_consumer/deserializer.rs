@@ -101,7 +101,7 @@ impl Deserializer {
         }
     }
 
-    pub(crate) fn is_kafkas(self) -> bool {
+    fn is_kafkas(self) -> bool {
         self.name().ends_with("Deserializer")
     }
 

@@ -2,7 +2,7 @@
 //!
 //! Invariant: regexes match the deserialized text, so a numeric key is matched by its digits.
 
-use ottla_cli::args::{Options, value};
+use ottla_cli::args::value;
 use ottla_cli::exit::Usage;
 use ottla_wire::common::pattern::Pattern;
 
@@ -40,18 +40,15 @@ pub(crate) fn args() -> [clap::Arg; 3] {
     ]
 }
 
-pub(crate) fn first_filter_flag(options: &Options) -> Option<&'static str> {
-    [
-        "filter-key",
-        "filter-value",
-        "filter-header",
-        "where",
-        "select",
-        "raw-output",
-    ]
-    .into_iter()
-    .find(|flag| options.has(flag))
-}
+/// The flags of both console consumers that can leave records out.
+pub(crate) const FLAGS: [&str; 6] = [
+    "filter-key",
+    "filter-value",
+    "filter-header",
+    "where",
+    "select",
+    "raw-output",
+];
 
 /// A regular expression that must, or must not, match somewhere in a string.
 #[derive(Clone, Debug)]
@@ -150,26 +147,27 @@ pub(crate) struct Filter {
 }
 
 impl Filter {
-    /// Parses the filter flags. `deserializers` are those for keys, values and headers.
-    pub(crate) fn read(
-        options: &Options,
+    /// Parses the conditions on keys, values and headers, whose `deserializers` are in that order.
+    pub(crate) fn new(
+        keys: &[&str],
+        values: &[&str],
+        headers: &[&str],
         deserializers: [Option<Deserializer>; 3],
     ) -> Result<Filter, Usage> {
-        let conditions = |option: &str| {
-            options
-                .values(option)
-                .into_iter()
+        let conditions = |option: &str, texts: &[&str]| {
+            texts
+                .iter()
                 .map(|text| Condition::parse(option, text))
                 .collect::<Result<_, _>>()
         };
 
         let [key_deserializer, value_deserializer, headers_deserializer] = deserializers;
         Ok(Filter {
-            keys: conditions("filter-key")?,
-            values: conditions("filter-value")?,
-            headers: options
-                .values("filter-header")
-                .into_iter()
+            keys: conditions("filter-key", keys)?,
+            values: conditions("filter-value", values)?,
+            headers: headers
+                .iter()
+                .copied()
                 .map(HeaderCondition::parse)
                 .collect::<Result<_, _>>()?,
             key_deserializer,
@@ -255,8 +253,12 @@ mod tests {
         deserializers: [Option<Deserializer>; 3],
         key: Option<&[u8]>,
     ) -> bool {
-        let words: Vec<String> = flags.iter().map(ToString::to_string).collect();
-        let options = Options::parse(super::super::options::command(), &words, false).unwrap();
+        let texts = |flag: &str| -> Vec<&str> {
+            let pairs = flags.chunks(2).filter(|pair| pair[0] == flag);
+            pairs.map(|pair| pair[1]).collect()
+        };
+        let [keys, values, headers] =
+            ["--filter-key", "--filter-value", "--filter-header"].map(texts);
 
         let header = |key: &'static str, value: Option<&'static str>| RecordHeader {
             key: key.into(),
@@ -280,7 +282,7 @@ mod tests {
             ],
         };
 
-        Filter::read(&options, deserializers)
+        Filter::new(&keys, &values, &headers, deserializers)
             .unwrap()
             .passes(&record)
             .unwrap()

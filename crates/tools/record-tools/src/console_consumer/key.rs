@@ -1,28 +1,12 @@
 //! `--key` finds the records of one key.
 
-use ottla_cli::args::Options;
 use ottla_cli::exit::Usage;
 use ottla_wire::common::escape::shell_word;
 use serde_json::Value;
 
 use super::deserializer::Deserializer;
-use super::mode::Mode;
 use crate::readable;
 use crate::to_print::{DataFormat, PrintableRecord};
-
-/// Returns the value of `--key` if it names a deserializer, since scripts may use `--key` as an
-/// abbreviation of `--key-deserializer`. Does not apply to Kafka's syntax or to `ottla consume`.
-pub(super) fn as_deserializer_name(options: &Options, mode: Mode) -> Option<&str> {
-    if mode.kafka_syntax || options.is_short() || options.has("key-deserializer") {
-        return None;
-    }
-
-    let (_, value) = *options.occurrences(&["key"]).last()?;
-    let is_kafka_class =
-        Deserializer::parse(value, false).is_some_and(Deserializer::is_kafkas) && value != "text";
-    let is_other_class = value.contains('.') && value.ends_with("Deserializer");
-    (is_kafka_class || is_other_class).then_some(value)
-}
 
 /// The key that `--key` searches for, and the state of the search.
 pub(crate) struct KeySearch {

@@ -7,8 +7,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 
 use bytes::Bytes;
-use ottla_cli::args::Options;
-use ottla_cli::exit::{Failure, Usage};
+use ottla_cli::exit::Failure;
 use ottla_cli::session::Session;
 use ottla_client_core::consumer::ConsumerRecord;
 use ottla_wire::common::topic_partition::TopicPartition;
@@ -16,27 +15,9 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use super::progress::record_count;
 use crate::to_print::PrintableRecord;
 
-const DEFAULT_LIMIT_MB: usize = 1024;
 /// The memory overhead per record and per header, including the map's spare capacity.
 const RECORD_OVERHEAD: usize = 350;
 const HEADER_OVERHEAD: usize = 80;
-
-/// Returns the memory limit in bytes, or `None` without `--latest`.
-pub(super) fn memory_limit(options: &Options, by_group: bool) -> Result<Option<usize>, Usage> {
-    options.require_used_with("latest-memory", &["latest"])?;
-    options.conflict("latest", &["tail", "remote"])?;
-    if options.has("latest") && by_group {
-        return Err(Usage::new(
-            "--latest reads the whole topic to find the current value of each key, so it cannot \
-             use a group",
-        ));
-    }
-
-    let megabytes = options.parsed("latest-memory")?.unwrap_or(DEFAULT_LIMIT_MB);
-    Ok(options
-        .has("latest")
-        .then_some(megabytes.saturating_mul(1 << 20)))
-}
 
 #[derive(Default)]
 pub(super) struct LatestPerKey {

@@ -6,10 +6,10 @@
 //! both modes the tool joins a group only if the user names one; otherwise, and with `--peek`, it
 //! reads the partitions directly.
 //!
-//! The path of a record: `options` parses the arguments, `reading` polls a consumer (or `remote`
-//! reads a bucket), `printer` filters, decodes and formats the record, and `writer` writes it to
-//! standard output. `outcome` then prints the closing messages. `mode` lists everything that
-//! `KAFKA_CLI_COMPAT` changes.
+//! `options` parses the arguments into a `request`, whose `mode` has everything that
+//! `KAFKA_CLI_COMPAT` changes. Then `reading` polls a consumer (or `remote` reads a bucket),
+//! `printer` filters, decodes and formats each record, and `writer` writes it to standard output.
+//! `outcome` prints the closing messages.
 //!
 //! Invariant: the tool commits only offsets of records that it has written to standard output; the
 //! group reads all other records again. Source: `ConsoleConsumer`.
@@ -24,7 +24,7 @@ pub mod formatter;
 mod in_pipe;
 pub(crate) mod key;
 mod latest;
-mod mode;
+pub(crate) mod mode;
 pub(crate) mod options;
 mod outcome;
 mod partitions;
@@ -34,6 +34,7 @@ pub(crate) mod progress;
 pub mod ranges;
 pub(crate) mod reading;
 mod remote;
+mod request;
 pub(crate) mod schemas;
 pub(crate) mod search;
 pub(crate) mod stop;
@@ -44,7 +45,7 @@ mod unknown_fields;
 mod waiting;
 pub(crate) mod writer;
 
-use std::io::{self, Write};
+use std::io;
 use std::time::Duration;
 
 use anyhow::Context;
@@ -54,19 +55,16 @@ use ottla_cli::exit::Exit;
 use ottla_cli::session::Session;
 use ottla_cli::signals::exit_if_stuck;
 use ottla_cli::tool::{Parser, Tool};
-use ottla_client_core::ClientConfig;
 use ottla_client_core::consumer::Consumer;
 use ottla_schema::SchemaType;
 
-use decoding::RecordDecoder;
 use mode::Mode;
-use options::{ConsumerArgs, StartPosition};
 use outcome::EndReason;
 pub(crate) use outcome::{exit_unreachable, report_outcome};
 use partitions::{PartitionFinder, Source};
 use printer::Printer;
 use reading::ReadLoop;
-use search::Search;
+use request::{ConsumerRequest, StartPosition};
 use stop::{StopReason, StopSignal};
 use writer::Writer;
 
@@ -89,24 +87,26 @@ pub(crate) fn run(
     confluent_format: Option<SchemaType>,
 ) -> anyhow::Result<Exit> {
     let mode = Mode::of(session);
-    let parsed = ConsumerArgs::read(session, options, mode, confluent_format);
-    let (request, decoding, search) = match parsed {
-        Ok(parsed) => parsed,
+    let request = match options::parse(session, options, mode, confluent_format) {
+        Ok(request) => request,
         Err(error) if mode.kafka_errors => return Err(connect::to_kafka_error(error)),
         Err(error) => return Err(error),
     };
+    block_on(session.program().to_owned(), consume(session, request))
+}
 
+/// Runs a console consumer to its end.
+pub(crate) fn block_on(
+    program: String,
+    consuming: impl Future<Output = anyhow::Result<Exit>>,
+) -> anyhow::Result<Exit> {
     // The runtime needs more than one thread, so that fetching does not wait for formatting.
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
         .enable_all()
         .build()
         .context("cannot start the runtime")?;
-    let result = runtime.block_on(exit_if_stuck(
-        &runtime,
-        session.program().to_owned(),
-        consume(session, &request, decoding, search),
-    ));
+    let result = runtime.block_on(exit_if_stuck(&runtime, program, consuming));
 
     // Do not wait for pending DNS lookups.
     runtime.shutdown_background();
@@ -114,12 +114,11 @@ pub(crate) fn run(
 }
 
 /// Connects, waits for the topic, reads it, and reports the outcome.
-async fn consume(
-    session: &mut Session,
-    request: &ConsumerArgs,
-    decoding: Option<Box<RecordDecoder>>,
-    mut search: Search,
-) -> anyhow::Result<Exit> {
+async fn consume(session: &mut Session, mut request: ConsumerRequest) -> anyhow::Result<Exit> {
+    let decoding = request.decoding.take();
+    let mut search = std::mem::take(&mut request.search);
+    let request = &request;
+
     let stop = StopSignal::listen()?;
     search.set_interrupt(&stop);
 
@@ -155,7 +154,7 @@ async fn consume(
     let names_a_topic =
         matches!(&request.source, Source::Topics(topics) if !topics[0].trim().is_empty());
     let finder = match finder {
-        Ok(finder) => finder.with_auto_create(may_auto_create_topic(session, config)),
+        Ok(finder) => finder.with_auto_create(request.mode.may_auto_create_topic(config)),
         // Kafka's tool detects an invalid topic name only once it starts consuming.
         Err(error) if request.mode.kafka_errors && names_a_topic => {
             return end_early(session, EndReason::Failed(error));
@@ -178,7 +177,7 @@ async fn consume(
 
     // If the topic was created after the tool started, all its records are new.
     let mut start = request.start;
-    if is_new_topic && request.by_group {
+    if is_new_topic && request.by_group() {
         consumer = consumer_from_earliest(session, request).await?;
     } else if is_new_topic && matches!(start, StartPosition::Configured | StartPosition::Latest) {
         start = StartPosition::Earliest;
@@ -189,11 +188,7 @@ async fn consume(
     let printer = Printer::new(session, request, &stop, decoding, search);
     let mut reading = ReadLoop::new(request, start, &consumer, &finder, &stop, printer);
     let end = reading.run(session, &mut writer, found).await;
-    let is_ctrl_c = matches!(end, EndReason::Stopped(StopReason::Signal(130)));
-    if is_ctrl_c && session.terminals.stderr {
-        // The terminal has printed ^C at the cursor. The next message should start on a new line.
-        let _ = writeln!(session.err);
-    }
+    outcome::end_interrupted_line(session, &end);
 
     let is_written = tokio::select! {
         is_written = reading.printer.write_remaining(&mut writer) => is_written,
@@ -211,14 +206,14 @@ async fn consume(
 }
 
 /// Moves standard output to the writer's thread, until [`close_output`] gives it back.
-fn start_writer(session: &mut Session) -> Writer {
+pub(crate) fn start_writer(session: &mut Session) -> Writer {
     Writer::start(std::mem::replace(&mut session.out, Box::new(io::sink())))
 }
 
 /// Commits the offsets and leaves the group. Returns `end`, unless a second signal interrupts it.
 async fn close_consumer(
     session: &mut Session,
-    request: &ConsumerArgs,
+    request: &ConsumerRequest,
     consumer: &Consumer,
     stop: &StopSignal,
     end: EndReason,
@@ -236,7 +231,7 @@ async fn close_consumer(
     };
 
     if let Err(reason) = committed
-        && request.by_group
+        && request.by_group()
     {
         session.warn(format_args!(
             "could not commit the offsets, so the group will read the last records again: {reason}"
@@ -246,7 +241,7 @@ async fn close_consumer(
 }
 
 /// Waits for the writer. Returns why reading ended, or the write error if there was one.
-async fn close_output(
+pub(crate) async fn close_output(
     session: &mut Session,
     writer: Writer,
     stop: &StopSignal,
@@ -272,7 +267,7 @@ async fn close_output(
 /// Returns a group consumer that starts at the earliest offset, unless `auto.offset.reset` is set.
 async fn consumer_from_earliest(
     session: &Session,
-    request: &ConsumerArgs,
+    request: &ConsumerRequest,
 ) -> anyhow::Result<Consumer> {
     let config = request
         .config
@@ -283,12 +278,4 @@ async fn consumer_from_earliest(
     connect::connect_with_retry::<Consumer>(session, &config)
         .await
         .map_err(connect::unwrap_client_error)
-}
-
-/// Returns whether consuming may auto-create a topic, as in Kafka. Never true when a profile is in
-/// use, because the profile may forbid changes.
-pub(crate) fn may_auto_create_topic(session: &Session, config: &ClientConfig) -> bool {
-    Mode::of(session).creates_topics
-        && config.profile().is_none()
-        && config.boolean("allow.auto.create.topics")
 }

@@ -1,4 +1,4 @@
-//! Defines the arguments of `kafka-console-consumer` and checks which of them can be combined.
+//! Defines the arguments of `kafka-console-consumer` and parses them into a request.
 //!
 //! Source: `ConsoleConsumerOptions`.
 
@@ -17,17 +17,19 @@ use ottla_schema::SchemaType;
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::uuid::Uuid;
 
-use super::decoding::RecordDecoder;
 use super::filter::{self, Filter};
-use super::formatter::{self, Formatter};
+use super::formatter;
 use super::mode::Mode;
 use super::partitions::{PartitionChoice, Source};
 use super::printing::{parse_output_options, parse_properties, resolve_renamed_option};
 use super::ranges::{self, OffsetRange};
+use super::request::{ConsumerRequest, GroupRole, Latest, Remote, StartPosition};
+use super::schemas;
 use super::search::{self, Search};
-use super::{latest, schemas};
 use crate::partitioner_flag;
 use crate::remote_options::{self, RemoteOptions};
+
+const DEFAULT_LATEST_MB: usize = 1024;
 
 pub(super) fn command() -> Command {
     let command = args::command("kafka-console-consumer", "Print records from topics")
@@ -274,296 +276,314 @@ fn range_args() -> Vec<Arg> {
     ]
 }
 
-/// Where to start in each partition.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum StartPosition {
-    /// At the group's committed offset, falling back to `auto.offset.reset`.
-    Configured,
-    Earliest,
-    Latest,
-    Offset(i64),
-    /// At this offset or, if it was deleted, at the first remaining one.
-    AtLeast(i64),
-    /// This number of records before the end.
-    Tail(i64),
-    /// At this timestamp, in Unix milliseconds.
-    Time(i64),
-}
+/// Reads and checks all arguments in the same order as Kafka's tool.
+pub(super) fn parse(
+    session: &mut Session,
+    options: &Options,
+    mode: Mode,
+    confluent_format: Option<SchemaType>,
+) -> anyhow::Result<ConsumerRequest> {
+    let Selection {
+        source,
+        listed,
+        range,
+        remote,
+        mut search,
+    } = parse_selection(session, options, mode)?;
 
-impl StartPosition {
-    pub(super) fn time(self) -> Option<i64> {
-        match self {
-            StartPosition::Time(time) => Some(time),
-            _ => None,
-        }
+    // The client and its group.
+    let (config, has_group) = parse_client_config(session, options, mode, listed.is_some())?;
+    let is_latest = options.has("latest");
+    options.require_used_with("latest-memory", &["latest"])?;
+    options.conflict("latest", &["tail", "remote"])?;
+    if is_latest && has_group {
+        return Err(Usage::new(
+            "--latest reads the whole topic to find the current value of each key, so it cannot \
+             use a group",
+        )
+        .into());
     }
-}
+    let latest_megabytes = options
+        .parsed("latest-memory")?
+        .unwrap_or(DEFAULT_LATEST_MB);
+    options.conflict("verbose", &["format", "formatter"])?;
 
-pub(super) struct ConsumerArgs {
-    pub(super) mode: Mode,
-    pub(super) source: Source,
-    /// The tiered storage bucket to read instead of brokers.
-    pub(super) remote: Option<RemoteOptions>,
-    pub(super) topic_id: Option<Uuid>,
-    pub(super) partitions: PartitionChoice,
-    /// Whether the consumer joins a group. Otherwise it assigns the partitions to itself.
-    pub(super) by_group: bool,
-    /// Whether the consumer starts at a group's offsets, but neither joins it nor commits.
-    pub(super) peeks: bool,
-    pub(super) start: StartPosition,
-    /// Only records before this timestamp (Unix milliseconds) are printed.
-    pub(super) to: Option<i64>,
-    /// Only records before this offset are printed.
-    pub(super) end_offset: Option<i64>,
-    pub(super) exit_at_end: bool,
-    /// With `--latest`, its memory limit in bytes.
-    pub(super) latest_limit: Option<usize>,
-    /// `--latest` reads past `--to` and skips newer records, because timestamps can be out of
-    /// order.
-    pub(super) latest_before: Option<i64>,
-    /// Whether to print hints on stderr, which scripts written for Kafka's tool do not expect.
-    pub(super) wants_notices: bool,
-    /// Whether to report that reading continues at another offset. Scripts need to know that too.
-    pub(super) reports_resets: bool,
-    /// Whether records are filtered by their content.
-    pub(super) is_search: bool,
-    /// Whether to print a hint when an undecoded value seems to have a schema.
-    pub(super) hints_at_schemas: bool,
-    pub(super) max_messages: Option<u64>,
-    /// The longest time to wait for a record.
-    pub(super) timeout: Option<Duration>,
-    pub(super) skip_errors: bool,
-    pub(super) systest_events: bool,
-    pub(super) filter: Filter,
-    pub(super) formatter: Formatter,
-    pub(super) config: ClientConfig,
-}
-
-impl ConsumerArgs {
-    /// Returns whether this is a bounded read, whose end is known at the start.
-    pub(super) fn has_fixed_end(&self) -> bool {
-        self.exit_at_end
-            || self.end_offset.is_some()
-            || self.to.is_some_and(|to| to <= SystemClock::new().now_ms())
-    }
-
-    /// Returns whether the consumer joins its group without waiting for the topic, as Kafka's does.
-    pub(super) fn joins_before_topic_exists(&self) -> bool {
-        self.by_group && !self.mode.reports_missing_topics
-    }
-
-    /// Reads and checks all arguments in the same order as Kafka's tool.
-    pub(super) fn read(
-        session: &mut Session,
-        options: &Options,
-        mode: Mode,
-        confluent_format: Option<SchemaType>,
-    ) -> anyhow::Result<(ConsumerArgs, Option<Box<RecordDecoder>>, Search)> {
-        // What to read.
-        let source = parse_topic_source(options, mode)?;
-        let listed = ranges::parse_partitions(options, mode)?;
-        let range = ranges::parse_offset_range(options, mode)?;
-        check_partition_and_offset(options, &source, listed.is_some(), range)?;
-
-        options.conflict("remote", &["bootstrap-server", "group", "timeout-ms"])?;
-        options.require_used_with("topic-id", &["remote"])?;
-        let remote = RemoteOptions::read(session, options)?;
-        let topic_id = options
-            .value("topic-id")?
-            .map(str::parse::<Uuid>)
-            .transpose()
-            .map_err(|error| Usage(format!("--topic-id: {error}")))?;
-        if mode.kafka_syntax && remote.is_none() {
-            options.require("bootstrap-server")?;
-        }
-
-        // `--from` and `--tail` exclude the other ways to choose the start position.
-        for (name, others) in [
-            ("from", &["from-beginning", "offset", "tail", "group"][..]),
-            ("tail", &["from-beginning", "offset", "group"]),
-        ] {
-            for &other in others {
-                if other != "offset" || has_start_offset(options, range) {
-                    options.conflict(name, &[other])?;
-                }
-            }
-        }
-        options.conflict("peek", &["offset"])?;
-        let mut search = Search::read(options, mode)?;
-
-        // The client and its group.
-        let (config, has_group) = client_config(session, options, mode, listed.is_some())?;
-        let latest_limit = latest::memory_limit(options, has_group)?;
-        options.conflict("verbose", &["format", "formatter"])?;
-        let filter_flag = search.flag().or_else(|| filter::first_filter_flag(options));
-
+    let filter_flag = search
+        .flag()
+        .or_else(|| filter::FLAGS.into_iter().find(|flag| options.has(flag)));
+    let group = match filter_flag {
+        _ if !has_group => GroupRole::None,
+        _ if options.has("peek") => GroupRole::Observer,
         // A member would search only its share of the partitions, and take those from the others.
-        let only_searches = filter_flag.is_some() && !config.boolean("enable.auto.commit");
-        let peeks = has_group && (options.has("peek") || only_searches);
-        let by_group = has_group && !peeks;
-
+        Some(_) if !config.boolean("enable.auto.commit") => GroupRole::Observer,
         // A group must not skip records by accident.
-        if let Some(flag) = filter_flag
-            && by_group
-            && !options.has("yes")
-        {
+        Some(flag) if !options.has("yes") => {
             return Err(Usage(format!(
                 "with --{flag} the group would never get the records that are filtered out; add \
                  --peek to search from its offsets without joining it, or --yes to skip them"
             ))
             .into());
         }
-        if has_group && range.is_some() {
-            return Err(Usage::new(
-                "a range of offsets does not work in a group, which resumes from its committed \
-                 offsets; read without a group",
-            )
-            .into());
-        }
-
-        // Where to start and to end.
-        let mut start = parse_start_position(options, mode, listed.as_deref(), range)?;
-        if remote.is_some() {
-            start = remote_start_position(options, &config, has_group, start)?;
-        }
-        if has_group && matches!(start, StartPosition::Tail(_) | StartPosition::Time(_)) {
-            let text = "--from and --tail do not work in a group, which resumes from its committed \
-                        offsets; move it with kafka-consumer-groups --reset-offsets";
-            return Err(Usage::new(text).into());
-        }
-        // Groups resume from committed offsets. For whole topics, defer to `auto.offset.reset`.
-        if has_group || (listed.is_none() && start == StartPosition::Latest) {
-            start = StartPosition::Configured;
-        }
-
-        let to = options.value("to")?.map(parse_timestamp).transpose()?;
-        announce_time_range(session, start.time(), to)?;
-        let timeout_ms: Option<i64> = options.parsed("timeout-ms")?;
-        let max_messages: Option<i32> = options.parsed("max-messages")?;
-
-        // Which records to print, and how.
-        let skip_errors = options.has("skip-message-on-error");
-        let (mut formatter, decoding) =
-            parse_output_options(session, options, confluent_format, skip_errors, &mut search)?;
-        let filter = Filter::read(options, formatter.deserializers())?;
-        // The filter already has the value deserializer, and `--select` output needs none.
-        if search.has_selection() {
-            formatter.show_selections();
-        }
-        if !matches!(&source, Source::Topics(topics) if topics.len() == 1) {
-            formatter.show_topics();
-        }
-        let [key_deserializer, value_deserializer, _] = formatter.deserializers();
-
-        // Schema-encoded keys start with a schema id, so their bytes vary by schema version.
-        let key_has_schema =
-            options.has("key-schema") || (confluent_format.is_some() && key_deserializer.is_none());
-        let searches_all_partitions =
-            by_group || key_has_schema || options.has("all-partitions") || latest_limit.is_some();
-        let partitions = match (listed, &search.key) {
-            (Some(listed), _) => PartitionChoice::Listed(listed),
-            (None, Some(key)) if !searches_all_partitions => {
-                let hashes = partitioner_flag::read(options)
-                    .map_or(KeyHash::ALL.into(), |(.., hash)| vec![hash]);
-                PartitionChoice::OfKey(key.bytes.clone(), hashes)
-            }
-            (None, _) => PartitionChoice::All,
-        };
-
-        let prints_hints = mode.prints_hints && !session.quiet();
-        let has_chosen_value_format = value_deserializer.is_some()
-            || ["decode", "formatter", "select", "value-schema"]
-                .iter()
-                .any(|flag| options.has(flag));
-
-        let request = ConsumerArgs {
-            mode,
-            source,
-            remote,
-            topic_id,
-            partitions,
-            by_group,
-            peeks,
-            start,
-            to: to.filter(|_| latest_limit.is_none()),
-            end_offset: range.and_then(|range| range.end),
-            exit_at_end: options.has("exit-at-end") || latest_limit.is_some(),
-            latest_limit,
-            latest_before: to,
-            wants_notices: prints_hints && (options.is_short() || session.terminals.stderr),
-            reports_resets: prints_hints,
-            is_search: filter_flag.is_some(),
-            hints_at_schemas: prints_hints && session.terminals.stdout && !has_chosen_value_format,
-            max_messages: max_messages.and_then(|max| u64::try_from(max).ok()),
-            timeout: timeout_ms
-                .and_then(|ms| u64::try_from(ms).ok())
-                .map(Duration::from_millis),
-            skip_errors,
-            systest_events: options.has("enable-systest-events"),
-            filter,
-            formatter,
-            config,
-        };
-        Ok((request, decoding, search))
+        _ => GroupRole::Member,
+    };
+    if has_group && range.is_some() {
+        return Err(Usage::new(
+            "a range of offsets does not work in a group, which resumes from its committed \
+             offsets; read without a group",
+        )
+        .into());
     }
-}
 
-fn parse_topic_source(options: &Options, mode: Mode) -> Result<Source, Usage> {
-    let topics: BTreeSet<&str> = if mode.kafka_syntax {
-        options.value("topic")?.into_iter().collect::<BTreeSet<_>>()
+    // Where to start and to end.
+    let mut start = if let Some(offset) = range.and_then(|range| range.start) {
+        StartPosition::AtLeast(offset)
+    } else if let Some(text) = options.value("offset")?.filter(|_| range.is_none()) {
+        start_at_offset(text, listed.as_deref()).ok_or_else(|| {
+            options.mistake(
+                format!(
+                    "The provided offset value '{text}' is incorrect. Valid values are 'earliest', \
+                     'latest', or a non-negative long."
+                ),
+                format!("--offset takes a number from 0, earliest or latest, not '{text}'"),
+            )
+        })?
+    } else if let Some(text) = options.value("from")? {
+        StartPosition::Time(parse_timestamp(text)?)
+    } else if let Some(count) = options.parsed::<u32>("tail")? {
+        StartPosition::Tail(i64::from(count))
+    } else if options.has("from-beginning") || is_latest || range.is_some() {
+        StartPosition::Earliest
+    } else if mode.defaults_to_latest || listed.is_some() {
+        // Kafka's tool starts a single partition at its end, regardless of `auto.offset.reset`.
+        StartPosition::Latest
     } else {
-        let lists = options.values("topic").into_iter();
-        lists
-            .flat_map(|list| list.split(','))
-            .collect::<BTreeSet<_>>()
+        StartPosition::Configured
+    };
+    if remote.is_some() {
+        start = remote_start_position(start, options.has("offset"), &config, has_group)?;
+    }
+    if has_group && matches!(start, StartPosition::Tail(_) | StartPosition::Time(_)) {
+        let reset = if options.is_short() {
+            "'ottla groups reset'"
+        } else {
+            "kafka-consumer-groups --reset-offsets"
+        };
+        return Err(Usage(format!(
+            "--from and --tail do not work in a group, which resumes from its committed offsets; \
+             move it with {reset}"
+        ))
+        .into());
+    }
+    // Groups resume from committed offsets. For whole topics, defer to `auto.offset.reset`.
+    if has_group || (listed.is_none() && start == StartPosition::Latest) {
+        start = StartPosition::Configured;
+    }
+
+    let to = options.value("to")?.map(parse_timestamp).transpose()?;
+    announce_time_range(session, start.time(), to)?;
+    let timeout_ms: Option<i64> = options.parsed("timeout-ms")?;
+    let max_messages: Option<i32> = options.parsed("max-messages")?;
+
+    // Which records to print, and how.
+    let skip_errors = options.has("skip-message-on-error");
+    let (mut formatter, decoding) =
+        parse_output_options(session, options, confluent_format, skip_errors, &mut search)?;
+    let filter = Filter::new(
+        &options.values("filter-key"),
+        &options.values("filter-value"),
+        &options.values("filter-header"),
+        formatter.deserializers(),
+    )?;
+    // The filter already has the value deserializer, and `--select` output needs none.
+    if search.has_selection() {
+        formatter.show_selections();
+    }
+    if !matches!(&source, Source::Topics(topics) if topics.len() == 1) {
+        formatter.show_topics();
+    }
+    let [key_deserializer, value_deserializer, _] = formatter.deserializers();
+
+    // Schema-encoded keys start with a schema id, so their bytes vary by schema version.
+    let key_has_schema =
+        options.has("key-schema") || (confluent_format.is_some() && key_deserializer.is_none());
+    let searches_all_partitions =
+        group == GroupRole::Member || key_has_schema || options.has("all-partitions") || is_latest;
+    let partitions = match (listed, &search.key) {
+        (Some(listed), _) => PartitionChoice::Listed(listed),
+        (None, Some(key)) if !searches_all_partitions => {
+            let hashes = partitioner_flag::read(options)
+                .map_or(KeyHash::ALL.into(), |(.., hash)| vec![hash]);
+            PartitionChoice::OfKey(key.bytes.clone(), hashes)
+        }
+        (None, _) => PartitionChoice::All,
     };
 
-    match (topics.first(), options.value("include")?) {
-        (Some(_), None) => Ok(Source::Topics(
-            topics.iter().map(|topic| (*topic).to_owned()).collect(),
-        )),
-        (None, Some(pattern)) if mode.kafka_syntax => Ok(Source::Include(pattern.to_owned())),
-        (None, Some(list)) => Ok(Source::Include(select::join_patterns(list))),
-        _ if mode.kafka_syntax => Err(Usage::new(
-            "Exactly one of the following arguments is required: [include], [topic]",
-        )),
-        // `require` fails first, and may suggest a stray argument as the topic.
-        (None, None) => options
-            .require("topic")
-            .and_then(|()| Err(Usage::new("--topic is missing"))),
-        (Some(_), Some(_)) => Err(Usage::new("--topic and --include cannot be used together")),
-    }
+    let prints_hints = mode.prints_hints && !session.quiet();
+    let has_chosen_value_format = value_deserializer.is_some()
+        || ["decode", "formatter", "select", "value-schema"]
+            .iter()
+            .any(|flag| options.has(flag));
+
+    Ok(ConsumerRequest {
+        mode,
+        source,
+        remote,
+        partitions,
+        group,
+        start,
+        to: to.filter(|_| !is_latest),
+        end_offset: range.and_then(|range| range.end),
+        exit_at_end: options.has("exit-at-end") || is_latest,
+        latest: is_latest.then_some(Latest {
+            memory_limit: latest_megabytes.saturating_mul(1 << 20),
+            before: to,
+        }),
+        wants_notices: prints_hints && (options.is_short() || session.terminals.stderr),
+        reports_resets: prints_hints,
+        is_search: filter_flag.is_some(),
+        hints_at_schemas: prints_hints && session.terminals.stdout && !has_chosen_value_format,
+        max_messages: max_messages.and_then(|max| u64::try_from(max).ok()),
+        timeout: timeout_ms
+            .and_then(|ms| u64::try_from(ms).ok())
+            .map(Duration::from_millis),
+        skip_errors,
+        systest_events: options.has("enable-systest-events"),
+        filter,
+        search,
+        decoding,
+        formatter,
+        config,
+    })
 }
 
-/// Returns whether `--offset` says where to start, which a range such as `..200` does not.
-fn has_start_offset(options: &Options, range: Option<OffsetRange>) -> bool {
-    options.has("offset") && range.is_none_or(|range| range.start.is_some())
-}
-
-fn check_partition_and_offset(
-    options: &Options,
-    source: &Source,
-    has_partitions: bool,
+/// The topics, partitions, offsets and keys that the arguments name.
+struct Selection {
+    source: Source,
+    /// The partitions of `--partition`.
+    listed: Option<Vec<RangeInclusive<i32>>>,
     range: Option<OffsetRange>,
-) -> Result<(), Usage> {
-    if options.has("offset") && !has_partitions && range.is_none() {
-        return Err(Usage::new(
-            "The partition is required when offset is specified.",
-        ));
+    remote: Option<Remote>,
+    search: Search,
+}
+
+/// Reads and checks the arguments that say what to read, none of which depends on a config.
+fn parse_selection(
+    session: &mut Session,
+    options: &Options,
+    mode: Mode,
+) -> anyhow::Result<Selection> {
+    // The topics.
+    let topics: BTreeSet<&str> = if mode.kafka_syntax {
+        options.value("topic")?.into_iter().collect()
+    } else {
+        let lists = options.values("topic").into_iter();
+        lists.flat_map(|list| list.split(',')).collect()
+    };
+    let source = match (topics.is_empty(), options.value("include")?) {
+        (false, None) => Source::Topics(topics.into_iter().map(str::to_owned).collect()),
+        (true, Some(pattern)) if mode.kafka_syntax => Source::Include(pattern.to_owned()),
+        (true, Some(list)) => Source::Include(select::join_patterns(list)),
+        _ if mode.kafka_syntax => {
+            let text = "Exactly one of the following arguments is required: [include], [topic]";
+            return Err(Usage::new(text).into());
+        }
+        (true, None) => {
+            // `require` fails first, and may suggest a stray argument as the topic.
+            options.require("topic")?;
+            return Err(Usage::new("--topic is missing").into());
+        }
+        (false, Some(_)) => {
+            let topic = if options.is_short() {
+                "a topic"
+            } else {
+                "--topic"
+            };
+            return Err(Usage(format!("{topic} and --include cannot be used together")).into());
+        }
+    };
+
+    // The partitions and offsets. Kafka's tool takes one number for each.
+    let partition_texts = options.values("partition");
+    let listed = if !mode.kafka_syntax && ranges::is_list(&partition_texts) {
+        Some(ranges::parse_partitions(&partition_texts)?)
+    } else {
+        let partition = options.parsed::<i32>("partition")?;
+        partition.map(|partition| vec![partition..=partition])
+    };
+    let offset = options.value("offset")?;
+    let range = match offset {
+        Some(text) if !mode.kafka_syntax => ranges::parse_offset_range(text)?,
+        _ => None,
+    };
+    // A range such as `..200` does not say where to start.
+    let has_start_offset = offset.is_some() && range.is_none_or(|range| range.start.is_some());
+
+    if offset.is_some() && listed.is_none() && range.is_none() {
+        return Err(Usage::new("The partition is required when offset is specified.").into());
     }
-    if has_partitions && matches!(source, Source::Include(_)) {
-        return Err(options.mistake(
-            "The topic is required when partition is specified.",
-            "--partition needs --topic",
-        ));
+    if listed.is_some() && matches!(source, Source::Include(_)) {
+        let kafka_text = "The topic is required when partition is specified.";
+        let our_text = "--partition needs --topic";
+        return Err(options.mistake(kafka_text, our_text).into());
     }
-    if options.has("from-beginning") && has_start_offset(options, range) {
-        return Err(options.mistake(
-            "Options from-beginning and offset cannot be specified together.",
-            "--from-beginning and --offset cannot be used together",
-        ));
+    if options.has("from-beginning") && has_start_offset {
+        let kafka_text = "Options from-beginning and offset cannot be specified together.";
+        let our_text = "--from-beginning and --offset cannot be used together";
+        return Err(options.mistake(kafka_text, our_text).into());
     }
-    Ok(())
+
+    // A bucket in place of the brokers.
+    options.conflict("remote", &["bootstrap-server", "group", "timeout-ms"])?;
+    options.require_used_with("topic-id", &["remote"])?;
+    let bucket = RemoteOptions::read(session, options)?;
+    let topic_id = options
+        .value("topic-id")?
+        .map(str::parse::<Uuid>)
+        .transpose()
+        .map_err(|error| Usage(format!("--topic-id: {error}")))?;
+    if mode.kafka_syntax && bucket.is_none() {
+        options.require("bootstrap-server")?;
+    }
+
+    // `--from` and `--tail` exclude the other ways to choose the start position.
+    for (name, others) in [
+        ("from", &["from-beginning", "offset", "tail", "group"][..]),
+        ("tail", &["from-beginning", "offset", "group"]),
+    ] {
+        for &other in others {
+            if other != "offset" || has_start_offset {
+                options.conflict(name, &[other])?;
+            }
+        }
+    }
+    options.conflict("peek", &["offset"])?;
+
+    // The search.
+    let key = options.value("key")?;
+    if options.has("all-partitions") && key.is_none() {
+        let text = "--all-partitions requires --key; all partitions are read by default";
+        return Err(Usage::new(text).into());
+    }
+    options.conflict("all-partitions", &["partition"])?;
+    options.require_used_with("partitioner", &["key"])?;
+    options.conflict("partitioner", &["partition", "all-partitions"])?;
+    if options.has("raw-output") && !options.has("select") {
+        return Err(Usage::new("--raw-output requires --select").into());
+    }
+    let search = Search::new(
+        key,
+        &options.values("where"),
+        options.value("select")?,
+        options.has("raw-output"),
+    )?;
+
+    Ok(Selection {
+        source,
+        listed,
+        range,
+        remote: bucket.map(|bucket| Remote { bucket, topic_id }),
+        search,
+    })
 }
 
 /// Checks the order of `--from` and `--to`, and tells the user which times they mean.
@@ -596,13 +616,14 @@ fn announce_time_range(
 /// Resolves the group id from `--group`, the config file and properties, which must agree.
 /// `file_option` is the config file flag to mention in the error.
 pub(crate) fn resolve_group_id(
-    options: &Options,
+    from_flag: Option<&str>,
     from_file: &BTreeMap<String, String>,
     properties: &BTreeMap<String, String>,
     file_option: &str,
+    uses_kafka_errors: bool,
 ) -> Result<Option<String>, Usage> {
     let groups: BTreeSet<&str> = [
-        options.value("group")?,
+        from_flag,
         from_file.get("group.id").map(String::as_str),
         properties.get("group.id").map(String::as_str),
     ]
@@ -621,14 +642,18 @@ pub(crate) fn resolve_group_id(
         let our_text = format!(
             "--group, --command-property and --command-config name different groups: {found}"
         );
-        return Err(options.mistake(kafka_text, our_text));
+        return Err(Usage(if uses_kafka_errors {
+            kafka_text
+        } else {
+            our_text
+        }));
     }
 
     Ok(groups.first().map(|group| (*group).to_owned()))
 }
 
 /// Returns the client's configuration, and whether it names a group.
-fn client_config(
+fn parse_client_config(
     session: &mut Session,
     options: &Options,
     mode: Mode,
@@ -649,7 +674,13 @@ fn client_config(
     }
 
     let mut properties = parse_properties(&options.values(property_option));
-    let group = resolve_group_id(options, &from_file, &properties, "consumer.config")?;
+    let group = resolve_group_id(
+        options.value("group")?,
+        &from_file,
+        &properties,
+        "consumer.config",
+        options.uses_kafka_errors(),
+    )?;
     let peeks = options.has("peek");
     if peeks && group.is_none() {
         return Err(Usage::new("--peek needs the group to read from; add --group GROUP").into());
@@ -726,7 +757,7 @@ fn client_config(
     let mut config = builder.build().map_err(ConnectError::from)?;
 
     // This tool's defaults apply to the properties that the user has not set.
-    let creates_topics = super::may_auto_create_topic(session, &config).to_string();
+    let creates_topics = mode.may_auto_create_topic(&config).to_string();
     let mut defaults = vec![
         ("client.id", "console-consumer"),
         ("allow.auto.create.topics", &creates_topics),
@@ -748,17 +779,17 @@ fn client_config(
 
 /// Returns the start position for `--remote`. Defaults to earliest, since it cannot tail.
 fn remote_start_position(
-    options: &Options,
-    config: &ClientConfig,
-    by_group: bool,
     start: StartPosition,
+    has_offset: bool,
+    config: &ClientConfig,
+    has_group: bool,
 ) -> Result<StartPosition, Usage> {
     match start {
-        _ if by_group => Err(Usage::new(
+        _ if has_group => Err(Usage::new(
             "a group needs a broker; with --remote, remove group.id",
         )),
         StartPosition::Configured | StartPosition::Latest
-            if options.has("offset") || config.string("auto.offset.reset") != Some("earliest") =>
+            if has_offset || config.string("auto.offset.reset") != Some("earliest") =>
         {
             Err(Usage::new(
                 "--remote does not wait for new records; for the last ones use --tail N or --from \
@@ -777,50 +808,14 @@ fn parse_timestamp(text: &str) -> Result<i64, Usage> {
         .map_err(Usage)
 }
 
-/// Returns the start position that the flags select. `listed` is the `--partition` list, and
-/// `range` the `--offset` range.
-fn parse_start_position(
-    options: &Options,
-    mode: Mode,
-    listed: Option<&[RangeInclusive<i32>]>,
-    range: Option<OffsetRange>,
-) -> Result<StartPosition, Usage> {
-    if let Some(offset) = range.and_then(|range| range.start) {
-        return Ok(StartPosition::AtLeast(offset));
-    }
-
-    if let Some(text) = options.value("offset")?
-        && range.is_none()
-    {
-        let is_single_partition = matches!(listed, Some([only]) if only.start() == only.end());
-        return match (text.to_lowercase().as_str(), text.parse::<i64>()) {
-            ("earliest", _) => Ok(StartPosition::Earliest),
-            ("latest", _) => Ok(StartPosition::Latest),
-            (_, Ok(offset @ 0..)) if is_single_partition => Ok(StartPosition::Offset(offset)),
-            (_, Ok(offset @ 0..)) => Ok(StartPosition::AtLeast(offset)),
-            _ => Err(options.mistake(
-                format!(
-                    "The provided offset value '{text}' is incorrect. Valid values are 'earliest', \
-                     'latest', or a non-negative long."
-                ),
-                format!("--offset takes a number from 0, earliest or latest, not '{text}'"),
-            )),
-        };
-    }
-
-    if let Some(text) = options.value("from")? {
-        return parse_timestamp(text).map(StartPosition::Time);
-    }
-    if let Some(count) = options.parsed::<u32>("tail")? {
-        return Ok(StartPosition::Tail(i64::from(count)));
-    }
-
-    if options.has("from-beginning") || options.has("latest") || range.is_some() {
-        Ok(StartPosition::Earliest)
-    } else if mode.defaults_to_latest || options.has("partition") {
-        // Kafka's tool starts a single partition at its end, regardless of `auto.offset.reset`.
-        Ok(StartPosition::Latest)
-    } else {
-        Ok(StartPosition::Configured)
+/// Parses an `--offset` that is not a range. `listed` is the `--partition` list.
+fn start_at_offset(text: &str, listed: Option<&[RangeInclusive<i32>]>) -> Option<StartPosition> {
+    let is_single_partition = matches!(listed, Some([only]) if only.start() == only.end());
+    match (text.to_lowercase().as_str(), text.parse::<i64>()) {
+        ("earliest", _) => Some(StartPosition::Earliest),
+        ("latest", _) => Some(StartPosition::Latest),
+        (_, Ok(offset @ 0..)) if is_single_partition => Some(StartPosition::Offset(offset)),
+        (_, Ok(offset @ 0..)) => Some(StartPosition::AtLeast(offset)),
+        _ => None,
     }
 }

@@ -59,6 +59,13 @@ impl From<ConsumerError> for EndReason {
     }
 }
 
+/// After Ctrl-C, ends the line on which the terminal has printed `^C`.
+pub(super) fn end_interrupted_line(session: &mut Session, end: &EndReason) {
+    if matches!(end, EndReason::Stopped(StopReason::Signal(130))) && session.terminals.stderr {
+        let _ = writeln!(session.err);
+    }
+}
+
 /// Exits after no broker was reachable. Kafka's tool fails only if it cannot create its client.
 pub(crate) fn exit_unreachable(
     session: &mut Session,

@@ -10,9 +10,9 @@ use tokio::time::Instant;
 
 use super::decoding::RecordDecoder;
 use super::format_error::{FormatError, with_record_position};
-use super::options::{ConsumerArgs, StartPosition};
 use super::outcome::EndReason;
 use super::progress::Progress;
+use super::request::{ConsumerRequest, StartPosition};
 use super::search::Search;
 use super::stop::{StopReason, StopSignal};
 use super::tail::TailFilter;
@@ -28,7 +28,7 @@ const FLUSH_BYTES: usize = 256 << 10;
 const FLUSH_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) struct Printer<'a> {
-    request: &'a ConsumerArgs,
+    request: &'a ConsumerRequest,
     stop: &'a StopSignal,
     pub(super) decoding: Option<Box<RecordDecoder>>,
     pub(super) search: Search,
@@ -51,13 +51,14 @@ pub(super) struct Printer<'a> {
 impl<'a> Printer<'a> {
     pub(super) fn new(
         session: &Session,
-        request: &'a ConsumerArgs,
+        request: &'a ConsumerRequest,
         stop: &'a StopSignal,
         decoding: Option<Box<RecordDecoder>>,
         search: Search,
     ) -> Printer<'a> {
         let from = request.start.time().unwrap_or(i64::MIN);
-        let to = request.to.or(request.latest_before).unwrap_or(i64::MAX);
+        let latest_before = request.latest.and_then(|latest| latest.before);
+        let to = request.to.or(latest_before).unwrap_or(i64::MAX);
         let first_offset = match request.start {
             StartPosition::AtLeast(offset) => offset,
             _ => i64::MIN,
@@ -68,7 +69,7 @@ impl<'a> Printer<'a> {
             stop,
             decoding,
             search,
-            progress: Progress::new(session, request.is_search || request.latest_limit.is_some()),
+            progress: Progress::new(session, request.is_search || request.latest.is_some()),
             count: 0,
             transactions: TransactionTracker::default(),
             times: from..to,
@@ -305,7 +306,7 @@ impl<'a> Printer<'a> {
 /// Formats a record that passes the filter, once per `--select` result. Returns whether it passed.
 #[inline]
 fn write_if_matching(
-    request: &ConsumerArgs,
+    request: &ConsumerRequest,
     record: &PrintableRecord<'_>,
     selected: &[Vec<u8>],
     out: &mut Vec<u8>,

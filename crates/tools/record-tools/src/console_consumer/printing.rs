@@ -12,7 +12,6 @@ use ottla_schema::SchemaType;
 
 use super::decoding::RecordDecoder;
 use super::formatter::{self, Formatter};
-use super::key;
 use super::mode::Mode;
 use super::schemas::Settings;
 use super::search::Search;
@@ -74,18 +73,8 @@ pub(crate) fn parse_output_options(
         None => BTreeMap::new(),
     };
 
-    let key_flag_class = key::as_deserializer_name(options, mode);
-    if let Some(class) = key_flag_class
-        && !session.quiet()
-    {
-        session.warn(format_args!(
-            "--key {class} is read as --key-deserializer {class}; to look for this key, add \
-             --key-deserializer string"
-        ));
-    }
-
-    for (part, fallback) in [("key", key_flag_class), ("value", None), ("headers", None)] {
-        let class = options.value(&format!("{part}-deserializer"))?.or(fallback);
+    for part in ["key", "value", "headers"] {
+        let class = options.value(&format!("{part}-deserializer"))?;
         if let Some(class) = class.filter(|class| !class.is_empty()) {
             properties.insert(format!("{part}.deserializer"), class.to_owned());
         }
@@ -113,7 +102,32 @@ pub(crate) fn parse_output_options(
         searched = search.set_deserializers(deserializers)?;
     }
 
-    let mut formatter = read_formatter(session, options, class, properties, kafka_quirks)?;
+    // The share consumer does not define `--verbose` and `--latest`.
+    let has = |flag| !options.occurrences(&[flag]).is_empty();
+    let is_json = session.format() == Format::Json;
+    let warn = &mut |warning: String| session.warn(warning);
+    let mut formatter = if let Some(template) = options.value("format")? {
+        options.conflict("format", &["formatter", "output"])?;
+        Formatter::from_template(template, properties, kafka_quirks, warn)?
+    } else if is_json && class.is_none() {
+        for key in properties.keys() {
+            warn(format!(
+                "{key} has no effect on --output json, which prints records unchanged"
+            ));
+        }
+        Formatter::Json
+    } else if has("verbose") {
+        Formatter::verbose(properties, warn)?
+    } else {
+        if has("latest") {
+            properties
+                .entry("print.key".to_owned())
+                .or_insert_with(|| "true".to_owned());
+        }
+        let class = class.unwrap_or("DefaultMessageFormatter");
+        Formatter::new(class, &properties, kafka_quirks, warn)?
+    };
+
     let [prints_key, prints_value] = formatter.printed();
     if search.has_selection() && !prints_value {
         return Err(Usage::new(
@@ -134,45 +148,4 @@ pub(crate) fn parse_output_options(
         formatter.enable_pretty_output(session.color(), session.terminals.stdout);
     }
     Ok((formatter, decoding))
-}
-
-/// Returns the formatter for `--format`, `--output json`, `--verbose` or `class`, in that order.
-fn read_formatter(
-    session: &mut Session,
-    options: &Options,
-    class: Option<&str>,
-    mut properties: BTreeMap<String, String>,
-    kafka_quirks: bool,
-) -> anyhow::Result<Formatter> {
-    if let Some(template) = options.value("format")? {
-        options.conflict("format", &["formatter", "output"])?;
-        return Formatter::from_template(template, properties, kafka_quirks, &mut |warning| {
-            session.warn(warning)
-        });
-    }
-
-    if session.format() == Format::Json && class.is_none() {
-        for key in properties.keys() {
-            session.warn(format_args!(
-                "{key} has no effect on --output json, which prints records unchanged"
-            ));
-        }
-        return Ok(Formatter::Json);
-    }
-
-    // The share consumer does not define these flags.
-    let has = |flag| !options.occurrences(&[flag]).is_empty();
-    if has("verbose") {
-        return Formatter::verbose(properties, &mut |warning| session.warn(warning));
-    }
-    if has("latest") {
-        properties
-            .entry("print.key".to_owned())
-            .or_insert_with(|| "true".to_owned());
-    }
-
-    let class = class.unwrap_or("DefaultMessageFormatter");
-    Formatter::new(class, &properties, kafka_quirks, &mut |warning| {
-        session.warn(warning)
-    })
 }

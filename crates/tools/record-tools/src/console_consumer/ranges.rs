@@ -2,32 +2,22 @@
 
 use std::ops::RangeInclusive;
 
-use ottla_cli::args::Options;
 use ottla_cli::exit::Usage;
 
-use super::mode::Mode;
-
-/// Returns the partitions that `--partition` lists, as in `0,2,5-7`. Kafka's tool takes one number.
-pub(super) fn parse_partitions(
-    options: &Options,
-    mode: Mode,
-) -> Result<Option<Vec<RangeInclusive<i32>>>, Usage> {
-    let texts = options.values("partition");
+/// Returns whether the values of `--partition` are more than one number.
+pub(super) fn is_list(texts: &[&str]) -> bool {
     // A leading minus belongs to a negative number, not to a range.
     let has_separator = |text: &&str| text.trim_start_matches('-').contains([',', '-', '.']);
-    let is_list = texts.len() > 1 || texts.iter().any(has_separator);
-    if mode.kafka_syntax || !is_list {
-        let partition = options.parsed("partition")?;
-        let range = partition.map(|partition| partition..=partition);
-        return Ok(range.map(|range| vec![range]));
-    }
+    texts.len() > 1 || texts.iter().any(has_separator)
+}
 
+/// Parses lists such as `0,2,5-7`.
+pub(super) fn parse_partitions(texts: &[&str]) -> Result<Vec<RangeInclusive<i32>>, Usage> {
     texts
         .iter()
         .flat_map(|text| text.split(','))
         .map(partition_range)
-        .collect::<Result<_, _>>()
-        .map(Some)
+        .collect()
 }
 
 /// Parses a number, or a range that includes its end.
@@ -59,14 +49,8 @@ pub(super) struct OffsetRange {
 }
 
 /// Parses an `--offset` range such as `100..200`. Returns `None` if it is not a range.
-pub(super) fn parse_offset_range(
-    options: &Options,
-    mode: Mode,
-) -> Result<Option<OffsetRange>, Usage> {
-    let bounds = options
-        .value("offset")?
-        .and_then(|text| text.split_once(".."));
-    let Some((start, end)) = bounds.filter(|_| !mode.kafka_syntax) else {
+pub(super) fn parse_offset_range(text: &str) -> Result<Option<OffsetRange>, Usage> {
+    let Some((start, end)) = text.split_once("..") else {
         return Ok(None);
     };
 

@@ -26,9 +26,9 @@ use tokio::time::Instant;
 use super::assignment::AssignmentWatcher;
 use super::in_pipe::UnreadOutput;
 use super::latest::LatestPerKey;
-use super::options::{ConsumerArgs, StartPosition};
 use super::partitions::{self, FoundPartitions, PartitionFinder};
 use super::printer::Printer;
+use super::request::{ConsumerRequest, StartPosition};
 use super::stop::{StopReason, StopSignal};
 use super::writer::Writer;
 
@@ -38,7 +38,7 @@ pub(crate) use super::outcome::EndReason;
 pub(crate) use notices::LOOKUP_TIMEOUT;
 
 pub(super) struct ReadLoop<'a> {
-    request: &'a ConsumerArgs,
+    request: &'a ConsumerRequest,
     /// The requested start position, unless the topic was created after the tool started.
     start: StartPosition,
     consumer: &'a Consumer,
@@ -69,7 +69,7 @@ pub(super) struct ReadLoop<'a> {
 
 impl<'a> ReadLoop<'a> {
     pub(super) fn new(
-        request: &'a ConsumerArgs,
+        request: &'a ConsumerRequest,
         start: StartPosition,
         consumer: &'a Consumer,
         finder: &'a PartitionFinder,
@@ -86,8 +86,8 @@ impl<'a> ReadLoop<'a> {
             _ => None,
         };
         let latest = request
-            .latest_limit
-            .map(|limit| LatestPerKey::new(limit, only_key));
+            .latest
+            .map(|latest| LatestPerKey::new(latest.memory_limit, only_key));
 
         ReadLoop {
             request,
@@ -183,7 +183,7 @@ impl<'a> ReadLoop<'a> {
             self.has_fetched = true;
             self.notices.is_screen_empty = false;
 
-            if self.request.by_group {
+            if self.request.by_group() {
                 self.write_before_commit(writer).await?;
             } else if self.printer.should_flush() {
                 self.printer.flush_to_writer(writer).await?;
@@ -194,7 +194,7 @@ impl<'a> ReadLoop<'a> {
     /// Polls and formats records, and returns whether there were any. Not cancel safe: records may
     /// be held while their schemas are fetched.
     async fn poll(&mut self, session: &mut Session, wait: Duration) -> Result<bool, EndReason> {
-        if self.request.by_group {
+        if self.request.by_group() {
             self.poll_as_member(session, wait).await
         } else {
             self.poll_assigned(session, wait).await

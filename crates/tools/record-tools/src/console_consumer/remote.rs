@@ -18,14 +18,14 @@ use ottla_operations::scan::Newest;
 use ottla_tiered_storage::backup::Store;
 use ottla_tiered_storage::{History, RemoteError, RemoteStorage};
 
-use super::options::{ConsumerArgs, StartPosition};
 use super::outcome::{EndReason, report_outcome};
 use super::printer::Printer;
+use super::request::{ConsumerRequest, Remote, StartPosition};
 use super::stop::StopSignal;
 use super::tail::GROWTH_FACTOR;
 use super::writer::Writer;
 use super::{close_output, start_writer};
-use crate::remote_options::{RemoteOptions, to_user_error};
+use crate::remote_options::to_user_error;
 use crate::to_print::PrintableRecord;
 use cursor::{Cursor, SegmentRun};
 
@@ -37,8 +37,8 @@ impl From<RemoteError> for EndReason {
 
 pub(super) async fn consume(
     session: &mut Session,
-    request: &ConsumerArgs,
-    remote: &RemoteOptions,
+    request: &ConsumerRequest,
+    remote: &Remote,
     stop: &StopSignal,
     mut printer: Printer<'_>,
 ) -> anyhow::Result<Exit> {
@@ -75,15 +75,21 @@ pub(super) async fn consume(
 /// Prints the requested records of the tiered partitions, then those of the compacted ones.
 async fn read(
     session: &mut Session,
-    request: &ConsumerArgs,
-    remote: &RemoteOptions,
+    request: &ConsumerRequest,
+    remote: &Remote,
     printer: &mut Printer<'_>,
     writer: &mut Writer,
 ) -> Result<(), EndReason> {
-    let storage = remote.open(session).await?;
+    let storage = remote.bucket.open(session).await?;
     let mut lagging_partitions = 0;
-    let (tiered, backups) =
-        find::load_partitions(session, request, &storage, &mut lagging_partitions).await?;
+    let (tiered, backups) = find::load_partitions(
+        session,
+        request,
+        remote.topic_id,
+        &storage,
+        &mut lagging_partitions,
+    )
+    .await?;
 
     // The number of gaps in the output, and with `--tail` the records to print at the end.
     let mut holes = 0;
@@ -144,7 +150,7 @@ async fn read(
 }
 
 struct Partition<'a> {
-    request: &'a ConsumerArgs,
+    request: &'a ConsumerRequest,
     storage: &'a RemoteStorage,
     only_committed: bool,
     /// The lowest offset of an aborted batch that a cursor has read.
@@ -154,7 +160,7 @@ struct Partition<'a> {
 
 impl<'a> Partition<'a> {
     async fn new(
-        request: &'a ConsumerArgs,
+        request: &'a ConsumerRequest,
         storage: &'a RemoteStorage,
         history: &History,
     ) -> Result<Partition<'a>, EndReason> {

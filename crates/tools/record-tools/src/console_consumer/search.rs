@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
-use ottla_cli::args::{Options, flag, value};
+use ottla_cli::args::{flag, value};
 use ottla_cli::exit::Usage;
 use ottla_cli::session::Session;
 use ottla_client_core::consumer::RecordHeader;
@@ -15,8 +15,7 @@ use ottla_client_core::consumer::RecordHeader;
 use super::decoding::RecordDecoder;
 use super::deserializer::Deserializer;
 use super::format_error::FormatError;
-use super::key::{self, KeySearch};
-use super::mode::Mode;
+use super::key::KeySearch;
 use super::stop::StopSignal;
 use super::unknown_fields::UnknownFields;
 use crate::query::{AbortReason, Query};
@@ -66,38 +65,27 @@ pub(crate) struct Search {
 
 impl Search {
     /// Compiles the filters. The caller must then call [`Search::set_deserializers`].
-    pub(super) fn read(options: &Options, mode: Mode) -> Result<Search, Usage> {
-        let condition = |text| {
+    pub(super) fn new(
+        key: Option<&str>,
+        conditions: &[&str],
+        selection: Option<&str>,
+        is_raw: bool,
+    ) -> Result<Search, Usage> {
+        let compile_condition = |text: &&str| {
             Query::compile_condition(text).map_err(|reason| Usage(format!("--where: {reason}")))
         };
-        let selection = |text| {
+        let compile_selection = |text| {
             Query::compile_selection(text).map_err(|reason| Usage(format!("--select: {reason}")))
         };
 
-        let key_text = options
-            .value("key")?
-            .filter(|_| key::as_deserializer_name(options, mode).is_none());
-        if options.has("all-partitions") && key_text.is_none() {
-            return Err(Usage::new(
-                "--all-partitions requires --key; all partitions are read by default",
-            ));
-        }
-        options.conflict("all-partitions", &["partition"])?;
-        options.require_used_with("partitioner", &["key"])?;
-        options.conflict("partitioner", &["partition", "all-partitions"])?;
-        if options.has("raw-output") && !options.has("select") {
-            return Err(Usage::new("--raw-output requires --select"));
-        }
-
         Ok(Search {
-            key_text: key_text.map(str::to_owned),
-            conditions: options
-                .values("where")
-                .into_iter()
-                .map(condition)
+            key_text: key.map(str::to_owned),
+            conditions: conditions
+                .iter()
+                .map(compile_condition)
                 .collect::<Result<_, _>>()?,
-            selection: options.value("select")?.map(selection).transpose()?,
-            is_raw: options.has("raw-output"),
+            selection: selection.map(compile_selection).transpose()?,
+            is_raw,
             ..Search::default()
         })
     }

@@ -6,9 +6,9 @@ use ottla_cli::session::Session;
 use ottla_client_core::consumer::Consumer;
 use tokio::time::Instant;
 
-use super::options::ConsumerArgs;
 use super::outcome::EndReason;
 use super::partitions::{FoundPartitions, PartitionFinder, Source};
+use super::request::ConsumerRequest;
 
 pub(super) const TOPIC_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The delay before printing a waiting notice.
@@ -18,7 +18,7 @@ const NOTICE_DELAY: Duration = Duration::from_secs(1);
 /// and whether it waited, in which case all records are new.
 pub(super) async fn wait_for_topic(
     session: &mut Session,
-    request: &ConsumerArgs,
+    request: &ConsumerRequest,
     consumer: &Consumer,
     finder: &PartitionFinder,
 ) -> Result<(Option<FoundPartitions>, bool), EndReason> {

@@ -11,15 +11,12 @@ mod options;
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
-use std::io;
 use std::time::Duration;
 
-use anyhow::Context;
 use ottla_cli::args::Options;
 use ottla_cli::connect;
 use ottla_cli::exit::{Exit, Failure, one_line};
 use ottla_cli::session::Session;
-use ottla_cli::signals::exit_if_stuck;
 use ottla_cli::tool::{Parser, Tool};
 use ottla_client_core::admin::Admin;
 use ottla_client_core::cluster::{AutoCreate, Topics};
@@ -38,7 +35,10 @@ use super::console_consumer::progress::Progress;
 use super::console_consumer::reading::{EndReason, LOOKUP_TIMEOUT, with_record_position};
 use super::console_consumer::stop::{StopReason, StopSignal};
 use super::console_consumer::writer::Writer;
-use super::console_consumer::{CLOSE_TIMEOUT, QUICK_CLOSE_TIMEOUT, report_outcome};
+use super::console_consumer::{
+    CLOSE_TIMEOUT, QUICK_CLOSE_TIMEOUT, block_on, close_output, exit_unreachable, report_outcome,
+    start_writer,
+};
 use crate::to_print::PrintableRecord;
 use options::ShareConsumerArgs;
 
@@ -55,26 +55,12 @@ const MAX_POLL_WAIT: Duration = Duration::from_secs(3600);
 const NOTICE_DELAY: Duration = Duration::from_secs(8);
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
-    let mut request = match ShareConsumerArgs::read(session, options) {
+    let request = match ShareConsumerArgs::read(session, options) {
         Ok(request) => request,
         Err(error) if session.compat() => return Err(connect::to_kafka_error(error)),
         Err(error) => return Err(error),
     };
-    // The runtime needs more than one thread, so that fetching does not wait for formatting.
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(2)
-        .enable_all()
-        .build()
-        .context("cannot start the runtime")?;
-    let decoding = request.decoding.take();
-    let result = runtime.block_on(exit_if_stuck(
-        &runtime,
-        session.program().to_owned(),
-        consume(session, &request, decoding),
-    ));
-    // Do not wait for pending DNS lookups.
-    runtime.shutdown_background();
-    result
+    block_on(session.program().to_owned(), consume(session, request))
 }
 
 /// Unwraps a client's error, so that functions such as [`connect::advice`] recognize it.
@@ -85,11 +71,10 @@ pub fn unwrap_client_error(error: ShareConsumerError) -> anyhow::Error {
     }
 }
 
-async fn consume(
-    session: &mut Session,
-    request: &ShareConsumerArgs,
-    decoding: Option<Box<RecordDecoder>>,
-) -> anyhow::Result<Exit> {
+async fn consume(session: &mut Session, mut request: ShareConsumerArgs) -> anyhow::Result<Exit> {
+    let decoding = request.decoding.take();
+    let request = &request;
+
     let stop = StopSignal::listen()?;
     let connected = tokio::select! {
         consumer = connect::connect_within::<ShareConsumer>(
@@ -105,20 +90,16 @@ async fn consume(
     let consumer = match connected.map_err(unwrap_client_error) {
         Ok(consumer) => consumer,
         Err(error) => {
-            return crate::console_consumer::exit_unreachable(
-                session,
-                request.systest_events,
-                error,
-            );
+            return exit_unreachable(session, request.systest_events, error);
         }
     };
 
-    if session.terminals.stderr && !session.quiet() && !session.compat() {
+    if request.wants_notices {
         report_other_members(session, &consumer, &request.group).await;
     }
 
     let _lost_broker_notices = session.report_lost_brokers(consumer.cluster());
-    let mut writer = Writer::start(std::mem::replace(&mut session.out, Box::new(io::sink())));
+    let mut writer = start_writer(session);
 
     let mut reading = ReadLoop {
         request,
@@ -144,23 +125,7 @@ async fn consume(
         () = stop.wait_for_second_signal() => end = EndReason::Stopped(StopReason::SecondSignal),
     }
 
-    tokio::select! {
-        (out, result) = writer.finish() => {
-            session.out = out;
-            match result {
-                Ok(()) => {}
-                Err(error) if ottla_sys::streams::is_closed_pipe(&error) => {
-                    end = EndReason::Stopped(StopReason::HangUp);
-                }
-                Err(error) => {
-                    let error = anyhow::Error::from(error);
-                    end = EndReason::Failed(error.context("cannot write to standard output"));
-                }
-            }
-        }
-        () = stop.wait_for_second_signal() => end = EndReason::Stopped(StopReason::SecondSignal),
-    }
-
+    let end = close_output(session, writer, &stop, end).await;
     report_outcome(session, request.systest_events, count, end)
 }
 
@@ -228,8 +193,7 @@ impl ReadLoop<'_> {
 
         self.consumer.subscribe([self.request.topic.as_str()]);
         let mut idle_since = Instant::now();
-        let mut skips_empty_notice =
-            session.compat() || session.quiet() || !session.terminals.stderr || is_missing;
+        let mut skips_empty_notice = !self.request.wants_notices || is_missing;
         loop {
             if self.has_reached_limit() {
                 return Err(EndReason::Done);
@@ -238,7 +202,7 @@ impl ReadLoop<'_> {
             let mut timeout = self.request.timeout;
 
             // The round trips before the first fetch do not show that the topic is idle.
-            if self.count == 0 && !session.compat() {
+            if self.count == 0 && self.request.mode.allows_for_latency {
                 timeout =
                     timeout.map(|timeout| with_latency_allowance(self.consumer.cluster(), timeout));
             }
@@ -290,7 +254,7 @@ impl ReadLoop<'_> {
     async fn topic_is_missing(&self, session: &mut Session) -> Result<bool, EndReason> {
         let topic = &self.request.topic;
         let cluster = self.consumer.cluster();
-        if session.compat() {
+        if !self.request.mode.reports_missing_topics {
             return Ok(false);
         }
 
@@ -358,9 +322,9 @@ impl ReadLoop<'_> {
                 delivery_count: Some(record.delivery_count),
                 ..PrintableRecord::from(&record.record)
             };
-            let releases =
-                self.request.acknowledge_type == AcknowledgeType::Release && !session.compat();
-            if releases && !self.released.insert((to_print.partition, to_print.offset)) {
+            if self.request.stops_at_redelivery
+                && !self.released.insert((to_print.partition, to_print.offset))
+            {
                 is_redelivered = true;
                 continue;
             }
@@ -389,7 +353,7 @@ impl ReadLoop<'_> {
                 Ok(()) => acknowledgements.push((record, self.request.acknowledge_type)),
                 Err(error) => {
                     // Kafka's tool prints the columns before the error, and counts the record.
-                    if !session.compat() {
+                    if !self.request.mode.counts_unprintable_records {
                         self.buffer.truncate(start);
                         self.count -= 1;
                     }

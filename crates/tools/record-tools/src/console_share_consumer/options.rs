@@ -15,6 +15,7 @@ use ottla_client_core::{ClientConfig, ClientKind};
 
 use crate::console_consumer::decoding::RecordDecoder;
 use crate::console_consumer::formatter::{self, Formatter};
+use crate::console_consumer::mode::Mode;
 use crate::console_consumer::options::resolve_group_id;
 use crate::console_consumer::printing::{
     parse_output_options, parse_properties, resolve_renamed_option,
@@ -160,6 +161,7 @@ pub(super) fn command() -> Command {
 }
 
 pub(super) struct ShareConsumerArgs {
+    pub(super) mode: Mode,
     pub(super) topic: String,
     pub(super) group: String,
     pub(super) max_messages: Option<u64>,
@@ -167,7 +169,11 @@ pub(super) struct ShareConsumerArgs {
     pub(super) timeout: Option<Duration>,
     /// How printed records are acknowledged.
     pub(super) acknowledge_type: AcknowledgeType,
+    /// Whether to stop when a released record returns, before it reaches the delivery limit.
+    pub(super) stops_at_redelivery: bool,
     pub(super) reject_on_error: bool,
+    /// Whether to tell the user of other members, and why there is nothing to read.
+    pub(super) wants_notices: bool,
     pub(super) systest_events: bool,
     pub(super) formatter: Formatter,
     /// The schema decoder, until the read loop takes ownership of it.
@@ -181,12 +187,13 @@ impl ShareConsumerArgs {
         session: &mut Session,
         options: &Options,
     ) -> anyhow::Result<ShareConsumerArgs> {
-        if !options.has("topic") && session.compat() {
+        let mode = Mode::of(session);
+        if !options.has("topic") && mode.kafka_syntax {
             return Err(Usage::new("--topic is a required argument").into());
         }
 
         options.require("topic")?;
-        if let Some(flag) = filter::first_filter_flag(options) {
+        if let Some(flag) = filter::FLAGS.into_iter().find(|flag| options.has(flag)) {
             return Err(Usage(format!(
                 "--{flag} would use up the delivery attempts of the records it skips, and the \
                  group would lose them; use kafka-console-consumer to filter without affecting the \
@@ -222,7 +229,54 @@ impl ShareConsumerArgs {
             resolve_renamed_option(session, options, "consumer-property", "command-property")?;
         let config_option =
             resolve_renamed_option(session, options, "consumer-config", "command-config")?;
-        let (config, group) = config(session, options, property_option, config_option)?;
+
+        let from_file: BTreeMap<String, String> = match options.value(config_option)? {
+            Some(path) => connect::properties_file(session, path)?,
+            None => BTreeMap::new(),
+        };
+        let properties = parse_properties(&options.values(property_option));
+        let group = resolve_group_id(
+            options.value("group")?,
+            &from_file,
+            &properties,
+            "consumer-config",
+            options.uses_kafka_errors(),
+        )?
+        .unwrap_or_else(|| DEFAULT_GROUP.to_owned());
+
+        let mut builder = ClientConfig::builder(ClientKind::Consumer)
+            .of_share_group()
+            .profile_from(connect::profile(session)?)
+            .environment(connect::env_servers_unless_compat(session))
+            .file(from_file)
+            .flag("group.id", &group)
+            // Acknowledge explicitly, so that records are accepted only after they are printed.
+            .flag("share.acknowledgement.mode", "explicit");
+
+        for (key, value) in properties {
+            builder = builder.property(key, value);
+        }
+
+        if let Some(servers) = options.value("bootstrap-server")? {
+            builder = builder.flag("bootstrap.servers", servers);
+        }
+
+        let mut config = builder.build().map_err(ConnectError::from)?;
+        let creates_topics = mode.may_auto_create_topic(&config).to_string();
+        for (key, value) in [
+            ("client.id", "console-share-consumer"),
+            ("allow.auto.create.topics", &creates_topics),
+        ] {
+            config = config.or_default(key, value).map_err(ConnectError::from)?;
+        }
+
+        let releases = options.has("release");
+        let max_messages: Option<i32> = options.parsed("max-messages")?;
+        if let Some(max) = max_messages.filter(|max| *max > 0 && !session.compat()) {
+            config = acquire_at_most(config, max, releases)?;
+        }
+        session.print_config_warnings(config.warnings());
+
         let (formatter, decoding) = parse_output_options(
             session,
             options,
@@ -232,20 +286,22 @@ impl ShareConsumerArgs {
         )?;
 
         let timeout_ms: Option<i32> = options.parsed("timeout-ms")?;
-        let max_messages: Option<i32> = options.parsed("max-messages")?;
         Ok(ShareConsumerArgs {
+            mode,
             topic: options.value("topic")?.unwrap_or_default().to_owned(),
             group,
             max_messages: max_messages.and_then(|max| u64::try_from(max).ok()),
             timeout: timeout_ms
                 .and_then(|ms| u64::try_from(ms).ok())
                 .map(Duration::from_millis),
-            acknowledge_type: match (options.has("reject"), options.has("release")) {
+            acknowledge_type: match (options.has("reject"), releases) {
                 (true, _) => AcknowledgeType::Reject,
                 (_, true) => AcknowledgeType::Release,
                 _ => AcknowledgeType::Accept,
             },
+            stops_at_redelivery: releases && !session.compat(),
             reject_on_error: options.has("reject-message-on-error"),
+            wants_notices: mode.prints_hints && mode.reports_membership && !session.quiet(),
             systest_events: options.has("enable-systest-events"),
             formatter,
             decoding,
@@ -254,78 +310,31 @@ impl ShareConsumerArgs {
     }
 }
 
-/// Returns the client's configuration and the name of its group.
-fn config(
-    session: &mut Session,
-    options: &Options,
-    property_option: &str,
-    config_option: &str,
-) -> anyhow::Result<(ClientConfig, String)> {
-    let from_file: BTreeMap<String, String> = match options.value(config_option)? {
-        Some(path) => connect::properties_file(session, path)?,
-        None => BTreeMap::new(),
-    };
-    let properties = parse_properties(&options.values(property_option));
-    let group = resolve_group_id(options, &from_file, &properties, "consumer-config")?
-        .unwrap_or_else(|| DEFAULT_GROUP.to_owned());
-
-    let mut builder = ClientConfig::builder(ClientKind::Consumer)
-        .of_share_group()
-        .profile_from(connect::profile(session)?)
-        .environment(connect::env_servers_unless_compat(session))
-        .file(from_file)
-        .flag("group.id", &group)
-        // Acknowledge explicitly, so that records are accepted only after they are printed.
-        .flag("share.acknowledgement.mode", "explicit");
-
-    for (key, value) in properties {
-        builder = builder.property(key, value);
-    }
-
-    if let Some(servers) = options.value("bootstrap-server")? {
-        builder = builder.flag("bootstrap.servers", servers);
-    }
-
-    let mut config = builder.build().map_err(ConnectError::from)?;
-    let creates = if crate::console_consumer::may_auto_create_topic(session, &config) {
-        "true"
+/// Sets the defaults with which the consumer acquires no more than `max` records.
+fn acquire_at_most(
+    mut config: ClientConfig,
+    max: i32,
+    releases: bool,
+) -> Result<ClientConfig, ConnectError> {
+    // A fetched but unprinted record uses up a delivery attempt, so small counts are fetched
+    // singly. With `--release` they are fetched together, or the first would be redelivered.
+    let max_poll_records = config.int("max.poll.records");
+    let records_per_poll = if max >= max_poll_records || releases {
+        max.min(max_poll_records)
     } else {
-        "false"
+        1
     };
+    let records_per_poll = records_per_poll.to_string();
 
+    // In this mode brokers are polled one at a time, so an empty one must respond quickly.
     for (key, value) in [
-        ("client.id", "console-share-consumer"),
-        ("allow.auto.create.topics", creates),
+        ("share.acquire.mode", "record_limit"),
+        ("max.poll.records", records_per_poll.as_str()),
+        ("fetch.max.wait.ms", "50"),
     ] {
-        config = config.or_default(key, value).map_err(ConnectError::from)?;
+        config = config.or_default(key, value)?;
     }
-
-    if let Some(max) = options
-        .parsed::<i32>("max-messages")?
-        .filter(|max| *max > 0 && !session.compat())
-    {
-        // A fetched but unprinted record uses up a delivery attempt, so small counts are fetched
-        // singly. With `--release` they are fetched together, or the first would be redelivered.
-        let max_poll_records = config.int("max.poll.records");
-        let records_per_poll = if max >= max_poll_records || options.has("release") {
-            max.min(max_poll_records)
-        } else {
-            1
-        };
-        let records_per_poll = records_per_poll.to_string();
-
-        // In this mode brokers are polled one at a time, so an empty one must respond quickly.
-        for (key, value) in [
-            ("share.acquire.mode", "record_limit"),
-            ("max.poll.records", records_per_poll.as_str()),
-            ("fetch.max.wait.ms", "50"),
-        ] {
-            config = config.or_default(key, value).map_err(ConnectError::from)?;
-        }
-    }
-
-    session.print_config_warnings(config.warnings());
-    Ok((config, group))
+    Ok(config)
 }
 
 #[cfg(test)]

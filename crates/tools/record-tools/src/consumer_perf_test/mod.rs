@@ -187,7 +187,7 @@ async fn run_benchmark(
         joining: &joining,
         count: Count::default(),
     };
-    let progress = progress(session, request.limits.records);
+    let progress = progress(request);
     let ended = tokio::select! {
         outcome = reading.run(session, progress.as_ref()) => outcome.map(|()| None),
         exit = signals.next() => Ok(Some(exit)),
@@ -224,7 +224,7 @@ async fn run_benchmark(
         _ = signals.next() => {}
     }
 
-    Ok(common::exit_code(session, interrupted, timed_out))
+    Ok(common::exit_code(&request.limits, interrupted, timed_out))
 }
 
 fn print_results(
@@ -278,7 +278,7 @@ async fn connect(session: &mut Session, request: &PerfArgs) -> anyhow::Result<Co
     .await
     .map_err(connect::unwrap_client_error)?;
     if let Topics::One(topic) = &request.topics
-        && !session.compat()
+        && request.limits.requires_records
         && let Err(error) = consumer.partitions_for(topic).await
     {
         let error = connect::unwrap_client_error(error);
@@ -287,12 +287,11 @@ async fn connect(session: &mut Session, request: &PerfArgs) -> anyhow::Result<Co
     Ok(consumer)
 }
 
-fn progress(session: &Session, records: u64) -> Option<ProgressBar> {
-    let wanted = session.terminals.stderr && !session.quiet() && !session.compat();
+fn progress(request: &PerfArgs) -> Option<ProgressBar> {
     let style = ProgressStyle::with_template("{spinner} {wide_bar} {percent}% {msg}").ok();
     style
-        .filter(|_| wanted)
-        .map(|style| ProgressBar::new(records).with_style(style))
+        .filter(|_| request.report.shows_progress)
+        .map(|style| ProgressBar::new(request.limits.records).with_style(style))
 }
 
 struct ConsumeLoop<'a> {

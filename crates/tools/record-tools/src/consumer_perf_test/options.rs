@@ -12,7 +12,7 @@ use ottla_client_core::ClientConfig;
 use ottla_wire::common::random::Random;
 
 use super::common::options::{
-    ConfigTemplate, Limits, ReportOptions, consumer_args, require_exactly_one, test_args,
+    self as common, Limits, ReportOptions, consumer_args, require_exactly_one, test_args,
     timeout_arg,
 };
 
@@ -82,38 +82,32 @@ impl PerfArgs {
         }
         require_exactly_one(options, ["include", "topic"])?;
 
-        let limits = Limits::read(session, options)?;
-        let report = ReportOptions::read(options)?;
+        let group = format!("perf-consumer-{}", Random::from_entropy().below(100_000));
+        let (limits, report, template) =
+            common::parse(session, options, &group, "max.partition.fetch.bytes")?;
         let topics = match (options.value("topic")?, options.value("include")?) {
             (Some(topic), _) => Topics::One(topic.to_owned()),
             (None, pattern) => Topics::Matching(pattern.unwrap_or_default().to_owned()),
         };
 
+        let reset = options.has("from-latest").then_some("latest");
+        let template = template.with("auto.offset.reset", reset, "earliest");
+        let config = template
+            .builder
+            .clone()
+            .build()
+            .and_then(|config| config.or_default("client.id", CLIENT_ID))
+            .map_err(ConnectError::from)?;
+        let config = template.complete(config)?;
+        session.print_config_warnings(config.warnings());
+
         Ok(PerfArgs {
             topics,
             limits,
             report,
-            config: config(session, options)?,
+            config,
         })
     }
-}
-
-fn config(session: &mut Session, options: &Options) -> anyhow::Result<ClientConfig> {
-    let group = format!("perf-consumer-{}", Random::from_entropy().below(100_000));
-    let reset = options.has("from-latest").then_some("latest");
-    let template = ConfigTemplate::read(session, options, &group, "max.partition.fetch.bytes")?
-        .with("auto.offset.reset", reset, "earliest");
-
-    let config = template
-        .builder
-        .clone()
-        .build()
-        .and_then(|config| config.or_default("client.id", CLIENT_ID))
-        .map_err(ConnectError::from)?;
-    let config = template.complete(config)?;
-
-    session.print_config_warnings(config.warnings());
-    Ok(config)
 }
 
 #[cfg(test)]

@@ -210,7 +210,7 @@ async fn run_benchmark(
     }
 
     while closing.join_next().await.is_some() {}
-    Ok(common::exit_code(session, interrupted, timed_out))
+    Ok(common::exit_code(&request.limits, interrupted, timed_out))
 }
 
 /// Prints the results. `time` is the duration of the whole test.
@@ -295,7 +295,7 @@ async fn connect(
     }
 
     let cluster = consumers[0].cluster();
-    if !session.compat()
+    if request.limits.requires_records
         && let Err(error) = cluster.topic(&request.topic, AutoCreate::Never).await
     {
         return Err(common::topic_error(&request.topic, error.into()));

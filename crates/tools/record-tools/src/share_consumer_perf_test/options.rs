@@ -12,7 +12,7 @@ use ottla_cli::session::Session;
 use ottla_client_core::ClientConfig;
 
 use crate::consumer_perf_test::common::options::{
-    ConfigTemplate, Limits, ReportOptions, consumer_args, test_args, timeout_arg,
+    self as common, ConfigTemplate, Limits, ReportOptions, consumer_args, test_args, timeout_arg,
 };
 
 const CLIENT_ID: &str = "perf-share-consumer-client";
@@ -81,7 +81,8 @@ impl PerfArgs {
             options.require("bootstrap-server")?;
         }
 
-        let limits = Limits::read(session, options)?;
+        let (limits, report, template) =
+            common::parse(session, options, "perf-share-consumer", "fetch.max.bytes")?;
         let consumers = options.parsed::<u32>("threads")?.unwrap_or(1);
         if !(1..=MAX_CONSUMERS).contains(&consumers) {
             return Err(Usage(format!(
@@ -89,25 +90,21 @@ impl PerfArgs {
             ))
             .into());
         }
-        let report = ReportOptions::read(options)?;
+
+        let configs = configs(&template, consumers)?;
+        session.print_config_warnings(configs[0].warnings());
 
         Ok(PerfArgs {
             topic: options.value("topic")?.unwrap_or_default().to_owned(),
             limits,
             report,
             by_consumer: options.has("show-consumer-stats"),
-            configs: configs(session, options, consumers)?,
+            configs,
         })
     }
 }
 
-fn configs(
-    session: &mut Session,
-    options: &Options,
-    consumers: u32,
-) -> anyhow::Result<Vec<ClientConfig>> {
-    let template =
-        ConfigTemplate::read(session, options, "perf-share-consumer", "fetch.max.bytes")?;
+fn configs(template: &ConfigTemplate, consumers: u32) -> anyhow::Result<Vec<ClientConfig>> {
     let builder = template.builder.clone().of_share_group();
     let client_id = builder
         .clone()
@@ -129,8 +126,6 @@ fn configs(
             .map_err(ConnectError::from)?;
         configs.push(template.complete(config)?);
     }
-
-    session.print_config_warnings(configs[0].warnings());
     Ok(configs)
 }
 

@@ -138,7 +138,8 @@ impl ReadLoop<'_> {
             if let Some(latest) = &mut self.latest
                 && self
                     .request
-                    .latest_before
+                    .latest
+                    .and_then(|latest| latest.before)
                     .is_none_or(|to| record.timestamp < to)
                 && let Err(error) = latest.add(topic_partition, &printable)
             {

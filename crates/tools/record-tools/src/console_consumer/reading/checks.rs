@@ -46,7 +46,7 @@ impl ReadLoop<'_> {
         }
         self.check_end_offsets(session).await?;
 
-        let is_open_ended = !self.request.by_group && self.ends.is_none();
+        let is_open_ended = !self.request.by_group() && self.ends.is_none();
         if is_open_ended && self.discovered_at.elapsed() >= DISCOVERY_INTERVAL {
             self.discovered_at = Instant::now();
             self.assign_new_partitions().await?;
@@ -120,7 +120,7 @@ impl ReadLoop<'_> {
             }
             return Ok(());
         }
-        if !self.request.by_group {
+        if !self.request.by_group() {
             return Err(EndReason::Done);
         }
 
@@ -227,7 +227,7 @@ impl ReadLoop<'_> {
         if self.request.reports_resets {
             wait = wait.min(notices::INTERVAL);
         }
-        if !self.request.by_group {
+        if !self.request.by_group() {
             wait = wait.min(DISCOVERY_INTERVAL);
         }
         Ok(wait)

@@ -148,10 +148,7 @@ impl ReadLoop<'_> {
             StopReason::Signal(_) | StopReason::SecondSignal
         );
         let is_closed = !is_written || matches!(end, EndReason::Stopped(StopReason::HangUp));
-        let rereads_pipe = is_closed
-            && !is_signalled
-            && !session.terminals.stdout
-            && self.request.mode.rereads_unread_output;
+        let rereads_pipe = is_closed && !is_signalled && self.request.mode.rereads_unread_output;
 
         let mut unread = BTreeMap::new();
         if !is_written || rereads_pipe {

@@ -17,9 +17,9 @@ use tokio::time::timeout;
 
 use super::{EndReason, ReadLoop};
 use crate::console_consumer::assignment::StableGroup;
-use crate::console_consumer::options::StartPosition;
 use crate::console_consumer::partitions::{self, PartitionChoice};
 use crate::console_consumer::progress::record_count;
+use crate::console_consumer::request::{GroupRole, StartPosition};
 use crate::console_consumer::transactions::Counts;
 
 /// How often an idle consumer checks for notices, and the delay before it explains empty output.
@@ -50,11 +50,7 @@ pub(super) struct Notices {
 
 impl ReadLoop<'_> {
     /// Starts collecting data for notices. Must be called before the first fetch.
-    pub(super) async fn init_notices(
-        &mut self,
-        session: &Session,
-        partitions: &BTreeSet<TopicPartition>,
-    ) {
+    pub(super) async fn init_notices(&mut self, partitions: &BTreeSet<TopicPartition>) {
         if !self.request.reports_resets {
             return;
         }
@@ -74,14 +70,13 @@ impl ReadLoop<'_> {
         });
         self.notices.out_of_range = Some(out_of_range);
 
-        if self.request.by_group && session.terminals.stderr {
+        if self.request.by_group() && self.request.mode.reports_membership {
             self.notices.subscribed.clone_from(partitions);
         }
 
-        self.notices.is_screen_empty = session.terminals.stdout
-            && session.terminals.stderr
+        self.notices.is_screen_empty = self.request.mode.explains_empty_output
             && !matches!(self.start, StartPosition::Tail(_));
-        if self.notices.is_screen_empty && self.request.by_group {
+        if self.notices.is_screen_empty && self.request.by_group() {
             let partitions = Vec::from_iter(partitions.iter().cloned());
             let lookup = timeout(self.lookup_timeout(), self.consumer.committed(&partitions));
             self.notices.had_offsets = match lookup.await {
@@ -93,7 +88,7 @@ impl ReadLoop<'_> {
 
     /// Tells a terminal, before this member joins, that it will disturb the group's other members.
     pub(super) async fn report_other_members(&self, session: &mut Session) {
-        if !self.request.wants_notices || !session.terminals.stderr {
+        if !self.request.wants_notices || !self.request.mode.reports_membership {
             return;
         }
 
@@ -146,7 +141,8 @@ impl ReadLoop<'_> {
         }
 
         let delay = with_latency_allowance(self.consumer.cluster(), REBALANCE_NOTICE_DELAY);
-        if self.request.by_group && self.printer.count == 0 && self.started_at.elapsed() >= delay {
+        if self.request.by_group() && self.printer.count == 0 && self.started_at.elapsed() >= delay
+        {
             self.notices.has_checked_first_rebalance = true;
             let notice = format!(
                 "waiting for group '{}' to assign partitions; if a member was killed, that takes \
@@ -199,7 +195,7 @@ impl ReadLoop<'_> {
     pub(super) fn needs_search_hint(&self) -> bool {
         let is_interactive_search = self.request.is_search
             && self.printer.progress.is_visible()
-            && !self.request.by_group
+            && !self.request.by_group()
             && self.latest.is_none();
 
         is_interactive_search
@@ -238,14 +234,14 @@ impl ReadLoop<'_> {
             self.start,
             StartPosition::Configured | StartPosition::Latest
         );
-        is_at_end && !self.request.by_group && !self.request.peeks
+        is_at_end && self.request.group == GroupRole::None
     }
 
     /// Prints the remaining notices after the last record.
     pub(crate) async fn report_at_end(&mut self, session: &mut Session, end: &EndReason) {
         self.report_resets(session).await;
 
-        let is_unassigned = self.request.by_group && self.consumer.assignment().is_empty();
+        let is_unassigned = self.request.by_group() && self.consumer.assignment().is_empty();
         if matches!(end, EndReason::Idle)
             && is_unassigned
             && self.request.wants_notices
@@ -352,7 +348,7 @@ impl ReadLoop<'_> {
             } else {
                 ("were", "them")
             };
-            let reader = if self.request.by_group {
+            let reader = if self.request.by_group() {
                 "group"
             } else {
                 "consumer"
@@ -427,7 +423,8 @@ impl ReadLoop<'_> {
                 "the new group '{group}' starts at the end; to see older records, use \
                  --from-beginning without this group"
             )
-        } else if !self.request.by_group && (resets_to_end || self.start == StartPosition::Latest) {
+        } else if !self.request.by_group() && (resets_to_end || self.start == StartPosition::Latest)
+        {
             "reading starts at the end; to see older records, use --from-beginning".to_owned()
         } else {
             "there are no records after the start position".to_owned()

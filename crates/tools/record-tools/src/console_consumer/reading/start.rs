@@ -11,8 +11,8 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use tokio::time::Instant;
 
 use super::{EndReason, ReadLoop, leaderless_error, now_ms};
-use crate::console_consumer::options::StartPosition;
 use crate::console_consumer::partitions::{self, FoundPartitions, PartitionChoice, Source};
+use crate::console_consumer::request::{GroupRole, StartPosition};
 use crate::console_consumer::tail::{self, OffsetBounds};
 use crate::console_consumer::waiting::TOPIC_POLL_INTERVAL;
 
@@ -23,7 +23,7 @@ impl ReadLoop<'_> {
         session: &mut Session,
         known: Option<FoundPartitions>,
     ) -> Result<(), EndReason> {
-        let by_group = self.request.by_group;
+        let by_group = self.request.by_group();
         let has_fixed_end = self.request.has_fixed_end();
         let found = if self.request.joins_before_topic_exists() && !has_fixed_end {
             FoundPartitions::default()
@@ -44,9 +44,9 @@ impl ReadLoop<'_> {
         if has_fixed_end || !by_group {
             self.open_fetch_connections(&found.all);
         }
-        self.init_notices(session, &found.all).await;
+        self.init_notices(&found.all).await;
 
-        if self.request.peeks {
+        if self.request.group == GroupRole::Observer {
             self.check_peeked_group(session, &found.all).await?;
         }
         if by_group {

@@ -10,12 +10,12 @@ use ottla_tiered_storage::backup::partition::RestoredPartition;
 use ottla_wire::protocol::batch::Batches;
 
 use super::cursor::Batch;
-use super::{ConsumerArgs, EndReason, PrintableRecord, Printer, StartPosition, Writer};
+use super::{ConsumerRequest, EndReason, PrintableRecord, Printer, StartPosition, Writer};
 
 /// Prints the requested records. With `--tail`, returns them instead.
 pub(super) async fn read(
     session: &mut Session,
-    request: &ConsumerArgs,
+    request: &ConsumerRequest,
     store: &Store,
     backup: &RestoredPartition,
     printer: &mut Printer<'_>,

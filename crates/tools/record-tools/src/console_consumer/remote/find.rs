@@ -12,14 +12,15 @@ use ottla_tiered_storage::{History, ListedSegment, RemoteStorage};
 use ottla_wire::common::topic_name;
 use ottla_wire::common::uuid::Uuid;
 
-use crate::console_consumer::options::ConsumerArgs;
 use crate::console_consumer::partitions::{PartitionChoice, PartitionFinder, Source};
+use crate::console_consumer::request::ConsumerRequest;
 use crate::remote_options::{no_segments_error, to_user_error};
 
 /// Returns the tiered partitions, and the backups of the compacted ones. Adds omissions to `holes`.
 pub(super) async fn load_partitions(
     session: &mut Session,
-    request: &ConsumerArgs,
+    request: &ConsumerRequest,
+    wanted_id: Option<Uuid>,
     storage: &RemoteStorage,
     holes: &mut usize,
 ) -> anyhow::Result<(Vec<History>, Vec<RestoredPartition>)> {
@@ -40,8 +41,7 @@ pub(super) async fn load_partitions(
             .await
             .map_err(to_user_error)?;
         listed.retain(|segment| {
-            finder.matches(&segment.topic)
-                && request.topic_id.is_none_or(|id| id == segment.topic_id)
+            finder.matches(&segment.topic) && wanted_id.is_none_or(|id| id == segment.topic_id)
         });
         let tiered: BTreeSet<&str> = listed
             .iter()
@@ -57,9 +57,7 @@ pub(super) async fn load_partitions(
                     || finder.matches(name) && !topic_name::is_internal(name),
                     |topic| topic == name,
                 );
-                is_named
-                    && !tiered.contains(name)
-                    && request.topic_id.is_none_or(|wanted| wanted == id)
+                is_named && !tiered.contains(name) && wanted_id.is_none_or(|wanted| wanted == id)
             };
 
             let store = Store::new(storage.clone());
@@ -73,8 +71,7 @@ pub(super) async fn load_partitions(
         }
 
         if tiered.is_empty() && backups.len() == count_before {
-            let id = request
-                .topic_id
+            let id = wanted_id
                 .map(|id| format!(" with the id {id}"))
                 .unwrap_or_default();
             return Err(no_segments_error(storage, &format!(" of {name}{id}")));

@@ -82,11 +82,15 @@ pub(crate) fn print_timeout_warning(session: &mut Session, timeout: Duration) ->
     )
 }
 
-/// Returns the exit code of a test. Kafka's tools succeed even if they have timed out.
-pub(crate) fn exit_code(session: &Session, interrupted: Option<Exit>, timed_out: bool) -> Exit {
+/// Returns the exit code of a test.
+pub(crate) fn exit_code(
+    limits: &options::Limits,
+    interrupted: Option<Exit>,
+    timed_out: bool,
+) -> Exit {
     match interrupted {
         Some(exit) => exit,
-        None if timed_out && !session.compat() => Exit::FAILURE,
+        None if timed_out && limits.requires_records => Exit::FAILURE,
         None => Exit::SUCCESS,
     }
 }

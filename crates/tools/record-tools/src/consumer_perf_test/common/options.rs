@@ -79,53 +79,8 @@ pub(crate) struct Limits {
     /// The longest time to wait for a record.
     pub(crate) timeout: Duration,
     pub(crate) reporting_interval: Duration,
-}
-
-impl Limits {
-    /// Reads the limits, after checking the deprecated aliases and warning of them.
-    pub(crate) fn read(session: &mut Session, options: &Options) -> anyhow::Result<Limits> {
-        require_exactly_one(options, ["messages", "num-records"])?;
-        options.conflict("consumer.config", &["command-config"])?;
-        for (old, new) in [
-            ("messages", "num-records"),
-            ("consumer.config", "command-config"),
-        ] {
-            if options.has(old) {
-                session.deprecated(&format!(
-                    "Warning: --{old} is deprecated. Use --{new} instead."
-                ))?;
-            }
-        }
-
-        let records = options
-            .parsed::<i64>("num-records")?
-            .or(options.parsed("messages")?)
-            .unwrap_or_default();
-        if records <= 0 && !session.compat() {
-            return Err(Usage(format!("--num-records must be at least 1, not {records}")).into());
-        }
-
-        let timeout_ms = match options.value("timeout")? {
-            Some("") | None => TIMEOUT_MS,
-            Some(_) => options.parsed("timeout")?.unwrap_or(TIMEOUT_MS),
-        };
-
-        let interval_ms = options
-            .parsed::<i64>("reporting-interval")?
-            .unwrap_or(REPORTING_INTERVAL_MS);
-        if interval_ms <= 0 {
-            let our_text = format!("--reporting-interval must be at least 1, not {interval_ms}");
-            return Err(options
-                .mistake("Reporting interval must be greater than 0.", our_text)
-                .into());
-        }
-
-        Ok(Limits {
-            records: records.max(0).unsigned_abs(),
-            timeout: Duration::from_millis(timeout_ms.max(0).unsigned_abs()),
-            reporting_interval: Duration::from_millis(interval_ms.unsigned_abs()),
-        })
-    }
+    /// Whether a missing topic and a timeout are failures. Kafka's tools wait, and then succeed.
+    pub(crate) requires_records: bool,
 }
 
 /// What a test prints.
@@ -135,21 +90,7 @@ pub(crate) struct ReportOptions {
     pub(crate) header: bool,
     pub(crate) date_format: SimpleDateFormat,
     pub(crate) print_metrics: bool,
-}
-
-impl ReportOptions {
-    pub(crate) fn read(options: &Options) -> anyhow::Result<ReportOptions> {
-        let pattern = options.value("date-format")?.unwrap_or(DATE_FORMAT);
-        let date_format = SimpleDateFormat::new(pattern)
-            .map_err(|error| Failure::new(format!("--date-format '{pattern}': {error}")))?;
-
-        Ok(ReportOptions {
-            detailed: options.has("show-detailed-stats"),
-            header: !options.has("hide-header"),
-            date_format,
-            print_metrics: options.has("print-metrics"),
-        })
-    }
+    pub(crate) shows_progress: bool,
 }
 
 /// Builds consumer configs from the flags, the properties and the defaults of Kafka's tools.
@@ -161,41 +102,6 @@ pub(crate) struct ConfigTemplate {
 }
 
 impl ConfigTemplate {
-    /// `fetch_size_property` is the property that `--fetch-size` sets.
-    pub(crate) fn read(
-        session: &mut Session,
-        options: &Options,
-        default_group: &str,
-        fetch_size_property: &'static str,
-    ) -> anyhow::Result<ConfigTemplate> {
-        let mut builder =
-            connect::client_builder(session, options.connection(), ClientKind::Consumer)?;
-        for property in options.values("command-property") {
-            let (name, value) = property.split_once('=').unwrap_or((property, ""));
-            builder = builder.property(name, value);
-        }
-
-        let mut defaults = Vec::new();
-        if !session.compat() {
-            // Reading must not create a topic.
-            defaults.push(("allow.auto.create.topics", "false".to_owned()));
-        }
-
-        let group = options.value("group")?;
-        let buffer_size = options.parsed::<i32>("socket-buffer-size")?;
-        let fetch_size = options.parsed::<i32>("fetch-size")?;
-        let template = ConfigTemplate {
-            builder,
-            defaults,
-            forces_defaults: session.compat(),
-        };
-        Ok(template
-            .with("group.id", group, default_group)
-            .with("receive.buffer.bytes", buffer_size, "2097152")
-            .with(fetch_size_property, fetch_size, "1048576")
-            .with("check.crcs", None::<bool>, "false"))
-    }
-
     /// Sets `property` to the value of its flag if that is `given`, and adds its `default`.
     pub(crate) fn with(
         mut self,
@@ -220,4 +126,95 @@ impl ConfigTemplate {
         }
         Ok(config)
     }
+}
+
+/// Reads the arguments that both tests have. `fetch_size_property` is the property that
+/// `--fetch-size` sets.
+pub(crate) fn parse(
+    session: &mut Session,
+    options: &Options,
+    default_group: &str,
+    fetch_size_property: &'static str,
+) -> anyhow::Result<(Limits, ReportOptions, ConfigTemplate)> {
+    require_exactly_one(options, ["messages", "num-records"])?;
+    options.conflict("consumer.config", &["command-config"])?;
+    for (old, new) in [
+        ("messages", "num-records"),
+        ("consumer.config", "command-config"),
+    ] {
+        if options.has(old) {
+            session.deprecated(&format!(
+                "Warning: --{old} is deprecated. Use --{new} instead."
+            ))?;
+        }
+    }
+
+    let records = options
+        .parsed::<i64>("num-records")?
+        .or(options.parsed("messages")?)
+        .unwrap_or_default();
+    if records <= 0 && !session.compat() {
+        return Err(Usage(format!("--num-records must be at least 1, not {records}")).into());
+    }
+
+    let timeout_ms = match options.value("timeout")? {
+        Some("") | None => TIMEOUT_MS,
+        Some(_) => options.parsed("timeout")?.unwrap_or(TIMEOUT_MS),
+    };
+
+    let interval_ms = options
+        .parsed::<i64>("reporting-interval")?
+        .unwrap_or(REPORTING_INTERVAL_MS);
+    if interval_ms <= 0 {
+        let our_text = format!("--reporting-interval must be at least 1, not {interval_ms}");
+        return Err(options
+            .mistake("Reporting interval must be greater than 0.", our_text)
+            .into());
+    }
+
+    let limits = Limits {
+        records: records.max(0).unsigned_abs(),
+        timeout: Duration::from_millis(timeout_ms.max(0).unsigned_abs()),
+        reporting_interval: Duration::from_millis(interval_ms.unsigned_abs()),
+        requires_records: !session.compat(),
+    };
+
+    let pattern = options.value("date-format")?.unwrap_or(DATE_FORMAT);
+    let date_format = SimpleDateFormat::new(pattern)
+        .map_err(|error| Failure::new(format!("--date-format '{pattern}': {error}")))?;
+    let report = ReportOptions {
+        detailed: options.has("show-detailed-stats"),
+        header: !options.has("hide-header"),
+        date_format,
+        print_metrics: options.has("print-metrics"),
+        shows_progress: session.terminals.stderr && !session.quiet() && !session.compat(),
+    };
+
+    let mut builder = connect::client_builder(session, options.connection(), ClientKind::Consumer)?;
+    for property in options.values("command-property") {
+        let (name, value) = property.split_once('=').unwrap_or((property, ""));
+        builder = builder.property(name, value);
+    }
+
+    let mut defaults = Vec::new();
+    if !session.compat() {
+        // Reading must not create a topic.
+        defaults.push(("allow.auto.create.topics", "false".to_owned()));
+    }
+
+    let group = options.value("group")?;
+    let buffer_size = options.parsed::<i32>("socket-buffer-size")?;
+    let fetch_size = options.parsed::<i32>("fetch-size")?;
+    let template = ConfigTemplate {
+        builder,
+        defaults,
+        forces_defaults: session.compat(),
+    };
+    let template = template
+        .with("group.id", group, default_group)
+        .with("receive.buffer.bytes", buffer_size, "2097152")
+        .with(fetch_size_property, fetch_size, "1048576")
+        .with("check.crcs", None::<bool>, "false");
+
+    Ok((limits, report, template))
 }
