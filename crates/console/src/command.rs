@@ -331,11 +331,11 @@ fn read_settings(
         .remove(&name)
         .unwrap_or_default();
 
-    let registry = match schema_registry::find(session, options, &Properties::new())? {
+    let registry = match schema_registry::find(session, options.connection(), &Properties::new())? {
         None => None,
         Some(own) => {
             let mut trust = settings::truststore_properties(
-                &schema_registry::flag_properties(options)?,
+                &schema_registry::flag_properties(options.connection())?,
                 "schema.registry.",
             );
             if trust.is_empty() && options.has("login") {

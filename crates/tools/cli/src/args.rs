@@ -42,7 +42,7 @@ use ottla_wire::common::text::Encoding;
 use rewrite::{RewrittenArgs, rewrite};
 
 pub use commands::{Commands, ToolCommand};
-pub use connection::{CLIENT_PROPERTY, Connection, called_through_ottla};
+pub use connection::{CLIENT_PROPERTY, Connection, REGISTRY_FLAGS, called_through_ottla};
 pub use misplaced::suggest_option;
 pub use rewrite::resolve_flag;
 

@@ -13,7 +13,7 @@ use ottla_serdes_core as serdes;
 use ottla_serdes_core::Registry;
 use serde_json::Value;
 
-use crate::args::Options;
+use crate::args::Connection;
 use crate::session::Session;
 use crate::{local_broker, schema_registry};
 
@@ -24,8 +24,8 @@ pub const URL: &str = "http://localhost:8081";
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Returns the local registry, if neither a cluster nor a registry was configured.
-pub async fn find(session: &mut Session, options: &Options) -> Option<Registry> {
-    if !schema_registry::is_unconfigured(session, options) {
+pub async fn find(session: &mut Session, connection: &Connection) -> Option<Registry> {
+    if !schema_registry::is_unconfigured(session, connection) {
         return None;
     }
 
@@ -38,7 +38,7 @@ pub async fn find(session: &mut Session, options: &Options) -> Option<Registry> 
 
     schema_registry::find(
         session,
-        options,
+        connection,
         &BTreeMap::from([(serdes::URL.to_owned(), URL.to_owned())]),
     )
     .ok()?

@@ -14,13 +14,13 @@ use clap::{Arg, ValueHint};
 use ottla_serdes_core as serdes;
 use ottla_serdes_core::{Registry, RegistryConfig, RegistryUrl, URL, USER_INFO};
 
-use crate::args::{Options, file, value};
+use crate::args::{Connection, REGISTRY_FLAGS, file, value};
 use crate::client_properties::{BOOTSTRAP_PROPERTIES, read_properties};
 use crate::exit::{Failure, Usage};
 use crate::profile::{ChosenBy, ChosenProfile, ProfileSelection, ProfileService, service_flag};
 use crate::secret;
 use crate::session::Session;
-use crate::suggestion::repeat;
+use crate::suggestion::{flag, repeated_value};
 
 pub use ottla_serdes_core::is_registry_property;
 
@@ -29,12 +29,7 @@ type Properties = BTreeMap<String, String>;
 const URL_ENV_VAR: &str = "KAFKA_SCHEMA_REGISTRY_URL";
 
 /// The names of the flags that [`args`] defines.
-pub const FLAGS: [&str; 4] = [
-    "schema-registry",
-    "schema-registry-user",
-    "schema-registry-password-file",
-    "schema-registry-ca",
-];
+pub const FLAGS: [&str; 4] = REGISTRY_FLAGS;
 
 /// Defines the schema registry's URL and authentication flags.
 pub fn args() -> [Arg; 4] {
@@ -63,15 +58,14 @@ pub fn args() -> [Arg; 4] {
 /// changes are subject to profile guards.
 pub fn find(
     session: &mut Session,
-    options: &Options,
+    connection: &Connection,
     own: &Properties,
 ) -> anyhow::Result<Option<Registry>> {
-    let mut layers = client_properties(options)?;
-    layers.extend([own.clone(), flag_properties(options)?]);
+    let mut layers = client_properties(connection)?;
+    layers.extend([own.clone(), flag_properties(connection)?]);
     let (mut given, dropped_credentials) = merge(layers);
-    let named_brokers = options
-        .value_if_defined("bootstrap-server")?
-        .or(options.value_if_defined("broker-list")?);
+    let broker_list = connection.registry.broker_list.clone()?;
+    let named_brokers = connection.servers()?.or(broker_list.as_deref());
     let named_brokers = named_brokers.or_else(|| {
         BOOTSTRAP_PROPERTIES
             .iter()
@@ -108,13 +102,8 @@ pub fn find(
 
     let Some((mut properties, notice)) = choose(given, variable(URL_ENV_VAR), profile.as_ref())?
     else {
-        return match FLAGS
-            .iter()
-            .find(|flag| !options.values_if_defined(flag).is_empty())
-        {
-            Some(flag) => Err(Usage(format!("--{flag} needs --schema-registry URL")).into()),
-            None => Ok(None),
-        };
+        refuse_flags_without_url(connection)?;
+        return Ok(None);
     };
     let service = file_service
         .into_iter()
@@ -142,9 +131,32 @@ pub fn find(
     let registry = Registry::new(config, Some(choice.registry_guard(&urls(&properties))));
 
     let address = service_flag(session, service.as_ref(), FLAGS[0], &registry.urls());
-    session.suggestions.lock().registry =
-        address + &repeat(options, &["command-config"]) + &repeat(options, &FLAGS[1..]);
+    session.suggestions.lock().registry = address + &repeated_flags(connection);
     Ok(Some(registry))
+}
+
+fn refuse_flags_without_url(connection: &Connection) -> Result<(), Usage> {
+    match connection.registry_flag() {
+        Some(flag) => Err(Usage(format!("--{flag} needs --schema-registry URL"))),
+        None => Ok(()),
+    }
+}
+
+/// Returns the flags besides the URL that a suggested command needs for the same registry.
+fn repeated_flags(connection: &Connection) -> String {
+    let flags = &connection.registry;
+    let files = flags
+        .command_files
+        .iter()
+        .map(|path| ("command-config", path));
+    let credentials = FLAGS.into_iter().zip(&flags.values).skip(1);
+    let credentials =
+        credentials.filter_map(|(name, value)| Some((name, value.as_ref().ok()?.as_ref()?)));
+
+    files
+        .chain(credentials)
+        .filter_map(|(name, value)| Some(flag(name, &repeated_value(name, value)?)))
+        .collect()
 }
 
 /// Adds the brokers' TLS settings and password, unless the registry has its own.
@@ -173,7 +185,7 @@ fn inherit_security(properties: &mut Properties, service: &ProfileService) -> an
 /// Like [`find`], but fails if no registry is configured.
 pub fn require(
     session: &mut Session,
-    options: &Options,
+    connection: &Connection,
     own: &Properties,
 ) -> anyhow::Result<Registry> {
     let missing = || {
@@ -182,11 +194,11 @@ pub fn require(
              {URL_ENV_VAR})"
         ))
     };
-    Ok(find(session, options, own)?.ok_or_else(missing)?)
+    Ok(find(session, connection, own)?.ok_or_else(missing)?)
 }
 
 /// Returns whether the command uses the default local broker and has no registry setting.
-pub(crate) fn is_unconfigured(session: &Session, options: &Options) -> bool {
+pub(crate) fn is_unconfigured(session: &Session, connection: &Connection) -> bool {
     let selects_cluster_or_registry = |key: &String| {
         BOOTSTRAP_PROPERTIES.contains(&key.as_str())
             || (is_registry_property(key) && key != serdes::RULES_DISABLED)
@@ -196,11 +208,10 @@ pub(crate) fn is_unconfigured(session: &Session, options: &Options) -> bool {
         .is_some_and(|local| !local.is_fallback_disabled())
         && session.requested_profile().is_none()
         && session.variable("KAFKA_BOOTSTRAP_SERVERS").is_none()
-        && FLAGS
-            .iter()
-            .chain(&["bootstrap-server", "connect-to"])
-            .all(|flag| options.values_if_defined(flag).is_empty())
-        && client_properties(options).is_ok_and(|layers| {
+        && session.connect_to.is_none()
+        && connection.servers() == Ok(None)
+        && connection.registry_flag().is_none()
+        && client_properties(connection).is_ok_and(|layers| {
             !layers
                 .iter()
                 .flat_map(Properties::keys)
@@ -210,20 +221,20 @@ pub(crate) fn is_unconfigured(session: &Session, options: &Options) -> bool {
 }
 
 /// Returns the registry client's properties for the `--schema-registry` flags.
-pub fn flag_properties(options: &Options) -> anyhow::Result<Properties> {
-    let [url, user, password, authority] = FLAGS.map(|flag| options.value_if_defined(flag));
+pub fn flag_properties(connection: &Connection) -> anyhow::Result<Properties> {
+    let [url, user, password, authority] = connection.registry.values.clone();
     let mut properties = Properties::new();
     if let Some(url) = url? {
-        RegistryUrl::parse_list(url)
+        RegistryUrl::parse_list(&url)
             .map_err(|problem| Usage(format!("--schema-registry: {problem}")))?;
-        properties.insert(URL.to_owned(), url.to_owned());
+        properties.insert(URL.to_owned(), url);
     }
 
     let user_info = match (user?, password?) {
         (None, None) => None,
-        (Some(user), None) if user.contains(':') => Some(user.to_owned()),
+        (Some(user), None) if user.contains(':') => Some(user),
         (Some(user), Some(path)) if !user.contains(':') => {
-            Some(format!("{user}:{}", secret::from_file(path)?))
+            Some(format!("{user}:{}", secret::from_file(&path)?))
         }
         _ => {
             return Err(Usage::new(
@@ -258,15 +269,13 @@ pub fn flag_properties(options: &Options) -> anyhow::Result<Properties> {
 /// because the profile still works for tools that need no registry.
 pub fn check_profile(
     session: &mut Session,
-    options: &Options,
+    connection: &Connection,
     properties: Properties,
 ) -> anyhow::Result<()> {
-    let flag = FLAGS.iter().find(|flag| options.has(flag));
     if !properties.contains_key(URL) {
-        return flag.map_or(Ok(()), |flag| {
-            Err(Usage(format!("--{flag} needs --schema-registry URL")).into())
-        });
+        return Ok(refuse_flags_without_url(connection)?);
     }
+
     match serdes::registry_properties(properties)
         .and_then(|properties| RegistryConfig::new(&properties))
     {
@@ -274,40 +283,27 @@ pub fn check_profile(
             .warnings
             .iter()
             .for_each(|warning| session.warn(warning)),
-        Err(error) if flag.is_some() => return Err(error.into()),
+        Err(error) if connection.registry_flag().is_some() => return Err(error.into()),
         Err(error) => session.warn(format_args!("cannot use this schema registry: {error}")),
     }
     Ok(())
 }
 
 /// Returns the client properties of each file, then of the command line, without warnings.
-fn client_properties(options: &Options) -> anyhow::Result<Vec<Properties>> {
-    let values = |flags: &[&str]| {
-        flags
-            .iter()
-            .flat_map(|flag| options.values_if_defined(flag))
-            .collect::<Vec<_>>()
-    };
+fn client_properties(connection: &Connection) -> anyhow::Result<Vec<Properties>> {
+    let flags = &connection.registry;
     let mut layers = Vec::new();
-
-    for path in values(&[
-        "consumer.config",
-        "consumer-config",
-        "producer.config",
-        "command-config",
-    ]) {
+    for path in flags.client_files.iter().chain(&flags.command_files) {
         layers.push(read_properties(path)?);
     }
 
-    let mut typed = Properties::new();
-    for (key, value) in values(&["consumer-property", "producer-property", "command-property"])
+    let mut typed: Properties = flags
+        .properties
         .iter()
         .filter_map(|property| property.split_once('='))
-    {
-        typed.insert(key.to_owned(), value.to_owned());
-    }
-
-    typed.extend(options.connection().properties()?);
+        .map(|(key, value)| (key.to_owned(), value.to_owned()))
+        .collect();
+    typed.extend(connection.properties()?);
     layers.push(typed);
     Ok(layers)
 }
@@ -448,6 +444,7 @@ fn choose(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::args::Options;
 
     const PROFILE: &str = "schema.registry.url=https://own\nbasic.auth.user.info=ann:p\nschema.registry.ssl.keystore.location=k\nacks=all";
 
@@ -580,7 +577,7 @@ mod tests {
         let options =
             Options::parse(crate::args::with_general_args(command), &words, false).unwrap();
         session.choose(&options);
-        find(&mut session, &options, &Properties::new()).unwrap()
+        find(&mut session, options.connection(), &Properties::new()).unwrap()
     }
 
     #[test]

@@ -198,7 +198,7 @@ pub fn repeat(options: &Options, ids: &[&str]) -> String {
 }
 
 /// Returns the value with which to repeat a flag, or `None` if it does not affect the connection.
-fn repeated_value(name: &str, value: &str) -> Option<String> {
+pub(crate) fn repeated_value(name: &str, value: &str) -> Option<String> {
     if name == "command-property" {
         let (key, value) = value.split_once('=')?;
         let is_for_connection = CONNECTION_PROPERTIES

@@ -310,7 +310,7 @@ fn create(
             .mappings("connect-to")
             .map(|mappings| (CONNECT_TO.to_owned(), mappings)),
     );
-    properties.extend(schema_registry::flag_properties(options)?);
+    properties.extend(schema_registry::flag_properties(options.connection())?);
     add_services(options, &mut properties)?;
 
     // Reading the file prints its warnings. The path must be absolute, because the tools will run
@@ -353,7 +353,7 @@ fn create(
         }
     }
 
-    schema_registry::check_profile(session, options, entry.merged()?)?;
+    schema_registry::check_profile(session, options.connection(), entry.merged()?)?;
     if profiles.profiles.contains_key(name)
         && !session.confirm(&format!("Replace profile '{name}'?"), true)?
     {

@@ -35,7 +35,8 @@ impl ChosenSchema {
 
     /// Loads `--key-schema` or `--value-schema`, with its imports.
     pub(crate) fn from_options(options: &Options, part: Part) -> anyhow::Result<Option<Self>> {
-        let folders = schema_options::schema_search_paths(options)?;
+        let has_file = options.has("key-schema") || options.has("value-schema");
+        let folders = schema_options::search_paths(&options.values("schema-path"), has_file)?;
         let file_flag = flag_name(part, "schema");
         let message_flag = flag_name(part, "message");
         let message = options.value(&message_flag)?.map(str::to_owned);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use clap::{Arg, ValueHint};
-use ottla_cli::args::{Options, file, value};
+use ottla_cli::args::{Connection, file, value};
 use ottla_cli::exit::Usage;
 use ottla_cli::schema_registry::{self, is_registry_property};
 use ottla_cli::session::Session;
@@ -83,18 +83,14 @@ pub(crate) fn load(
     Ok(loaded.map_err(|error| error.with_include_flag("--schema-path"))?)
 }
 
-/// Returns the folders of `--schema-path`.
-pub(crate) fn schema_search_paths(options: &Options) -> Result<Vec<PathBuf>, Usage> {
-    if options.has("schema-path") && !options.has("key-schema") && !options.has("value-schema") {
+/// Returns the values of `--schema-path`. `has_file` says whether a flag names a schema file.
+pub(crate) fn search_paths(folders: &[&str], has_file: bool) -> Result<Vec<PathBuf>, Usage> {
+    if !folders.is_empty() && !has_file {
         return Err(Usage::new(
             "--schema-path needs --value-schema FILE or --key-schema FILE",
         ));
     }
-    Ok(options
-        .values("schema-path")
-        .into_iter()
-        .map(PathBuf::from)
-        .collect())
+    Ok(folders.iter().map(PathBuf::from).collect())
 }
 
 /// Returns the schema type of a Confluent class. `role` is `Formatter` or `Reader`.
@@ -157,20 +153,16 @@ pub(crate) fn refuse_unsupported(properties: &mut Properties) -> Result<(), Usag
 /// Returns the configured schema registry. Confluent's tools fall back to a default URL.
 pub(crate) fn registry(
     session: &mut Session,
-    options: &Options,
+    connection: &Connection,
     own: &Properties,
     is_confluents: bool,
 ) -> anyhow::Result<Option<Registry>> {
-    let found = schema_registry::find(session, options, own)?;
+    let found = schema_registry::find(session, connection, own)?;
     if found.is_some() || !is_confluents {
         return Ok(found);
     }
     let mut own = own.clone();
     own.entry(URL.to_owned())
         .or_insert_with(|| DEFAULT_REGISTRY_URL.to_owned());
-    schema_registry::find(session, options, &own)
-}
-
-pub(crate) fn has_registry_flag(options: &Options) -> bool {
-    schema_registry::FLAGS.iter().any(|flag| options.has(flag))
+    schema_registry::find(session, connection, &own)
 }

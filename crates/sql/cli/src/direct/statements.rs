@@ -52,11 +52,12 @@ impl DirectBackend {
             .map_or(MAX_MEMORY_MB, u32::from);
         let formats = PartFormat::from_options(options)?;
         let config = admin_config(session, options.connection(), None)?;
-        let registry = match schema_registry::find(session, options, &Default::default())? {
-            // Auto-detect the registry even when piped: topics with schemas need it.
-            None => local_registry::find(session, options).await,
-            named => named,
-        };
+        let registry =
+            match schema_registry::find(session, options.connection(), &Default::default())? {
+                // Auto-detect the registry even when piped: topics with schemas need it.
+                None => local_registry::find(session, options.connection()).await,
+                named => named,
+            };
         let format_notices = Notices::default();
         let converter = json_converter(&formats, registry.is_some(), format_notices.clone());
         let registry = registry

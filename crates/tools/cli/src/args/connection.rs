@@ -97,6 +97,30 @@ pub struct Connection {
     pub(crate) address_files: Vec<String>,
     pub(crate) typed_keys: Vec<String>,
     pub(crate) has_profile: bool,
+    pub(crate) registry: RegistryFlags,
+}
+
+/// The flags for a schema registry's URL, user, password file and certificate authority.
+pub const REGISTRY_FLAGS: [&str; 4] = [
+    "schema-registry",
+    "schema-registry-user",
+    "schema-registry-password-file",
+    "schema-registry-ca",
+];
+
+/// What the command line says about the schema registry.
+#[derive(Clone, Debug)]
+pub(crate) struct RegistryFlags {
+    /// The values of [`REGISTRY_FLAGS`].
+    pub(crate) values: [SingleValue; 4],
+    /// The brokers of a tool that has `--broker-list` in place of `--bootstrap-server`.
+    pub(crate) broker_list: SingleValue,
+    /// The files of `--consumer.config` and its like.
+    pub(crate) client_files: Vec<String>,
+    /// The files of `--command-config`, which take precedence here.
+    pub(crate) command_files: Vec<String>,
+    /// The typed properties of a tool that reads them by Kafka's rules.
+    pub(crate) properties: Vec<String>,
 }
 
 type SingleValue = Result<Option<String>, Usage>;
@@ -121,6 +145,13 @@ impl Connection {
     /// read it themselves, by Kafka's rules.
     pub fn properties(&self) -> Result<BTreeMap<String, String>, Usage> {
         self.properties.clone()
+    }
+
+    /// Returns the first of [`REGISTRY_FLAGS`] that was given.
+    pub fn registry_flag(&self) -> Option<&'static str> {
+        let mut flags = REGISTRY_FLAGS.into_iter().zip(&self.registry.values);
+        let (flag, _) = flags.find(|(_, value)| **value != Ok(None))?;
+        Some(flag)
     }
 }
 
@@ -154,6 +185,10 @@ impl Options {
         ];
         let typed = self.occurrences(&["command-property", "consumer-property"]);
         let properties = self.values_if_defined(CLIENT_PROPERTY);
+        let all = |names: &[&str]| -> Vec<String> {
+            let values = names.iter().flat_map(|name| self.values_if_defined(name));
+            values.map(str::to_owned).collect()
+        };
 
         Connection {
             servers: single("bootstrap-server"),
@@ -172,6 +207,13 @@ impl Options {
                 .filter_map(|(_, pair)| Some(pair.split_once('=')?.0.trim().to_owned()))
                 .collect(),
             has_profile: self.profile().is_some(),
+            registry: RegistryFlags {
+                values: REGISTRY_FLAGS.map(single),
+                broker_list: single("broker-list"),
+                client_files: all(&["consumer.config", "consumer-config", "producer.config"]),
+                command_files: all(&["command-config"]),
+                properties: all(&["consumer-property", "producer-property", "command-property"]),
+            },
         }
     }
 

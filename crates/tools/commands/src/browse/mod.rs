@@ -100,7 +100,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     let config = connect::admin_config(session, options.connection(), None)?
         .with_call_timeout(session.wait_limit().unwrap_or(CALL_TIMEOUT));
 
-    let registry = match schema_registry::find(session, &options, &BTreeMap::new()) {
+    let registry = match schema_registry::find(session, options.connection(), &BTreeMap::new()) {
         // Invalid registry properties must not prevent browsing topics without schemas.
         Err(error) if !schema_registry::FLAGS.iter().any(|flag| options.has(flag)) => {
             session.warn(format_args!(
@@ -130,8 +130,12 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     }
 
     let runtime = runtime()?;
-    let registry =
-        registry.or_else(|| runtime.block_on(ottla_cli::local_registry::find(session, &options)));
+    let registry = registry.or_else(|| {
+        runtime.block_on(ottla_cli::local_registry::find(
+            session,
+            options.connection(),
+        ))
+    });
     let result = runtime.block_on(browse(
         session, &config, registry, formats, isolation, topic,
     ));

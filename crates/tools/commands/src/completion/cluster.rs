@@ -191,7 +191,9 @@ pub(super) fn registry_names(
             true => schemas::find_registry(&mut session, &options)
                 .ok()
                 .map(|(registry, _)| registry),
-            false => schema_registry::find(&mut session, &options, &BTreeMap::new()).ok()?,
+            false => {
+                schema_registry::find(&mut session, options.connection(), &BTreeMap::new()).ok()?
+            }
         }
     };
     let Some(registry) = run_with_timeout(UNCACHED_TIMEOUT, Box::new(find)) else {

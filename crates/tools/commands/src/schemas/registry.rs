@@ -17,7 +17,8 @@ pub(crate) fn find(session: &mut Session, options: &Options) -> anyhow::Result<(
         connect::properties_file(session, path)?;
     }
 
-    if let Some(registry) = schema_registry::find(session, options, &BTreeMap::new())? {
+    if let Some(registry) = schema_registry::find(session, options.connection(), &BTreeMap::new())?
+    {
         return Ok((registry, false));
     }
     // Do not fall back to the local registry if a cluster was selected.
@@ -33,7 +34,10 @@ pub(crate) fn find(session: &mut Session, options: &Options) -> anyhow::Result<(
                 .map(|(key, value)| (key.to_owned(), value.to_owned())),
         );
     }
-    Ok((schema_registry::require(session, options, &fallback)?, true))
+    Ok((
+        schema_registry::require(session, options.connection(), &fallback)?,
+        true,
+    ))
 }
 
 pub(super) fn ignore_not_found<T>(

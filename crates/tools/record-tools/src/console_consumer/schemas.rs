@@ -260,9 +260,11 @@ impl Settings {
         let always_decodes = options.last("decode") == Some("always");
         let has_file = options.has("key-schema") || options.has("value-schema");
         if self.has_deserializer || (always_decodes && !has_file && !self.is_confluent_formatter) {
-            let mut registry = schema_registry::require(session, options, &self.registry);
+            let mut registry =
+                schema_registry::require(session, options.connection(), &self.registry);
             if registry.is_err() && always_decodes && self.registry.is_empty() {
-                let local = runtime()?.block_on(local_registry::find(session, options));
+                let local =
+                    runtime()?.block_on(local_registry::find(session, options.connection()));
                 registry = local.map_or(registry, Ok);
             }
             return Ok(Some((registry?, true)));
@@ -275,12 +277,12 @@ impl Settings {
                 .any(|(_, pair)| pair.starts_with(URL));
         let is_asked_for = (mode.discovers_registry && has_url_property)
             || self.is_confluent_formatter
-            || schema_options::has_registry_flag(options)
+            || options.connection().registry_flag().is_some()
             || always_decodes;
         if is_asked_for {
             let found = schema_options::registry(
                 session,
-                options,
+                options.connection(),
                 &self.registry,
                 self.is_confluent_formatter,
             )?;
@@ -290,10 +292,10 @@ impl Settings {
             return Ok(None);
         }
 
-        let found = match schema_registry::find(session, options, &self.registry) {
+        let found = match schema_registry::find(session, options.connection(), &self.registry) {
             // Piped output must not depend on whether a registry happens to be running.
             Ok(None) if session.is_for_people() && self.registry.is_empty() => {
-                runtime()?.block_on(local_registry::find(session, options))
+                runtime()?.block_on(local_registry::find(session, options.connection()))
             }
             Ok(found) => found,
             // Only warn, so that bad registry settings do not block reading schemaless topics.

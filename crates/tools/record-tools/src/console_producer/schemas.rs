@@ -182,7 +182,8 @@ impl Schemas {
         format: Option<SchemaType>,
         model: Option<&GeneratorSource>,
     ) -> anyhow::Result<Option<Schemas>> {
-        let folders = schema_options::schema_search_paths(options)?;
+        let has_file = options.has("key-schema") || options.has("value-schema");
+        let folders = schema_options::search_paths(&options.values("schema-path"), has_file)?;
 
         // Each array of two describes the key and then the value.
         let mut has_flags = PARTS.map(|part| {
@@ -209,7 +210,7 @@ impl Schemas {
         // If nothing asks for a schema, only a detected local registry can supply one.
         let is_implicit = format.is_none()
             && has_flags == [false; 2]
-            && !schema_options::has_registry_flag(options);
+            && options.connection().registry_flag().is_none();
         let registry = if is_implicit {
             if !may_detect_registry(session, options, properties) {
                 return Ok(without_schemas);
@@ -319,7 +320,7 @@ impl Schemas {
         if choices[1].is_none()
             && serializers[1].is_none()
             && !sends_tombstones
-            && schema_options::has_registry_flag(options)
+            && options.connection().registry_flag().is_some()
             && !session.quiet()
         {
             session.warn(
@@ -462,7 +463,8 @@ fn find_registry(
     if options.has("bare") {
         return Ok(None);
     }
-    let named = schema_options::registry(session, options, properties, format.is_some())?;
+    let named =
+        schema_options::registry(session, options.connection(), properties, format.is_some())?;
 
     // In a script, auto-detect a registry only if a flag requires one (schema files do not): the
     // output must not depend on whether a registry happens to be running.
@@ -487,7 +489,7 @@ fn find_local_registry(
     session: &mut Session,
     options: &Options,
 ) -> anyhow::Result<Option<Registry>> {
-    Ok(runtime()?.block_on(local_registry::find(session, options)))
+    Ok(runtime()?.block_on(local_registry::find(session, options.connection())))
 }
 
 /// Selects the key or value schema. Flags take precedence over properties.
