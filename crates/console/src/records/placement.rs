@@ -8,9 +8,10 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_client_core::ConsumerRecord;
 use ottla_client_core::metadata::TopicMetadata;
 use ottla_client_core::producer::partition_for_key;
-use ottla_client_core::{ConsumerRecord, KeyHash};
+use ottla_operations::placement::{KeySample, Partitioner};
 use ottla_record_tools::record_json::ParsedRecord;
 use ottla_wire::common::topic_owner::TopicOwner;
 use tokio::time::timeout;
@@ -26,15 +27,10 @@ use crate::problem::{Cause, Result};
 /// The timeouts of the key search. Tombstones get longer, as a misplaced one does more harm.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(3);
 const TOMBSTONE_TIMEOUT: Duration = Duration::from_secs(15);
+/// How many of the newest values show the topic's partitioner.
 const SAMPLE_SIZE: usize = 200;
-/// A non-Java partitioner is inferred only if the odds of a chance match are at most 1 in 100.
-const MIN_DETECTION_ODDS: usize = 100;
-
-const PARTITIONERS: [(&str, KeyHash); 3] = [
-    ("Java's producer", KeyHash::Murmur2),
-    ("librdkafka", KeyHash::Crc32),
-    ("Sarama", KeyHash::Fnv1a),
-];
+/// How far back tombstones are sampled, so that a long run of them cannot fill the memory.
+const SAMPLE_TOMBSTONE_RECORDS: i64 = 10_000;
 
 #[derive(Clone, Copy)]
 struct NewestRecord {
@@ -46,19 +42,18 @@ struct NewestRecord {
 struct KeySearch {
     /// For each key being produced, the newest existing record in each partition.
     found: HashMap<Bytes, BTreeMap<i32, NewestRecord>>,
+    sample: KeySample,
+    /// How many records with a key and a value are in the sample.
     sampled: usize,
-    /// For each of [`PARTITIONERS`], whether it matches the partitions of all sampled keys.
-    fitting: [bool; 3],
     scanned: i64,
 }
 
 impl KeySearch {
-    /// Tests the partitioners against an existing record, and notes where a searched key occurs.
+    /// Samples an existing record, and notes where a searched key occurs.
     fn observe_record(
         &mut self,
         record: &ConsumerRecord,
         txn_outcome: TxnOutcome,
-        partitions: usize,
         owner: Option<TopicOwner>,
     ) {
         self.scanned += 1;
@@ -70,15 +65,11 @@ impl KeySearch {
             return;
         };
 
-        // Do not sample tombstones, which may themselves be in the wrong partition.
-        if self.sampled < SAMPLE_SIZE && record.value.is_some() && !key.is_empty() {
-            self.sampled += 1;
-            self.fitting
-                .iter_mut()
-                .zip(PARTITIONERS)
-                .for_each(|(fits, (_, hash))| {
-                    *fits &= hash.partition(key, partitions) == record.partition
-                });
+        let has_value = record.value.is_some();
+        if self.sampled < SAMPLE_SIZE && (has_value || self.scanned <= SAMPLE_TOMBSTONE_RECORDS) {
+            self.sampled += usize::from(has_value && !key.is_empty());
+            self.sample
+                .add(key, record.partition, record.offset, has_value);
         }
 
         // Skip redacted keys, or a match would confirm a guessed secret.
@@ -91,7 +82,7 @@ impl KeySearch {
         let seen = NewestRecord {
             offset: record.offset,
             time: record.timestamp,
-            has_value: record.value.is_some(),
+            has_value,
         };
         places
             .entry(record.partition)
@@ -112,20 +103,12 @@ impl KeySearch {
         let owner = matcher.owner;
         while !scan.is_over() {
             let mut observe_record = |record: &ConsumerRecord, txn_outcome, _| {
-                self.observe_record(record, txn_outcome, topic.partitions.len(), owner)
+                self.observe_record(record, txn_outcome, owner)
             };
             scan.read(&mut matcher, Some(&mut observe_record)).await?;
         }
         note.or(scan.notes.pop())
             .map_or(Ok(()), |note| Err(Cause::Failed.because(note)))
-    }
-
-    /// Returns the partitioner that matches the sampled keys, and the name of its client.
-    fn hash(&self, partitions: usize) -> Option<(&'static str, KeyHash)> {
-        let is_telling = partitions.saturating_pow(self.sampled as u32) >= MIN_DETECTION_ODDS;
-        (0..PARTITIONERS.len())
-            .find(|at| self.fitting[*at] && (*at == 0 || is_telling))
-            .map(|at| PARTITIONERS[at])
     }
 
     /// Returns the partitions that hold a value for `key`, ordered from oldest to newest value.
@@ -199,8 +182,8 @@ impl Placement {
 
         let mut search = KeySearch {
             found,
+            sample: KeySample::new(partition_count),
             sampled: 0,
-            fitting: [true; 3],
             scanned: 0,
         };
 
@@ -224,7 +207,7 @@ impl Placement {
             Err(_)
                 if !has_tombstones
                     && search.sampled == SAMPLE_SIZE
-                    && search.hash(partition_count).is_some() =>
+                    && search.sample.partitioner().is_some() =>
             {
                 None
             }
@@ -247,7 +230,9 @@ impl Placement {
         home: Option<i32>,
         gap: Option<String>,
     ) -> Placement {
-        let (client, hash) = search.hash(partition_count).unwrap_or(PARTITIONERS[0]);
+        let partitioner = search.sample.partitioner();
+        let hash = partitioner.unwrap_or(Partitioner::JAVA).hash;
+
         // The keys to warn about. `moved`: found only where Java would not put them. `spread`:
         // found in several partitions. `astray`: sent to an explicit partition, but found in
         // another. `new`: not found. `idle`: a tombstone with no value to delete.
@@ -320,16 +305,16 @@ impl Placement {
             (!keys.is_empty()).then_some(text)
         };
 
-        let unusual = match search.hash(partition_count) {
+        let unusual = match partitioner {
             None => Some(
                 "The topic's keys do not match the Java producer's partitioner, so its producers \
                  may use another partition"
                     .to_owned(),
             ),
-            Some(_) => (client != PARTITIONERS[0].0).then(|| {
+            Some(other) => (other != Partitioner::JAVA).then(|| {
                 format!(
-                    "The topic's keys match the partitioner of {client}, so that partitioner is \
-                     used"
+                    "The topic's keys match the partitioner of {}, so that partitioner is used",
+                    other.client
                 )
             }),
         };

@@ -10,5 +10,6 @@ pub mod acls;
 pub mod configs;
 pub mod counts;
 pub mod groups;
+pub mod placement;
 pub mod scan;
 pub mod topics;

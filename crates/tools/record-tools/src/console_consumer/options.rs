@@ -13,6 +13,7 @@ use ottla_cli::exit::{Failure, Usage};
 use ottla_cli::session::Session;
 use ottla_cli::{select, time};
 use ottla_client_core::{ClientConfig, ClientKind, KeyHash};
+use ottla_operations::placement::Partitioner;
 use ottla_schema::SchemaType;
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::uuid::Uuid;
@@ -411,8 +412,10 @@ pub(super) fn parse(
     let partitions = match (listed, &search.key) {
         (Some(listed), _) => PartitionChoice::Listed(listed),
         (None, Some(key)) if !searches_all_partitions => {
-            let hashes = partitioner_flag::read(options)
-                .map_or(KeyHash::ALL.into(), |(.., hash)| vec![hash]);
+            let hashes = options
+                .last("partitioner")
+                .and_then(Partitioner::named)
+                .map_or(KeyHash::ALL.into(), |partitioner| vec![partitioner.hash]);
             PartitionChoice::OfKey(key.bytes.clone(), hashes)
         }
         (None, _) => PartitionChoice::All,

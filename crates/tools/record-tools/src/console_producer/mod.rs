@@ -24,7 +24,6 @@ mod flags;
 mod generate;
 mod input;
 mod json_input;
-mod key_sample;
 mod offset_printer;
 mod options;
 mod outcome;
@@ -38,6 +37,7 @@ mod serializers;
 mod source;
 mod split;
 mod template_reader;
+mod tombstones;
 mod topic_configs;
 
 pub use json_input::read_all;
@@ -174,7 +174,7 @@ async fn produce(
         exit = signals.next() => return Ok(exit),
     };
 
-    let checking = key_sample::check_partitioner(session, args, config, producer.cluster());
+    let checking = tombstones::check_partitioner(session, args, config, producer.cluster());
     tokio::select! {
         () = Box::pin(checking) => {}
         exit = signals.next() => return Ok(exit),

@@ -17,6 +17,7 @@ use ottla_cli::session::Session;
 use ottla_cli::time;
 use ottla_client_core::producer::ProducerRecord;
 use ottla_client_core::{ClientConfig, ClientKind, Profile};
+use ottla_operations::placement::Partitioner;
 use ottla_schema::SchemaType;
 use ottla_wire::common::suggest;
 use ottla_wire::protocol::batch::RecordHeader;
@@ -29,8 +30,8 @@ use super::schemas::Schemas;
 use super::source::{self, STDIN};
 use super::split::InputSplitter;
 use super::template_reader::TemplateReader;
+use crate::schema_options;
 use crate::template::Field;
-use crate::{partitioner_flag, schema_options};
 use FlagKind::{Int, Long, Text};
 
 /// Kafka's only line reader.
@@ -595,8 +596,8 @@ pub(super) fn producer_config(
         builder = builder.flag("enable.idempotence", "false");
     }
 
-    if let Some((_, property, _)) = partitioner_flag::read(options) {
-        builder = builder.flag("partitioner", property);
+    if let Some(partitioner) = options.last("partitioner").and_then(Partitioner::named) {
+        builder = builder.flag("partitioner", partitioner.property);
     }
 
     match options.value("compression-codec")? {

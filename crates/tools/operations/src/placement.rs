@@ -1,0 +1,430 @@
+//! Finds out from a sample of a topic's keys which partitioner placed them.
+//!
+//! Clients hash keys differently, and ordering and compaction are per partition. So a record or a
+//! tombstone that is added to another client's topic must follow that client's partitioner.
+//!
+//! Invariant: the evidence is the set of keys that have a value. Repeating a key adds nothing, and
+//! the order in which records are added does not matter.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use ottla_client_core::admin::{Admin, IsolationLevel, OffsetSpec};
+use ottla_client_core::cluster::{AutoCreate, Cluster};
+use ottla_client_core::{
+    ClientError, ErrorCode, KeyHash, KeyPartitioner, PeekRequest, TopicPartition, peek,
+    with_latency_allowance,
+};
+use tokio::time::timeout;
+
+/// A partitioner has placed the sampled keys if the odds against a coincidence are this high.
+const MIN_ODDS: usize = 1_000_000;
+
+const TIMEOUT: Duration = Duration::from_secs(5);
+const MAX_PARTITIONS: usize = 32;
+/// How many offsets are sampled at each end of a partition.
+const OFFSETS_PER_END: i64 = 100;
+/// The fetch size per partition. A broker exceeds it to return at least one batch.
+const FETCH_BYTES: usize = 64 << 10;
+
+/// The default partitioner of a family of clients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Partitioner {
+    /// The name of its hash, by which users choose it.
+    pub name: &'static str,
+    /// The value of the producer's `partitioner` property that selects it.
+    pub property: &'static str,
+    pub client: &'static str,
+    pub hash: KeyHash,
+}
+
+impl Partitioner {
+    pub const JAVA: Partitioner = Partitioner {
+        name: "murmur2",
+        property: "murmur2_random",
+        client: "Java's producer",
+        hash: KeyHash::Murmur2,
+    };
+
+    /// If several fit a sample, the first is preferred.
+    pub const ALL: [Partitioner; 3] = [
+        Partitioner::JAVA,
+        Partitioner {
+            name: "crc32",
+            property: "consistent_random",
+            client: "librdkafka",
+            hash: KeyHash::Crc32,
+        },
+        Partitioner {
+            name: "fnv1a",
+            property: "fnv1a_random",
+            client: "Sarama",
+            hash: KeyHash::Fnv1a,
+        },
+    ];
+
+    pub fn named(name: &str) -> Option<Partitioner> {
+        Partitioner::ALL.into_iter().find(|one| one.name == name)
+    }
+}
+
+/// Why [`KeySample::take`] has stopped early.
+#[derive(Debug, thiserror::Error)]
+pub enum SampleError {
+    #[error(transparent)]
+    Client(#[from] ClientError),
+    #[error("reading them timed out")]
+    TimedOut,
+}
+
+/// The newest sampled record of a key in one partition.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Newest {
+    offset: i64,
+    has_value: bool,
+}
+
+/// Some keys of a topic, each with the partitions in which it was seen.
+#[derive(Default)]
+pub struct KeySample {
+    partition_count: usize,
+    keys: BTreeMap<Vec<u8>, BTreeMap<i32, Newest>>,
+    /// Whether no record of the topic was left out.
+    is_complete: bool,
+}
+
+impl KeySample {
+    /// Returns an empty sample, for a caller that reads the records itself.
+    pub fn new(partition_count: usize) -> KeySample {
+        KeySample {
+            partition_count,
+            ..KeySample::default()
+        }
+    }
+
+    /// Samples the first and the last committed records of several partitions, which shows both an
+    /// older and a newer way of partitioning. After an error, the keys read so far are returned.
+    ///
+    /// It takes at most five seconds plus the delay of the network. A topic that is missing, or
+    /// that the user may not read, has an empty sample.
+    pub async fn take(cluster: &Cluster, topic: &str) -> (KeySample, Option<SampleError>) {
+        let mut sample = KeySample::default();
+        let limit = with_latency_allowance(cluster, TIMEOUT);
+
+        let error = match timeout(limit, sample.read(cluster, topic)).await {
+            // Most producers may not read their topics, and would be told so at every run.
+            Ok(Err(error)) if !error.is(ErrorCode::TopicAuthorizationFailed) => Some(error.into()),
+            Ok(_) => None,
+            Err(_) => Some(SampleError::TimedOut),
+        };
+        (sample, error)
+    }
+
+    async fn read(&mut self, cluster: &Cluster, topic: &str) -> Result<(), ClientError> {
+        let Ok(metadata) = cluster.topic(topic, AutoCreate::Never).await else {
+            return Ok(());
+        };
+        self.partition_count = metadata.partitions.len();
+        if self.partition_count < 2 {
+            return Ok(());
+        }
+
+        let admin = Admin::new(cluster.clone());
+        let list = async |spec| {
+            let with_leader = metadata
+                .partitions
+                .iter()
+                .filter(|info| info.leader.is_some());
+            let specs = with_leader
+                .map(|info| (TopicPartition::new(topic, info.partition), spec))
+                .collect();
+            admin
+                .list_offsets(&specs, IsolationLevel::ReadCommitted)
+                .await
+        };
+        let (starts, ends) = tokio::join!(list(OffsetSpec::Earliest), list(OffsetSpec::Latest));
+
+        let mut unread_offsets = 0;
+        let mut oldest = Vec::new();
+        let mut newest = Vec::new();
+        for ((partition, start), end) in starts.into_iter().zip(ends.into_values()) {
+            let start = start?.offset;
+            let end = end?.offset;
+            unread_offsets += end - start;
+            if start >= end || oldest.len() == MAX_PARTITIONS {
+                continue;
+            }
+
+            let request = |offset| PeekRequest {
+                partition: partition.partition,
+                offset,
+                max_bytes: FETCH_BYTES,
+            };
+            oldest.push(request(start));
+            if end - OFFSETS_PER_END > start {
+                newest.push(request(
+                    (end - OFFSETS_PER_END).max(start + OFFSETS_PER_END),
+                ));
+            }
+        }
+
+        unread_offsets -= self.fetch(cluster, topic, oldest).await?;
+        unread_offsets -= self.fetch(cluster, topic, newest).await?;
+        self.is_complete = unread_offsets <= 0;
+        Ok(())
+    }
+
+    /// Adds the records of one fetch from each of the `wanted` partitions, and returns their count.
+    async fn fetch(
+        &mut self,
+        cluster: &Cluster,
+        topic: &str,
+        mut wanted: Vec<PeekRequest>,
+    ) -> Result<i64, ClientError> {
+        let max_bytes = MAX_PARTITIONS * FETCH_BYTES;
+        let mut count = 0;
+
+        // Each round returns at least one partition.
+        while !wanted.is_empty() {
+            let peeked = peek(
+                cluster,
+                topic,
+                &wanted,
+                max_bytes,
+                IsolationLevel::ReadCommitted,
+            );
+            for mut batches in peeked.await? {
+                let partition = batches.partition();
+                let request = wanted
+                    .extract_if(.., |request| request.partition == partition)
+                    .next();
+                let first_offset = request.map_or(0, |request| request.offset);
+
+                // The first batch may start earlier, even with records that were deleted.
+                let records = std::iter::from_fn(|| batches.next_record().ok()?)
+                    .skip_while(|record| record.offset < first_offset);
+                for record in records.take(OFFSETS_PER_END as usize) {
+                    count += 1;
+                    if let Some(key) = &record.key {
+                        self.add(key, partition, record.offset, record.value.is_some());
+                    }
+                }
+            }
+        }
+        Ok(count)
+    }
+
+    /// Adds a record that was not aborted.
+    pub fn add(&mut self, key: &[u8], partition: i32, offset: i64, has_value: bool) {
+        // librdkafka sends an empty key to any partition.
+        if key.is_empty() {
+            return;
+        }
+
+        let seen = Newest { offset, has_value };
+        let partitions = self.keys.entry(key.to_vec()).or_default();
+        let newest = partitions.entry(partition).or_insert(seen);
+        *newest = seen.max(*newest);
+    }
+
+    /// Returns the partitions in which `key` has a value. A tombstone is no evidence, because it
+    /// may be in the wrong partition itself.
+    fn partitions_of(&self, key: &[u8]) -> impl Iterator<Item = i32> {
+        let partitions = self.keys.get(key).into_iter().flatten();
+        partitions
+            .filter(|(_, newest)| newest.has_value)
+            .map(|(partition, _)| *partition)
+    }
+
+    fn places(&self) -> impl Iterator<Item = (&[u8], i32)> {
+        self.keys.keys().flat_map(|key| {
+            let partitions = self.partitions_of(key);
+            partitions.map(|partition| (key.as_slice(), partition))
+        })
+    }
+
+    /// Counts the keys that have a value, once for each of their partitions.
+    pub fn key_count(&self) -> usize {
+        self.places().count()
+    }
+
+    /// Counts the keys that are not where `choose` puts them, given the number of partitions.
+    pub fn misplaced(&self, choose: impl Fn(&[u8], usize) -> Option<i32>) -> usize {
+        self.places()
+            .filter(|(key, partition)| choose(key, self.partition_count) != Some(*partition))
+            .count()
+    }
+
+    /// Returns the partitioners that would have placed every sampled key where it is.
+    pub fn fitting(&self) -> Vec<Partitioner> {
+        let fits = |partitioner: &Partitioner| {
+            self.misplaced(|key, count| Some(partitioner.hash.partition(key, count))) == 0
+        };
+        Partitioner::ALL.into_iter().filter(fits).collect()
+    }
+
+    /// Returns whether the sample is so large that no partitioner fits it by chance.
+    fn is_conclusive(&self) -> bool {
+        let keys = u32::try_from(self.key_count()).unwrap_or(u32::MAX);
+        self.partition_count.saturating_pow(keys) >= MIN_ODDS
+    }
+
+    /// Returns the partitioner that a new key should follow. Java's is the default, so it only has
+    /// to fit, whereas another one also needs a conclusive sample.
+    pub fn partitioner(&self) -> Option<Partitioner> {
+        let first = *self.fitting().first()?;
+        (first == Partitioner::JAVA || self.is_conclusive()).then_some(first)
+    }
+}
+
+/// A record that an import would put into another partition than the one in which its key belongs.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Conflict {
+    pub expected: i32,
+    pub chosen: i32,
+    /// The partitioner that would follow the topic best.
+    pub partitioner: Partitioner,
+    /// Whether the import itself splits the key. Otherwise only later records may do so.
+    pub splits_key: bool,
+}
+
+/// Compares the partitions of imported records with the keys of their target topic.
+#[derive(Default)]
+pub struct ImportCheck {
+    sample: KeySample,
+    fitting: Vec<Partitioner>,
+    is_conclusive: bool,
+    has_smaller_source: bool,
+}
+
+impl ImportCheck {
+    /// `has_smaller_source` says that the records come from a topic with fewer partitions.
+    pub fn new(sample: KeySample, has_smaller_source: bool) -> ImportCheck {
+        ImportCheck {
+            fitting: sample.fitting(),
+            is_conclusive: sample.is_conclusive(),
+            sample,
+            has_smaller_source,
+        }
+    }
+
+    /// Checks a record that names its `partition`, or else is placed by `hashing`.
+    pub fn conflict(
+        &self,
+        key: &[u8],
+        partition: Option<i32>,
+        hashing: Option<KeyPartitioner>,
+    ) -> Option<Conflict> {
+        let sample = &self.sample;
+        let count = sample.partition_count;
+        // A missing partition is another error, which the caller reports.
+        let chosen = partition
+            .or_else(|| hashing?.partition(Some(key), count))
+            .filter(|chosen| (*chosen as usize) < count)?;
+
+        // An empty sample fits every partitioner, so any of them may have chosen the partition.
+        let is_hashed_there = |one: &Partitioner| one.hash.partition(key, count) == chosen;
+        if self.fitting.iter().any(is_hashed_there)
+            || sample.partitions_of(key).any(|found| found == chosen)
+        {
+            return None;
+        }
+
+        let partitioner = *self.fitting.first().unwrap_or(&Partitioner::JAVA);
+        let hashed = partitioner.hash.partition(key, count);
+        let is_hashed = !self.fitting.is_empty();
+
+        let (expected, splits_key) = match sample.partitions_of(key).next() {
+            Some(found) if is_hashed => (found, true),
+            None if is_hashed && self.is_conclusive => (hashed, !sample.is_complete),
+            // No other partitioner is known to be better than the producer's.
+            _ if partition.is_none() => return None,
+            // If partitions were added, no partitioner fits, and the key may be in both already.
+            Some(found) => (found, sample.is_complete),
+            None if self.has_smaller_source && hashed != chosen => (hashed, false),
+            None => return None,
+        };
+        Some(Conflict {
+            expected,
+            chosen,
+            partitioner,
+            splits_key,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// librdkafka's partitions, out of six, for `user-0`, `user-1` and so on, by `zlib.crc32`.
+    /// Java's differ for `user-0`, `user-2`, `user-4` and `user-10`.
+    const CRC32_PARTITIONS: [i32; 11] = [2, 2, 4, 0, 3, 3, 3, 3, 0, 0, 4];
+    const LIBRDKAFKA: Partitioner = Partitioner::ALL[1];
+
+    fn librdkafka_sample(keys: usize) -> KeySample {
+        let mut sample = KeySample::new(6);
+        for (number, partition) in (0..).zip(&CRC32_PARTITIONS[..keys]) {
+            let key = format!("user-{number}");
+            sample.add(key.as_bytes(), *partition, number, true);
+        }
+        sample
+    }
+
+    #[test]
+    fn only_a_conclusive_sample_overrides_javas_partitioner() {
+        assert_eq!(KeySample::new(6).partitioner(), Some(Partitioner::JAVA));
+        assert_eq!(librdkafka_sample(8).partitioner(), Some(LIBRDKAFKA));
+
+        let small = librdkafka_sample(7);
+        assert_eq!(small.fitting(), [LIBRDKAFKA]);
+        assert_eq!(small.partitioner(), None);
+    }
+
+    #[test]
+    fn repeated_and_empty_keys_are_no_evidence() {
+        let mut sample = KeySample::new(6);
+        for offset in 0..200 {
+            sample.add(b"user-0", CRC32_PARTITIONS[0], offset, true);
+            sample.add(b"", 5, offset, true);
+        }
+
+        assert_eq!(sample.key_count(), 1);
+        assert_eq!(sample.partitioner(), None);
+    }
+
+    #[test]
+    fn a_tombstone_cancels_an_older_value_in_either_order_of_reading() {
+        for (records, expected) in [
+            ([(20, true), (21, false)], Some(LIBRDKAFKA)),
+            ([(21, false), (20, true)], Some(LIBRDKAFKA)),
+            ([(20, false), (21, true)], None),
+            ([(21, true), (20, false)], None),
+        ] {
+            let mut sample = librdkafka_sample(10);
+            for (offset, has_value) in records {
+                sample.add(b"user-0", 5, offset, has_value);
+            }
+            assert_eq!(sample.partitioner(), expected, "{records:?}");
+        }
+    }
+
+    #[test]
+    fn an_import_splits_a_key_that_the_topic_has_or_may_have() {
+        let check = |key: &str, partition, is_complete| {
+            let sample = KeySample {
+                is_complete,
+                ..librdkafka_sample(10)
+            };
+            ImportCheck::new(sample, false)
+                .conflict(key.as_bytes(), Some(partition), None)
+                .map(|conflict| (conflict.expected, conflict.splits_key))
+        };
+
+        assert_eq!(check("user-0", 2, true), None);
+        assert_eq!(check("user-0", 1, true), Some((2, true)));
+        assert_eq!(check("user-10", 1, false), Some((4, true)));
+        assert_eq!(check("user-10", 1, true), Some((4, false)));
+        assert_eq!(check("user-0", 6, true), None, "the partition is missing");
+    }
+}
