@@ -233,19 +233,13 @@ async fn csv_is_read_as_spreadsheets_save_it() {
         "--encoding\nfailed ",
     );
     assert_ends(
-        &csv(format!("Towns, 2026;\n{}", clean.replace(',', ";")).as_bytes()).await,
-        "skipped the title on line 1",
-        records,
-    );
-    assert_ends(
         &csv(b"zip\nTotal\n").await,
         "line 2 looks like a row of totals",
         r#"Total={"zip":"Total"}|"#,
     );
-    assert_ends(
-        &produce_and_read(&broker, "--input csv", "Towns\na,b \n 1 , 2 \n").await,
-        "skipped the title",
-        r#"={"a":" 1 ","b":"2"}|"#,
+    assert_eq!(
+        produce_and_read(&broker, "--input csv", "a,b \n 1 , 2 \n").await,
+        r#"={"a":" 1 ","b":"2"}|"#
     );
     assert_eq!(
         produce_and_read(&broker, "--input csv --header-line 1", "name\nDoe, Jane\n").await,
@@ -270,10 +264,6 @@ async fn csv_is_read_as_spreadsheets_save_it() {
         ("1,x\n2,y\n", "line 1 looks like data"),
         (
             "name\nSmith, John\nDoe, Jane\n",
-            "cannot tell whether line 1 is a title",
-        ),
-        (
-            "id;tags;note\n1;a,b,c\n2;d,e,f\n",
             "cannot tell whether line 1 is a title",
         ),
         ("a, b;c, d\nA, B;1,5\n", "cannot tell whether ',' or ';'"),
@@ -310,13 +300,11 @@ async fn unnamed_and_repeated_columns_are_named_by_position() {
     for (input, expected) in [
         (",a,b\n1,x,y\n", indexed),
         ("'','a','b'\r'1','x','y'\r", indexed),
-        ("'a','b'\r\n'1','x','y'\r\n", indexed),
-        ("'a' 'b'\n'1' 'x' 'y'\n", indexed),
-        ("a\tb\n1\tx\ty\n", indexed),
+        ("\ta\tb\n1\tx\ty\n", indexed),
         (",0,1\n0,x,y\n", "{'column_1':'0','0':'x','1':'y'}"),
         (
-            ",a\n0,\n1,x\n2,y\n",
-            "{'column_1':'0','a':''}{'column_1':'1','a':'x'}{'column_1':'2','a':'y'}",
+            ",a,b\n0,,\n1,x,y\n",
+            "{'column_1':'0','a':'','b':''}{'column_1':'1','a':'x','b':'y'}",
         ),
         (
             "a,a,a_2,,column_4\n1,2,3,4,5\n",
@@ -337,6 +325,62 @@ async fn unnamed_and_repeated_columns_are_named_by_position() {
 
     let unused = preview_csv(&broker, "", ",a,,b,\n,1,,2\n").await;
     assert_eq!(unused, ("{'a':'1','b':'2'}".to_owned(), String::new()));
+}
+
+#[tokio::test]
+async fn the_separator_is_that_of_the_header() {
+    let broker = Broker::start();
+    broker.connect().create_topic("t", 1);
+
+    for (input, expected) in [
+        ("a;b\n1,5;x,y,z\n", "{'a':'1,5','b':'x,y,z'}"),
+        ("a;b, net\nx;y\n", "{'a':'x','b, net':'y'}"),
+        ("'a';'b,c'\n'x';'y,z'\n", "{'a':'x','b,c':'y,z'}"),
+        ("'a'',\nb'|c\nx|y\n", "{'a\\',\\nb':'x','c':'y'}"),
+        ("a';b\nx;y\n", "{'a\\'':'x','b':'y'}"),
+        (" \r\n\t\r\na,b\r\nx,y\r\n", "{'a':'x','b':'y'}"),
+        ("a\n'x, y'\n", "{'a':'x, y'}"),
+    ] {
+        let read = preview_csv(&broker, "", input).await;
+        assert_eq!(read, (expected.to_owned(), String::new()), "{input}");
+    }
+}
+
+#[tokio::test]
+async fn an_ambiguous_layout_is_rejected_and_its_flag_resolves_it() {
+    let broker = Broker::start();
+    broker.connect().create_topic("t", 1);
+    let title = "cannot tell whether line 1 is a title or the header";
+    let row_names = "--header-line 1 --columns a,b";
+
+    for (input, cause, flags) in [
+        ("Towns\na,b\n1,x\n", title, "--header-line 2"),
+        ("Towns\r\n\r\n'a';'b'\r\n1;x\r\n", title, "--header-line 3"),
+        ("Towns;\n;\na;b\n1;x\n", title, "--header-line 3"),
+        (",Towns,\na,b,\n1,x,\n", title, "--header-line 2"),
+        ("Towns, 2026;\na;b\n1;x\n", title, "--header-line 2"),
+        ("Towns, 2026\nDraft\na\tb\n1\tx\n", title, "--header-line 3"),
+        // pandas and R write row names without a name above them.
+        (",b\n1,x\n", title, row_names),
+        ("'b'\n'1','x'\n", title, row_names),
+        ("'a' 'b'\n1 'x'\n", "misplaced quote", "--delimiter \\x20"),
+    ] {
+        let (records, messages) = preview_csv(&broker, "", input).await;
+        let (flag, _) = flags.split_once(' ').expect("a value");
+        assert!(
+            records.is_empty() && messages.contains(cause) && messages.contains(flag),
+            "{input}: {records} {messages}"
+        );
+
+        let clean = ("{'a':'1','b':'x'}".to_owned(), String::new());
+        assert_eq!(preview_csv(&broker, flags, input).await, clean, "{input}");
+    }
+
+    let (_, messages) = preview_csv(&broker, "--key-field a", "Towns\na,b\n1,x\n").await;
+    assert!(
+        messages.contains("skip a title with --header-line"),
+        "{messages}"
+    );
 }
 
 #[tokio::test]
@@ -393,7 +437,6 @@ async fn csv_may_lack_a_header_or_the_last_cells_of_a_row() {
 
     for (flags, input, expected, message) in [
         ("", "a,b\n1,x\n2\n", both, "line 3 has only 1 of 2"),
-        ("", ",Title,\na,b,\n1,x,\n2,,\n", both, "skipped the title"),
         ("--columns a,b", "1;x\n2;\n", both, ""),
         ("--columns a,b", "a,b\n1,x\n2,\n", both, ""),
         ("--columns a,b --header-line 1", "c\n1,x\n2,\n", both, ""),
@@ -403,16 +446,16 @@ async fn csv_may_lack_a_header_or_the_last_cells_of_a_row() {
             "{'a':'x, y'}{'a':'x, y'}",
             "",
         ),
-        ("--columns a,b", "1,5;2,5\n", "{'a':'1,5','b':'2,5'}", ""),
+        ("--columns a,b", "1,5;2,5\n", "", "--delimiter"),
         (
+            "--columns a,b --delimiter ;",
+            "1,5;2,5\n",
+            "{'a':'1,5','b':'2,5'}",
             "",
-            "0.5,0.5\n",
-            "{'column_1':'0.5','column_2':'0.5'}",
-            "sent as data",
         ),
+        ("", "0.5,0.5\n", "", "name the columns with --columns"),
         ("", "1,x\n2,y\n", "", "name the columns with --columns"),
         ("--columns a,b", "1,x,y\n", "", "but --columns has 2"),
-        // These wider rows do not start with R's row names.
         ("", "id,name\n1,Doe, Jane\n", "", "line 2 has 3 columns"),
         ("", "a\tb\n1\tx\t\n", "", "line 2 has 3 columns"),
         ("", "by\tme\na\tb\tc\n1\t2\t3\n", "", "line 2 has 3 columns"),

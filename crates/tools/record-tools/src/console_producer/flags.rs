@@ -98,7 +98,7 @@ fn record_args() -> Vec<Arg> {
         .long_help(
             "Split records at this text instead of newlines. Accepts escapes such as \\n, \\t, \
              \\0 and \\x1e. With --input csv, it sets the column separator, which is otherwise \
-             detected",
+             the comma, semicolon, tab or | of the header",
         ),
         args::encoding("the input"),
         value(
@@ -111,7 +111,8 @@ fn record_args() -> Vec<Arg> {
              customer.id. A record without it is an error",
         ),
         value("header-line", "N", "Line number of the CSV header").long_help(
-            "Line number of the CSV header. Earlier lines are skipped [default: detected]",
+            "Line number of the CSV header. Earlier lines, such as a title, are skipped [default: the \
+             first line with text]",
         ),
         value("columns", "NAMES", "Column names for CSV without a header").long_help(
             "Column names for CSV without a header, as in id,name,city. With --header-line, \

@@ -42,8 +42,28 @@ pub(super) fn looks_like_data(row: &StringRecord) -> bool {
     !is_numbered && row.iter().enumerate().any(is_data)
 }
 
-pub(super) fn is_number(cell: &str) -> bool {
+fn is_number(cell: &str) -> bool {
     cell.bytes().any(|byte| byte.is_ascii_digit()) && cell.parse::<f64>().is_ok()
+}
+
+pub(super) fn filled_cells(row: &StringRecord) -> usize {
+    row.iter().filter(|cell| !cell.trim().is_empty()).count()
+}
+
+/// Returns the line of the column names below a preamble that is as wide as the table, and so is
+/// valid CSV. Such a preamble has a date or a number, or is padded with empty cells, and the names
+/// are the last row without digits.
+pub(super) fn likely_header(first_rows: &[(u64, StringRecord)]) -> Option<u64> {
+    let has_digits = |row: &StringRecord| row.as_slice().bytes().any(|byte| byte.is_ascii_digit());
+    let ((_, first), rows) = first_rows.split_first()?;
+    let is_preamble = has_digits(first) || filled_cells(first) < first.len();
+    let index = rows.iter().rposition(|(_, row)| !has_digits(row))?;
+    let (line, names) = &rows[index];
+
+    // Most rows of a table with few numbers lack digits.
+    let has_data = rows.len() - index > index + 2;
+    let are_names = names != first && filled_cells(names) == rows.get(index + 1)?.1.len();
+    (is_preamble && has_data && are_names).then_some(*line)
 }
 
 impl Header {
@@ -88,7 +108,10 @@ impl Header {
             let position = names.iter().position(|name| *name == field);
             position.with_context(|| {
                 let all = excerpt(names.join(", "));
-                format!("{origin} has no column '{field}'; found: {all}")
+                format!(
+                    "{origin} has no column '{field}'; found: {all}; correct --key-field, or skip a \
+                     title with --header-line"
+                )
             })
         };
         Ok(Header {

@@ -1,19 +1,38 @@
 //! `--input csv` sends each row as a JSON object whose field names come from the header or from
 //! `--columns`.
 //!
-//! Invariant: cells are never dropped or shifted. An ambiguous row fails with its line number.
+//! Invariant: cells are never dropped or shifted, and no row is skipped as a title unless
+//! `--header-line` says so. An ambiguous row fails with its line number.
+
+use std::collections::HashSet;
+use std::sync::Arc;
 
 use anyhow::{Context, bail};
-use csv::{ByteRecord, Reader, StringRecord};
-use ottla_cli::exit::excerpt;
+use csv::{ByteRecord, Reader, ReaderBuilder, StringRecord};
 use ottla_schema::Schema;
 use ottla_wire::common::text;
+use parking_lot::Mutex;
 
-use super::csv_header::{Header, is_number, looks_like_data};
-use super::csv_layout::{self, Settings, filled_cells};
+use super::csv_header::{Header, filled_cells, likely_header, looks_like_data};
+use super::csv_separator::{self, UNIT_SEPARATOR};
 use super::stream::{Item, Stream};
 
-/// Finds the header, and queues a JSON record for each data row.
+/// How many rows below the header are searched for better column names.
+const PREAMBLE_ROWS: usize = 20;
+
+/// What the user has said about the layout.
+#[derive(Clone, Debug)]
+pub(super) struct Settings {
+    pub(super) separator: Option<u8>,
+    pub(super) header_line: Option<u64>,
+    /// The names of the columns, with commas between them.
+    pub(super) columns: Option<String>,
+    /// The unnamed columns that have a value. Clones share this, so that after validation the
+    /// first rows of a file have the same fields as the last.
+    pub(super) used_columns: Arc<Mutex<HashSet<usize>>>,
+}
+
+/// Reads the header, and queues a JSON record for each data row.
 pub(super) fn split(
     stream: &mut Stream,
     settings: &Settings,
@@ -21,37 +40,42 @@ pub(super) fn split(
     schema: Option<&dyn Schema>,
 ) -> anyhow::Result<()> {
     stream.size_advice = "check for an unclosed quote, or raise the limit with --command-property";
-    let layout = csv_layout::detect(stream, settings, key_field)?;
+    let declared = skip_to_table(stream, settings.header_line)?;
+    let named_separator = settings.separator.or(declared);
+    let column_count = settings
+        .columns
+        .as_ref()
+        .map(|names| names.split(',').count());
+    let separator = match (named_separator, column_count) {
+        (Some(separator), _) => separator,
+        (None, Some(1)) => UNIT_SEPARATOR,
+        (None, Some(_)) => csv_separator::of_first_row(stream)?.unwrap_or(b','),
+        (None, None) => csv_separator::of_first_row(stream)?.unwrap_or(UNIT_SEPARATOR),
+    };
+
     let mut rows = Rows {
-        reader: csv_layout::reader(stream, layout.separator),
+        reader: ReaderBuilder::new()
+            .delimiter(separator)
+            .has_headers(false)
+            .flexible(true)
+            .from_reader(stream),
         parsed: ByteRecord::new(),
         trimmed_columns: Vec::new(),
         // Without a header, the first row does not decide which columns are trimmed.
         is_past_header: settings.columns.is_some() && settings.header_line.is_none(),
+        possible_title: None,
     };
 
     let mut cells = StringRecord::new();
-    for _ in 0..layout.title_rows {
-        let line = rows.next(&mut cells)?.unwrap_or_default();
-        rows.push(Item::Warning(format!(
-            "skipped the title on line {line}: '{}'",
-            excerpt(cells.as_slice())
-        )));
-    }
-
     let Some(line) = rows.next(&mut cells)? else {
         if let Some(line) = settings.header_line {
             bail!("the input ends before --header-line {line}");
         }
         return Ok(());
     };
+    let is_header_assumed = settings.header_line.is_none() && settings.columns.is_none();
     rows.is_past_header = true;
-    if layout.title_rows > 0 {
-        let names = excerpt(cells.iter().collect::<Vec<_>>().join(", "));
-        rows.push(Item::Warning(format!(
-            "using line {line} as the header ({names}); --header-line selects another"
-        )));
-    }
+    rows.possible_title = (is_header_assumed && named_separator.is_none()).then_some(line);
 
     let first_row = cells.clone();
     let mut names: Vec<&str> = first_row.iter().collect();
@@ -61,22 +85,11 @@ pub(super) fn split(
         names = columns.split(',').map(str::trim).collect();
         origin = "--columns".to_owned();
         has_header = settings.header_line.is_some() || first_row == names;
-    } else if layout.has_row_names {
-        names.insert(0, "");
-    } else if settings.header_line.is_none() && key_field.is_none() && looks_like_data(&cells) {
-        let advice = format!("name the columns with --columns, or add --header-line {line}");
-        // Whole numbers and text may be names, but a row of only fractions is data.
-        let is_fraction = |cell: &&str| is_number(cell) && cell.contains('.');
-        if !names.iter().all(is_fraction) {
-            bail!("line {line} looks like data, not column names; {advice} if it is the header");
-        }
-
-        rows.push(Item::Warning(format!(
-            "line {line} has only fractions, so it is sent as data; {advice} if it is the header"
-        )));
-        names.fill("");
-        origin = format!("line {line}");
-        has_header = false;
+    } else if is_header_assumed && key_field.is_none() && looks_like_data(&cells) {
+        bail!(
+            "line {line} looks like data, not column names; name the columns with --columns, or \
+             add --header-line {line} if it is the header"
+        );
     }
 
     let mut header = Header::new(&names, origin, key_field, schema)?;
@@ -85,18 +98,24 @@ pub(super) fn split(
         header.push_record(rows.reader.get_mut(), &cells, line, used_columns)?;
     }
 
+    // A spreadsheet pads its title to the width of the table.
+    let has_one_name = is_header_assumed && key_field.is_none() && filled_cells(&first_row) == 1;
+    let header_line = line;
+    let mut first_rows = is_header_assumed.then(|| vec![(line, first_row.clone())]);
     // Only the last row can be a row of totals, so each row overwrites this.
     let mut totals_line = None;
-    let header_line = line;
-    let mut index = 0;
+
     while let Some(line) = rows.next(&mut cells)? {
-        if has_header && layout.likely_header == Some(index) {
-            rows.push(Item::Warning(format!(
-                "line {line} looks like column names, but line {header_line} is used as the \
-                 header; if that is a preamble, add --header-line {line}"
-            )));
+        if has_one_name && filled_cells(&cells) > 1 {
+            return Err(title_error(header_line, line));
         }
-        index += 1;
+
+        if let Some(first_rows) = &mut first_rows {
+            first_rows.push((line, cells.clone()));
+        }
+        if let Some(first_rows) = first_rows.take_if(|first| first.len() > PREAMBLE_ROWS) {
+            rows.warn_of_preamble(&first_rows);
+        }
 
         totals_line = ["total", "totals", "grand total", "sum"]
             .iter()
@@ -111,6 +130,7 @@ pub(super) fn split(
         }
     }
 
+    rows.warn_of_preamble(&first_rows.unwrap_or_default());
     if let Some(line) = totals_line {
         rows.push(Item::Warning(format!(
             "line {line} looks like a row of totals, and is sent as a record too"
@@ -119,17 +139,60 @@ pub(super) fn split(
     Ok(())
 }
 
+/// Skips Excel's `sep=` line, PowerShell's `#TYPE` line and the lines before `header_line`. Returns
+/// the separator that the file declares.
+fn skip_to_table(stream: &mut Stream, header_line: Option<u64>) -> anyhow::Result<Option<u8>> {
+    let declared = csv_separator::take_declared(stream)?;
+    // The magic numbers of ZIP (`.xlsx`) and of OLE (`.xls`).
+    if let [b'P', b'K', 3, 4, ..] | [0xd0, 0xcf, 0x11, 0xe0, ..] = stream.pending() {
+        bail!("the input is a workbook or ZIP archive; save the sheet as CSV");
+    }
+
+    if header_line.is_none() && stream.pending().starts_with(b"#TYPE ") {
+        while !matches!(stream.peek(0)?, None | Some(b'\r' | b'\n')) {
+            stream.consume(1);
+        }
+    }
+    while header_line.is_some_and(|line| stream.line < line) && stream.peek(0)?.is_some() {
+        stream.consume(1);
+    }
+    while matches!(stream.peek(0)?, Some(b'\r' | b'\n')) {
+        stream.consume(1);
+    }
+    Ok(declared)
+}
+
+fn title_error(first_line: u64, line: u64) -> anyhow::Error {
+    anyhow::anyhow!(
+        "cannot tell whether line {first_line} is a title or the header, because line {line} has \
+         other columns; set the header's line with --header-line"
+    )
+}
+
 struct Rows<'a> {
     reader: Reader<&'a mut Stream>,
     parsed: ByteRecord,
     /// Which columns to trim. Spaces are kept unless the column's header is padded too.
     trimmed_columns: Vec<bool>,
     is_past_header: bool,
+    /// The line from which the separator was taken, until another row has that separator too.
+    possible_title: Option<u64>,
 }
 
 impl Rows<'_> {
     fn push(&mut self, item: Item) {
         self.reader.get_mut().push(item);
+    }
+
+    /// Warns if one of the first rows, which start with the header, looks more like a header.
+    fn warn_of_preamble(&mut self, first_rows: &[(u64, StringRecord)]) {
+        if let Some(line) = likely_header(first_rows) {
+            self.push(Item::Warning(format!(
+                "line {line} looks like column names, but line {} is used as the header; if that \
+                 is a preamble, add --header-line {line}",
+                first_rows[0].0
+            )));
+        }
     }
 
     /// Reads the next non-blank row and returns its starting line number.
@@ -151,6 +214,15 @@ impl Rows<'_> {
             let line = stream.line;
             let length = length - breaks;
 
+            let is_blank = self.parsed.iter().all(|cell| cell.trim_ascii().is_empty());
+            if let Some(first_line) = self.possible_title.filter(|_| !is_blank) {
+                if self.parsed.len() > 1 {
+                    self.possible_title = None;
+                } else if !csv_separator::in_row(stream, 0)?.0.is_empty() {
+                    return Err(title_error(first_line, line));
+                }
+            }
+
             if self.parsed.as_slice().contains(&0) {
                 bail!(
                     "line {line} contains a NUL byte, so it is not text; save the file as CSV in \
@@ -168,7 +240,7 @@ impl Rows<'_> {
                 let invalid = || {
                     format!(
                         "line {line}, column {column}: unclosed or misplaced quote; write a quote \
-                         inside a cell as \"\""
+                         inside a cell as \"\", or set the separator with --delimiter"
                     )
                 };
                 let cell = check_cell_quotes(cell, &mut raw).with_context(invalid)?;
@@ -193,7 +265,7 @@ impl Rows<'_> {
             }
 
             stream.consume(length);
-            if filled_cells(&self.parsed) > 0 {
+            if !is_blank {
                 return Ok(Some(line));
             }
         }

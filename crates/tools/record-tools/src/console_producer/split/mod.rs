@@ -2,8 +2,8 @@
 //! or by CSV row. The parsers block, so they run on their own thread.
 
 mod csv_header;
-mod csv_layout;
 mod csv_rows;
+mod csv_separator;
 mod csv_types;
 mod delimited;
 mod json_values;
@@ -33,7 +33,7 @@ enum Format {
     WholeFiles,
     Delimited(Delimiter),
     JsonValues,
-    Csv(csv_layout::Settings),
+    Csv(csv_rows::Settings),
 }
 
 #[derive(Clone, Debug)]
@@ -76,7 +76,7 @@ impl InputSplitter {
         }
 
         let csv = |separator| {
-            Format::Csv(csv_layout::Settings {
+            Format::Csv(csv_rows::Settings {
                 separator,
                 header_line,
                 columns,
