@@ -11,5 +11,6 @@ pub mod configs;
 pub mod counts;
 pub mod groups;
 pub mod placement;
+pub mod produce;
 pub mod scan;
 pub mod topics;

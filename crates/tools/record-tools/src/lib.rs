@@ -33,3 +33,4 @@ pub mod schemaless;
 mod template;
 mod text_search;
 pub mod to_print;
+mod topic_wait;

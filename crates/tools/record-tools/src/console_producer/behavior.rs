@@ -1,7 +1,5 @@
 //! Lists what `KAFKA_CLI_COMPAT` changes in this tool. The other files read these settings instead
-//! of the variable. [`Session`] applies it to what all tools share, such as the form of errors.
-
-use ottla_cli::session::Session;
+//! of the variable. The session applies it to what all tools share, such as the form of errors.
 
 /// The points in which this tool differs from Kafka's.
 #[derive(Clone, Copy, Debug)]
@@ -36,14 +34,12 @@ pub(super) struct Behavior {
 }
 
 impl Behavior {
-    pub(super) fn of(session: &Session) -> Behavior {
-        let compat = session.compat();
-
+    pub(super) fn new(compat: bool, is_script: bool) -> Behavior {
         Behavior {
             uses_kafka_defaults: compat,
             always_splits_headers_by_regex: compat,
             replaces_invalid_utf8: compat,
-            decodes_marked_text: !compat && !session.is_script(),
+            decodes_marked_text: !compat && !is_script,
             skips_editor_artifacts: !compat,
             checks_destination: !compat,
             validates_files: !compat,

@@ -4,31 +4,30 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
+use anyhow::Context;
 use ottla_cli::exit::Failure;
 use ottla_cli::propagation::{CommittedChanges, ExpectedTopic};
 use ottla_cli::retry_notices::{self, RetryKind};
 use ottla_cli::session::Session;
 use ottla_cli::time;
 use ottla_client_core::ClientError;
-use ottla_client_core::admin::{Admin, NewPartitions, NewTopic};
+use ottla_client_core::admin::{Admin, ConfigResource, NewPartitions};
 use ottla_client_core::cluster::{AutoCreate, Topics};
 use ottla_client_core::metadata::TopicMetadata;
 use ottla_client_core::producer::{Producer, ProducerRecord};
+use ottla_operations::produce;
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::{suggest, topic_name};
 use ottla_wire::protocol::error_code::ErrorCode;
 
-use super::options::ProducerArgs;
-use super::topic_configs;
+use super::request::{MissingTopic, Request};
+use crate::topic_wait::wait_for_topic;
 
 /// The minimum record age that triggers a check of the topic's retention.
 const RETENTION_CHECK_AGE_MS: i64 = 60_000;
 /// How many topics are looked up one by one.
 const MAX_SINGLE_LOOKUPS: usize = 8;
-/// How long `--create` lets the brokers auto-create a topic before it sends CreateTopics.
-const AUTO_CREATE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A record whose destination must be checked before it is sent.
 #[derive(Clone, Copy)]
@@ -45,13 +44,9 @@ pub(super) struct PendingRecord<'a> {
 
 pub(super) struct Destination<'a> {
     producer: &'a Producer,
-    max_block: Duration,
-    /// Whether a missing topic is an error, even if the brokers would create it.
-    needs_topic: bool,
-    /// Whether a missing topic is created, even if the brokers do not auto-create it.
-    creates_topic: bool,
-    /// Whether a missing topic is only reported.
-    is_dry_run: bool,
+    args: &'a Request,
+    /// Whether to say that the brokers have auto-created a topic.
+    announces_creation: bool,
     /// The topic of the last record, and how many partitions it has.
     known: Option<(String, i32)>,
     /// The timestamp below which a record for the current topic needs a retention check.
@@ -73,15 +68,13 @@ pub(super) struct Destination<'a> {
 impl<'a> Destination<'a> {
     pub(super) fn new(
         producer: &'a Producer,
-        max_block: Duration,
-        args: &ProducerArgs,
+        args: &'a Request,
+        announces_creation: bool,
     ) -> Destination<'a> {
         Destination {
             producer,
-            max_block,
-            needs_topic: args.needs_topic,
-            creates_topic: args.is_short && !args.needs_topic,
-            is_dry_run: args.is_dry_run,
+            args,
+            announces_creation,
             known: None,
             oldest: i64::MIN,
             kept_since: BTreeMap::new(),
@@ -107,7 +100,7 @@ impl<'a> Destination<'a> {
     /// Returns whether the topic is known to be compacted, and so rejects records without a key.
     pub(super) async fn requires_keys(&mut self, topic: &str) -> bool {
         if !self.compacted.contains_key(topic) {
-            let is_compacted = topic_configs::is_compacted(&self.admin(), topic).await;
+            let is_compacted = produce::is_compacted(&self.admin(), topic).await;
             self.compacted.insert(topic.to_owned(), is_compacted);
         }
         self.compacted[topic]
@@ -143,7 +136,9 @@ impl<'a> Destination<'a> {
         {
             // Add partitions only to a topic that this run created, and only for imported records.
             if !self.created.contains(topic) || pending.partition_source.is_none() {
-                return Err(too_few_partitions(pending, count, partition + 1, None).into());
+                return Err(
+                    too_few_partitions(self.args, pending, count, partition + 1, None).into(),
+                );
             }
 
             count = partition + 1;
@@ -172,7 +167,7 @@ impl<'a> Destination<'a> {
             None if timestamp >= now - RETENTION_CHECK_AGE_MS => {
                 return now - RETENTION_CHECK_AGE_MS;
             }
-            None => topic_configs::retention_ms(&self.admin(), topic)
+            None => produce::retention_ms(&self.admin(), topic)
                 .await
                 .map_or(i64::MIN, |ms| now.saturating_sub(ms)),
         };
@@ -197,8 +192,9 @@ impl<'a> Destination<'a> {
 
     /// Returns whether the topic exists, or an error if it is missing and must not be created.
     pub(super) async fn exists(&mut self, topic: &str) -> anyhow::Result<bool> {
+        let needs_topic = self.args.missing_topic == MissingTopic::Fail;
         match self.look_up(topic).await {
-            Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) && self.needs_topic => {
+            Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) && needs_topic => {
                 let advice = match self.similar_topic(topic).await {
                     Some(similar) => format!("did you mean '{similar}'? If not, add --create"),
                     None => {
@@ -212,7 +208,7 @@ impl<'a> Destination<'a> {
             }
             Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => Ok(false),
             // Fail now, because the next request would auto-create a missing topic.
-            Err(error) if self.needs_topic || self.is_dry_run => {
+            Err(error) if needs_topic || self.args.is_dry_run => {
                 Err(anyhow::Error::from(error).context(format!("topic '{topic}'")))
             }
             // The next request reports other errors.
@@ -228,7 +224,7 @@ impl<'a> Destination<'a> {
     ) -> anyhow::Result<i32> {
         let topic = pending.record.topic;
         let exists = self.exists(topic).await?;
-        if self.is_dry_run && !exists {
+        if self.args.is_dry_run && !exists {
             if self.created.insert(topic.to_owned()) {
                 session.warn(format_args!(
                     "would create topic '{topic}', if the brokers allow it"
@@ -239,10 +235,15 @@ impl<'a> Destination<'a> {
         }
 
         // An internal topic needs the settings that only its coordinator gives it.
-        if !exists && self.creates_topic && !topic_name::is_internal(topic) {
-            Box::pin(self.create(topic)).await?;
+        let creates_topic = self.args.missing_topic == MissingTopic::Create;
+        if !exists && creates_topic && !topic_name::is_internal(topic) {
+            retry_notices::ignore(RetryKind::MissingTopic);
+            Box::pin(produce::create_topic(self.producer, topic))
+                .await
+                .with_context(|| format!("cannot create topic '{topic}'"))?;
         }
-        let count = self.wait_for_topic(session, topic).await?;
+        let max_block = self.args.config.millis("max.block.ms");
+        let count = wait_for_topic(session, self.producer, topic, max_block).await?;
 
         // Records with explicit partitions need the source topic's partition count.
         let source_count = match pending.partition_source {
@@ -261,7 +262,7 @@ impl<'a> Destination<'a> {
                 return Ok(count);
             };
             let source = source_count.and(pending.partition_source);
-            return Err(too_few_partitions(pending, count, needed, source).into());
+            return Err(too_few_partitions(self.args, pending, count, needed, source).into());
         }
 
         // The brokers have just created the topic, so it may be adapted to the records.
@@ -282,7 +283,7 @@ impl<'a> Destination<'a> {
             return Ok(needed);
         }
 
-        if session.terminals.stderr && !session.quiet() {
+        if self.announces_creation {
             let suggestion = match self.similar_topic(topic).await {
                 Some(similar) if pending.partition_source != Some(similar.as_str()) => {
                     format!("; did you mean '{similar}'?")
@@ -294,56 +295,6 @@ impl<'a> Destination<'a> {
         Ok(count)
     }
 
-    /// Creates a missing topic. Auto-creation is tried first, because it uses the broker's defaults
-    /// and CreateTopics those of the controller. Brokers do not say whether it is enabled.
-    async fn create(&self, topic: &str) -> anyhow::Result<()> {
-        retry_notices::ignore(RetryKind::MissingTopic);
-        let auto_creation = self.producer.partitions_for(topic);
-        if let Ok(Ok(_)) = tokio::time::timeout(AUTO_CREATE_TIMEOUT, auto_creation).await {
-            return Ok(());
-        }
-
-        let new = [NewTopic {
-            name: topic.to_owned(),
-            ..NewTopic::default()
-        }];
-        let created = self.admin().create_topics(&new, false).await.remove(topic);
-        let Some(Err(error)) = created else {
-            return Ok(());
-        };
-
-        // Auto-creation may have been slow, and is the only way with brokers before Kafka 2.4.
-        if error.is(ErrorCode::TopicAlreadyExists) || error.is(ErrorCode::UnsupportedVersion) {
-            return Ok(());
-        }
-        Err(anyhow::Error::from(error).context(format!("cannot create topic '{topic}'")))
-    }
-
-    /// Waits for the topic's metadata, which may auto-create it, and returns its partition count.
-    async fn wait_for_topic(&self, session: &mut Session, topic: &str) -> anyhow::Result<i32> {
-        let message = format!("Looking for topic '{topic}'");
-        let notice = format!("topic '{topic}' does not exist yet");
-        retry_notices::ignore(RetryKind::MissingTopic);
-
-        let finding = self.producer.partitions_for(topic);
-        match session.with_notice(&message, &notice, finding).await {
-            Ok(found) => Ok(i32::try_from(found.partitions.len()).unwrap_or(i32::MAX)),
-            Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => {
-                let limit = self.max_block.as_millis();
-                let message = format!(
-                    "topic '{topic}' does not exist, and was not created within {limit} ms"
-                );
-                Err(Failure::new(message)
-                    .with_code(ErrorCode::RequestTimedOut)
-                    .advise(format!(
-                        "create it with 'kafka-topics --create --topic {topic}'"
-                    ))
-                    .into())
-            }
-            Err(error) => Err(anyhow::Error::from(error).context(format!("topic '{topic}'"))),
-        }
-    }
-
     /// Gives a new topic the configs of the topic that its records were exported from.
     async fn copy_configs(
         &self,
@@ -351,19 +302,34 @@ impl<'a> Destination<'a> {
         source: &str,
         topic: &str,
     ) -> Result<(), Failure> {
-        let copied = topic_configs::copy(session, &self.admin(), source, topic)
-            .await
-            .map_err(|error| {
-                Failure::new(format!(
-                    "failed to copy the configs of '{source}' to new topic '{topic}': {error}"
-                ))
-                .advise("set them with kafka-configs, then send the records again")
-            })?;
+        let admin = self.admin();
+        let copied = produce::copy_configs(&admin, source, topic).await;
+        let changes = copied.map_err(|error| {
+            let tool = if self.args.suggests_short_commands {
+                "'ottla configs set'"
+            } else {
+                "kafka-configs"
+            };
+            Failure::new(format!(
+                "failed to copy the configs of '{source}' to new topic '{topic}': {error}"
+            ))
+            .advise(format!("set them with {tool}, then send the records again"))
+        })?;
+        if changes.is_empty() {
+            return Ok(());
+        }
 
-        if !copied.is_empty() && !session.quiet() {
+        let names: Vec<&str> = changes.iter().map(|change| &*change.name).collect();
+        let names = names.join(", ");
+        let committed = CommittedChanges {
+            topic_configs: BTreeMap::from([(ConfigResource::topic(topic), changes)]),
+            ..Default::default()
+        };
+        committed.wait_for_brokers(session, &admin).await;
+
+        if !session.quiet() {
             session.warn(format_args!(
-                "new topic '{topic}' has the configs of '{source}': {}",
-                copied.join(", ")
+                "new topic '{topic}' has the configs of '{source}': {names}"
             ));
         }
         Ok(())
@@ -457,6 +423,7 @@ impl<'a> Destination<'a> {
 /// Returns the error for a topic with `count` partitions. `source` is the topic that the records
 /// come from, if its partition count is known.
 fn too_few_partitions(
+    args: &Request,
     pending: &PendingRecord<'_>,
     count: i32,
     needed: i32,
@@ -482,8 +449,12 @@ fn too_few_partitions(
     let failure = Failure::new(format!(
         "topic '{topic}' has {count} partition{plural}, but {why} ({so_far})"
     ));
-    let advice =
-        format!("add partitions with 'kafka-topics --alter --topic {topic} --partitions {needed}'");
+    let alter = if args.suggests_short_commands {
+        "ottla topics alter"
+    } else {
+        "kafka-topics --alter --topic"
+    };
+    let advice = format!("add partitions with '{alter} {topic} --partitions {needed}'");
     failure.advise(if pending.partition_source.is_some() {
         format!("{advice}, or let keys choose them with --repartition")
     } else {

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use anyhow::Context;
 use clap::Arg;
-use ottla_cli::args::{Options, optional_value, value};
+use ottla_cli::args::{optional_value, value};
 use ottla_cli::exit::{Failure, Usage, excerpt};
 use ottla_cli::session::Session;
 use ottla_generator::quickstarts::{self, Quickstart};
@@ -17,7 +17,7 @@ use ottla_serdes_core::{LocalSchema, References};
 use ottla_wire::common::random::Random;
 use ottla_wire::common::text;
 
-use super::pacer::{self, Pacer};
+use super::pacer::Pacer;
 use crate::schema_options;
 
 /// The default records per second, if neither `--rate` nor `--count` is given.
@@ -71,8 +71,23 @@ pub(super) enum GeneratorSource {
     Encoding,
 }
 
+/// The values of the flags that [`args`] defines.
+pub(super) struct GenerateFlags<'a> {
+    /// A quickstart or a schema file. It is empty if `--generate` has no value.
+    pub(super) source: &'a str,
+    pub(super) sample: Option<&'a str>,
+    /// The encoding of a file of samples.
+    pub(super) encoding: text::Encoding,
+    pub(super) key_field: Option<&'a str>,
+    pub(super) has_fixed_key: bool,
+    pub(super) count: Option<u64>,
+    pub(super) rate: Option<f64>,
+    pub(super) seed: Option<i64>,
+}
+
+/// Which records to generate.
 #[derive(Clone, Debug)]
-pub(super) struct GenerateOptions {
+pub(super) struct Generation {
     pub(super) model: GeneratorSource,
     key_field: Option<String>,
     /// Whether `--key` sets the same key for all records.
@@ -82,33 +97,15 @@ pub(super) struct GenerateOptions {
     seed: Option<i64>,
 }
 
-impl GenerateOptions {
-    pub(super) fn read(options: &Options) -> anyhow::Result<Option<GenerateOptions>> {
-        for flag in ["sample", "generate-key", "count", "seed"] {
-            options.require_used_with(flag, &["generate"])?;
-        }
-        let Some(source) = options.value("generate")? else {
-            return Ok(None);
-        };
-
-        options.conflict(
-            "generate",
-            &[
-                "input",
-                "format",
-                "tombstone",
-                "reader-property",
-                "property",
-                "reader-config",
-            ],
-        )?;
-        options.conflict("generate-key", &["key"])?;
-
+impl Generation {
+    /// Loads the schema or the samples.
+    pub(super) fn new(flags: &GenerateFlags<'_>) -> anyhow::Result<Generation> {
+        let source = flags.source;
         let quickstart = quickstarts::find(source);
-        let model = match (source, options.value("sample")?) {
+        let model = match (source, flags.sample) {
             ("", None) => GeneratorSource::Encoding,
             ("", Some(sample)) => {
-                GeneratorSource::Samples(read_samples(sample, options.encoding())?)
+                GeneratorSource::Samples(read_samples(sample, flags.encoding)?)
             }
             (_, None) => GeneratorSource::Schema(load_schema(source, &quickstart)?),
             (_, Some(_)) => {
@@ -121,23 +118,21 @@ impl GenerateOptions {
         let default_key = quickstart
             .ok()
             .map(|quickstart| quickstart.key_field)
-            .filter(|_| !options.has("key"));
+            .filter(|_| !flags.has_fixed_key);
 
-        let count = options.parsed("count")?;
-        let rate = pacer::read_rate(options)?.or(count.is_none().then_some(DEFAULT_RATE));
-
-        let key_field = options
-            .value("generate-key")?
-            .or(default_key)
-            .map(str::to_owned);
-        Ok(Some(GenerateOptions {
+        Ok(Generation {
             model,
-            key_field,
-            has_fixed_key: options.has("key"),
-            count,
-            rate,
-            seed: options.parsed("seed")?,
-        }))
+            key_field: flags.key_field.or(default_key).map(str::to_owned),
+            has_fixed_key: flags.has_fixed_key,
+            count: flags.count,
+            rate: flags.rate.or(flags.count.is_none().then_some(DEFAULT_RATE)),
+            seed: flags.seed,
+        })
+    }
+
+    /// Returns the records per second, if they are generated until the user stops the tool.
+    pub(super) fn endless_rate(&self) -> Option<f64> {
+        self.rate.filter(|_| self.count.is_none())
     }
 }
 
@@ -218,7 +213,7 @@ impl RecordGenerator {
     /// Creates a generator. `encodings` holds the key and value serialization schemas.
     pub(super) fn new(
         session: &mut Session,
-        generation: &GenerateOptions,
+        generation: &Generation,
         encodings: [Option<&LocalSchema>; 2],
     ) -> anyhow::Result<RecordGenerator> {
         let [key_schema, value_schema] = encodings;
@@ -264,15 +259,6 @@ impl RecordGenerator {
             }
             (None, _) => KeySource::None,
         };
-
-        if let (None, Some(rate)) = (generation.count, generation.rate)
-            && session.terminals.stderr
-            && !session.quiet()
-        {
-            session.warn(format_args!(
-                "generating {rate} records per second; press Ctrl-C to stop"
-            ));
-        }
 
         let random = generation.seed.map_or_else(Random::from_entropy, |seed| {
             Random::new(seed.cast_unsigned())

@@ -9,8 +9,8 @@
 //! tombstones, generated records, dry runs, and on a terminal line editing and round-robin for
 //! keyless lines.
 //!
-//! `behavior` lists what `KAFKA_CLI_COMPAT` changes. `options` reads the arguments, `send_loop`
-//! sends the records, and `presentation` prints the `outcome`.
+//! `behavior` lists what `KAFKA_CLI_COMPAT` changes. `options` turns the arguments into a
+//! `request`, `send_loop` sends the records, and `report` prints the `outcome`.
 //!
 //! Like Kafka's tool, it begins no transactions, so `transactional.id` fails the first record.
 //!
@@ -28,9 +28,10 @@ mod offset_printer;
 mod options;
 mod outcome;
 mod pacer;
-mod presentation;
 mod prompt;
 mod reader;
+mod report;
+mod request;
 mod schemas;
 mod send_loop;
 mod serializers;
@@ -38,7 +39,6 @@ mod source;
 mod split;
 mod template_reader;
 mod tombstones;
-mod topic_configs;
 
 pub use json_input::read_all;
 pub use options::READER_PROPERTIES;
@@ -54,17 +54,15 @@ use ottla_cli::exit::Exit;
 use ottla_cli::session::Session;
 use ottla_cli::signals::{Signals, exit_if_stuck};
 use ottla_cli::tool::{Parser, Tool};
-use ottla_client_core::ClientConfig;
 use ottla_client_core::producer::Producer;
 use ottla_schema::SchemaType;
 
-use behavior::Behavior;
 use encoding::RecordEncoder;
 use generate::RecordGenerator;
 use offset_printer::OffsetPrinter;
-use options::{Input, ProducerArgs};
 use outcome::Outcome;
-use presentation::Presentation;
+use report::Presentation;
+use request::{Input, Request};
 use send_loop::SendLoop;
 
 pub const TOOL: Tool = Tool {
@@ -85,17 +83,15 @@ pub(crate) fn run(
     options: &Options,
     confluent_format: Option<SchemaType>,
 ) -> anyhow::Result<Exit> {
-    let behavior = Behavior::of(session);
-    options::check_flags(session, options, behavior)?;
-    let args = ProducerArgs::read(session, options, behavior, confluent_format)?;
-    let config = options::producer_config(session, options, behavior)?;
+    let args = options::parse(session, options, confluent_format)?;
+    let presentation = Presentation::choose(session, &args);
 
     let background = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
         .enable_all()
         .build()
         .context("cannot start the runtime")?;
-    let local = sends_on_main_thread(session, &args, &config)
+    let local = sends_on_main_thread(&args, presentation)
         .then(|| {
             tokio::runtime::Builder::new_current_thread()
                 .enable_all()
@@ -106,7 +102,7 @@ pub(crate) fn run(
 
     // The main thread reads the records, and the producer's tasks run on the chosen runtime.
     let program = session.program().to_owned();
-    let work = exit_if_stuck(&background, program, produce(session, &args, &config));
+    let work = exit_if_stuck(&background, program, produce(session, &args, presentation));
     let result = local.as_ref().unwrap_or(&background).block_on(work);
 
     // Do not wait for pending DNS lookups.
@@ -122,25 +118,22 @@ pub(crate) fn run(
 /// For plain lines, waking a second thread for each batch costs more than parsing them. That thread
 /// is worth it if records are converted or compressed, and is needed if the main thread prints
 /// between records, because a terminal or pipe that blocks must not stop the delivery.
-fn sends_on_main_thread(session: &Session, args: &ProducerArgs, config: &ClientConfig) -> bool {
+fn sends_on_main_thread(args: &Request, presentation: Presentation<'_>) -> bool {
     let is_plain = matches!(args.input, Input::Lines(_))
         && args.split.is_none()
         && args.schemas.is_none()
-        && config.string("compression.type") == Some("none");
-    let may_print = session.terminals.stdin
-        || session.has_console()
-        || (session.terminals.stderr && !session.quiet())
-        || args.prints_offsets;
+        && args.config.string("compression.type") == Some("none");
 
-    is_plain && !may_print
+    is_plain && !presentation.prints_between_records
 }
 
 /// Checks the schemas and files, connects, sends the records, and reports the outcome.
 async fn produce(
     session: &mut Session,
-    args: &ProducerArgs,
-    config: &ClientConfig,
+    args: &Request,
+    presentation: Presentation<'_>,
 ) -> anyhow::Result<Exit> {
+    let config = &args.config;
     let mut signals = Signals::listen().context("cannot listen for signals")?;
 
     let encoder = match &args.schemas {
@@ -157,7 +150,11 @@ async fn produce(
         .as_ref()
         .map_or([None; 2], RecordEncoder::loaded_schemas);
     let generator = match &args.input {
-        Input::Generated(generation) => Some(RecordGenerator::new(session, generation, schemas)?),
+        Input::Generated(generation) => {
+            let generator = RecordGenerator::new(session, generation, schemas)?;
+            presentation.announce_generation(session, generation);
+            Some(generator)
+        }
         _ => None,
     };
 
@@ -174,19 +171,18 @@ async fn produce(
         exit = signals.next() => return Ok(exit),
     };
 
-    let checking = tombstones::check_partitioner(session, args, config, producer.cluster());
+    let checking = tombstones::check_partitioner(session, args, producer.cluster());
     tokio::select! {
         () = Box::pin(checking) => {}
         exit = signals.next() => return Ok(exit),
     }
 
-    let presentation = Presentation::choose(session, args);
     // With the line editor, the send loop prints these notices, because it must hide the prompt.
     let _outage_notices =
         (!presentation.is_interactive).then(|| session.report_lost_brokers(producer.cluster()));
     let progress = presentation.start_progress(session, input_bytes);
 
-    let mut send_loop = SendLoop::new(&producer, args, config, presentation, encoder, progress);
+    let mut send_loop = SendLoop::new(&producer, args, presentation, encoder, progress);
     // Otherwise the loop waits for each record and prints its offset itself.
     if args.prints_offsets && !(args.sync || args.is_dry_run || presentation.has_prompt()) {
         send_loop.offsets = Some(OffsetPrinter::start(session));

@@ -1,10 +1,9 @@
-//! Reads the arguments of `kafka-console-producer`: what to send, and how to configure the client.
+//! Turns the arguments of `kafka-console-producer` into its request. No other file reads a flag.
 //!
 //! Invariant: omitted flags fall back to the properties or the client defaults. Kafka's tool has
 //! its own defaults, which perform worse on slow connections; `KAFKA_CLI_COMPAT` restores them.
 //! Source: `ConsoleProducer.ConsoleProducerOptions`.
 
-use std::collections::BTreeMap;
 use std::io::Write;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -15,22 +14,24 @@ use ottla_cli::connect::{self, ConnectError};
 use ottla_cli::exit::{Failure, Usage};
 use ottla_cli::session::Session;
 use ottla_cli::time;
-use ottla_client_core::producer::ProducerRecord;
 use ottla_client_core::{ClientConfig, ClientKind, Profile};
 use ottla_operations::placement::Partitioner;
 use ottla_schema::SchemaType;
+use ottla_serdes_core::{Part, Version};
 use ottla_wire::common::suggest;
 use ottla_wire::protocol::batch::RecordHeader;
 
 use super::behavior::Behavior;
-use super::generate::GenerateOptions;
+use super::generate::{GenerateFlags, Generation};
 use super::pacer;
 use super::reader::LineReader;
-use super::schemas::Schemas;
-use super::source::{self, STDIN};
-use super::split::InputSplitter;
+use super::request::{Input, MissingTopic, Request};
+use super::schemas::{PartFlags, SchemaFlags, Schemas, number};
+use super::serializers::Serializer;
+use super::source::STDIN;
+use super::split::{InputFormat, InputSplitter, SplitFlags};
 use super::template_reader::TemplateReader;
-use crate::schema_options;
+use crate::schema_options::{self, PARTS, Properties, flag_name};
 use crate::template::Field;
 use FlagKind::{Int, Long, Text};
 
@@ -49,65 +50,6 @@ pub const READER_PROPERTIES: &[&str] = &[
     "null.marker",
 ];
 
-/// The format of standard input.
-#[derive(Clone, Debug)]
-pub(super) enum Input {
-    Lines(Box<LineReader>),
-    Template(Box<TemplateReader>),
-    /// Each line is the key of a record to delete.
-    Keys,
-    /// Records as the consumer exports them with `--output json`.
-    Json,
-    /// Send one tombstone, without reading standard input.
-    OneTombstone,
-    /// Generate the records, without reading standard input.
-    Generated(Box<GenerateOptions>),
-}
-
-impl Input {
-    /// Returns whether a line is parsed into fields or is a key, rather than being the value.
-    pub(super) fn has_fields(&self) -> bool {
-        match self {
-            Input::Lines(reader) => reader.parses_keys() || reader.parses_headers(),
-            Input::Template(_) | Input::Keys => true,
-            Input::Json | Input::OneTombstone | Input::Generated(_) => false,
-        }
-    }
-}
-
-#[derive(Clone, Debug)]
-pub(super) struct ProducerArgs {
-    pub(super) behavior: Behavior,
-    /// The topic of all records. JSON records may name their own.
-    pub(super) topic: Option<String>,
-    /// Whether a missing topic is an error, even if the brokers would create it.
-    pub(super) needs_topic: bool,
-    /// Whether the command is `ottla produce`.
-    pub(super) is_short: bool,
-    pub(super) is_dry_run: bool,
-    pub(super) input: Input,
-    /// The input files. Several are allowed only if each file is sent as one record.
-    pub(super) paths: Vec<String>,
-    /// How to split the input, if not by lines.
-    pub(super) split: Option<InputSplitter>,
-    /// Whether to warn about input that does not look line-delimited.
-    pub(super) checks_lines: bool,
-    pub(super) schemas: Option<Schemas>,
-    pub(super) sync: bool,
-    /// The records per second of input that is read. The generator keeps to its own rate.
-    pub(super) rate: Option<f64>,
-    pub(super) prints_offsets: bool,
-    pub(super) key: Option<Bytes>,
-    pub(super) headers: Vec<RecordHeader>,
-    pub(super) partition: Option<i32>,
-    /// Whether JSON records are partitioned by key, ignoring their own partition field.
-    pub(super) repartition: bool,
-    /// Whether to check that imported keys go to the partitions in which their topic has them.
-    pub(super) checks_placement: bool,
-    /// The record timestamp override, in Unix milliseconds.
-    pub(super) timestamp: Option<i64>,
-}
-
 /// Renamed flags as (new, old) pairs. The two names are mutually exclusive.
 const RENAMED_FLAGS: [(&str, &str); 3] = [
     ("command-config", "producer.config"),
@@ -115,12 +57,181 @@ const RENAMED_FLAGS: [(&str, &str); 3] = [
     ("reader-property", "property"),
 ];
 
-/// Checks that the flags fit together, and warns about deprecated ones.
-pub(super) fn check_flags(
+/// The suffixes of the schema flags that have both a `key-` and a `value-` variant.
+const KEY_VALUE_FLAGS: [&str; 5] = [
+    "schema",
+    "subject",
+    "schema-version",
+    "schema-id",
+    "message",
+];
+
+/// The flags that cannot be combined with a template that reads the same field from each line.
+const TEMPLATE_FIELDS: [(&str, Field); 5] = [
+    ("key", Field::Key),
+    ("topic", Field::Topic),
+    ("partition", Field::Partition),
+    ("timestamp", Field::Timestamp),
+    ("timestamp", Field::Date),
+];
+
+/// Builds the request. `confluent_format` is the schema type when run as a Confluent tool.
+pub(super) fn parse(
     session: &mut Session,
     options: &Options,
-    behavior: Behavior,
-) -> anyhow::Result<()> {
+    confluent_format: Option<SchemaType>,
+) -> anyhow::Result<Request> {
+    let behavior = Behavior::new(session.compat(), session.is_script());
+    check_flags(session, options, behavior)?;
+
+    let confluent_format = match options.value("line-reader")? {
+        Some(class) => line_reader_format(class)?,
+        None => confluent_format,
+    };
+
+    let mut reader_config = Properties::new();
+    if let Some(path) = options.value("reader-config")? {
+        reader_config.extend(connect::properties_file(session, path)?);
+    }
+    let mut topic = options.value("topic")?.map(str::to_owned);
+    reader_config.extend(topic.clone().map(|topic| ("topic".to_owned(), topic)));
+    let typed_properties = [
+        options.values("reader-property"),
+        options.values("property"),
+    ];
+    reader_config.extend(typed_properties.into_iter().flatten().map(key_value));
+
+    let format = options.last("input").and_then(InputFormat::named);
+    let is_import = format == Some(InputFormat::Json);
+    let mut paths = options.values("file");
+    let split = InputSplitter::new(&SplitFlags {
+        format,
+        has_files: !paths.is_empty(),
+        key_field: options.value("key-field")?,
+        delimiter: options.value("delimiter")?,
+        header_line: options.parsed("header-line")?,
+        columns: options.value("columns")?,
+    })?;
+    if paths.is_empty() {
+        paths.push(STDIN);
+    }
+
+    let key = options.value("key")?;
+    let rate = options.parsed("rate")?.map(pacer::check_rate).transpose()?;
+    let generation = match options.value("generate")? {
+        Some(source) => Some(Generation::new(&GenerateFlags {
+            source,
+            sample: options.value("sample")?,
+            encoding: options.encoding(),
+            key_field: options.value("generate-key")?,
+            has_fixed_key: key.is_some(),
+            count: options.parsed("count")?,
+            rate,
+            seed: options.parsed("seed")?,
+        })?),
+        None => None,
+    };
+
+    let schema_flags = schema_flags(session, options, confluent_format)?;
+    let schemas = Schemas::choose(
+        session,
+        options.connection(),
+        &schema_flags,
+        &mut reader_config,
+        generation.as_ref().map(|generation| &generation.model),
+    )?;
+    // `Schemas::choose` has removed the properties that it knows.
+    if behavior.explains_mistakes {
+        warn_of_unused_properties(session, &reader_config);
+    }
+
+    let input = if let Some(generation) = generation {
+        Input::Generated(Box::new(generation))
+    } else if is_import {
+        Input::Json
+    } else if let Some(template) = options.value("format")? {
+        let marker = reader_config.get("null.marker").map(String::as_str);
+        let reader = TemplateReader::new(template)?.with_null_marker(marker);
+        let twice = |(flag, field): &&(&str, Field)| options.has(flag) && reader.reads(*field);
+        if let Some((flag, field)) = TEMPLATE_FIELDS.iter().find(twice) {
+            let token = field.token();
+            let message =
+                format!("--{flag} cannot be used with {token}, which takes it from each line");
+            return Err(Usage(message).into());
+        }
+        Input::Template(Box::new(reader))
+    } else if options.has("tombstone") {
+        key.map_or(Input::Keys, |_| Input::OneTombstone)
+    } else {
+        let reader = LineReader::new(&reader_config, behavior.always_splits_headers_by_regex)?;
+        // The reader creates the records, so its `topic` property applies.
+        topic = reader_config.get("topic").cloned();
+        if reader.parses_keys() && key.is_some() {
+            return Err(Usage::new(
+                "--key cannot be used with parse.key=true, which takes the key from each line",
+            )
+            .into());
+        }
+        Input::Lines(Box::new(reader))
+    };
+
+    let parses_lines = input.has_fields() || reader_config.contains_key("null.marker");
+    if parses_lines && let Some(flag) = split.as_ref().and_then(InputSplitter::value_flag) {
+        return Err(Usage(format!(
+            "{flag} cannot be combined with --format, --tombstone, parse.key, parse.headers or \
+             null.marker"
+        ))
+        .into());
+    }
+
+    let headers = options.values("header").into_iter().map(parse_header);
+    let headers = headers.collect::<Result<_, _>>()?;
+    let partition = options
+        .parsed("partition")?
+        .map(check_partition)
+        .transpose()?;
+    let timestamp = options
+        .value("timestamp")?
+        .map(parse_timestamp)
+        .transpose()?;
+
+    let is_short = options.is_short();
+    let wants_notices =
+        (is_short || session.terminals.stderr) && !session.quiet() && behavior.explains_mistakes;
+
+    Ok(Request {
+        config: producer_config(session, options, behavior)?,
+        behavior,
+        topic,
+        missing_topic: match is_short {
+            true if options.has("create") => MissingTopic::Create,
+            true => MissingTopic::Fail,
+            false => MissingTopic::AutoCreate,
+        },
+        suggests_short_commands: is_short,
+        is_dry_run: options.has("dry-run"),
+        rate: rate.filter(|_| !matches!(input, Input::Generated(_))),
+        input,
+        paths: paths.into_iter().map(str::to_owned).collect(),
+        split,
+        checks_lines: wants_notices && format.is_none(),
+        schemas,
+        sync: options.has("sync"),
+        prints_offsets: options.has("print-offsets"),
+        key: key.map(|key| Bytes::copy_from_slice(key.as_bytes())),
+        headers,
+        partition,
+        repartition: options.has("repartition"),
+        checks_placement: is_import
+            && behavior.checks_destination
+            && partition.is_none()
+            && !options.has("keep-partitions"),
+        timestamp,
+    })
+}
+
+/// Checks that the flags fit together, and warns about deprecated ones.
+fn check_flags(session: &mut Session, options: &Options, behavior: Behavior) -> anyhow::Result<()> {
     let names_topics = options
         .values("format")
         .iter()
@@ -154,24 +265,7 @@ pub(super) fn check_flags(
     }
 
     connect::check_addresses(session, options.value("bootstrap-server")?)?;
-    check_input_flags(options)
-}
 
-fn print_deprecation(
-    session: &mut Session,
-    behavior: Behavior,
-    notice: &str,
-) -> anyhow::Result<()> {
-    if behavior.prints_deprecations_to_stdout {
-        writeln!(session.out, "Warning: {notice}")?;
-    } else if !session.quiet() {
-        session.warn(notice);
-    }
-    Ok(())
-}
-
-/// Rejects flags that belong to different input formats.
-fn check_input_flags(options: &Options) -> anyhow::Result<()> {
     let is_json = options.last("input") == Some("json");
     for lines_only in [
         "reader-property",
@@ -203,13 +297,63 @@ fn check_input_flags(options: &Options) -> anyhow::Result<()> {
         &["reader-property", "property", "reader-config"],
     )?;
     options.conflict("format", &["reader-config", "tombstone"])?;
-    if options.has("format")
-        && properties(options, "reader-property", "property").any(|(name, _)| name != "null.marker")
-    {
+    let properties = [
+        options.values("reader-property"),
+        options.values("property"),
+    ];
+    let mut names = properties
+        .into_iter()
+        .flatten()
+        .map(|pair| key_value(pair).0);
+    if options.has("format") && names.any(|name| name != "null.marker") {
         return Err(Usage::new(
             "--format and --reader-property cannot be used together, except for null.marker",
         )
         .into());
+    }
+
+    options.conflict("generate", &["file", "delimiter", "key-field"])?;
+    options.conflict("key-field", &["key"])?;
+    if options.has("file") && !options.stray().is_empty() {
+        return Err(Usage::new("--file takes one file; repeat the flag for each file").into());
+    }
+    if options.has("tombstone") {
+        options.conflict("key", &["file", "delimiter"])?;
+    }
+    if options.values("file").len() > 1 && (options.has("input") || options.has("delimiter")) {
+        return Err(Usage::new(
+            "--input and --delimiter read a single --file; run the command once per file",
+        )
+        .into());
+    }
+
+    for flag in ["sample", "generate-key", "count", "seed"] {
+        options.require_used_with(flag, &["generate"])?;
+    }
+    options.conflict(
+        "generate",
+        &[
+            "input",
+            "format",
+            "tombstone",
+            "reader-property",
+            "property",
+            "reader-config",
+        ],
+    )?;
+    options.conflict("generate-key", &["key"])?;
+    Ok(())
+}
+
+fn print_deprecation(
+    session: &mut Session,
+    behavior: Behavior,
+    notice: &str,
+) -> anyhow::Result<()> {
+    if behavior.prints_deprecations_to_stdout {
+        writeln!(session.out, "Warning: {notice}")?;
+    } else if !session.quiet() {
+        session.warn(notice);
     }
     Ok(())
 }
@@ -219,37 +363,7 @@ fn key_value(argument: &str) -> (String, String) {
     (name.to_owned(), value.to_owned())
 }
 
-/// Returns all values of a flag and of its former name.
-fn properties<'a>(
-    options: &'a Options,
-    new: &str,
-    old: &str,
-) -> impl Iterator<Item = (String, String)> + use<'a> {
-    options
-        .values(new)
-        .into_iter()
-        .chain(options.values(old))
-        .map(key_value)
-}
-
-/// Returns the name=value pairs for the line reader.
-fn reader_properties(
-    session: &mut Session,
-    options: &Options,
-) -> anyhow::Result<BTreeMap<String, String>> {
-    let mut merged = BTreeMap::new();
-    if let Some(path) = options.value("reader-config")? {
-        merged.extend(connect::properties_file(session, path)?);
-    }
-    if let Some(topic) = options.value("topic")? {
-        merged.insert("topic".to_owned(), topic.to_owned());
-    }
-
-    merged.extend(properties(options, "reader-property", "property"));
-    Ok(merged)
-}
-
-fn warn_of_unused_properties(session: &mut Session, properties: &BTreeMap<String, String>) {
+fn warn_of_unused_properties(session: &mut Session, properties: &Properties) {
     for name in properties.keys() {
         let switch = match name.as_str() {
             "key.separator" => "parse.key",
@@ -273,187 +387,97 @@ fn warn_of_unused_properties(session: &mut Session, properties: &BTreeMap<String
     }
 }
 
-impl ProducerArgs {
-    /// Describes a record's input location for error messages. `number` is 1-based.
-    pub(super) fn place(&self, number: u64) -> String {
-        match &self.split {
-            Some(split) if split.is_one_record_per_file() => {
-                source::name(&self.paths[number as usize - 1]).to_owned()
-            }
-            _ if matches!(self.input, Input::Generated(_)) => format!("record {number}"),
-            _ => format!("line {number}"),
-        }
-    }
+/// Reads the flags that decide how keys and values are encoded.
+fn schema_flags<'a>(
+    session: &Session,
+    options: &'a Options,
+    format: Option<SchemaType>,
+) -> Result<SchemaFlags<'a>, Usage> {
+    let has_file = options.has("key-schema") || options.has("value-schema");
+    let folders = schema_options::search_paths(&options.values("schema-path"), has_file)?;
 
-    pub(super) fn reads_stdin_lines(&self) -> bool {
-        self.split.is_none() && self.paths == [STDIN] && !matches!(self.input, Input::OneTombstone)
-    }
-
-    pub(super) fn has_value_serializer(&self) -> bool {
-        self.schemas
-            .as_ref()
-            .is_some_and(|schemas| schemas.serializers[1].is_some())
-    }
-
-    /// Returns a record without a value, with the fields that the flags set for all records.
-    pub(super) fn base_record(&self) -> ProducerRecord<'_> {
-        ProducerRecord {
-            topic: self.topic.as_deref().unwrap_or_default(),
-            partition: self.partition,
-            timestamp: self.timestamp,
-            key: self.key.as_deref(),
-            value: None,
-            headers: &self.headers,
-        }
-    }
-
-    /// Validates all input files up front and returns their total known size. `max_bytes` limits
-    /// files that are sent as a single record.
-    pub(super) fn check_files(&self, max_bytes: Option<usize>) -> Result<u64, Failure> {
-        if matches!(self.input, Input::Generated(_) | Input::OneTombstone) {
-            return Ok(0);
-        }
-
-        let sends_whole_files = self
-            .split
-            .as_ref()
-            .is_some_and(InputSplitter::is_one_record_per_file);
-        let mut total = 0;
-        for path in &self.paths {
-            let size = source::size(path)?.unwrap_or(0);
-            if sends_whole_files
-                && let Some(max) = max_bytes
-                && size > max as u64
-            {
-                let message = format!(
-                    "{} has {size} bytes, but max.request.size limits a record to {max}",
-                    source::name(path)
-                );
-                let advice = "raise it with --command-property, or split the file with --input";
-                return Err(Failure::new(message).advise(advice));
-            }
-            total += size;
-        }
-        Ok(total)
-    }
-
-    /// Parses the arguments. `confluent_format` is the schema type when run as a Confluent tool.
-    pub(super) fn read(
-        session: &mut Session,
-        options: &Options,
-        behavior: Behavior,
-        confluent_format: Option<SchemaType>,
-    ) -> anyhow::Result<ProducerArgs> {
-        let confluent_format = match options.value("line-reader")? {
-            Some(class) => line_reader_format(class)?,
-            None => confluent_format,
-        };
-
-        let mut reader_config = reader_properties(session, options)?;
-        let split = InputSplitter::read(options)?;
-        let generation = GenerateOptions::read(options)?;
-        let model = generation.as_ref().map(|generation| &generation.model);
-        let schemas = Schemas::read(
-            session,
-            options,
-            &mut reader_config,
-            confluent_format,
-            model,
-        )?;
-        // `Schemas::read` has removed the properties that it knows.
-        if behavior.explains_mistakes {
-            warn_of_unused_properties(session, &reader_config);
-        }
-
-        let key = options
-            .value("key")?
-            .map(|key| Bytes::copy_from_slice(key.as_bytes()));
-        let mut topic = options.value("topic")?.map(str::to_owned);
-        let input = if let Some(generation) = generation {
-            Input::Generated(Box::new(generation))
-        } else if options.last("input") == Some("json") {
-            Input::Json
-        } else if let Some(template) = options.value("format")? {
-            Input::Template(Box::new(template_reader(options, template)?))
-        } else if options.has("tombstone") {
-            if key.is_some() {
-                Input::OneTombstone
-            } else {
-                Input::Keys
-            }
-        } else {
-            let reader = LineReader::new(&reader_config, behavior.always_splits_headers_by_regex)?;
-            // The reader creates the records, so its `topic` property applies.
-            topic = reader_config.get("topic").cloned();
-            if reader.parses_keys() && key.is_some() {
-                return Err(Usage::new(
-                    "--key cannot be used with parse.key=true, which takes the key from each line",
-                )
-                .into());
-            }
-            Input::Lines(Box::new(reader))
-        };
-
-        let parses_lines = input.has_fields() || reader_config.contains_key("null.marker");
-        if parses_lines && let Some(flag) = split.as_ref().and_then(InputSplitter::value_flag) {
+    options.conflict(
+        "bare",
+        &[
+            "no-register",
+            "key-subject",
+            "value-subject",
+            "key-schema-id",
+            "value-schema-id",
+        ],
+    )?;
+    for flag in ["bare", "no-register"] {
+        if options.has(flag) && !has_file && format.is_none() {
             return Err(Usage(format!(
-                "{flag} cannot be combined with --format, --tombstone, parse.key, parse.headers or \
-                 null.marker"
-            ))
-            .into());
+                "--{flag} needs --value-schema FILE or --key-schema FILE"
+            )));
         }
-
-        let paths = if options.has("file") {
-            options.values("file")
-        } else {
-            vec![STDIN]
-        };
-        let wants_notices = (options.is_short() || session.terminals.stderr)
-            && !session.quiet()
-            && behavior.explains_mistakes;
-
-        let headers = options
-            .values("header")
-            .into_iter()
-            .map(parse_header)
-            .collect::<Result<_, _>>()?;
-        let partition: Option<i32> = options.parsed("partition")?;
-        if let Some(partition) = partition.filter(|partition| *partition < 0) {
-            return Err(Usage(format!(
-                "--partition takes a number from 0, not {partition}"
-            ))
-            .into());
-        }
-        let timestamp = options
-            .value("timestamp")?
-            .map(parse_timestamp)
-            .transpose()?;
-
-        Ok(ProducerArgs {
-            behavior,
-            topic,
-            is_short: options.is_short(),
-            is_dry_run: options.has("dry-run"),
-            needs_topic: options.is_short() && !options.has("create"),
-            input,
-            paths: paths.into_iter().map(str::to_owned).collect(),
-            split,
-            checks_lines: wants_notices && !options.has("input"),
-            schemas,
-            sync: options.has("sync"),
-            rate: pacer::read_rate(options)?.filter(|_| !options.has("generate")),
-            prints_offsets: options.has("print-offsets"),
-            key,
-            headers,
-            partition,
-            repartition: options.has("repartition"),
-            checks_placement: options.last("input") == Some("json")
-                && behavior.checks_destination
-                && partition.is_none()
-                && !options.has("keep-partitions"),
-            timestamp,
-        })
     }
+    let key_flags = KEY_VALUE_FLAGS.map(|name| flag_name(Part::Key, name));
+    options.conflict("plain-keys", &key_flags.each_ref().map(String::as_str))?;
+
+    let mut parts = <[PartFlags<'_>; 2]>::default();
+    for (flags, part) in parts.iter_mut().zip(PARTS) {
+        let [file, subject, version, id, message] =
+            KEY_VALUE_FLAGS.map(|name| flag_name(part, name));
+        let serializer = flag_name(part, "serializer");
+        options.conflict(&version, &[file.as_str(), id.as_str()])?;
+        options.conflict(&subject, &[id.as_str()])?;
+
+        *flags = PartFlags {
+            file: options.value(&file)?,
+            subject: options.value(&subject)?,
+            version: match options.value(&version)? {
+                None => None,
+                Some("latest") => Some(Version::Latest),
+                Some(text) => Some(Version::Number(number(&format!("--{version}"), text)?)),
+            },
+            id: options
+                .value(&id)?
+                .map(|text| number(&format!("--{id}"), text))
+                .transpose()?,
+            message: options.value(&message)?,
+            serializer: options
+                .value(&serializer)?
+                .map(|name| Serializer::parse(&format!("--{serializer}"), name))
+                .transpose()?,
+        };
+    }
+
+    let key = options.value("key")?;
+    if let Some((serializer, key)) = parts[0].serializer.zip(key) {
+        serializer
+            .serialize(key.as_bytes())
+            .map_err(|reason| Usage(format!("--key {reason}")))?;
+    }
+
+    let templates = options.values("format");
+    Ok(SchemaFlags {
+        parts,
+        format,
+        folders,
+        is_bare: options.has("bare"),
+        registers: !options.has("no-register"),
+        has_plain_keys: options.has("plain-keys"),
+        ignores_rules: options.has("ignore-rules"),
+        input: options.last("input").and_then(InputFormat::named),
+        sends_tombstones: options.has("tombstone"),
+        has_topic: options.has("topic"),
+        has_fixed_key: key.is_some(),
+        reads_keys: options.has("key-field") || templates.iter().any(|text| text.contains("%k")),
+        // A script's records must not depend on whether a registry happens to be running.
+        seeks_local_registry: session.terminals.stdout,
+        encodes_by_local_registry: session.terminals.stdin && !options.has("file"),
+    })
+}
+
+fn check_partition(partition: i32) -> Result<i32, Usage> {
+    if partition < 0 {
+        return Err(Usage(format!(
+            "--partition takes a number from 0, not {partition}"
+        )));
+    }
+    Ok(partition)
 }
 
 /// Returns the schema type of a Confluent line reader class, or `None` for Kafka's line reader.
@@ -465,31 +489,6 @@ fn line_reader_format(class: &str) -> Result<Option<SchemaType>, Failure> {
         return Err(Failure::new(format!("unknown line reader '{class}'")).advise(advice));
     }
     Ok(format)
-}
-
-/// Parses `--format`, and rejects flags for the fields that the template reads from each line.
-fn template_reader(options: &Options, template: &str) -> Result<TemplateReader, Usage> {
-    // `check_input_flags` allows no other reader property than `null.marker` with a template.
-    let marker = properties(options, "reader-property", "property")
-        .last()
-        .map(|(_, marker)| marker);
-    let reader = TemplateReader::new(template)?.with_null_marker(marker.as_deref());
-
-    for (flag, field) in [
-        ("key", Field::Key),
-        ("topic", Field::Topic),
-        ("partition", Field::Partition),
-        ("timestamp", Field::Timestamp),
-        ("timestamp", Field::Date),
-    ] {
-        if options.has(flag) && reader.reads(field) {
-            return Err(Usage(format!(
-                "--{flag} cannot be used with {}, which takes it from each line",
-                field.token()
-            )));
-        }
-    }
-    Ok(reader)
 }
 
 fn parse_header(text: &str) -> Result<RecordHeader, Usage> {
@@ -571,13 +570,14 @@ const PROPERTY_FLAGS: &[PropertyFlag] = &[
 ];
 
 /// Returns the producer's configuration from its flags, properties, files and the environment.
-pub(super) fn producer_config(
+fn producer_config(
     session: &mut Session,
     options: &Options,
     behavior: Behavior,
 ) -> anyhow::Result<ClientConfig> {
     let mut builder = connect::client_builder(session, options.connection(), ClientKind::Producer)?;
-    for (name, value) in properties(options, "command-property", "producer-property") {
+    let properties = ["command-property", "producer-property"].map(|flag| options.values(flag));
+    for (name, value) in properties.into_iter().flatten().map(key_value) {
         builder = builder.property(name, value);
     }
 

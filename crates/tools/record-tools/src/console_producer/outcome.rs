@@ -10,7 +10,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::options::ProducerArgs;
+use super::request::Request;
 
 /// Why sending stopped: `Ok(None)` at the end of the input, `Ok(Some(_))` with the exit code of an
 /// interruption, or an error such as an invalid line.
@@ -41,7 +41,7 @@ impl Deliveries {
     }
 
     /// Returns an error with the number of undelivered records and the first cause, if any.
-    pub(super) fn error(&self, args: &ProducerArgs) -> Option<anyhow::Error> {
+    pub(super) fn error(&self, args: &Request) -> Option<anyhow::Error> {
         let first = self.failures.first.lock();
         let (line, error) = first.as_ref()?;
 

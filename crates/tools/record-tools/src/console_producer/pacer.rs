@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use ottla_cli::args::Options;
 use ottla_cli::exit::Usage;
 use tokio::time::Instant;
 
@@ -11,10 +10,9 @@ const MIN_RATE: f64 = 1e-6;
 /// The maximum lag behind the target rate that is made up.
 const MAX_CATCH_UP_TIME: Duration = Duration::from_secs(1);
 
-/// Returns the records per second that `--rate` gives.
-pub(super) fn read_rate(options: &Options) -> Result<Option<f64>, Usage> {
-    let rate = options.parsed::<f64>("rate")?;
-    if rate.is_some_and(|rate| !(MIN_RATE..f64::INFINITY).contains(&rate)) {
+/// Checks the records per second that `--rate` gives.
+pub(super) fn check_rate(rate: f64) -> Result<f64, Usage> {
+    if !(MIN_RATE..f64::INFINITY).contains(&rate) {
         return Err(Usage::new(
             "--rate takes a number above 0, such as 100 or 0.5",
         ));

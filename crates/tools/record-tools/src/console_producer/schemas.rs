@@ -1,4 +1,4 @@
-//! Reads the flags and properties that select the console producer's key and value schemas.
+//! Chooses the console producer's key and value schemas from its flags and reader properties.
 //!
 //! Invariant: a registry set only in a file or profile does not turn on encoding by itself. Nor
 //! does a detected local registry, unless the input is interactive.
@@ -6,7 +6,7 @@
 use std::path::PathBuf;
 
 use clap::Arg;
-use ottla_cli::args::{Options, flag, value};
+use ottla_cli::args::{Connection, flag, value};
 use ottla_cli::exit::Usage;
 use ottla_cli::session::{Session, runtime};
 use ottla_cli::{local_registry, schema_registry};
@@ -19,16 +19,8 @@ use ottla_serdes_core::{
 
 use super::generate::GeneratorSource;
 use super::serializers::Serializer;
-use crate::schema_options::{self, PARTS, Properties, flag_name, take_boolean};
-
-/// The suffixes of the flags that have both a `key-` and a `value-` variant.
-const KEY_VALUE_FLAGS: [&str; 5] = [
-    "schema",
-    "subject",
-    "schema-version",
-    "schema-id",
-    "message",
-];
+use super::split::InputFormat;
+use crate::schema_options::{self, PARTS, Properties, take_boolean};
 
 pub(super) fn args() -> Vec<Arg> {
     let registered = [
@@ -74,6 +66,50 @@ pub(super) fn args() -> Vec<Arg> {
         .chain(file_flags)
         .chain(overrides)
         .collect()
+}
+
+/// What the flags say about the keys or about the values.
+#[derive(Default)]
+pub(super) struct PartFlags<'a> {
+    pub(super) file: Option<&'a str>,
+    pub(super) subject: Option<&'a str>,
+    pub(super) version: Option<Version>,
+    pub(super) id: Option<i32>,
+    pub(super) message: Option<&'a str>,
+    pub(super) serializer: Option<Serializer>,
+}
+
+impl PartFlags<'_> {
+    fn names_schema(&self) -> bool {
+        self.file.or(self.subject).or(self.message).is_some()
+            || self.version.is_some()
+            || self.id.is_some()
+    }
+}
+
+/// What the command line says about schemas, and about the input that they encode.
+pub(super) struct SchemaFlags<'a> {
+    /// The flags of the keys and of the values, in that order.
+    pub(super) parts: [PartFlags<'a>; 2],
+    /// The format of Confluent's line reader.
+    pub(super) format: Option<SchemaType>,
+    pub(super) folders: Vec<PathBuf>,
+    pub(super) is_bare: bool,
+    pub(super) registers: bool,
+    pub(super) has_plain_keys: bool,
+    pub(super) ignores_rules: bool,
+
+    pub(super) input: Option<InputFormat>,
+    pub(super) sends_tombstones: bool,
+    pub(super) has_topic: bool,
+    pub(super) has_fixed_key: bool,
+    /// Whether a template or a key field takes keys from the input.
+    pub(super) reads_keys: bool,
+
+    /// Whether to look for a local registry although no flag needs one.
+    pub(super) seeks_local_registry: bool,
+    /// Whether that registry's subjects encode the records, instead of only causing a warning.
+    pub(super) encodes_by_local_registry: bool,
 }
 
 /// Where a schema comes from.
@@ -146,16 +182,12 @@ struct CommonProperties {
 
 impl CommonProperties {
     /// Reads these settings and removes them from `properties`.
-    fn take(
-        options: &Options,
-        properties: &mut Properties,
-        format: Option<SchemaType>,
-    ) -> anyhow::Result<Self> {
+    fn take(flags: &SchemaFlags<'_>, properties: &mut Properties) -> anyhow::Result<Self> {
         let registers = take_boolean(properties, "auto.register")?
             .or(take_boolean(properties, "auto.register.schemas")?);
         let common = CommonProperties {
-            format,
-            registers: registers.unwrap_or(true) && !options.has("no-register"),
+            format: flags.format,
+            registers: registers.unwrap_or(true) && flags.registers,
             uses_latest: take_boolean(properties, "use.latest.version")?.unwrap_or(false),
             used_id: properties
                 .remove("use.schema.id")
@@ -173,49 +205,38 @@ impl CommonProperties {
 }
 
 impl Schemas {
-    /// Extracts the schema options from the reader properties. `format` is the Confluent reader's
-    /// schema type, and `model` is the `--generate` source. Returns `None` if nothing is encoded.
-    pub(super) fn read(
+    /// Chooses the schemas, and removes the reader properties that concern them. `model` is the
+    /// `--generate` source. Returns `None` if nothing is encoded.
+    pub(super) fn choose(
         session: &mut Session,
-        options: &Options,
+        connection: &Connection,
+        flags: &SchemaFlags<'_>,
         properties: &mut Properties,
-        format: Option<SchemaType>,
         model: Option<&GeneratorSource>,
     ) -> anyhow::Result<Option<Schemas>> {
-        let has_file = options.has("key-schema") || options.has("value-schema");
-        let folders = schema_options::search_paths(&options.values("schema-path"), has_file)?;
+        let format = flags.format;
+        let has_registry_flag = connection.registry_flag().is_some();
 
         // Each array of two describes the key and then the value.
-        let mut has_flags = PARTS.map(|part| {
-            KEY_VALUE_FLAGS
-                .iter()
-                .any(|name| options.has(&flag_name(part, name)))
-        });
+        let mut has_flags = flags.parts.each_ref().map(PartFlags::names_schema);
         // `--generate` without a source generates from the schema of the value subject.
         let follows_subject = matches!(model, Some(GeneratorSource::Encoding)) && !has_flags[1];
         has_flags[1] |= follows_subject;
 
-        check_flag_conflicts(options, format)?;
-
-        let mut serializers = [
-            Serializer::read(options, Part::Key)?,
-            Serializer::read(options, Part::Value)?,
-        ];
+        let mut serializers = flags.parts.each_ref().map(|part| part.serializer);
         let without_schemas = serializers.iter().any(Option::is_some).then(|| Schemas {
             serializers,
             ..Schemas::default()
         });
 
-        let is_json = options.last("input") == Some("json");
+        let is_json = flags.input == Some(InputFormat::Json);
         // If nothing asks for a schema, only a detected local registry can supply one.
-        let is_implicit = format.is_none()
-            && has_flags == [false; 2]
-            && options.connection().registry_flag().is_none();
+        let is_implicit = format.is_none() && has_flags == [false; 2] && !has_registry_flag;
         let registry = if is_implicit {
-            if !may_detect_registry(session, options, properties) {
+            if !may_detect_registry(flags, properties) {
                 return Ok(without_schemas);
             }
-            let Some(local) = find_local_registry(session, options)? else {
+            let Some(local) = find_local_registry(session, connection)? else {
                 return Ok(without_schemas);
             };
             Some(local)
@@ -223,9 +244,9 @@ impl Schemas {
             let registry_properties = schema_options::take_registry_properties(properties);
             find_registry(
                 session,
-                options,
+                connection,
+                flags,
                 &registry_properties,
-                format,
                 follows_subject,
             )?
         };
@@ -234,8 +255,7 @@ impl Schemas {
                           or --schema-registry URL";
             return Err(Usage(format!("--generate needs a source; {advice}")).into());
         }
-        let registry =
-            registry.map(|registry| registry.ignoring_rules(options.has("ignore-rules")));
+        let registry = registry.map(|registry| registry.ignoring_rules(flags.ignores_rules));
 
         // If no schema was requested, work on a copy without the schema properties. They stay in
         // the caller's map, so that they are reported as unknown.
@@ -247,7 +267,7 @@ impl Schemas {
             properties
         };
 
-        let common = CommonProperties::take(options, properties, format)?;
+        let common = CommonProperties::take(flags, properties)?;
         let normalize = take_boolean(properties, "normalize.schemas")?.unwrap_or(false);
 
         if let Some(class) = properties.remove("key.serializer") {
@@ -257,7 +277,7 @@ impl Schemas {
         let parses_keys = properties
             .get("parse.key")
             .is_some_and(|text| text.trim().eq_ignore_ascii_case("true"));
-        let sends_tombstones = options.has("tombstone");
+        let sends_tombstones = flags.sends_tombstones;
         // Whether the key and the value need a schema even without a flag of their own.
         let is_needed = [
             format.is_some() && parses_keys,
@@ -284,7 +304,7 @@ impl Schemas {
                     Some(SchemaChoice::from_generator_schema(schema, common))
                 }
                 _ => choose_schema(
-                    options,
+                    &flags.parts[index],
                     properties,
                     part,
                     common,
@@ -301,17 +321,18 @@ impl Schemas {
         }
 
         // Keys without a schema of their own use the topic's key subject, if it exists.
-        let has_keys = parses_keys || has_key_flag(options);
+        let has_keys =
+            parses_keys || sends_tombstones || is_json || flags.has_fixed_key || flags.reads_keys;
         let seeks_key_schema = (has_keys || model.is_some())
             && registry.is_some()
             && serializers[0].is_none()
-            && !options.has("plain-keys");
+            && !flags.has_plain_keys;
         if choices[0].is_none() && seeks_key_schema {
             choices[0] = key_subject_choice(session, properties, choices[1].as_ref(), common);
         }
 
         // The generator and the CSV reader write plain JSON, also in Confluent's tools.
-        let is_plain_json = model.is_some() || options.last("input") == Some("csv");
+        let is_plain_json = model.is_some() || flags.input == Some(InputFormat::Csv);
         for choice in choices.iter_mut().flatten() {
             choice.codec.plain_json |= is_plain_json;
         }
@@ -320,7 +341,7 @@ impl Schemas {
         if choices[1].is_none()
             && serializers[1].is_none()
             && !sends_tombstones
-            && options.connection().registry_flag().is_some()
+            && has_registry_flag
             && !session.quiet()
         {
             session.warn(
@@ -329,16 +350,16 @@ impl Schemas {
             );
         }
 
-        let is_text = format.is_none() && (!is_json || options.has("key"));
+        let is_text = format.is_none() && (!is_json || flags.has_fixed_key);
         let has_typed_keys =
             is_text || choices[0].as_ref().is_some_and(|choice| choice.is_optional);
-        let only_warns = is_implicit && (!session.terminals.stdin || options.has("file"));
+        let only_warns = is_implicit && !flags.encodes_by_local_registry;
         Ok(Some(Schemas {
             choices,
             serializers,
             format,
             registry,
-            folders,
+            folders: flags.folders.clone(),
             normalize,
             has_typed_keys,
             only_warns,
@@ -347,22 +368,12 @@ impl Schemas {
 }
 
 /// Returns whether a local registry may supply schemas that no flag has asked for.
-fn may_detect_registry(session: &Session, options: &Options, properties: &Properties) -> bool {
+fn may_detect_registry(flags: &SchemaFlags<'_>, properties: &Properties) -> bool {
     // Exported records already have their final bytes, so do not look for a schema.
-    session.terminals.stdout
-        && options.last("input") != Some("json")
-        && options.has("topic")
+    flags.seeks_local_registry
+        && flags.input != Some(InputFormat::Json)
+        && flags.has_topic
         && !properties.keys().any(|key| is_registry_property(key))
-}
-
-/// Returns whether a flag gives the records keys.
-fn has_key_flag(options: &Options) -> bool {
-    let templates = options.values("format");
-    options.has("tombstone")
-        || options.last("input") == Some("json")
-        || options.has("key")
-        || options.has("key-field")
-        || templates.iter().any(|template| template.contains("%k"))
 }
 
 /// Chooses the schema of the topic's key subject, or warns that there is no topic to name one.
@@ -426,75 +437,47 @@ impl SchemaChoice {
     }
 }
 
-fn check_flag_conflicts(options: &Options, format: Option<SchemaType>) -> Result<(), Usage> {
-    options.conflict(
-        "bare",
-        &[
-            "no-register",
-            "key-subject",
-            "value-subject",
-            "key-schema-id",
-            "value-schema-id",
-        ],
-    )?;
-
-    let has_file = options.has("key-schema") || options.has("value-schema");
-    if let Some(flag) = ["bare", "no-register"]
-        .into_iter()
-        .find(|flag| options.has(flag) && !has_file && format.is_none())
-    {
-        return Err(Usage(format!(
-            "--{flag} needs --value-schema FILE or --key-schema FILE"
-        )));
-    }
-
-    let key_flags = KEY_VALUE_FLAGS.map(|name| flag_name(Part::Key, name));
-    options.conflict("plain-keys", &key_flags.each_ref().map(String::as_str))
-}
-
 /// Returns the schema registry to use when a schema was requested.
 fn find_registry(
     session: &mut Session,
-    options: &Options,
+    connection: &Connection,
+    flags: &SchemaFlags<'_>,
     properties: &Properties,
-    format: Option<SchemaType>,
     follows_subject: bool,
 ) -> anyhow::Result<Option<Registry>> {
-    if options.has("bare") {
+    if flags.is_bare {
         return Ok(None);
     }
-    let named =
-        schema_options::registry(session, options.connection(), properties, format.is_some())?;
+    let named = schema_options::registry(session, connection, properties, flags.format.is_some())?;
 
     // In a script, auto-detect a registry only if a flag requires one (schema files do not): the
     // output must not depend on whether a registry happens to be running.
-    let needs_registry = |part: Part| {
-        let has = |name: &str| options.has(&flag_name(part, name));
-        has("subject") || (!has("schema") && KEY_VALUE_FLAGS.into_iter().any(has))
+    let needs_registry = |part: &PartFlags<'_>| {
+        part.subject.is_some() || (part.file.is_none() && part.names_schema())
     };
-    let may_detect = session.terminals.stdout
+    let may_detect = flags.seeks_local_registry
         || follows_subject
-        || options.has("no-register")
-        || PARTS.into_iter().any(needs_registry);
+        || !flags.registers
+        || flags.parts.iter().any(needs_registry);
     let has_registry_properties = properties.keys().any(|key| key != RULES_DISABLED);
     if named.is_some() || !may_detect || has_registry_properties {
         return Ok(named);
     }
 
     let ignores_rules = take_boolean(&mut properties.clone(), RULES_DISABLED)?.unwrap_or(false);
-    Ok(find_local_registry(session, options)?.map(|local| local.ignoring_rules(ignores_rules)))
+    Ok(find_local_registry(session, connection)?.map(|local| local.ignoring_rules(ignores_rules)))
 }
 
 fn find_local_registry(
     session: &mut Session,
-    options: &Options,
+    connection: &Connection,
 ) -> anyhow::Result<Option<Registry>> {
-    Ok(runtime()?.block_on(local_registry::find(session, options.connection())))
+    Ok(runtime()?.block_on(local_registry::find(session, connection)))
 }
 
 /// Selects the key or value schema. Flags take precedence over properties.
 fn choose_schema(
-    options: &Options,
+    flags: &PartFlags<'_>,
     properties: &mut Properties,
     part: Part,
     common: CommonProperties,
@@ -502,10 +485,6 @@ fn choose_schema(
     is_needed: bool,
 ) -> Result<Option<SchemaChoice>, Usage> {
     let name = part.name();
-    let [file_flag, subject_flag, version_flag, id_flag, message_flag] =
-        KEY_VALUE_FLAGS.map(|flag| flag_name(part, flag));
-    options.conflict(&version_flag, &[file_flag.as_str(), id_flag.as_str()])?;
-    options.conflict(&subject_flag, &[id_flag.as_str()])?;
 
     // Remove every property, also one that a flag overrides, or it would be reported as unknown.
     let mut take = |key: &str| properties.remove(&format!("{name}.{key}"));
@@ -514,8 +493,8 @@ fn choose_schema(
         .transpose()?;
     let by_text = take("schema").map(|text| Source::Text(common.format.unwrap_or_default(), text));
     let by_property = by_id.or(by_text).or(take("schema.file").map(Source::File));
-    let message = options
-        .value(&message_flag)?
+    let message = flags
+        .message
         .map(str::to_owned)
         .or(take("schema.full.name").map(|text| text.trim().to_owned()));
     let references = take("refs")
@@ -541,15 +520,8 @@ fn choose_schema(
         Some(class) => return Err(unsupported("schema.id.serializer", class)),
     };
 
-    let subject = options.value(&subject_flag)?.map(str::to_owned);
-    let id = options
-        .value(&id_flag)?
-        .map(|id| number(&format!("--{id_flag}"), id))
-        .transpose()?;
-    let version = match options.value(&version_flag)? {
-        None | Some("latest") => Version::Latest,
-        Some(text) => Version::Number(number(&format!("--{version_flag}"), text)?),
-    };
+    let subject = flags.subject.map(str::to_owned);
+    let PartFlags { id, version, .. } = *flags;
 
     // As in Confluent, auto-registration overrides `use.schema.id` and the latest version.
     let local_id_mode = match common.used_id {
@@ -560,21 +532,22 @@ fn choose_schema(
         None => SchemaIdMode::Published(PublishMode::LookUp),
     };
 
-    let (source, id_mode) = match (options.value(&file_flag)?, id, by_property) {
+    let (source, id_mode) = match (flags.file, id, by_property) {
         (Some(path), id, _) => (
             Source::File(path.to_owned()),
             id.map_or(local_id_mode, SchemaIdMode::Id),
         ),
         (None, Some(id), _) => (Source::Id(id), SchemaIdMode::AsFound),
-        (None, None, Some(source)) if !options.has(&version_flag) => (source, local_id_mode),
+        (None, None, Some(source)) if version.is_none() => (source, local_id_mode),
         _ if !is_needed => return Ok(None),
         _ => match common.used_id {
             Some(id) => (Source::Id(id), SchemaIdMode::AsFound),
             None if common.format.is_none()
                 || common.uses_latest
                 || subject.is_some()
-                || options.has(&version_flag) =>
+                || version.is_some() =>
             {
+                let version = version.unwrap_or(Version::Latest);
                 (Source::Version(version), SchemaIdMode::AsFound)
             }
             None => {
@@ -615,7 +588,7 @@ fn choose_schema(
     }))
 }
 
-fn number(name: &str, text: &str) -> Result<i32, Usage> {
+pub(super) fn number(name: &str, text: &str) -> Result<i32, Usage> {
     text.trim()
         .parse()
         .ok()

@@ -2,12 +2,10 @@
 //! deserializers print back into bytes.
 
 use clap::Arg;
-use ottla_cli::args::{Options, value};
+use ottla_cli::args::value;
 use ottla_cli::exit::{Usage, excerpt};
-use ottla_serdes_core::Part;
 
 use crate::console_consumer::deserializer::Deserializer;
-use crate::schema_options::flag_name;
 
 /// The short names of the serializers.
 pub const NAMES: &[&str] = &[
@@ -55,22 +53,6 @@ impl Serializer {
             ))),
             Some(deserializer) => Ok(Serializer(deserializer)),
         }
-    }
-
-    /// Reads the flag for keys or for values. Rejects a `--key` that cannot be serialized.
-    pub(super) fn read(options: &Options, part: Part) -> Result<Option<Serializer>, Usage> {
-        let flag = flag_name(part, "serializer");
-        let Some(name) = options.value(&flag)? else {
-            return Ok(None);
-        };
-        let serializer = Serializer::parse(&format!("--{flag}"), name)?;
-
-        if let (Part::Key, Some(key)) = (part, options.value("key")?) {
-            serializer
-                .serialize(key.as_bytes())
-                .map_err(|reason| Usage(format!("--key {reason}")))?;
-        }
-        Ok(Some(serializer))
     }
 
     /// Returns the bytes for `input`. The error is a phrase that starts with the quoted input.

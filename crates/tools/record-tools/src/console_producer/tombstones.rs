@@ -4,19 +4,14 @@
 //! Invariant: this check never fails the command.
 
 use ottla_cli::session::Session;
+use ottla_client_core::KeyPartitioner;
 use ottla_client_core::cluster::Cluster;
-use ottla_client_core::{ClientConfig, KeyPartitioner};
 use ottla_operations::placement::KeySample;
 
-use super::options::{Input, ProducerArgs};
+use super::request::{Input, Request};
 
 /// Compares existing keys with the producer's partitioner, if that is to place tombstones.
-pub(super) async fn check_partitioner(
-    session: &mut Session,
-    args: &ProducerArgs,
-    config: &ClientConfig,
-    cluster: &Cluster,
-) {
+pub(super) async fn check_partitioner(session: &mut Session, args: &Request, cluster: &Cluster) {
     let (Input::Keys | Input::OneTombstone, Some(topic), None) =
         (&args.input, &args.topic, args.partition)
     else {
@@ -25,7 +20,7 @@ pub(super) async fn check_partitioner(
 
     let (sample, error) = KeySample::take(cluster, topic).await;
 
-    if let Some(warning) = warning(&sample, topic, KeyPartitioner::of(config)) {
+    if let Some(warning) = warning(&sample, topic, KeyPartitioner::of(&args.config)) {
         session.warn(warning);
     } else if let Some(error) = error.filter(|_| sample.key_count() == 0 && !session.quiet()) {
         session.warn(format_args!(

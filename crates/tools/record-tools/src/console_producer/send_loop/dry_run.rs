@@ -3,13 +3,10 @@
 use std::io::Write;
 
 use ottla_cli::exit::Failure;
-use ottla_cli::output::Format;
 use ottla_cli::session::Session;
 use ottla_client_core::producer::ProducerRecord;
 
 use super::{Input, SendLoop};
-use crate::readable::{self, Layout};
-use crate::record_json;
 
 impl SendLoop<'_> {
     /// Prints a record on one line. `input` is that record before it was encoded.
@@ -42,26 +39,24 @@ impl SendLoop<'_> {
             record.timestamp = self.args.timestamp;
         }
 
-        let mut line = Vec::new();
-        if session.format() == Format::Json {
-            record_json::write_unsent(&mut line, &record);
-        } else {
-            // The input is more readable than the bytes that a schema or serializer makes of it.
-            let serializers = self
-                .args
-                .schemas
-                .as_ref()
-                .map(|schemas| schemas.serializers);
-            let [key_source, value_source] = [0, 1].map(|part| {
-                let is_encoded = self.has_schema[part]
-                    || serializers.is_some_and(|serializers| serializers[part].is_some());
-                if is_encoded { input } else { record }
-            });
-            record.key = key_source.key;
-            record.value = value_source.value;
-            write_plain(&mut line, &record, self.args.topic.is_none())?;
-        }
-        session.out.write_all(&line)?;
+        // The input is more readable than the bytes that a schema or serializer makes of it.
+        let serializers = self
+            .args
+            .schemas
+            .as_ref()
+            .map(|schemas| schemas.serializers);
+        let [key_source, value_source] = [0, 1].map(|part| {
+            let is_encoded = self.has_schema[part]
+                || serializers.is_some_and(|serializers| serializers[part].is_some());
+            if is_encoded { input } else { record }
+        });
+        let readable = ProducerRecord {
+            key: key_source.key,
+            value: value_source.value,
+            ..record
+        };
+        self.presentation
+            .print_unsent(session, &record, &readable)?;
 
         // The next record of a pipe may be slow to arrive.
         if !self.is_validated || self.pacer.is_some() {
@@ -69,32 +64,4 @@ impl SendLoop<'_> {
         }
         Ok(())
     }
-}
-
-/// Writes the fields that are set, with tabs between them, in the order of Kafka's consumer.
-fn write_plain(
-    out: &mut Vec<u8>,
-    record: &ProducerRecord<'_>,
-    names_topic: bool,
-) -> std::io::Result<()> {
-    let text = |bytes: Option<&[u8]>| readable::render(bytes.unwrap_or(b"null"), Layout::OneLine);
-
-    if names_topic {
-        write!(out, "Topic:{}\t", record.topic)?;
-    }
-    if let Some(timestamp) = record.timestamp {
-        write!(out, "CreateTime:{timestamp}\t")?;
-    }
-    if let Some(partition) = record.partition {
-        write!(out, "Partition:{partition}\t")?;
-    }
-    for header in record.headers {
-        let name = text(Some(&header.key));
-        let value = text(header.value.as_deref());
-        write!(out, "{name}:{value}\t")?;
-    }
-    if record.key.is_some() {
-        write!(out, "{}\t", text(record.key))?;
-    }
-    writeln!(out, "{}", text(record.value))
 }

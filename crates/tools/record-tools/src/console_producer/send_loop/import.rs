@@ -4,7 +4,7 @@ use ottla_cli::exit::Failure;
 use ottla_cli::session::Session;
 use ottla_client_core::producer::ProducerRecord;
 
-use super::{JsonRecordSplitter, ProducerArgs, SendLoop};
+use super::{JsonRecordSplitter, Request, SendLoop};
 use crate::record_json::{self, ParsedRecord, RecordJsonError};
 
 impl SendLoop<'_> {
@@ -139,7 +139,7 @@ impl SendLoop<'_> {
 
 /// Applies the flags that override the fields of an imported record.
 pub(super) fn with_overrides<'a>(
-    args: &'a ProducerArgs,
+    args: &'a Request,
     record: ProducerRecord<'a>,
 ) -> ProducerRecord<'a> {
     ProducerRecord {

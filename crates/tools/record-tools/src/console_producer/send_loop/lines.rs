@@ -64,7 +64,7 @@ impl SendLoop<'_> {
         let args = self.args;
         let path = &args.paths[0];
         let unreadable = || format!("cannot read {}", source::name(path));
-        let reads_terminal = session.terminals.stdin && args.reads_stdin_lines();
+        let reads_terminal = self.presentation.reads_terminal;
 
         let source = Source::new(path, &self.bytes_read);
         let encoding = session.encoding();

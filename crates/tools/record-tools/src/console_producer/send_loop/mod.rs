@@ -18,7 +18,7 @@ use ottla_cli::exit::Failure;
 use ottla_cli::java_exception::CausedBy;
 use ottla_cli::session::Session;
 use ottla_client_core::producer::{Producer, ProducerRecord};
-use ottla_client_core::{ApiError, ClientConfig, ClientError, KeyPartitioner, TransactionError};
+use ottla_client_core::{ApiError, ClientError, KeyPartitioner, TransactionError};
 use ottla_wire::common::clock::SystemClock;
 use ottla_wire::protocol::batch::RecordHeader;
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -28,10 +28,10 @@ use super::encoding::RecordEncoder;
 use super::generate::RecordGenerator;
 use super::json_input::JsonRecordSplitter;
 use super::offset_printer::{self, OffsetPrinter};
-use super::options::{Input, ProducerArgs};
 use super::outcome::{Deliveries, Ending};
 use super::pacer::Pacer;
-use super::presentation::Presentation;
+use super::report::Presentation;
+use super::request::{Input, MissingTopic, Request};
 use super::split::{InputSplitter, Item};
 use crate::console_consumer::progress::Progress;
 use crate::record_json::exported;
@@ -47,7 +47,7 @@ const MAX_JSON_ESCAPE_BYTES: usize = 6;
 
 pub(super) struct SendLoop<'a> {
     producer: &'a Producer,
-    args: &'a ProducerArgs,
+    args: &'a Request,
     presentation: Presentation<'a>,
     /// Whether typed lines without a key are sent round-robin. Off if the partitioner places them.
     is_round_robin: bool,
@@ -92,12 +92,12 @@ pub(super) struct SendLoop<'a> {
 impl<'a> SendLoop<'a> {
     pub(super) fn new(
         producer: &'a Producer,
-        args: &'a ProducerArgs,
-        config: &ClientConfig,
+        args: &'a Request,
         presentation: Presentation<'a>,
         encoder: Option<RecordEncoder<'a>>,
         progress: Progress,
     ) -> SendLoop<'a> {
+        let config = &args.config;
         let deliveries = Deliveries::default();
         let failures = Arc::clone(&deliveries.failures);
         producer.set_failure_listener(Arc::new(move |line, error| failures.add(line, error)));
@@ -115,7 +115,7 @@ impl<'a> SendLoop<'a> {
                 .then(|| KeyPartitioner::of(config)),
             placements: BTreeMap::new(),
             max_request_size: config.size("max.request.size"),
-            destination: Destination::new(producer, config.millis("max.block.ms"), args),
+            destination: Destination::new(producer, args, presentation.is_watched),
             has_schema: encoder
                 .as_ref()
                 .map_or([false; 2], RecordEncoder::has_schema),
@@ -145,7 +145,7 @@ impl<'a> SendLoop<'a> {
         generator: Option<RecordGenerator>,
     ) -> Ending {
         // Report a misspelt topic before the user types a record.
-        if self.args.needs_topic
+        if self.args.missing_topic == MissingTopic::Fail
             && let Some(topic) = &self.args.topic
         {
             self.destination.exists(topic).await?;

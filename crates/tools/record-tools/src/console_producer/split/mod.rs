@@ -13,7 +13,6 @@ use std::io::{self, Read};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use ottla_cli::args::Options;
 use ottla_cli::exit::{Failure, Usage};
 use ottla_schema::Schema;
 use ottla_wire::common::text::Encoding;
@@ -21,6 +20,7 @@ use tokio::sync::mpsc;
 
 use super::source::{STDIN, Source};
 use crate::template;
+use InputFormat::{Csv, Json, Lines, Values};
 use delimited::Delimiter;
 pub(super) use stream::Item;
 use stream::Stream;
@@ -42,37 +42,54 @@ pub(super) struct InputSplitter {
     key_field: Option<String>,
 }
 
-impl InputSplitter {
-    /// Parses the input splitting flags. Returns `None` for line-by-line input.
-    pub(super) fn read(options: &Options) -> Result<Option<InputSplitter>, Usage> {
-        let input = options.last("input");
-        let key_field = options.value("key-field")?.map(str::to_owned);
-        let delimiter = options.value("delimiter")?.map(unescape).transpose()?;
+/// A value of `--input`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum InputFormat {
+    Lines,
+    Values,
+    Csv,
+    Json,
+}
 
-        options.conflict("generate", &["file", "delimiter", "key-field"])?;
-        options.conflict("key-field", &["key"])?;
-        if options.has("file") && !options.stray().is_empty() {
-            return Err(Usage::new(
-                "--file takes one file; repeat the flag for each file",
-            ));
+impl InputFormat {
+    pub(super) fn named(name: &str) -> Option<InputFormat> {
+        match name {
+            "lines" => Some(Lines),
+            "values" => Some(Values),
+            "csv" => Some(Csv),
+            "json" => Some(Json),
+            _ => None,
         }
-        let header_line = options.parsed::<u64>("header-line")?;
-        if header_line.is_some_and(|line| line == 0 || input != Some("csv")) {
+    }
+}
+
+/// The values of the flags that say how to split the input.
+pub(super) struct SplitFlags<'a> {
+    pub(super) format: Option<InputFormat>,
+    pub(super) has_files: bool,
+    pub(super) key_field: Option<&'a str>,
+    /// The text as it was typed, with escapes.
+    pub(super) delimiter: Option<&'a str>,
+    pub(super) header_line: Option<u64>,
+    pub(super) columns: Option<&'a str>,
+}
+
+impl InputSplitter {
+    /// Returns `None` for input that is read line by line.
+    pub(super) fn new(flags: &SplitFlags<'_>) -> Result<Option<InputSplitter>, Usage> {
+        let input = flags.format;
+        let key_field = flags.key_field.map(str::to_owned);
+        let delimiter = flags.delimiter.map(unescape).transpose()?;
+
+        let header_line = flags.header_line;
+        if header_line.is_some_and(|line| line == 0 || input != Some(Csv)) {
             return Err(Usage::new(
                 "--header-line requires --input csv, and counts lines from 1",
             ));
         }
-        let columns = options.value("columns")?.map(str::to_owned);
-        if columns.is_some() && input != Some("csv") {
+        let columns = flags.columns.map(str::to_owned);
+        if columns.is_some() && input != Some(Csv) {
             return Err(Usage::new("--columns requires --input csv"));
-        }
-        if options.has("tombstone") && options.has("key") {
-            options.conflict("key", &["file", "delimiter"])?;
-        }
-        if options.values("file").len() > 1 && (input.is_some() || delimiter.is_some()) {
-            return Err(Usage::new(
-                "--input and --delimiter read a single --file; run the command once per file",
-            ));
         }
 
         let csv = |separator| {
@@ -84,26 +101,26 @@ impl InputSplitter {
             })
         };
         let format = match (input, delimiter.as_deref()) {
-            (Some("csv"), None) => csv(None),
-            (Some("csv"), Some(&[byte])) if !b"\"\r\n".contains(&byte) => csv(Some(byte)),
-            (Some("csv"), _) => {
+            (Some(Csv), None) => csv(None),
+            (Some(Csv), Some(&[byte])) if !b"\"\r\n".contains(&byte) => csv(Some(byte)),
+            (Some(Csv), _) => {
                 return Err(Usage::new(
                     "with --input csv, --delimiter is one character between columns, such as ';' \
                      or '\\t'",
                 ));
             }
-            (Some("json" | "values"), Some(_)) => {
+            (Some(Json | Values), Some(_)) => {
                 return Err(Usage::new("JSON input needs no --delimiter; remove it"));
             }
-            (Some("json"), _) if key_field.is_some() => {
+            (Some(Json), _) if key_field.is_some() => {
                 return Err(Usage::new(
                     "--input json reads exported records, which have keys; use --key-field with \
                      --input values",
                 ));
             }
-            (Some("values"), _) => Format::JsonValues,
+            (Some(Values), _) => Format::JsonValues,
             (_, Some(delimiter)) => Format::Delimited(Delimiter::new(delimiter)?),
-            (None, None) if options.has("file") => Format::WholeFiles,
+            (None, None) if flags.has_files => Format::WholeFiles,
             _ if key_field.is_some() => Format::Delimited(Delimiter::new(b"\n")?),
             _ => return Ok(None),
         };

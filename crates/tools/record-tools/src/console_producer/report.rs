@@ -5,15 +5,19 @@ use std::io::{self, Write};
 use ottla_cli::exit::Exit;
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
+use ottla_client_core::producer::ProducerRecord;
 
-use super::options::{Input, ProducerArgs};
+use super::generate::Generation;
 use super::outcome::Outcome;
+use super::request::{Input, Request};
 use super::source::STDIN;
 use crate::console_consumer::progress::{Progress, record_count};
+use crate::readable::{self, Layout};
+use crate::record_json;
 
 #[derive(Clone, Copy)]
 pub(super) struct Presentation<'a> {
-    args: &'a ProducerArgs,
+    args: &'a Request,
     /// Whether the user types the records into the line editor.
     pub(super) is_interactive: bool,
     /// Whether to print `>` before each line that is read without the line editor, as Kafka's tool
@@ -21,10 +25,15 @@ pub(super) struct Presentation<'a> {
     has_plain_prompt: bool,
     /// Whether standard error is a terminal that gets a progress line and a summary.
     shows_status: bool,
+    /// Whether someone reads standard error, and so gets notices that would be noise in a log.
+    pub(super) is_watched: bool,
+    /// Whether the input is typed, so that a failed record is reported at once.
+    pub(super) reads_terminal: bool,
+    pub(super) prints_between_records: bool,
 }
 
 impl<'a> Presentation<'a> {
-    pub(super) fn choose(session: &Session, args: &'a ProducerArgs) -> Self {
+    pub(super) fn choose(session: &Session, args: &'a Request) -> Self {
         let terminals = session.terminals;
         let adapts = args.behavior.adapts_to_terminal;
         let is_interactive = adapts
@@ -32,12 +41,19 @@ impl<'a> Presentation<'a> {
             && terminals.stdout
             && args.reads_stdin_lines()
             && !matches!(args.input, Input::Generated(_));
+        let is_watched = terminals.stderr && !session.quiet();
 
         Presentation {
             args,
             is_interactive,
             has_plain_prompt: session.has_console() && args.reads_stdin_lines(),
-            shows_status: adapts && terminals.stderr && !session.quiet() && !is_interactive,
+            shows_status: adapts && is_watched && !is_interactive,
+            is_watched,
+            reads_terminal: terminals.stdin && args.paths == [STDIN],
+            prints_between_records: terminals.stdin
+                || session.has_console()
+                || is_watched
+                || args.prints_offsets,
         }
     }
 
@@ -45,18 +61,25 @@ impl<'a> Presentation<'a> {
         self.is_interactive || self.has_plain_prompt
     }
 
+    pub(super) fn announce_generation(self, session: &mut Session, generation: &Generation) {
+        if let Some(rate) = generation.endless_rate().filter(|_| self.is_watched) {
+            session.warn(format_args!(
+                "generating {rate} records per second; press Ctrl-C to stop"
+            ));
+        }
+    }
+
     /// Returns the progress line. Input from a terminal has none, and gets a hint instead if it is
     /// not read by lines.
     pub(super) fn start_progress(self, session: &mut Session, input_bytes: u64) -> Progress {
-        let reads_terminal = session.terminals.stdin && self.args.paths == [STDIN];
-        if self.shows_status && reads_terminal && self.args.split.is_some() {
+        if self.shows_status && self.reads_terminal && self.args.split.is_some() {
             session.warn("reading from the terminal; press Ctrl-D to finish");
         }
 
         // The progress bar would overwrite lines that are printed on the same terminal.
         let prints_to_terminal =
             self.args.is_dry_run || (self.args.prints_offsets && session.terminals.stdout);
-        let is_visible = self.shows_status && !reads_terminal && !prints_to_terminal;
+        let is_visible = self.shows_status && !self.reads_terminal && !prints_to_terminal;
         Progress::from_input_size(is_visible, input_bytes)
     }
 
@@ -66,6 +89,22 @@ impl<'a> Presentation<'a> {
             session.out.flush()?;
         }
         Ok(())
+    }
+
+    /// Prints a record of a dry run. `readable` is the same record before it was encoded.
+    pub(super) fn print_unsent(
+        self,
+        session: &mut Session,
+        record: &ProducerRecord<'_>,
+        readable: &ProducerRecord<'_>,
+    ) -> io::Result<()> {
+        let mut line = Vec::new();
+        if session.format() == Format::Json {
+            record_json::write_unsent(&mut line, record);
+        } else {
+            write_plain(&mut line, readable, self.args.topic.is_none())?;
+        }
+        session.out.write_all(&line)
     }
 
     /// Awaits the producer's `flush`, and shows what the tool is waiting for if that is slow.
@@ -117,7 +156,7 @@ impl<'a> Presentation<'a> {
         let args = self.args;
         let is_wanted = if has_error {
             // Stay silent when lines are piped in, for compatibility with scripts for Kafka's tool.
-            sent > 0 && (self.shows_status || args.is_short || !args.reads_stdin_lines())
+            sent > 0 && (self.shows_status || session.is_short() || !args.reads_stdin_lines())
         } else {
             self.shows_status && session.format() != Format::Json
         };
@@ -142,4 +181,32 @@ impl<'a> Presentation<'a> {
             record_count(sent)
         );
     }
+}
+
+/// Writes the fields that are set, with tabs between them, in the order of Kafka's consumer.
+fn write_plain(
+    out: &mut Vec<u8>,
+    record: &ProducerRecord<'_>,
+    names_topic: bool,
+) -> io::Result<()> {
+    let text = |bytes: Option<&[u8]>| readable::render(bytes.unwrap_or(b"null"), Layout::OneLine);
+
+    if names_topic {
+        write!(out, "Topic:{}\t", record.topic)?;
+    }
+    if let Some(timestamp) = record.timestamp {
+        write!(out, "CreateTime:{timestamp}\t")?;
+    }
+    if let Some(partition) = record.partition {
+        write!(out, "Partition:{partition}\t")?;
+    }
+    for header in record.headers {
+        let name = text(Some(&header.key));
+        let value = text(header.value.as_deref());
+        write!(out, "{name}:{value}\t")?;
+    }
+    if record.key.is_some() {
+        write!(out, "{}\t", text(record.key))?;
+    }
+    writeln!(out, "{}", text(record.value))
 }

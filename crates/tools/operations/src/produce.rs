@@ -1,14 +1,42 @@
-//! Reads and copies the topic configs that affect the retention of imported records.
+//! Prepares the topic to which records are about to be sent, and reads the configs that decide
+//! whether it accepts and keeps them.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use ottla_cli::propagation::CommittedChanges;
-use ottla_cli::session::Session;
-use ottla_client_core::ClientError;
 use ottla_client_core::admin::{
-    Admin, AlterConfigOp, AlterConfigOpType, ConfigEntry, ConfigResource, ConfigSource,
+    Admin, AlterConfigOp, AlterConfigOpType, ConfigEntry, ConfigResource, ConfigSource, NewTopic,
 };
+use ottla_client_core::producer::Producer;
+use ottla_client_core::{ClientError, ErrorCode};
 use ottla_wire::common::validation_configs;
+
+/// How long the brokers may take to auto-create a topic before it is created explicitly.
+const AUTO_CREATE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Creates a missing topic. Auto-creation is tried first, because it uses the broker's defaults
+/// and CreateTopics those of the controller. Brokers do not say whether it is enabled.
+pub async fn create_topic(producer: &Producer, topic: &str) -> Result<(), ClientError> {
+    let auto_creation = producer.partitions_for(topic);
+    if let Ok(Ok(_)) = tokio::time::timeout(AUTO_CREATE_TIMEOUT, auto_creation).await {
+        return Ok(());
+    }
+
+    let new = [NewTopic {
+        name: topic.to_owned(),
+        ..NewTopic::default()
+    }];
+    let admin = Admin::new(producer.cluster().clone());
+    let Some(Err(error)) = admin.create_topics(&new, false).await.remove(topic) else {
+        return Ok(());
+    };
+
+    // Auto-creation may have been slow, and is the only way with brokers before Kafka 2.4.
+    if error.is(ErrorCode::TopicAlreadyExists) || error.is(ErrorCode::UnsupportedVersion) {
+        return Ok(());
+    }
+    Err(error)
+}
 
 /// Returns a topic's configs, or `None` if it does not exist or access is denied.
 async fn describe(admin: &Admin, topic: &str) -> Option<Vec<ConfigEntry>> {
@@ -29,13 +57,12 @@ fn should_copy(entry: &ConfigEntry) -> bool {
         && !validation_configs::contains(&entry.name)
 }
 
-/// Copies the config overrides of topic `original` to `topic`. Returns their names.
-pub(super) async fn copy(
-    session: &mut Session,
+/// Copies the config overrides of topic `original` to `topic`. Returns the changes.
+pub async fn copy_configs(
     admin: &Admin,
     original: &str,
     topic: &str,
-) -> Result<Vec<String>, ClientError> {
+) -> Result<Vec<AlterConfigOp>, ClientError> {
     let set = |entry: ConfigEntry| AlterConfigOp {
         name: entry.name,
         type_: AlterConfigOpType::Set,
@@ -49,26 +76,19 @@ pub(super) async fn copy(
         .map(set)
         .collect();
 
-    let names: Vec<String> = changes.iter().map(|change| change.name.clone()).collect();
-    if !names.is_empty() {
-        let changes = BTreeMap::from([(ConfigResource::topic(topic), changes)]);
+    if !changes.is_empty() {
+        let request = BTreeMap::from([(ConfigResource::topic(topic), changes.clone())]);
         admin
-            .incremental_alter_configs(&changes, false)
+            .incremental_alter_configs(&request, false)
             .await
             .into_values()
             .collect::<Result<(), _>>()?;
-
-        let committed = CommittedChanges {
-            topic_configs: changes,
-            ..Default::default()
-        };
-        committed.wait_for_brokers(session, admin).await;
     }
-    Ok(names)
+    Ok(changes)
 }
 
 /// Returns false also if the configs cannot be read.
-pub(super) async fn is_compacted(admin: &Admin, topic: &str) -> bool {
+pub async fn is_compacted(admin: &Admin, topic: &str) -> bool {
     let entries = describe(admin, topic).await.unwrap_or_default();
     entries.iter().any(|entry| {
         entry.name == "cleanup.policy"
@@ -80,7 +100,7 @@ pub(super) async fn is_compacted(admin: &Admin, topic: &str) -> bool {
 }
 
 /// Returns the retention time, if the topic deletes records by their producers' timestamps.
-pub(super) async fn retention_ms(admin: &Admin, topic: &str) -> Option<i64> {
+pub async fn retention_ms(admin: &Admin, topic: &str) -> Option<i64> {
     let entries = describe(admin, topic).await?;
     let value = |name: &str| {
         let entry = entries.iter().find(|entry| entry.name == name)?;
