@@ -23,7 +23,6 @@ use ottla_cli::connect;
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::java_exception::CausedBy;
 use ottla_cli::output::{Format, print_json};
-use ottla_cli::retry_notices::{self, RetryKind};
 use ottla_cli::session::Session;
 use ottla_cli::signals::Signals;
 use ottla_cli::tool::{Parser, Tool};
@@ -35,6 +34,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::metrics::{self, Metric};
 use super::payload::{RandomPayloads, SplittableRandom};
+use super::topic_wait::wait_for_topic;
 use options::{KeyContent, PayloadSource, PerfArgs};
 use report::{RecordTag, Report, Summary};
 
@@ -115,7 +115,7 @@ async fn run_benchmark(
         session.out.flush()?;
     }
 
-    let mut source = Source::new(request, config, session.compat());
+    let mut source = Source::new(request, config);
     let started = Instant::now();
     let deliveries = Arc::new(Deliveries {
         report: Mutex::new(Report::new(started, source.sizes())),
@@ -135,7 +135,7 @@ async fn run_benchmark(
         let pace = RateLimiter {
             started,
             rate: request.rate,
-            from_due: !session.compat(),
+            from_due: request.measures_from_due,
         };
 
         let sending = async {
@@ -231,34 +231,9 @@ async fn start(
             .context("cannot initialize transactions")?;
     }
 
-    // In Kafka's tool each record waits for its topic separately.
-    if !session.compat() {
-        let topic = &request.topic;
-        let message = format!("Looking for topic '{topic}'");
-        let notice = format!("topic '{topic}' does not exist yet");
-        retry_notices::ignore(RetryKind::MissingTopic);
-
-        let found = session
-            .with_notice(&message, &notice, producer.partitions_for(topic))
-            .await;
-        match found {
-            Ok(_) => {}
-            Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => {
-                let limit = config.millis("max.block.ms").as_millis();
-                let message = format!(
-                    "topic '{topic}' does not exist, and was not created within {limit} ms"
-                );
-                return Err(Failure::new(message)
-                    .with_code(ErrorCode::RequestTimedOut)
-                    .advise(format!(
-                        "create it with 'kafka-topics --create --topic {topic}'"
-                    ))
-                    .into());
-            }
-            Err(error) => {
-                return Err(anyhow::Error::from(error).context(format!("topic '{topic}'")));
-            }
-        }
+    if request.stops_at_fatal_error {
+        let max_block = config.millis("max.block.ms");
+        wait_for_topic(session, &producer, &request.topic, max_block).await?;
     }
 
     Ok(producer)
@@ -330,8 +305,8 @@ struct Payload<'a> {
 }
 
 impl<'a> Source<'a> {
-    /// Creates the record source. With `fresh`, random payloads are never reused.
-    fn new(request: &'a PerfArgs, config: &ClientConfig, fresh: bool) -> Source<'a> {
+    fn new(request: &'a PerfArgs, config: &ClientConfig) -> Source<'a> {
+        let fresh = !request.reuses_payloads;
         let batch_size = config.size("batch.size");
         let values = match &request.content {
             PayloadSource::Letters(size) => Values::Letters(
@@ -514,7 +489,7 @@ async fn send(
         if let Err(error) = producer.send_tagged(record, tag.0).await {
             let concerns_all = !error.is(ErrorCode::MessageTooLarge);
             deliveries.fail(error);
-            if concerns_all && pace.from_due {
+            if concerns_all && request.stops_at_fatal_error {
                 break;
             }
         }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use clap::Command;
 use ottla_cli::args::{self, Options, connection_args, file, flag, value, values};
-use ottla_cli::connect::{self, ConnectError};
+use ottla_cli::connect::{self, ConnectError, Connection};
 use ottla_cli::exit::{Failure, Usage};
 use ottla_cli::output::Format;
 use ottla_cli::session::Session;
@@ -151,31 +151,6 @@ pub(super) enum KeyContent {
     Random(u32),
 }
 
-impl KeyContent {
-    fn read(options: &Options) -> Result<KeyContent, Usage> {
-        options.conflict("record-key-size", &["record-key-range"])?;
-        let size = parse_positive::<i32>(options, "record-key-size")?
-            .map(|size| size.unsigned_abs() as usize);
-        let range = parse_positive::<i32>(options, "record-key-range")?.map(i32::unsigned_abs);
-        match (options.last("key-distribution").unwrap_or("none"), range) {
-            ("none", None) => Ok(size.map_or(KeyContent::None, KeyContent::Letters)),
-            ("none", Some(_)) => Err(options.mistake(
-                "--key-distribution must be 'range' or 'random' when --record-key-range is \
-                 specified.",
-                "--record-key-range needs --key-distribution range or random",
-            )),
-            (kind, None) => Err(options.mistake(
-                "--record-key-range is required when --key-distribution is 'range' or 'random'.",
-                format!(
-                    "--key-distribution {kind} needs the number of keys; add --record-key-range N"
-                ),
-            )),
-            ("range", Some(range)) => Ok(KeyContent::Range(range)),
-            (_, Some(range)) => Ok(KeyContent::Random(range)),
-        }
-    }
-}
-
 #[derive(Clone, Debug)]
 pub(super) struct PerfArgs {
     pub(super) topic: String,
@@ -190,6 +165,13 @@ pub(super) struct PerfArgs {
     pub(super) transaction: Option<Duration>,
     pub(super) print_metrics: bool,
     pub(super) reporting_interval: Duration,
+    /// Whether latency is measured from a record's scheduled time rather than its send time.
+    pub(super) measures_from_due: bool,
+    /// Whether random payloads repeat, so that generating them does not limit the rate.
+    pub(super) reuses_payloads: bool,
+    /// Whether a missing topic, or another error that concerns all records, ends the test. In
+    /// Kafka's tool, each record waits and fails separately.
+    pub(super) stops_at_fatal_error: bool,
 }
 
 fn parse_positive<T: PartialOrd + Default + Display + FromStr>(
@@ -345,18 +327,56 @@ impl PerfArgs {
         }
 
         let wants_transactions = duration_ms.is_some() || options.has("transactional-id");
-        let config = config(session, options, wants_transactions)?;
+        let properties = ["command-property", "producer-props"].map(|flag| options.values(flag));
+        let config = config(
+            session,
+            options.connection(),
+            &properties.concat(),
+            options.value("transactional-id")?,
+            wants_transactions,
+        )?;
         let transactional = config.string("transactional.id").is_some();
         let duration_ms = duration_ms
             .unwrap_or(TRANSACTION_DURATION_MS)
             .unsigned_abs();
+
+        options.conflict("record-key-size", &["record-key-range"])?;
+        let key_size = parse_positive::<i32>(options, "record-key-size")?;
+        let key_range = parse_positive::<i32>(options, "record-key-range")?.map(i32::unsigned_abs);
+        let keys = match (
+            options.last("key-distribution").unwrap_or("none"),
+            key_range,
+        ) {
+            ("none", None) => key_size.map_or(KeyContent::None, |size| {
+                KeyContent::Letters(size.unsigned_abs() as usize)
+            }),
+            ("none", Some(_)) => {
+                return mistake(
+                    "--key-distribution must be 'range' or 'random' when --record-key-range is \
+                     specified.",
+                    "--record-key-range needs --key-distribution range or random",
+                );
+            }
+            (kind, None) => {
+                return mistake(
+                    "--record-key-range is required when --key-distribution is 'range' or \
+                     'random'.",
+                    &format!(
+                        "--key-distribution {kind} needs the number of keys; add \
+                         --record-key-range N"
+                    ),
+                );
+            }
+            ("range", Some(range)) => KeyContent::Range(range),
+            (_, Some(range)) => KeyContent::Random(range),
+        };
 
         let request = PerfArgs {
             topic: options.value("topic")?.unwrap_or_default().to_owned(),
             records,
             warmup,
             content,
-            keys: KeyContent::read(options)?,
+            keys,
             seed: options
                 .parsed::<i64>("random-seed")?
                 .unwrap_or_default()
@@ -365,6 +385,9 @@ impl PerfArgs {
             transaction: transactional.then(|| Duration::from_millis(duration_ms)),
             print_metrics: options.has("print-metrics"),
             reporting_interval: Duration::from_millis(interval_ms.unsigned_abs()),
+            measures_from_due: !compat,
+            reuses_payloads: !compat,
+            stops_at_fatal_error: !compat,
         };
 
         Ok((request, config))
@@ -441,17 +464,15 @@ fn payloads(
 
 fn config(
     session: &mut Session,
-    options: &Options,
+    connection: &Connection,
+    properties: &[&str],
+    transactional_id: Option<&str>,
     wants_transactions: bool,
 ) -> anyhow::Result<ClientConfig> {
     let compat = session.compat();
-    let mut builder = connect::client_builder(session, options.connection(), ClientKind::Producer)?;
+    let mut builder = connect::client_builder(session, connection, ClientKind::Producer)?;
 
-    for property in options
-        .values("command-property")
-        .into_iter()
-        .chain(options.values("producer-props"))
-    {
+    for property in properties {
         match property.split_once('=') {
             // Kafka's tool does not accept values that contain `=`, such as a JAAS configuration.
             Some((name, value))
@@ -469,7 +490,7 @@ fn config(
         }
     }
 
-    if let Some(id) = options.value("transactional-id")? {
+    if let Some(id) = transactional_id {
         builder = builder.flag("transactional.id", id);
     }
 
