@@ -111,8 +111,8 @@ fn record_args() -> Vec<Arg> {
              customer.id. A record without it is an error",
         ),
         value("header-line", "N", "Line number of the CSV header").long_help(
-            "Line number of the CSV header. Earlier lines, such as a title, are skipped [default: the \
-             first line with text]",
+            "Line number of the CSV header. Earlier lines, such as a title, are skipped \
+             [default: the first line with text]",
         ),
         value("columns", "NAMES", "Column names for CSV without a header").long_help(
             "Column names for CSV without a header, as in id,name,city. With --header-line, \

@@ -650,6 +650,41 @@ fn producer_config(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::console_producer::flags;
+
+    fn request(line: &str) -> Request {
+        let line = format!("--bootstrap-server localhost:1 --topic t {line}");
+        let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
+        let options = Options::parse(flags::command(), &words, false).unwrap();
+        parse(&mut Session::for_test(Properties::new()), &options, None).unwrap()
+    }
+
+    #[test]
+    fn only_an_import_with_its_own_partitions_or_keys_is_checked_against_the_topic() {
+        for (line, is_checked) in [
+            ("--input json", true),
+            ("--input json --repartition", true),
+            ("--input json --keep-partitions", false),
+            ("--input json --partition 1", false),
+            ("--input values", false),
+        ] {
+            assert_eq!(request(line).checks_placement, is_checked, "{line}");
+        }
+    }
+
+    #[test]
+    fn the_rate_of_generated_records_is_applied_once() {
+        assert_eq!(request("--rate 5").rate, Some(5.0));
+
+        let generated = request("--generate users --rate 5");
+        let Input::Generated(generation) = &generated.input else {
+            panic!("{:?}", generated.input);
+        };
+        assert_eq!(
+            (generated.rate, generation.endless_rate()),
+            (None, Some(5.0))
+        );
+    }
 
     #[test]
     fn a_property_may_lack_its_value_and_hold_more_than_one_equals_sign() {

@@ -109,8 +109,8 @@ impl Header {
             position.with_context(|| {
                 let all = excerpt(names.join(", "));
                 format!(
-                    "{origin} has no column '{field}'; found: {all}; correct --key-field, or skip a \
-                     title with --header-line"
+                    "{origin} has no column '{field}'; found: {all}; correct --key-field, or skip \
+                     a title with --header-line"
                 )
             })
         };
