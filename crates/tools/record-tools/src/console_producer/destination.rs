@@ -44,7 +44,7 @@ pub(super) struct PendingRecord<'a> {
 
 pub(super) struct Destination<'a> {
     producer: &'a Producer,
-    args: &'a Request,
+    request: &'a Request,
     /// Whether to say that the brokers have auto-created a topic.
     announces_creation: bool,
     /// The topic of the last record, and how many partitions it has.
@@ -68,12 +68,12 @@ pub(super) struct Destination<'a> {
 impl<'a> Destination<'a> {
     pub(super) fn new(
         producer: &'a Producer,
-        args: &'a Request,
+        request: &'a Request,
         announces_creation: bool,
     ) -> Destination<'a> {
         Destination {
             producer,
-            args,
+            request,
             announces_creation,
             known: None,
             oldest: i64::MIN,
@@ -137,7 +137,7 @@ impl<'a> Destination<'a> {
             // Add partitions only to a topic that this run created, and only for imported records.
             if !self.created.contains(topic) || pending.partition_source.is_none() {
                 return Err(
-                    too_few_partitions(self.args, pending, count, partition + 1, None).into(),
+                    too_few_partitions(self.request, pending, count, partition + 1, None).into(),
                 );
             }
 
@@ -192,7 +192,7 @@ impl<'a> Destination<'a> {
 
     /// Returns whether the topic exists, or an error if it is missing and must not be created.
     pub(super) async fn exists(&mut self, topic: &str) -> anyhow::Result<bool> {
-        let needs_topic = self.args.missing_topic == MissingTopic::Fail;
+        let needs_topic = self.request.missing_topic == MissingTopic::Fail;
         match self.look_up(topic).await {
             Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) && needs_topic => {
                 let advice = match self.similar_topic(topic).await {
@@ -208,7 +208,7 @@ impl<'a> Destination<'a> {
             }
             Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => Ok(false),
             // Fail now, because the next request would auto-create a missing topic.
-            Err(error) if needs_topic || self.args.is_dry_run => {
+            Err(error) if needs_topic || self.request.is_dry_run => {
                 Err(anyhow::Error::from(error).context(format!("topic '{topic}'")))
             }
             // The next request reports other errors.
@@ -224,7 +224,7 @@ impl<'a> Destination<'a> {
     ) -> anyhow::Result<i32> {
         let topic = pending.record.topic;
         let exists = self.exists(topic).await?;
-        if self.args.is_dry_run && !exists {
+        if self.request.is_dry_run && !exists {
             if self.created.insert(topic.to_owned()) {
                 session.warn(format_args!(
                     "would create topic '{topic}', if the brokers allow it"
@@ -235,14 +235,14 @@ impl<'a> Destination<'a> {
         }
 
         // An internal topic needs the settings that only its coordinator gives it.
-        let creates_topic = self.args.missing_topic == MissingTopic::Create;
+        let creates_topic = self.request.missing_topic == MissingTopic::Create;
         if !exists && creates_topic && !topic_name::is_internal(topic) {
             retry_notices::ignore(RetryKind::MissingTopic);
             Box::pin(produce::create_topic(self.producer, topic))
                 .await
                 .with_context(|| format!("cannot create topic '{topic}'"))?;
         }
-        let max_block = self.args.config.millis("max.block.ms");
+        let max_block = self.request.config.millis("max.block.ms");
         let count = wait_for_topic(session, self.producer, topic, max_block).await?;
 
         // Records with explicit partitions need the source topic's partition count.
@@ -262,7 +262,7 @@ impl<'a> Destination<'a> {
                 return Ok(count);
             };
             let source = source_count.and(pending.partition_source);
-            return Err(too_few_partitions(self.args, pending, count, needed, source).into());
+            return Err(too_few_partitions(self.request, pending, count, needed, source).into());
         }
 
         // The brokers have just created the topic, so it may be adapted to the records.
@@ -305,7 +305,7 @@ impl<'a> Destination<'a> {
         let admin = self.admin();
         let copied = produce::copy_configs(&admin, source, topic).await;
         let changes = copied.map_err(|error| {
-            let tool = if self.args.suggests_short_commands {
+            let tool = if self.request.suggests_short_commands {
                 "'ottla configs set'"
             } else {
                 "kafka-configs"
@@ -423,7 +423,7 @@ impl<'a> Destination<'a> {
 /// Returns the error for a topic with `count` partitions. `source` is the topic that the records
 /// come from, if its partition count is known.
 fn too_few_partitions(
-    args: &Request,
+    request: &Request,
     pending: &PendingRecord<'_>,
     count: i32,
     needed: i32,
@@ -449,7 +449,7 @@ fn too_few_partitions(
     let failure = Failure::new(format!(
         "topic '{topic}' has {count} partition{plural}, but {why} ({so_far})"
     ));
-    let alter = if args.suggests_short_commands {
+    let alter = if request.suggests_short_commands {
         "ottla topics alter"
     } else {
         "kafka-topics --alter --topic"

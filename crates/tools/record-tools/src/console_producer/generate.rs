@@ -104,9 +104,7 @@ impl Generation {
         let quickstart = quickstarts::find(source);
         let model = match (source, flags.sample) {
             ("", None) => GeneratorSource::Encoding,
-            ("", Some(sample)) => {
-                GeneratorSource::Samples(read_samples(sample, flags.encoding)?)
-            }
+            ("", Some(sample)) => GeneratorSource::Samples(read_samples(sample, flags.encoding)?),
             (_, None) => GeneratorSource::Schema(load_schema(source, &quickstart)?),
             (_, Some(_)) => {
                 return Err(Usage::new(

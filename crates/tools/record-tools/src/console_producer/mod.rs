@@ -83,15 +83,15 @@ pub(crate) fn run(
     options: &Options,
     confluent_format: Option<SchemaType>,
 ) -> anyhow::Result<Exit> {
-    let args = options::parse(session, options, confluent_format)?;
-    let presentation = Presentation::choose(session, &args);
+    let request = options::parse(session, options, confluent_format)?;
+    let presentation = Presentation::choose(session, &request);
 
     let background = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
         .enable_all()
         .build()
         .context("cannot start the runtime")?;
-    let local = sends_on_main_thread(&args, presentation)
+    let local = sends_on_main_thread(&request, presentation)
         .then(|| {
             tokio::runtime::Builder::new_current_thread()
                 .enable_all()
@@ -102,7 +102,11 @@ pub(crate) fn run(
 
     // The main thread reads the records, and the producer's tasks run on the chosen runtime.
     let program = session.program().to_owned();
-    let work = exit_if_stuck(&background, program, produce(session, &args, presentation));
+    let work = exit_if_stuck(
+        &background,
+        program,
+        produce(session, &request, presentation),
+    );
     let result = local.as_ref().unwrap_or(&background).block_on(work);
 
     // Do not wait for pending DNS lookups.
@@ -118,11 +122,11 @@ pub(crate) fn run(
 /// For plain lines, waking a second thread for each batch costs more than parsing them. That thread
 /// is worth it if records are converted or compressed, and is needed if the main thread prints
 /// between records, because a terminal or pipe that blocks must not stop the delivery.
-fn sends_on_main_thread(args: &Request, presentation: Presentation<'_>) -> bool {
-    let is_plain = matches!(args.input, Input::Lines(_))
-        && args.split.is_none()
-        && args.schemas.is_none()
-        && args.config.string("compression.type") == Some("none");
+fn sends_on_main_thread(request: &Request, presentation: Presentation<'_>) -> bool {
+    let is_plain = matches!(request.input, Input::Lines(_))
+        && request.split.is_none()
+        && request.schemas.is_none()
+        && request.config.string("compression.type") == Some("none");
 
     is_plain && !presentation.prints_between_records
 }
@@ -130,15 +134,15 @@ fn sends_on_main_thread(args: &Request, presentation: Presentation<'_>) -> bool 
 /// Checks the schemas and files, connects, sends the records, and reports the outcome.
 async fn produce(
     session: &mut Session,
-    args: &Request,
+    request: &Request,
     presentation: Presentation<'_>,
 ) -> anyhow::Result<Exit> {
-    let config = &args.config;
+    let config = &request.config;
     let mut signals = Signals::listen().context("cannot listen for signals")?;
 
-    let encoder = match &args.schemas {
+    let encoder = match &request.schemas {
         Some(schemas) => {
-            let loading = RecordEncoder::load_schemas(session, schemas, args.topic.as_deref());
+            let loading = RecordEncoder::load_schemas(session, schemas, request.topic.as_deref());
             tokio::select! {
                 encoder = Box::pin(loading) => encoder?,
                 exit = signals.next() => return Ok(exit),
@@ -149,7 +153,7 @@ async fn produce(
     let schemas = encoder
         .as_ref()
         .map_or([None; 2], RecordEncoder::loaded_schemas);
-    let generator = match &args.input {
+    let generator = match &request.input {
         Input::Generated(generation) => {
             let generator = RecordGenerator::new(session, generation, schemas)?;
             presentation.announce_generation(session, generation);
@@ -160,9 +164,9 @@ async fn produce(
 
     // With a schema or a serializer, the size of a file is not the size of its record.
     let [_, value_schema] = schemas;
-    let max_file_bytes = (value_schema.is_none() && !args.has_value_serializer())
+    let max_file_bytes = (value_schema.is_none() && !request.has_value_serializer())
         .then(|| config.size("max.request.size"));
-    let input_bytes = args.check_files(max_file_bytes)?;
+    let input_bytes = request.check_files(max_file_bytes)?;
 
     let connecting =
         connect::connect_or_defer::<Producer>(session, config, Some(connect::call_timeout(config)));
@@ -171,7 +175,7 @@ async fn produce(
         exit = signals.next() => return Ok(exit),
     };
 
-    let checking = tombstones::check_partitioner(session, args, producer.cluster());
+    let checking = tombstones::check_partitioner(session, request, producer.cluster());
     tokio::select! {
         () = Box::pin(checking) => {}
         exit = signals.next() => return Ok(exit),
@@ -182,9 +186,10 @@ async fn produce(
         (!presentation.is_interactive).then(|| session.report_lost_brokers(producer.cluster()));
     let progress = presentation.start_progress(session, input_bytes);
 
-    let mut send_loop = SendLoop::new(&producer, args, presentation, encoder, progress);
+    let mut send_loop = SendLoop::new(&producer, request, presentation, encoder, progress);
     // Otherwise the loop waits for each record and prints its offset itself.
-    if args.prints_offsets && !(args.sync || args.is_dry_run || presentation.has_prompt()) {
+    if request.prints_offsets && !(request.sync || request.is_dry_run || presentation.has_prompt())
+    {
         send_loop.offsets = Some(OffsetPrinter::start(session));
     }
     // `Ok(None)` is the end of the input, and `Ok(Some(exit))` an interruption.

@@ -41,7 +41,7 @@ impl Deliveries {
     }
 
     /// Returns an error with the number of undelivered records and the first cause, if any.
-    pub(super) fn error(&self, args: &Request) -> Option<anyhow::Error> {
+    pub(super) fn error(&self, request: &Request) -> Option<anyhow::Error> {
         let first = self.failures.first.lock();
         let (line, error) = first.as_ref()?;
 
@@ -58,7 +58,7 @@ impl Deliveries {
             reason = format!("{}; {advice}", reason.trim_end_matches('.'));
         }
 
-        let place = args.place(*line);
+        let place = request.place(*line);
         let summary = match self.failures.count() {
             1 => format!("{place} was not delivered: {reason}"),
             failed => format!(

@@ -17,7 +17,7 @@ use crate::record_json;
 
 #[derive(Clone, Copy)]
 pub(super) struct Presentation<'a> {
-    args: &'a Request,
+    request: &'a Request,
     /// Whether the user types the records into the line editor.
     pub(super) is_interactive: bool,
     /// Whether to print `>` before each line that is read without the line editor, as Kafka's tool
@@ -33,27 +33,27 @@ pub(super) struct Presentation<'a> {
 }
 
 impl<'a> Presentation<'a> {
-    pub(super) fn choose(session: &Session, args: &'a Request) -> Self {
+    pub(super) fn choose(session: &Session, request: &'a Request) -> Self {
         let terminals = session.terminals;
-        let adapts = args.behavior.adapts_to_terminal;
+        let adapts = request.behavior.adapts_to_terminal;
         let is_interactive = adapts
             && terminals.stdin
             && terminals.stdout
-            && args.reads_stdin_lines()
-            && !matches!(args.input, Input::Generated(_));
+            && request.reads_stdin_lines()
+            && !matches!(request.input, Input::Generated(_));
         let is_watched = terminals.stderr && !session.quiet();
 
         Presentation {
-            args,
+            request,
             is_interactive,
-            has_plain_prompt: session.has_console() && args.reads_stdin_lines(),
+            has_plain_prompt: session.has_console() && request.reads_stdin_lines(),
             shows_status: adapts && is_watched && !is_interactive,
             is_watched,
-            reads_terminal: terminals.stdin && args.paths == [STDIN],
+            reads_terminal: terminals.stdin && request.paths == [STDIN],
             prints_between_records: terminals.stdin
                 || session.has_console()
                 || is_watched
-                || args.prints_offsets,
+                || request.prints_offsets,
         }
     }
 
@@ -72,13 +72,13 @@ impl<'a> Presentation<'a> {
     /// Returns the progress line. Input from a terminal has none, and gets a hint instead if it is
     /// not read by lines.
     pub(super) fn start_progress(self, session: &mut Session, input_bytes: u64) -> Progress {
-        if self.shows_status && self.reads_terminal && self.args.split.is_some() {
+        if self.shows_status && self.reads_terminal && self.request.split.is_some() {
             session.warn("reading from the terminal; press Ctrl-D to finish");
         }
 
         // The progress bar would overwrite lines that are printed on the same terminal.
         let prints_to_terminal =
-            self.args.is_dry_run || (self.args.prints_offsets && session.terminals.stdout);
+            self.request.is_dry_run || (self.request.prints_offsets && session.terminals.stdout);
         let is_visible = self.shows_status && !self.reads_terminal && !prints_to_terminal;
         Progress::from_input_size(is_visible, input_bytes)
     }
@@ -102,7 +102,7 @@ impl<'a> Presentation<'a> {
         if session.format() == Format::Json {
             record_json::write_unsent(&mut line, record);
         } else {
-            write_plain(&mut line, readable, self.args.topic.is_none())?;
+            write_plain(&mut line, readable, self.request.topic.is_none())?;
         }
         session.out.write_all(&line)
     }
@@ -129,13 +129,13 @@ impl<'a> Presentation<'a> {
             self.print_sent_count(session, deliveries.sent(), outcome.ending.is_err());
         }
 
-        let undelivered = deliveries.error(self.args);
+        let undelivered = deliveries.error(self.request);
         if let Some(error) = &undelivered {
             session.report(error);
         }
 
         // Offsets or records replace the counts, so that all lines have the same fields.
-        let prints_records = self.args.prints_offsets || self.args.is_dry_run;
+        let prints_records = self.request.prints_offsets || self.request.is_dry_run;
         if session.format() == Format::Json && !prints_records {
             let counts = serde_json::json!({
                 "records": deliveries.accepted,
@@ -144,7 +144,7 @@ impl<'a> Presentation<'a> {
             print_json(session, &counts)?;
         }
 
-        let has_failed = undelivered.is_some() && self.args.behavior.fails_if_undelivered;
+        let has_failed = undelivered.is_some() && self.request.behavior.fails_if_undelivered;
         match outcome.ending? {
             Some(interrupted) => Ok(interrupted),
             None if has_failed => Ok(Exit::FAILURE),
@@ -153,23 +153,23 @@ impl<'a> Presentation<'a> {
     }
 
     fn print_sent_count(self, session: &mut Session, sent: u64, has_error: bool) {
-        let args = self.args;
+        let request = self.request;
         let is_wanted = if has_error {
             // Stay silent when lines are piped in, for compatibility with scripts for Kafka's tool.
-            sent > 0 && (self.shows_status || session.is_short() || !args.reads_stdin_lines())
+            sent > 0 && (self.shows_status || session.is_short() || !request.reads_stdin_lines())
         } else {
             self.shows_status && session.format() != Format::Json
         };
-        if !is_wanted || (has_error && args.is_dry_run) {
+        if !is_wanted || (has_error && request.is_dry_run) {
             return;
         }
 
-        let to_topic = match &args.topic {
+        let to_topic = match &request.topic {
             Some(topic) => format!(" to {topic}"),
             None => String::new(),
         };
         let when = if has_error { " before the error" } else { "" };
-        let verb = if args.is_dry_run {
+        let verb = if request.is_dry_run {
             "Would send"
         } else {
             "Sent"

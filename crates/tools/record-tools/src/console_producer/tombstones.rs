@@ -11,16 +11,16 @@ use ottla_operations::placement::KeySample;
 use super::request::{Input, Request};
 
 /// Compares existing keys with the producer's partitioner, if that is to place tombstones.
-pub(super) async fn check_partitioner(session: &mut Session, args: &Request, cluster: &Cluster) {
+pub(super) async fn check_partitioner(session: &mut Session, request: &Request, cluster: &Cluster) {
     let (Input::Keys | Input::OneTombstone, Some(topic), None) =
-        (&args.input, &args.topic, args.partition)
+        (&request.input, &request.topic, request.partition)
     else {
         return;
     };
 
     let (sample, error) = KeySample::take(cluster, topic).await;
 
-    if let Some(warning) = warning(&sample, topic, KeyPartitioner::of(&args.config)) {
+    if let Some(warning) = warning(&sample, topic, KeyPartitioner::of(&request.config)) {
         session.warn(warning);
     } else if let Some(error) = error.filter(|_| sample.key_count() == 0 && !session.quiet()) {
         session.warn(format_args!(

@@ -18,7 +18,7 @@ impl SendLoop<'_> {
     ) -> anyhow::Result<()> {
         self.check_size(&record)?;
         if record.key.is_none() && self.destination.requires_keys(record.topic).await {
-            let place = self.args.place(self.line);
+            let place = self.request.place(self.line);
             let message = format!(
                 "{place} has no key, which compacted topic '{}' requires",
                 record.topic
@@ -35,13 +35,13 @@ impl SendLoop<'_> {
         });
 
         // Lines get the time at which they are read, which says nothing about a later run.
-        if matches!(self.args.input, Input::Lines(_)) {
-            record.timestamp = self.args.timestamp;
+        if matches!(self.request.input, Input::Lines(_)) {
+            record.timestamp = self.request.timestamp;
         }
 
         // The input is more readable than the bytes that a schema or serializer makes of it.
         let serializers = self
-            .args
+            .request
             .schemas
             .as_ref()
             .map(|schemas| schemas.serializers);

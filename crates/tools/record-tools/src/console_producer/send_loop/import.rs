@@ -64,7 +64,7 @@ impl SendLoop<'_> {
             return parsed;
         };
 
-        encoder.is_current_key_raw = parsed.is_err() && self.args.key.is_none();
+        encoder.is_current_key_raw = parsed.is_err() && self.request.key.is_none();
         parsed.or_else(|error| {
             record_json::read(text, line, [false, self.has_value_schema()]).map_err(|_| error)
         })
@@ -109,14 +109,14 @@ impl SendLoop<'_> {
         session: &mut Session,
         mut parsed: ParsedRecord,
     ) -> anyhow::Result<anyhow::Result<()>> {
-        let args = self.args;
-        let Some(topic) = args.topic.as_deref().or(parsed.topic.as_deref()) else {
+        let request = self.request;
+        let Some(topic) = request.topic.as_deref().or(parsed.topic.as_deref()) else {
             let failure = Failure::new(format!("line {}: topic is missing", self.line))
                 .advise("--topic sets it for all records");
             return Ok(Err(failure.into()));
         };
 
-        parsed.headers.extend_from_slice(&args.headers);
+        parsed.headers.extend_from_slice(&request.headers);
         let imported = ProducerRecord {
             topic,
             partition: parsed.partition,
@@ -125,7 +125,7 @@ impl SendLoop<'_> {
             value: parsed.value.as_deref(),
             headers: &parsed.headers,
         };
-        let record = with_overrides(args, imported);
+        let record = with_overrides(request, imported);
 
         if let Some(encoder) = &mut self.encoder {
             encoder.warn_if_key_unencoded(session, &record, self.line);
@@ -139,16 +139,16 @@ impl SendLoop<'_> {
 
 /// Applies the flags that override the fields of an imported record.
 pub(super) fn with_overrides<'a>(
-    args: &'a Request,
+    request: &'a Request,
     record: ProducerRecord<'a>,
 ) -> ProducerRecord<'a> {
     ProducerRecord {
-        topic: args.topic.as_deref().unwrap_or(record.topic),
-        partition: args
+        topic: request.topic.as_deref().unwrap_or(record.topic),
+        partition: request
             .partition
-            .or(record.partition.filter(|_| !args.repartition)),
-        timestamp: args.timestamp.or(record.timestamp),
-        key: args.key.as_deref().or(record.key),
+            .or(record.partition.filter(|_| !request.repartition)),
+        timestamp: request.timestamp.or(record.timestamp),
+        key: request.key.as_deref().or(record.key),
         ..record
     }
 }

@@ -19,7 +19,7 @@ impl SendLoop<'_> {
         let mut prompt = Prompt::open(session.variable("TERM"), self.max_line_bytes())
             .context("cannot read from the terminal")?;
         let mut notices = OutageNotices::new(self.producer.cluster());
-        let mut checks_lines = self.args.checks_lines;
+        let mut checks_lines = self.request.checks_lines;
 
         loop {
             let typed = tokio::select! {
@@ -61,15 +61,15 @@ impl SendLoop<'_> {
         &mut self,
         session: &mut Session,
     ) -> anyhow::Result<()> {
-        let args = self.args;
-        let path = &args.paths[0];
+        let request = self.request;
+        let path = &request.paths[0];
         let unreadable = || format!("cannot read {}", source::name(path));
         let reads_terminal = self.presentation.reads_terminal;
 
         let source = Source::new(path, &self.bytes_read);
         let encoding = session.encoding();
         let blocks =
-            if self.reads_json() || args.behavior.decodes_marked_text || !encoding.is_utf8() {
+            if self.reads_json() || request.behavior.decodes_marked_text || !encoding.is_utf8() {
                 BlockReader::spawn(encoding.reader(source), self.max_line_bytes())
             } else {
                 BlockReader::spawn(source, self.max_line_bytes())
@@ -93,13 +93,13 @@ impl SendLoop<'_> {
             let mut rest = &block[..];
             if self.line == 0 {
                 // The `.sh` names do not decode, but a mark cannot be meant as part of a field.
-                if args.behavior.skips_editor_artifacts && args.input.has_fields() {
+                if request.behavior.skips_editor_artifacts && request.input.has_fields() {
                     rest = text::bytes_without_mark(rest);
                 }
                 if !self.is_validated {
                     self.warn_about_format(session, path, rest);
                 }
-                if args.checks_placement && self.encoder.is_none() && !self.is_validated {
+                if request.checks_placement && self.encoder.is_none() && !self.is_validated {
                     Box::pin(self.check_placement_ahead(session, rest)).await?;
                 }
             }
@@ -114,7 +114,7 @@ impl SendLoop<'_> {
             }
 
             while let Some(line) = self.buffer_plain_lines(&mut lines, &mut rest) {
-                if args.behavior.replaces_invalid_utf8 && std::str::from_utf8(line).is_err() {
+                if request.behavior.replaces_invalid_utf8 && std::str::from_utf8(line).is_err() {
                     let replaced = String::from_utf8_lossy(line);
                     self.send_line(session, replaced.as_bytes()).await?;
                 } else {
@@ -142,14 +142,14 @@ impl SendLoop<'_> {
         lines: &mut LineSplitter,
         rest: &mut &'b [u8],
     ) -> Option<&'b [u8]> {
-        let args = self.args;
-        let Input::Lines(reader) = &args.input else {
+        let request = self.request;
+        let Input::Lines(reader) = &request.input else {
             return lines.next(rest);
         };
 
         let base = ProducerRecord {
             timestamp: self.read_ms,
-            ..args.base_record()
+            ..request.base_record()
         };
         let is_plain = self.read_ms.is_some()
             && !reader.parses_headers()
@@ -164,7 +164,7 @@ impl SendLoop<'_> {
             let line = lines.next(rest)?;
             let number = self.line + 1;
             if number.is_multiple_of(LINES_PER_TIMESTAMP)
-                || (args.behavior.replaces_invalid_utf8 && std::str::from_utf8(line).is_err())
+                || (request.behavior.replaces_invalid_utf8 && std::str::from_utf8(line).is_err())
             {
                 return Some(line);
             }
@@ -188,13 +188,13 @@ impl SendLoop<'_> {
 
     /// Warns if the start of the input does not look like UTF-8 with one record per line.
     fn warn_about_format(&self, session: &mut Session, path: &str, block: &[u8]) {
-        if text::has_mark(block) && self.args.behavior.explains_mistakes {
+        if text::has_mark(block) && self.request.behavior.explains_mistakes {
             session.warn_unless_scripted(format_args!(
                 "{} starts with a byte order mark, and its bytes are sent as they are; 'ottla \
                  produce' sends it as UTF-8 text",
                 source::name(path)
             ));
-        } else if self.args.checks_lines
+        } else if self.request.checks_lines
             && let Some(notice) = input::input_format_warning(block)
         {
             session.warn(notice);
@@ -202,7 +202,7 @@ impl SendLoop<'_> {
     }
 
     fn report_failures(&self, session: &mut Session) {
-        if let Some(error) = self.deliveries.error(self.args) {
+        if let Some(error) = self.deliveries.error(self.request) {
             session.report(&error);
         }
     }
@@ -215,7 +215,7 @@ impl SendLoop<'_> {
         is_first: bool,
     ) -> anyhow::Result<()> {
         self.line += u64::from(is_first);
-        if !matches!(self.args.input, Input::Json) {
+        if !matches!(self.request.input, Input::Json) {
             if is_first {
                 self.reject_oversized_record(self.line)?;
             }
@@ -240,14 +240,14 @@ impl SendLoop<'_> {
             self.read_ms = None;
         }
 
-        let args = self.args;
-        let base = args.base_record();
+        let request = self.request;
+        let base = request.base_record();
         let mut headers = std::mem::take(&mut self.headers);
         headers.clear();
         // Editors leave empty lines, and skipping one that does not parse loses no data.
-        let is_blank = line.is_empty() && args.behavior.skips_editor_artifacts;
+        let is_blank = line.is_empty() && request.behavior.skips_editor_artifacts;
 
-        match &args.input {
+        match &request.input {
             Input::Lines(_) | Input::Template(_)
                 if self.has_value_schema() && line.trim_ascii().is_empty() => {}
             Input::Lines(reader) => {
@@ -261,7 +261,7 @@ impl SendLoop<'_> {
 
                 match reader.parse(line, self.line, &mut headers) {
                     Ok(parsed) => {
-                        headers.extend_from_slice(&args.headers);
+                        headers.extend_from_slice(&request.headers);
                         let record = ProducerRecord {
                             timestamp,
                             key: parsed.key.or(base.key),
@@ -273,7 +273,7 @@ impl SendLoop<'_> {
                     }
                     Err(_) if is_blank => {}
                     Err(error) => {
-                        let failure = if args.behavior.explains_mistakes {
+                        let failure = if request.behavior.explains_mistakes {
                             reader.explain(error, line, self.line)
                         } else {
                             error.failure
@@ -286,7 +286,7 @@ impl SendLoop<'_> {
                 let mut record = base;
                 match reader.parse(line, self.line, &mut record, &mut headers) {
                     Ok(()) => {
-                        headers.extend_from_slice(&args.headers);
+                        headers.extend_from_slice(&request.headers);
                         record.headers = &headers;
                         self.send_record(session, record, None).await?;
                     }
@@ -309,10 +309,10 @@ impl SendLoop<'_> {
                     && self.json_splitter.is_empty()
                     && let Some(exported) = parser.parse(line, &mut headers)
                 {
-                    headers.extend_from_slice(&args.headers);
+                    headers.extend_from_slice(&request.headers);
                     let record = ProducerRecord {
                         headers: &headers,
-                        ..import::with_overrides(args, exported)
+                        ..import::with_overrides(request, exported)
                     };
                     self.send_record(session, record, Some(exported.topic))
                         .await?;

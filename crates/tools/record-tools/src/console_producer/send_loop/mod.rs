@@ -47,7 +47,7 @@ const MAX_JSON_ESCAPE_BYTES: usize = 6;
 
 pub(super) struct SendLoop<'a> {
     producer: &'a Producer,
-    args: &'a Request,
+    request: &'a Request,
     presentation: Presentation<'a>,
     /// Whether typed lines without a key are sent round-robin. Off if the partitioner places them.
     is_round_robin: bool,
@@ -92,35 +92,35 @@ pub(super) struct SendLoop<'a> {
 impl<'a> SendLoop<'a> {
     pub(super) fn new(
         producer: &'a Producer,
-        args: &'a Request,
+        request: &'a Request,
         presentation: Presentation<'a>,
         encoder: Option<RecordEncoder<'a>>,
         progress: Progress,
     ) -> SendLoop<'a> {
-        let config = &args.config;
+        let config = &request.config;
         let deliveries = Deliveries::default();
         let failures = Arc::clone(&deliveries.failures);
         producer.set_failure_listener(Arc::new(move |line, error| failures.add(line, error)));
 
         SendLoop {
             producer,
-            args,
+            request,
             presentation,
             is_round_robin: presentation.is_interactive
                 && !config.is_set("partitioner.class")
                 && KeyPartitioner::of(config).partition(None, 1).is_none(),
-            preview_partitioner: (args.prints_offsets || config.is_set("partitioner"))
+            preview_partitioner: (request.prints_offsets || config.is_set("partitioner"))
                 .then(|| KeyPartitioner::of(config)),
-            repartitioner: (args.repartition && !config.is_set("partitioner"))
+            repartitioner: (request.repartition && !config.is_set("partitioner"))
                 .then(|| KeyPartitioner::of(config)),
             placements: BTreeMap::new(),
             max_request_size: config.size("max.request.size"),
-            destination: Destination::new(producer, args, presentation.is_watched),
+            destination: Destination::new(producer, request, presentation.is_watched),
             has_schema: encoder
                 .as_ref()
                 .map_or([false; 2], RecordEncoder::has_schema),
             encoder,
-            pacer: args.rate.map(Pacer::new),
+            pacer: request.rate.map(Pacer::new),
             deliveries,
             offsets: None,
             progress,
@@ -145,13 +145,13 @@ impl<'a> SendLoop<'a> {
         generator: Option<RecordGenerator>,
     ) -> Ending {
         // Report a misspelt topic before the user types a record.
-        if self.args.missing_topic == MissingTopic::Fail
-            && let Some(topic) = &self.args.topic
+        if self.request.missing_topic == MissingTopic::Fail
+            && let Some(topic) = &self.request.topic
         {
             self.destination.exists(topic).await?;
         }
 
-        if self.args.is_dry_run
+        if self.request.is_dry_run
             && let Some(encoder) = &mut self.encoder
         {
             Box::pin(encoder.skip_registration(session)).await?;
@@ -162,11 +162,11 @@ impl<'a> SendLoop<'a> {
             Box::pin(self.send_generated(session, generator)).await?;
             return Ok(None);
         }
-        if matches!(self.args.input, Input::OneTombstone) {
+        if matches!(self.request.input, Input::OneTombstone) {
             self.send_line(session, &[]).await?;
             return Ok(None);
         }
-        if let Some(splitter) = &self.args.split {
+        if let Some(splitter) = &self.request.split {
             Box::pin(self.send_split_input(session, splitter)).await?;
             return Ok(None);
         }
@@ -187,7 +187,7 @@ impl<'a> SendLoop<'a> {
         session: &mut Session,
         mut generator: RecordGenerator,
     ) -> anyhow::Result<()> {
-        let base = self.args.base_record();
+        let base = self.request.base_record();
 
         while self.deliveries.failures.count() == 0
             && let Some((key, value)) = generator.next().await?
@@ -214,8 +214,8 @@ impl<'a> SendLoop<'a> {
         session: &mut Session,
         splitter: &InputSplitter,
     ) -> anyhow::Result<()> {
-        let base = self.args.base_record();
-        let paths = self.args.paths.clone();
+        let base = self.request.base_record();
+        let paths = self.request.paths.clone();
         let value_schema = self
             .encoder
             .as_ref()
@@ -276,16 +276,16 @@ impl<'a> SendLoop<'a> {
     /// Returns whether [`SendLoop::send_record`] would only count a record that is not imported,
     /// and pass it to the producer.
     fn sends_unchanged(&self, record: &ProducerRecord<'_>) -> bool {
-        let args = self.args;
+        let request = self.request;
         let has_steps = self.is_validating
             || self.encoder.is_some()
             || self.pacer.is_some()
             || self.is_round_robin
-            || args.is_dry_run
-            || args.sync
-            || args.prints_offsets;
+            || request.is_dry_run
+            || request.sync
+            || request.prints_offsets;
 
-        !has_steps && (!args.behavior.checks_destination || self.destination.is_known(record))
+        !has_steps && (!request.behavior.checks_destination || self.destination.is_known(record))
     }
 
     /// Passes a record to the producer. `exported_from` is the source topic of an imported record.
@@ -296,7 +296,8 @@ impl<'a> SendLoop<'a> {
         exported_from: Option<&str>,
     ) -> anyhow::Result<()> {
         // Encoded keys are known only when they are sent, and others are checked in the first pass.
-        let source = exported_from.filter(|_| self.args.checks_placement && record.key.is_some());
+        let source =
+            exported_from.filter(|_| self.request.checks_placement && record.key.is_some());
         let checks_early = self.encoder.is_none();
 
         if self.is_validating {
@@ -306,12 +307,12 @@ impl<'a> SendLoop<'a> {
             return self.validate_record(record, exported_from);
         }
 
-        if self.args.behavior.checks_destination && !self.destination.is_known(&record) {
+        if self.request.behavior.checks_destination && !self.destination.is_known(&record) {
             let pending = PendingRecord {
                 record,
                 line: self.line,
                 exported_from,
-                partition_source: exported_from.filter(|_| self.args.partition.is_none()),
+                partition_source: exported_from.filter(|_| self.request.partition.is_none()),
                 sent: self.deliveries.accepted,
             };
             self.progress.hide();
@@ -321,7 +322,7 @@ impl<'a> SendLoop<'a> {
 
         let encoded = match &mut self.encoder {
             Some(encoder) => {
-                let place = || self.args.place(self.line);
+                let place = || self.request.place(self.line);
                 Some(Box::pin(encoder.encode(&record, &place)).await?)
             }
             None => None,
@@ -339,7 +340,7 @@ impl<'a> SendLoop<'a> {
             Box::pin(pacer.wait()).await;
             self.show_progress();
         }
-        if self.args.is_dry_run {
+        if self.request.is_dry_run {
             return Box::pin(self.print_record(session, input, record)).await;
         }
         if self.is_round_robin && record.key.is_none() && record.partition.is_none() {
@@ -348,19 +349,19 @@ impl<'a> SendLoop<'a> {
 
         self.deliveries.accepted += 1;
         let line = self.line;
-        if self.args.sync {
+        if self.request.sync {
             let sent = match self.producer.send(record).await {
                 Ok(delivery) => delivery.wait().await,
                 Err(error) => Err(error),
             };
             self.deliveries.has_sync_failure = sent.is_err();
-            if self.args.prints_offsets
+            if self.request.prints_offsets
                 && let Ok(stored) = &sent
             {
                 offset_printer::print(session, line, stored);
             }
             if let Err(error) = sent {
-                let message = format!("{} was not delivered: {error}", self.args.place(line));
+                let message = format!("{} was not delivered: {error}", self.request.place(line));
                 return Err(Failure::new(message).caused_by(&error).into());
             }
             return Ok(());
@@ -369,7 +370,7 @@ impl<'a> SendLoop<'a> {
         // The producer passes the tag, here the line number, to the failure listener.
         match self.producer.send_tagged(record, line).await {
             Ok(delivery) => match &self.offsets {
-                None if self.args.prints_offsets => {
+                None if self.request.prints_offsets => {
                     Box::pin(offset_printer::print_typed(session, line, delivery)).await;
                 }
                 None => {}
@@ -405,11 +406,11 @@ impl<'a> SendLoop<'a> {
             "the record is larger than max.request.size, which is {} bytes",
             self.max_request_size
         );
-        if self.is_validating || self.args.is_dry_run {
+        if self.is_validating || self.request.is_dry_run {
             let advice = "raise the limit with --command-property";
             return Err(Failure::new(format!("line {line}: {reason}; {advice}")).into());
         }
-        if self.args.sync {
+        if self.request.sync {
             return Err(Failure::new(format!("line {line} was not delivered: {reason}")).into());
         }
 
@@ -430,12 +431,12 @@ impl<'a> SendLoop<'a> {
     }
 
     fn reads_json(&self) -> bool {
-        matches!(self.args.input, Input::Json) || self.has_value_schema()
+        matches!(self.request.input, Input::Json) || self.has_value_schema()
     }
 
     /// Returns the maximum length of a line that could still fit in one record.
     fn max_line_bytes(&self) -> usize {
-        let factor = if self.reads_json() || self.args.has_value_serializer() {
+        let factor = if self.reads_json() || self.request.has_value_serializer() {
             MAX_JSON_ESCAPE_BYTES
         } else {
             1

@@ -41,10 +41,10 @@ impl SendLoop<'_> {
                 topic: source,
                 partition: parsed.partition,
                 key: parsed.key.as_deref(),
-                ..self.args.base_record()
+                ..self.request.base_record()
             };
 
-            let record = import::with_overrides(self.args, record);
+            let record = import::with_overrides(self.request, record);
             self.check_placement(session, &record, source).await?;
         }
         Ok(())

@@ -26,20 +26,20 @@ pub(super) struct TopicUse {
 impl SendLoop<'_> {
     /// Validates the input if it consists of regular files, and rewinds them.
     pub(super) async fn validate_files(&mut self, session: &mut Session) -> anyhow::Result<()> {
-        let args = self.args;
-        let needs_validation = match args.input {
+        let request = self.request;
+        let needs_validation = match request.input {
             // Kafka's tool sends the lines before an invalid one, and so does this.
-            Input::Lines(_) | Input::Keys => args.split.is_some() || self.encoder.is_some(),
+            Input::Lines(_) | Input::Keys => request.split.is_some() || self.encoder.is_some(),
             Input::Template(_) | Input::Json => true,
             Input::OneTombstone | Input::Generated(_) => false,
         };
-        if !needs_validation || !args.behavior.validates_files {
+        if !needs_validation || !request.behavior.validates_files {
             return Ok(());
         }
 
         // Standard input need not be at the start of its file.
         let mut starts = Vec::new();
-        for path in &args.paths {
+        for path in &request.paths {
             if source::size(path)?.is_none() {
                 return Ok(());
             }
@@ -49,7 +49,7 @@ impl SendLoop<'_> {
         // While this is set, the send functions only validate their records.
         self.is_validating = true;
         self.progress.restart(true);
-        match &args.split {
+        match &request.split {
             Some(splitter) => self.send_split_input(session, splitter).await?,
             None => self.send_streamed_lines(session).await?,
         }
@@ -57,7 +57,7 @@ impl SendLoop<'_> {
         self.progress.restart(false);
         self.check_topics(session).await?;
 
-        for (path, start) in args.paths.iter().zip(starts) {
+        for (path, start) in request.paths.iter().zip(starts) {
             source::open(path)?.seek(SeekFrom::Start(start))?;
         }
         self.bytes_read.store(0, Ordering::Relaxed);
@@ -75,7 +75,7 @@ impl SendLoop<'_> {
     ) -> anyhow::Result<()> {
         match &self.encoder {
             Some(encoder) => {
-                let encoded = encoder.convert(&record, &|| self.args.place(self.line))?;
+                let encoded = encoder.convert(&record, &|| self.request.place(self.line))?;
                 self.check_size(&encoded.replace(record))?;
             }
             None => self.check_size(&record)?,
@@ -101,7 +101,7 @@ impl SendLoop<'_> {
 
     pub(super) fn check_size(&self, record: &ProducerRecord<'_>) -> Result<(), Failure> {
         self.producer.check_size(record).map_err(|error| {
-            let message = format!("{}: {error}", self.args.place(self.line));
+            let message = format!("{}: {error}", self.request.place(self.line));
             Failure::new(message.trim_end_matches('.'))
                 .caused_by(&error)
                 .advise("raise the limit with --command-property")
@@ -116,11 +116,11 @@ impl SendLoop<'_> {
                 record: ProducerRecord {
                     topic,
                     partition: used.highest_partition,
-                    ..self.args.base_record()
+                    ..self.request.base_record()
                 },
                 line: used.line,
                 exported_from,
-                partition_source: exported_from.filter(|_| self.args.partition.is_none()),
+                partition_source: exported_from.filter(|_| self.request.partition.is_none()),
                 sent: 0,
             };
 
