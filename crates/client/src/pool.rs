@@ -20,6 +20,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_sys::connect::{STAGGER_DELAY, first_success};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
@@ -44,8 +45,6 @@ pub enum Use {
     Coordinator,
     Fetch,
 }
-
-const CONNECT_STAGGER_DELAY: Duration = Duration::from_millis(250);
 
 /// The attempts to connect since the last one that succeeded.
 #[derive(Default)]
@@ -401,42 +400,6 @@ impl Drop for Pool {
     }
 }
 
-/// Returns the result of the first attempt that succeeds, or all errors. Each attempt starts when
-/// the one before has failed, or has not succeeded within [`CONNECT_STAGGER_DELAY`].
-pub(super) async fn first_success<T, E, F>(
-    attempts: impl IntoIterator<Item = F>,
-) -> Result<T, Vec<E>>
-where
-    F: Future<Output = Result<T, E>> + Send + 'static,
-    T: Send + 'static,
-    E: Send + 'static,
-{
-    let mut waiting = attempts.into_iter().peekable();
-    let mut running = JoinSet::new();
-    let mut errors = Vec::new();
-    let mut next_start = Instant::now();
-    loop {
-        tokio::select! {
-            biased;
-            outcome = running.join_next(), if !running.is_empty() => {
-                match outcome {
-                    Some(Ok(Ok(value))) => return Ok(value),
-                    Some(Ok(Err(error))) => errors.push(error),
-                    Some(Err(_)) | None => {}
-                }
-                next_start = Instant::now();
-            }
-            () = sleep_until(next_start), if waiting.peek().is_some() => {
-                if let Some(attempt) = waiting.next() {
-                    running.spawn(attempt);
-                }
-                next_start = Instant::now() + CONNECT_STAGGER_DELAY;
-            }
-            else => return Err(errors),
-        }
-    }
-}
-
 /// Connects to the first server that responds, with staggered attempts over all addresses and one
 /// shared setup timeout. Returns the connection and the server's index.
 pub(super) fn connect_any<'a>(
@@ -538,7 +501,7 @@ pub(super) fn connect_any_except<'a>(
                             (index, rank, address, outcome)
                         });
                     }
-                    next_attempt_at = Instant::now() + CONNECT_STAGGER_DELAY;
+                    next_attempt_at = Instant::now() + STAGGER_DELAY;
                 }
                 else => {
                     failures.sort_by_key(|(index, rank, _)| (*index, *rank));

@@ -6,6 +6,7 @@
 
 pub mod aborts;
 pub mod channel;
+pub mod connect;
 pub mod dirs;
 pub mod files;
 pub mod limits;

@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io::{self, IoSlice};
+use std::net::SocketAddr;
 use std::path::Path;
 
 use socket2::{Domain, SockAddr, Socket, Type};
@@ -14,6 +15,58 @@ pub fn allow_rebinding(socket: &TcpSocket, allow: bool) -> io::Result<()> {
         return Ok(());
     }
     socket.set_reuseaddr(allow)
+}
+
+/// Creates the socket for a connection to `peer`.
+pub fn socket_for(peer: SocketAddr) -> io::Result<TcpSocket> {
+    let socket = match peer {
+        SocketAddr::V4(_) => TcpSocket::new_v4()?,
+        SocketAddr::V6(_) => TcpSocket::new_v6()?,
+    };
+
+    #[cfg(windows)]
+    if peer.ip().is_loopback() {
+        disable_syn_retransmissions(&socket);
+    }
+    Ok(socket)
+}
+
+/// Windows repeats a refused SYN, so a closed port takes two seconds to fail. Loopback loses no
+/// packets, so one SYN is enough there. If the call fails, the socket still works.
+#[cfg(windows)]
+fn disable_syn_retransmissions(socket: &TcpSocket) {
+    use std::os::windows::io::AsRawSocket;
+    use std::ptr::null_mut;
+
+    use windows_sys::Win32::Networking::WinSock::{
+        SIO_TCP_INITIAL_RTO, SOCKET, TCP_INITIAL_RTO_NO_SYN_RETRANSMISSIONS,
+        TCP_INITIAL_RTO_PARAMETERS, WSAIoctl,
+    };
+
+    /// `TCP_INITIAL_RTO_UNSPECIFIED_RTT`, which keeps the system's setting.
+    const UNSPECIFIED_RTT: u16 = u16::MAX;
+
+    let parameters = TCP_INITIAL_RTO_PARAMETERS {
+        Rtt: UNSPECIFIED_RTT,
+        MaxSynRetransmissions: TCP_INITIAL_RTO_NO_SYN_RETRANSMISSIONS as u8,
+    };
+    let mut returned_bytes = 0;
+
+    // SAFETY: the socket is open, and the pointer and the size are those of `parameters`. The call
+    // has no output, and is not overlapped, so it keeps no pointer.
+    unsafe {
+        WSAIoctl(
+            socket.as_raw_socket() as SOCKET,
+            SIO_TCP_INITIAL_RTO,
+            (&raw const parameters).cast(),
+            size_of_val(&parameters) as u32,
+            null_mut(),
+            0,
+            &raw mut returned_bytes,
+            null_mut(),
+            None,
+        );
+    }
 }
 
 /// Connects to a daemon's Unix domain socket.

@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use ottla_sys::connect::first_success;
 use ottla_wire::common::random::Random;
 use ottla_wire::protocol::api_key::ApiKey;
 use ottla_wire::protocol::codec::Request;
@@ -20,7 +21,7 @@ use crate::guard::ChangeGuard;
 use crate::lost_brokers::LostBrokers;
 use crate::metadata::Broker;
 use crate::outage_log;
-use crate::pool::{self, BrokerRank, Pool, Use, first_success};
+use crate::pool::{self, BrokerRank, Pool, Use};
 use crate::reachability::{Brokers, Reachability};
 
 /// A connection attempt must run at least this long before a timeout counts as an outage.

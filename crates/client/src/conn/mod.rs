@@ -35,7 +35,7 @@ use ottla_wire::common::backoff::Backoff;
 use ottla_wire::common::lookup_map::LookupMap;
 use ottla_wire::common::random::Random;
 use parking_lot::{Mutex, MutexGuard};
-use tokio::net::{TcpSocket, TcpStream};
+use tokio::net::TcpStream;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
@@ -964,11 +964,7 @@ fn set_correlation_id(frame: &mut Bytes, id: i32) {
 }
 
 async fn open(address: SocketAddr, options: &ConnectionOptions) -> io::Result<TcpStream> {
-    let socket = if address.is_ipv4() {
-        TcpSocket::new_v4()?
-    } else {
-        TcpSocket::new_v6()?
-    };
+    let socket = ottla_sys::sockets::socket_for(address)?;
     if let Some(size) = options.send_buffer {
         socket.set_send_buffer_size(size)?;
     }

@@ -22,7 +22,7 @@ use ottla_data_plane::context::Node;
 use ottla_log::metadata::image::{BrokerRegistration, Endpoint, MetadataImage};
 use ottla_server_common::tasks::is_stopping;
 use ottla_wire::protocol::error_code::ErrorCode;
-use tokio::net::{TcpStream, lookup_host};
+use tokio::net::lookup_host;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tracing::{info, warn};
@@ -395,7 +395,7 @@ async fn connect((host, port): &Address, limit: Duration) -> ConnectResult {
         };
         let mut result = ConnectResult::Unknown;
         for address in addresses {
-            match TcpStream::connect(address).await {
+            match ottla_sys::connect::to_address(address).await {
                 Ok(_) => return ConnectResult::Accepts,
                 Err(error) if error.kind() == ErrorKind::ConnectionRefused => {
                     result = ConnectResult::Refuses

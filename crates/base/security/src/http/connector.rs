@@ -92,7 +92,7 @@ impl Connector {
                 return socks.tunnel(host, port).await;
             }
             match proxy {
-                None => TcpStream::connect((host, port))
+                None => ottla_sys::connect::to_host(host, port)
                     .await
                     .map_err(|error| HttpErrorKind::Unreachable.of(&error)),
                 Some(proxy) if is_forwarded => proxy.connect().await,

@@ -55,7 +55,7 @@ impl Socks {
             ))
         };
 
-        let mut socket = TcpStream::connect((self.host.as_str(), self.port))
+        let mut socket = ottla_sys::connect::to_host(&self.host, self.port)
             .await
             .map_err(failed)?;
         super::socks::connect(&mut socket, self.login.as_ref(), host, port)
@@ -163,7 +163,7 @@ impl Proxy {
             .server
             .as_ref()
             .map_err(|problem| HttpErrorKind::Proxy.with_message(*problem))?;
-        TcpStream::connect((server.host.as_str(), server.port))
+        ottla_sys::connect::to_host(&server.host, server.port)
             .await
             .map_err(|error| HttpErrorKind::Unreachable.of(&error))
     }
