@@ -34,13 +34,13 @@ pub(crate) async fn start(
     others: Vec<Settings>,
     token: Option<Secret>,
 ) -> anyhow::Result<RunningService> {
-    let socket = http_server::bind(
+    let sockets = http_server::bind(
         &settings.endpoint.host,
         settings.endpoint.port,
         &settings.endpoint.url(),
     )
     .await?;
-    settings.endpoint.port = socket.local_addr()?.port();
+    settings.endpoint.port = sockets.local_addr()?.port();
 
     let settings = Arc::new(settings);
     let work = ThreadSpawner::default();
@@ -55,7 +55,7 @@ pub(crate) async fn start(
         Login::None => format!("ui ready on {url} (no login)"),
     };
     let listener = Listener {
-        socket,
+        sockets,
         tls: settings.endpoint.tls.clone(),
     };
 

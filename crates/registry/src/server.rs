@@ -42,12 +42,12 @@ pub(crate) async fn start(mut config: Config) -> anyhow::Result<RunningService> 
     // Bind the ports first, so that a failed start creates no topic.
     let mut listeners = Vec::new();
     for endpoint in &mut config.listeners {
-        let socket = http_server::bind(&endpoint.host, endpoint.port, &endpoint.url()).await?;
-        endpoint.port = socket.local_addr()?.port();
+        let sockets = http_server::bind(&endpoint.host, endpoint.port, &endpoint.url()).await?;
+        endpoint.port = sockets.local_addr()?.port();
 
         if config.http.logins.is_none()
             && !endpoint.requires_certificates()
-            && !socket.local_addr()?.ip().is_loopback()
+            && !sockets.local_addr()?.ip().is_loopback()
         {
             warn!(
                 "{} has no login, so all who reach it can change and delete schemas; set \
@@ -57,7 +57,7 @@ pub(crate) async fn start(mut config: Config) -> anyhow::Result<RunningService> 
         }
 
         listeners.push(Listener {
-            socket,
+            sockets,
             tls: endpoint.tls.clone(),
         });
     }

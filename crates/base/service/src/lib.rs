@@ -3,6 +3,7 @@
 //! | Job | Modules |
 //! |---|---|
 //! | HTTP | [`http_server`], [`routes`], [`streamed`] bodies, [`websocket`], [`forwarding`] |
+//! | Listening | [`ports`], for the broker's listeners too |
 //! | Security | cross-site checks ([`browsers`]), [`logins`] and their [`throttle`], [`cluster_users`], [`caller`] permissions, per-client limits ([`shares`]), `audit` |
 //! | Configuration | [`rest_config`], the [`advertised`] host, environment [`variables`] |
 //! | Monitoring | [`endpoint`], [`metrics_port`], [`exposition`], [`loggers`] |
@@ -29,6 +30,7 @@ pub mod loggers;
 pub mod logins;
 pub mod metrics_port;
 pub mod open_files;
+pub mod ports;
 pub mod rest_config;
 pub mod routes;
 pub mod shares;

@@ -11,12 +11,11 @@ use hyper::header::{HeaderValue, WWW_AUTHENTICATE};
 use hyper::{Method, Request, Response, StatusCode};
 use ottla_security::secret::Secret;
 use ottla_security::tls::ServerTls;
-use tokio::net::TcpListener;
 
 use crate::browsers::AllowedHosts;
 use crate::endpoint::{CAN_STOP, Failure, MonitoredServer, Pending, probe_response, text_response};
 use crate::exposition::Format;
-use crate::http_server::{self, Api, Limits, Listener, Options};
+use crate::http_server::{self, Api, Limits, Listener, Options, Sockets};
 use crate::logins::{Logins, Users};
 use crate::routes::{READS, Rules};
 
@@ -45,7 +44,7 @@ struct MetricsApi(Arc<dyn MonitoredServer>);
 pub fn serve(
     observed: Arc<dyn MonitoredServer>,
     guard: MetricsSecurity,
-    sockets: Vec<TcpListener>,
+    sockets: impl Into<Sockets>,
 ) -> Pending<'static, ()> {
     let logins = guard.login.map(|login| {
         let mut users = Users::default();
@@ -60,13 +59,10 @@ pub fn serve(
         include_private: true,
         pages: None,
     };
-    let listeners = sockets
-        .into_iter()
-        .map(|socket| Listener {
-            socket,
-            tls: guard.tls.clone(),
-        })
-        .collect();
+    let listeners = vec![Listener {
+        sockets: sockets.into(),
+        tls: guard.tls,
+    }];
 
     let options = Options {
         name: "metrics",
@@ -196,8 +192,10 @@ mod tests {
     async fn start(
         objections: [Option<&'static str>; 3],
     ) -> (SocketAddr, UnboundedReceiver<Failure>) {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-        let address = listener.local_addr().expect("an address");
+        let sockets = http_server::bind("localhost", 0, "")
+            .await
+            .expect("a free port");
+        let address = sockets.local_addr().expect("an address");
         let (failures, reported) = mpsc::unbounded_channel();
         tokio::spawn(serve(
             Arc::new(Server {
@@ -205,7 +203,7 @@ mod tests {
                 failures,
             }),
             MetricsSecurity::default(),
-            vec![listener],
+            sockets,
         ));
         (address, reported)
     }
@@ -228,6 +226,21 @@ mod tests {
             head.split(' ').nth(1).expect("a status"),
             body.trim_end()
         )
+    }
+
+    #[tokio::test]
+    async fn every_address_of_localhost_is_served_and_taken() {
+        let port = start([None; 3]).await.0.port();
+        let addresses = tokio::net::lookup_host(("localhost", port)).await;
+
+        for address in addresses.expect("resolved") {
+            // `localhost` may resolve to `::1` on a machine without IPv6.
+            if std::net::TcpListener::bind((address.ip(), 0)).is_ok() {
+                assert_eq!(ask(address, "GET /health").await, "200 ok");
+                let second = http_server::bind(&address.ip().to_string(), port, "").await;
+                assert!(matches!(second, Err(http_server::BindError::InUse(_))));
+            }
+        }
     }
 
     #[tokio::test]

@@ -177,8 +177,8 @@ struct BoundPorts {
 async fn bind(ports: &mut ListenerConfig, config: &Config) -> anyhow::Result<BoundPorts> {
     let mut listeners = Vec::new();
     for endpoint in &mut ports.listeners {
-        let socket = http_server::bind(&endpoint.host, endpoint.port, &endpoint.url()).await?;
-        let bound = socket.local_addr()?;
+        let sockets = http_server::bind(&endpoint.host, endpoint.port, &endpoint.url()).await?;
+        let bound = sockets.local_addr()?;
         endpoint.port = bound.port();
 
         if ports.options.logins.is_none() && !bound.ip().is_loopback() {
@@ -190,7 +190,7 @@ async fn bind(ports: &mut ListenerConfig, config: &Config) -> anyhow::Result<Bou
         }
 
         listeners.push(Listener {
-            socket,
+            sockets,
             tls: endpoint.tls.clone(),
         });
     }

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use ottla_service::endpoint::{Failure, MonitoredServer, Pending};
 use ottla_service::exposition::{Exposition, Format, Labels};
+use ottla_service::http_server::{self, BindError, Sockets};
 use ottla_service::metrics_port::{self, MetricsSecurity};
 use ottla_wire::common::address::{BracketMode, split_host_port};
-use tokio::net::TcpListener;
 
 use super::application::Application;
 use super::pool::Pool;
@@ -30,7 +30,7 @@ const ROLES: [(&str, TaskRole); 4] = [
 
 pub(super) struct MetricsPort {
     host: String,
-    socket: TcpListener,
+    sockets: Sockets,
 }
 
 impl MetricsPort {
@@ -46,24 +46,21 @@ impl MetricsPort {
             )));
         };
 
-        let bound = pool
-            .io()
-            .spawn(TcpListener::bind((host.clone(), port)))
-            .await
-            .unwrap_or_else(|error| Err(error.into()));
-        let unusable = |error| {
-            StreamsError::Config(format!(
-                "cannot serve metrics at {address:?}: {error}; choose another address"
-            ))
+        let (name, url) = (host.clone(), address.clone());
+        let binding = async move { http_server::bind(&name, port, &url).await };
+        let problem = match pool.io().spawn(binding).await {
+            Ok(Ok(sockets)) => return Ok(MetricsPort { host, sockets }),
+            Ok(Err(BindError::Other(_, cause))) => cause.to_string(),
+            Ok(Err(in_use)) => in_use.to_string(),
+            Err(stopped) => stopped.to_string(),
         };
-        Ok(MetricsPort {
-            host,
-            socket: bound.map_err(unusable)?,
-        })
+        Err(StreamsError::Config(format!(
+            "cannot serve metrics at {address:?}: {problem}; choose another address"
+        )))
     }
 
     pub(super) async fn serve(self, app: Arc<Application>) {
-        if let Ok(address) = self.socket.local_addr() {
+        if let Ok(address) = self.sockets.local_addr() {
             tracing::info!(
                 application = app.id,
                 "serving metrics at http://{address}/metrics"
@@ -75,7 +72,7 @@ impl MetricsPort {
                 host: Some(self.host),
                 ..MetricsSecurity::default()
             },
-            vec![self.socket],
+            self.sockets,
         )
         .await;
     }

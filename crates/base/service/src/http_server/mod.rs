@@ -39,6 +39,7 @@ use crate::browsers::{AllowedHosts, CrossSiteGuard};
 use crate::endpoint::{Failure, MonitoredServer, Pending};
 use crate::logins::Logins;
 use crate::open_files;
+use crate::ports::{self, ReservedSocket, SocketOptions};
 use crate::routes::Rules;
 use crate::shares::FairQuota;
 use crate::streamed::OutgoingBody;
@@ -135,11 +136,32 @@ pub struct Options {
     pub limits: Limits,
 }
 
-/// A listening socket, with optional TLS.
+/// A port, with optional TLS.
 #[derive(Debug)]
 pub struct Listener {
-    pub socket: TcpListener,
+    pub sockets: Sockets,
     pub tls: Option<Arc<ServerTls>>,
+}
+
+/// The listening sockets of one port: one for each address of its host.
+#[derive(Debug)]
+pub struct Sockets(Vec<TcpListener>);
+
+impl Sockets {
+    /// Returns one of the bound addresses, which is a loopback address only if all are.
+    pub fn local_addr(&self) -> io::Result<SocketAddr> {
+        let addresses: io::Result<Vec<_>> = self.0.iter().map(TcpListener::local_addr).collect();
+        addresses?
+            .into_iter()
+            .min_by_key(|address| (address.ip().is_loopback(), address.is_ipv6()))
+            .ok_or_else(|| io::ErrorKind::AddrNotAvailable.into())
+    }
+}
+
+impl From<Vec<TcpListener>> for Sockets {
+    fn from(sockets: Vec<TcpListener>) -> Sockets {
+        Sockets(sockets)
+    }
 }
 
 /// Why a port cannot be opened.
@@ -152,16 +174,13 @@ pub enum BindError {
     Other(String, #[source] io::Error),
 }
 
-/// Binds a port. `host` has no brackets, and is empty for all interfaces. `url` is used in errors.
-pub async fn bind(host: &str, port: u16, url: &str) -> Result<TcpListener, BindError> {
-    let host = match host {
-        "" => "0.0.0.0",
-        // Bind IPv4 only: clients try both localhost addresses, and IPv6 may be unavailable.
-        "localhost" => "127.0.0.1",
-        host => host,
-    };
-    TcpListener::bind((host, port))
+/// Binds a port as a broker does. `host` has no brackets, and is empty for all interfaces. `url` is
+/// used in errors.
+pub async fn bind(host: &str, port: u16, url: &str) -> Result<Sockets, BindError> {
+    ports::open(host, port, SocketOptions::default())
         .await
+        .and_then(|reserved| reserved.into_iter().map(ReservedSocket::listen).collect())
+        .map(Sockets)
         .map_err(|error| match error.kind() {
             io::ErrorKind::AddrInUse => BindError::InUse(port),
             _ => BindError::Other(url.to_owned(), error),
@@ -204,7 +223,7 @@ pub fn serve(
 ) -> Pending<'static, ()> {
     let is_loopback = |listener: &Listener| {
         listener
-            .socket
+            .sockets
             .local_addr()
             .is_ok_and(|bound| bound.ip().is_loopback())
     };
@@ -238,10 +257,17 @@ pub fn serve(
     });
 
     Box::pin(async move {
-        let mut accepting: JoinSet<()> = listeners
-            .into_iter()
-            .map(|listener| Arc::clone(&server).accept(listener))
-            .collect();
+        let mut renewals = JoinSet::new();
+        let mut accepting = JoinSet::new();
+        for Listener { sockets, tls } in listeners {
+            if let Some(tls) = tls.clone() {
+                renewals.spawn(renewal::reload_certificates(server.options.name, tls));
+            }
+            for socket in sockets.0 {
+                accepting.spawn(Arc::clone(&server).accept(socket, tls.clone()));
+            }
+        }
+
         stop.await;
         server.stopping.send_replace(true);
         let _ = timeout(STOP_TIMEOUT, async {
@@ -260,13 +286,8 @@ impl Server {
             .await;
     }
 
-    /// Serves a listener until the server stops, then waits for its connections to end.
-    async fn accept(self: Arc<Self>, Listener { socket, tls }: Listener) {
-        let mut renewal = JoinSet::new();
-        if let Some(tls) = tls.clone() {
-            renewal.spawn(renewal::reload_certificates(self.options.name, tls));
-        }
-
+    /// Serves a socket until the server stops, then waits for its connections to end.
+    async fn accept(self: Arc<Self>, socket: TcpListener, tls: Option<Arc<ServerTls>>) {
         let mut connections = JoinSet::new();
         let accepting = async {
             loop {

@@ -61,7 +61,7 @@ impl Endpoint {
     }
 
     pub fn is_on_all_addresses(&self) -> bool {
-        matches!(self.host.as_str(), "" | "0.0.0.0" | "::")
+        crate::ports::is_wildcard(&self.host)
     }
 
     pub fn requires_certificates(&self) -> bool {

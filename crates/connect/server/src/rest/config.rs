@@ -295,14 +295,14 @@ impl RestConfig<'_> {
                 .flat_map(|tls| tls.warnings())
                 .for_each(|warning| warn!("{warning}"));
 
-            let socket = http_server::bind(&host, port, given).await?;
-            let bound = socket.local_addr()?;
+            let sockets = http_server::bind(&host, port, given).await?;
+            let bound = sockets.local_addr()?;
             endpoints.push(Endpoint {
                 host,
                 port: bound.port(),
                 is_loopback: bound.ip().is_loopback(),
                 requires_certificates,
-                listener: Listener { socket, tls },
+                listener: Listener { sockets, tls },
             });
         }
 

@@ -10,10 +10,9 @@ use anyhow::Context;
 use ottla_connect_core::storage::{Job, State};
 use ottla_service::endpoint::{Failure, MonitoredServer, Pending};
 use ottla_service::exposition::{Exposition, Format, Labels};
-use ottla_service::http_server;
+use ottla_service::http_server::{self, Sockets};
 use ottla_service::metrics_port::{self, MetricsSecurity};
 use ottla_wire::common::address::{BracketMode, split_host_port};
-use tokio::net::TcpListener;
 use tracing::{debug, info, warn};
 
 use super::metrics::Samples;
@@ -71,10 +70,10 @@ pub(super) fn render_metrics(herders: &Herders, format: Format) -> String {
     out.into_text()
 }
 
-/// The `metrics.listener` socket, bound but not yet serving.
+/// The `metrics.listener` port, bound but not yet serving.
 pub(crate) struct MetricsPort {
     host: String,
-    socket: TcpListener,
+    sockets: Sockets,
 }
 
 impl MetricsPort {
@@ -87,11 +86,14 @@ impl MetricsPort {
         let (host, port) = parts.with_context(|| {
             format!("metrics.listener has {address:?}; expected HOST:PORT, such as localhost:9404")
         })?;
-        let socket = http_server::bind(&host, port, address)
+        let sockets = http_server::bind(&host, port, address)
             .await
             .context("metrics.listener")?;
-        info!("serving metrics at http://{}/metrics", socket.local_addr()?);
-        Ok(MetricsPort { host, socket })
+        info!(
+            "serving metrics at http://{}/metrics",
+            sockets.local_addr()?
+        );
+        Ok(MetricsPort { host, sockets })
     }
 
     /// Serves requests until the future is dropped.
@@ -102,7 +104,7 @@ impl MetricsPort {
                 host: Some(self.host),
                 ..MetricsSecurity::default()
             },
-            vec![self.socket],
+            self.sockets,
         )
     }
 }

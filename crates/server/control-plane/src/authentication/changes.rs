@@ -13,13 +13,13 @@ use std::time::Duration;
 use ottla_security::sasl::{check_gssapi, check_mechanisms};
 use ottla_security::settings::SettingError;
 use ottla_security::tls::{Link, ServerTls};
+use ottla_service::ports::is_wildcard;
 use ottla_wire::common::address::{BracketMode, split_host_port};
 use ottla_wire::common::clock::Clock;
 use tracing::{info, warn};
 
 use super::listener_security::check_principal_builder;
 use super::{Authentication, ListenerSecurity, advice};
-use crate::config::endpoint::is_wildcard;
 use crate::config::{BrokerConfig, DynamicConfig, Endpoint, Reconfigurable, is_reconfigurable};
 
 /// How often key and certificate files are checked for changes.

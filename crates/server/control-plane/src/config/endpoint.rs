@@ -26,11 +26,6 @@ pub fn split(text: &str) -> Option<(&str, &str, &str)> {
     (has_host_characters(host) && is_port).then_some((name, host, port))
 }
 
-/// Returns whether `host` is a wildcard address. As in Java, each form binds IPv4 and IPv6.
-pub fn is_wildcard(host: &str) -> bool {
-    matches!(host, "" | "0.0.0.0" | "::")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -6,19 +6,19 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use ottla_control_plane::authentication::{Authentication, ListenerSecurity};
-use ottla_control_plane::config::endpoint::is_wildcard;
 use ottla_control_plane::config::{
     BrokerConfig, DynamicConfig, Endpoint, METRICS_LISTENER, split_scheme,
 };
 use ottla_log::metadata::image;
 use ottla_log::raft::voters::VoterEndpoint;
 use ottla_server_common::request_context::ListenerKind;
+use ottla_service::ports::{self, ReservedSocket, is_wildcard};
 use ottla_wire::common::address::{BracketMode, split_host_port};
 use tokio::net::TcpListener;
 use tracing::{info, warn};
 
 use super::host_name;
-use super::ports::{self, ReservedSocket, SocketOptions, host_and_port};
+use super::ports::{host_and_port, socket_options};
 use crate::node::start_error::StartError;
 
 /// A listener bound to its port, with sockets that are listening or still [`ReservedSocket`]s.
@@ -247,7 +247,7 @@ async fn reserve(
         }
     };
 
-    let listeners = ports::open(host, port, SocketOptions::from_config(config))
+    let listeners = ports::open(host, port, socket_options(config))
         .await
         .map_err(failed)?;
     let port = listeners[0].local_addr().map_err(failed)?.port();

@@ -33,6 +33,7 @@ use ottla_log::storage::log_dirs::LogDirs;
 use ottla_replication::append_queue::AppendQueue;
 use ottla_replication::replicas::Replicas;
 use ottla_server_common::tasks::{boxed, spawn_blocking};
+use ottla_service::ports::ReservedSocket;
 use ottla_tiering::{Tier, Tiering, TieringParts};
 use ottla_wire::common::clock::Clock;
 use ottla_wire::common::random::Random;
@@ -48,7 +49,6 @@ use super::{housekeeping, replication};
 use crate::backup::last::{self, ShutdownBackup};
 use crate::net::acceptors;
 use crate::net::endpoints::BoundListener;
-use crate::net::ports::ReservedSocket;
 
 /// How long shutdown waits for running log maintenance tasks.
 const HOUSEKEEPING_TIMEOUT: Duration = Duration::from_secs(30);

@@ -6,11 +6,11 @@ use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
 use ottla_control_plane::config::BrokerConfig;
+use ottla_service::ports::ChildPorts;
 use ottla_wire::protocol::frame::encode_request;
 use ottla_wire::protocol::messages::ApiVersionsRequest;
 
 use super::server::Server;
-use crate::net::ports::ChildPorts;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 

@@ -41,6 +41,7 @@ use ottla_security::sasl::{INITIAL_USERS_FILE, UserStore};
 use ottla_server_common::request_context::ListenerKind;
 use ottla_server_common::runtimes::{ClusterRuntime, Runtimes, within};
 use ottla_server_common::tasks::{boxed, spawn_blocking, spawn_on};
+use ottla_service::ports::ReservedSocket;
 use ottla_tiered_storage::backup::completeness::HISTORY_MS;
 use ottla_tiering::incarnation_at;
 use ottla_wire::common::clock::{Clock, SystemClock};
@@ -54,7 +55,7 @@ use crate::delegation_tokens;
 use crate::metrics::endpoint::MetricsSources;
 use crate::net::acceptors;
 use crate::net::endpoints::{self, AdvertisedAddresses, BoundListener, Ports};
-use crate::net::ports::{ReservedSocket, host_and_port};
+use crate::net::ports::host_and_port;
 
 /// How often the node checks that it still has a working log directory.
 const LOG_DIRS_CHECK_INTERVAL: Duration = Duration::from_secs(1);

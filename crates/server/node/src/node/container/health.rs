@@ -10,8 +10,8 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
-use ottla_control_plane::config::endpoint::is_wildcard;
 use ottla_control_plane::config::{BrokerConfig, Endpoint, SecurityProtocol};
+use ottla_service::ports::is_wildcard;
 use ottla_wire::common::address::{BracketMode, split_host_port};
 use ottla_wire::common::config_providers;
 

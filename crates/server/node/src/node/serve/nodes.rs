@@ -15,6 +15,7 @@ use ottla_control_plane::config::schema_validation::REGISTRY_URL;
 use ottla_log::metadata::format::{Formatting, NewDirectory, serve_bootstrap_records};
 use ottla_log::storage::fs;
 use ottla_log::storage::meta_properties::MetaProperties;
+use ottla_service::ports::ChildPorts;
 use ottla_service::signals::StopSignals;
 use ottla_sys::process;
 use ottla_wire::common::escape::shell_word;
@@ -30,7 +31,6 @@ use super::command_line::{MAX_NODES, Options};
 use super::secure::SecureSetup;
 use super::services::{Host, RunningServices, has_registry};
 use super::{own_registry, remote, secure_properties, stays_secure};
-use crate::net::ports::ChildPorts;
 use crate::node::missing_disk;
 use crate::service_states;
 

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, anyhow, bail};
 use ottla_control_plane::config::endpoint;
-use ottla_control_plane::config::endpoint::is_wildcard;
 use ottla_security::certificates::{ADMIN, Directory, Request};
+use ottla_service::ports::is_wildcard;
 use ottla_wire::common::escape::shell_word;
 use tempfile::TempDir;
 use tracing::warn;

@@ -2,15 +2,13 @@
 //! properties.
 
 use std::collections::BTreeMap;
-use std::io::ErrorKind;
-use std::net::TcpListener;
 
 use clap::{Arg, ArgAction, Command};
 use ottla_control_plane::config::SERVICES;
 use ottla_service::colocated::{ColocatedService, NOT_BUILT};
 use ottla_service::rest_config::keys::Keys;
 use ottla_service::rest_config::securing;
-use ottla_service::variables;
+use ottla_service::{ports, variables};
 use ottla_wire::common::properties::PropertiesFile;
 
 use crate::node::serve::own_registry;
@@ -208,18 +206,10 @@ impl ChosenService {
         let Some((host, port)) = self.listen.rsplit_once(':').filter(|_| !self.is_named) else {
             return (self.listen.clone(), None);
         };
-        let addresses: &[&str] = match host {
-            "" => &["0.0.0.0"],
-            "localhost" => &["127.0.0.1", "[::1]"],
-            host => &[host],
-        };
-        let is_taken = |host: &&str| {
-            TcpListener::bind(format!("{host}:{port}"))
-                .is_err_and(|error| error.kind() == ErrorKind::AddrInUse)
-        };
+        let is_taken = |port| ports::is_in_use(host.trim_matches(['[', ']']), port);
         let has_own_port =
             self.properties.contains_key("listeners") || self.properties.contains_key("port");
-        let taken = (!has_own_port && addresses.iter().any(is_taken)).then_some(port);
+        let taken = (!has_own_port && port.parse().is_ok_and(is_taken)).then_some(port);
 
         // In a container, "localhost" binds all addresses, which `--with all` must not imply.
         let host = if in_container && self.colocated.stays_on_localhost && host == "localhost" {
@@ -358,7 +348,7 @@ mod tests {
 
     #[test]
     fn only_services_from_all_fall_back_to_a_free_port_or_container_loopback() {
-        let taken = TcpListener::bind("127.0.0.1:0").expect("a free port");
+        let taken = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
         let port = taken.local_addr().expect("bound").port();
         let known = [ColocatedService {
             default_port: port,
