@@ -10,7 +10,7 @@ use super::oauth::Issuer;
 use super::web::MockHttpServer;
 use super::{assert_fails, run_ok};
 
-/// Starts a proxy that requires authentication and connects every tunnel to `target`.
+/// Starts a proxy that requires authentication, and sends every tunnel and request to `target`.
 fn proxy(target: String) -> MockHttpServer {
     MockHttpServer::serve(move |asked, mut client| {
         if asked.header("proxy-authorization")
@@ -19,10 +19,18 @@ fn proxy(target: String) -> MockHttpServer {
             return drop(client.write_all(b"HTTP/1.1 407 Who\r\n\r\n"));
         }
 
-        let server = TcpStream::connect(&target).expect("connects");
-        client
-            .write_all(b"HTTP/1.1 200 OK\r\nvia: test\r\n\r\n")
-            .expect("written");
+        let mut server = TcpStream::connect(&target).expect("connects");
+        if asked.line.starts_with("CONNECT ") {
+            client.write_all(b"HTTP/1.1 200 OK\r\nvia: test\r\n\r\n")
+        } else {
+            let login = asked.header("authorization");
+            write!(
+                server,
+                "{} HTTP/1.1\r\nauthorization: {login}\r\n\r\n",
+                asked.line
+            )
+        }
+        .expect("written");
 
         for (from, to) in [(&client, &server), (&server, &client)] {
             let mut from = from.try_clone().expect("a socket");
@@ -38,7 +46,7 @@ fn proxy(target: String) -> MockHttpServer {
 }
 
 #[tokio::test]
-async fn token_requests_fall_back_between_a_proxy_and_a_direct_connection() {
+async fn token_requests_go_only_through_the_proxy_that_applies() {
     let issuer = Issuer::start();
     let node = issuer.broker();
     let address = issuer.url.trim_start_matches("http://");
@@ -58,7 +66,7 @@ async fn token_requests_fall_back_between_a_proxy_and_a_direct_connection() {
             .variable("HTTPS_PROXY", url)
             .variable("NO_PROXY", "<-loopback>")
     };
-    let tunnels = || {
+    let requests = || {
         proxy
             .take()
             .into_iter()
@@ -78,7 +86,15 @@ async fn token_requests_fall_back_between_a_proxy_and_a_direct_connection() {
         "through the proxy of HTTPS_PROXY: the proxy answered 407: give it a user",
     )
     .await;
-    assert_eq!(tunnels()[0], format!("CONNECT {closed}"));
+    assert_eq!(requests()[0], format!("CONNECT {closed}"));
+    // A direct connection would get as far as the TLS handshake with this server.
+    assert_fails(
+        list_at(&format!("https://{}", node.address("SSL")))
+            .variable("HTTPS_PROXY", &closed)
+            .variable("NO_PROXY", "<-loopback>"),
+        "refused; to connect directly, add 127.0.0.1 to NO_PROXY",
+    )
+    .await;
     assert_fails(
         by_variable("socks5://s3cret@127.0.0.1:0"),
         "SOCKS and TLS to a proxy are not supported",
@@ -109,22 +125,23 @@ async fn token_requests_fall_back_between_a_proxy_and_a_direct_connection() {
         proxy.address.replace(':', " -Dhttp.proxyPort=")
     );
     run_ok(list(address).variable("KAFKA_OPTS", &options)).await;
-    assert_eq!(tunnels(), [""; 0]);
+    assert_eq!(requests(), [""; 0]);
     run_ok(list(&closed).variable(
         "KAFKA_OPTS",
         &format!("{options} -Dhttp.proxyPassword=s3cret@ -Dhttp.nonProxyHosts="),
     ))
     .await;
-    assert_eq!(tunnels(), [format!("CONNECT {closed}")]);
-    // With Java's options the proxy is tried first, then a direct connection if it refuses.
-    for password in ["s3cret@", "wrong"] {
-        run_ok(list(address).variable(
+    assert_eq!(requests(), [format!("POST http://{closed}/token")]);
+
+    // The issuer is reachable, but the proxy's refusal is final.
+    assert_fails(
+        list(address).variable(
             "KAFKA_OPTS",
-            &format!("{options} -Dhttp.proxyPassword={password} -Dhttp.nonProxyHosts="),
-        ))
-        .await;
-        assert_eq!(tunnels(), [format!("CONNECT {address}")]);
-    }
+            &format!("{options} -Dhttp.proxyPassword=wrong -Dhttp.nonProxyHosts="),
+        ),
+        "407 Proxy Authentication Required",
+    )
+    .await;
 }
 
 #[test]

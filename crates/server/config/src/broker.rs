@@ -194,7 +194,7 @@ pub(crate) static BROKER_SETTINGS: &[Setting] = table! {
     /// `aws.checksum.check.enabled=true`. `s3.api.call.attempt.timeout` limits how long a request
     /// may transfer nothing, by default 60 seconds; raise it behind a proxy that buffers uploads.
     /// Parts are 8 MiB by default, and path-style access is the default with `s3.endpoint.url`.
-    /// `proxy.*` serves S3 too; without it, `HTTPS_PROXY` is used if a direct connection fails.
+    /// `proxy.*` serves S3 too; without it, `HTTPS_PROXY` and `NO_PROXY` apply.
     prefix("rsm.config.storage.*"),
     /// `role` uses the cloud role of the instance or pod.
     plugin("rsm.config.storage.credentials", String, "").not_in_kafka(),

@@ -2,6 +2,9 @@
 //!
 //! Invariant: requests go only to the URL's host or the configured proxy. Redirects are never
 //! followed, so credentials cannot leak to another server.
+//!
+//! reqwest cannot replace this, because it hides its connections: it can neither start the response
+//! timeout once connected, nor tell a slow upload from a stalled one.
 
 use std::error::Error;
 use std::io;
@@ -249,10 +252,7 @@ impl ClientInner {
         host_and_port(request.uri()).ok_or_else(invalid)?;
 
         let host = HeaderValue::from_str(authority(request.uri())).map_err(|_| invalid())?;
-        let login = self
-            .connector
-            .forwarding_proxy(request.uri())
-            .and_then(Proxy::authorization);
+        let login = self.connector.proxy_login(request.uri())?;
 
         // The caller may be forwarding a request that it received with another HTTP version.
         *request.version_mut() = Version::HTTP_11;

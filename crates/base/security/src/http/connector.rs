@@ -1,7 +1,6 @@
 //! Opens TCP and TLS connections for the HTTP client, directly or through a proxy.
 //!
-//! Invariant: a proxy set in the environment never makes a directly reachable server unreachable.
-//! Both routes are raced, and the request is sent only on the first to complete its TLS handshake.
+//! As in curl, a proxy that applies to a URL is the only route to it.
 
 use std::io;
 use std::pin::Pin;
@@ -27,11 +26,7 @@ use crate::stream::Stream;
 use crate::tls::ClientTls;
 use crate::transport::{self, TlsStream};
 
-/// How long the preferred route (direct or proxy) is tried before the other is raced against it.
-const FALLBACK_DELAY: Duration = Duration::from_secs(1);
-
-type ConnectFuture<'a> =
-    Pin<Box<dyn Future<Output = Result<HttpConnection, HttpError>> + Send + 'a>>;
+type ConnectFuture = Pin<Box<dyn Future<Output = Result<HttpConnection, HttpError>> + Send>>;
 
 /// Whether connections are made directly or through a proxy.
 #[derive(Clone, Debug)]
@@ -40,7 +35,7 @@ pub enum ProxyMode {
     /// Always connect through this explicitly configured proxy.
     Through(Proxy),
     Socks(Socks),
-    /// Directly, or through the proxy from Java system properties or environment variables.
+    /// Through the proxy of Java's system properties or of the environment, if one applies.
     OfEnvironment,
 }
 
@@ -57,37 +52,39 @@ pub(super) struct Connector {
 }
 
 impl Connector {
-    /// Returns the proxy to forward the request to without a tunnel. Many proxies allow CONNECT
-    /// only to port 443.
-    pub(super) fn forwarding_proxy(&self, url: &Uri) -> Option<&Proxy> {
-        if let ProxyMode::Through(proxy) = &self.way {
-            (!is_secure(url)).then_some(proxy)
-        } else {
-            None
+    /// Returns the `Proxy-Authorization` of a request that a proxy forwards without a tunnel.
+    pub(super) fn proxy_login(&self, url: &Uri) -> Result<Option<String>, HttpError> {
+        if is_secure(url) {
+            return Ok(None);
+        }
+        Ok(self.proxy(url)?.and_then(|proxy| proxy.authorization()))
+    }
+
+    fn proxy(&self, url: &Uri) -> Result<Option<Proxy>, HttpError> {
+        match &self.way {
+            ProxyMode::Direct | ProxyMode::Socks(_) => Ok(None),
+            ProxyMode::Through(proxy) => Ok(Some(proxy.clone())),
+            ProxyMode::OfEnvironment => proxy_from_env(url),
         }
     }
 
     async fn open(&self, url: &Uri) -> Result<HttpConnection, HttpError> {
-        match &self.way {
-            ProxyMode::Direct | ProxyMode::Socks(_) => self.connect(url, None).await,
-            ProxyMode::Through(proxy) => self.connect(url, Some(proxy)).await,
-            ProxyMode::OfEnvironment => match proxy_from_env(url)? {
-                None => self.connect(url, None).await,
-                Some(proxy) if proxy.is_preferred => {
-                    race_connections(self.connect(url, Some(&proxy)), self.connect(url, None)).await
-                }
-                Some(proxy) => {
-                    race_connections(self.connect(url, None), self.connect(url, Some(&proxy))).await
-                }
-            },
-        }
+        let proxy = self.proxy(url)?;
+        let connected = self.connect(url, proxy.as_ref()).await;
+
+        let (host, _) = host_and_port(url).unwrap_or_default();
+        connected.map_err(|error| match &proxy {
+            Some(proxy) => proxy.explain(&error, host),
+            None => error,
+        })
     }
 
     /// Connects to the host of `url`, through `proxy` if given, and adds TLS for a secure URL.
-    fn connect<'a>(&'a self, url: &'a Uri, proxy: Option<&'a Proxy>) -> ConnectFuture<'a> {
+    async fn connect(&self, url: &Uri, proxy: Option<&Proxy>) -> Result<HttpConnection, HttpError> {
         let (host, port) = host_and_port(url).unwrap_or_default();
-        let is_forwarded = self.forwarding_proxy(url).is_some();
-        let open = async move {
+        // Many proxies allow CONNECT only to port 443, so plain HTTP has no tunnel.
+        let is_forwarded = proxy.is_some() && !is_secure(url);
+        let open = async {
             if let ProxyMode::Socks(socks) = &self.way {
                 return socks.tunnel(host, port).await;
             }
@@ -100,52 +97,41 @@ impl Connector {
             }
         };
 
-        let secured = async move {
-            let began = tokio::time::Instant::now();
-            let timeout_error =
-                |_| HttpErrorKind::Unreachable.timeout_error("connection", self.connect_timeout);
-            let socket = timeout(self.connect_timeout, open)
-                .await
-                .map_err(timeout_error)??;
-            socket
-                .set_nodelay(true)
-                .map_err(|error| HttpErrorKind::Unreachable.of(&error))?;
+        let began = tokio::time::Instant::now();
+        let timeout_error =
+            |_| HttpErrorKind::Unreachable.timeout_error("connection", self.connect_timeout);
+        let socket = timeout(self.connect_timeout, open)
+            .await
+            .map_err(timeout_error)??;
+        socket
+            .set_nodelay(true)
+            .map_err(|error| HttpErrorKind::Unreachable.of(&error))?;
 
-            let progress = Arc::new(SendProgress::new(&socket));
-            if !is_secure(url) {
-                return Ok(HttpConnection {
-                    stream: TokioIo::new(Box::new(socket)),
-                    is_forwarded,
-                    progress,
-                });
-            }
-
-            let stream = match self.handshake_timeout {
-                Some(limit) => timeout(limit, self.tls_handshake(socket, host))
-                    .await
-                    .map_err(|_| HttpErrorKind::Unreachable.timeout_error("response", limit)),
-                None => timeout(
-                    self.connect_timeout.saturating_sub(began.elapsed()),
-                    self.tls_handshake(socket, host),
-                )
-                .await
-                .map_err(timeout_error),
-            };
-
-            Ok(HttpConnection {
-                stream: TokioIo::new(stream??),
+        let progress = Arc::new(SendProgress::new(&socket));
+        if !is_secure(url) {
+            return Ok(HttpConnection {
+                stream: TokioIo::new(Box::new(socket)),
                 is_forwarded,
                 progress,
-            })
+            });
+        }
+
+        let stream = match self.handshake_timeout {
+            Some(limit) => timeout(limit, self.tls_handshake(socket, host))
+                .await
+                .map_err(|_| HttpErrorKind::Unreachable.timeout_error("response", limit)),
+            None => timeout(
+                self.connect_timeout.saturating_sub(began.elapsed()),
+                self.tls_handshake(socket, host),
+            )
+            .await
+            .map_err(timeout_error),
         };
 
-        Box::pin(async move {
-            secured.await.map_err(|error: HttpError| match proxy {
-                Some(proxy) => error
-                    .kind
-                    .with_message(format!("through the proxy of {}: {error}", proxy.source)),
-                None => error,
-            })
+        Ok(HttpConnection {
+            stream: TokioIo::new(stream??),
+            is_forwarded,
+            progress,
         })
     }
 
@@ -201,40 +187,6 @@ pub(super) fn proxy_from_env(url: &Uri) -> Result<Option<Proxy>, HttpError> {
     ))
 }
 
-/// Races two connection attempts. `other` starts when `preferred` fails or its head start ends.
-async fn race_connections(
-    mut preferred: ConnectFuture<'_>,
-    mut other: ConnectFuture<'_>,
-) -> Result<HttpConnection, HttpError> {
-    let (result, preferred_ended_first) = match timeout(FALLBACK_DELAY, &mut preferred).await {
-        Ok(result) => (result, true),
-        Err(_) => tokio::select! {
-            biased;
-            result = &mut preferred => (result, true),
-            result = &mut other => (result, false),
-        },
-    };
-
-    let first = match result {
-        Ok(link) => return Ok(link),
-        Err(error) => error,
-    };
-    let last = if preferred_ended_first {
-        other.await
-    } else {
-        preferred.await
-    };
-
-    last.map_err(|last| {
-        if first.kind.may_pass() {
-            first.kind
-        } else {
-            last.kind
-        }
-        .with_message(format!("{first}; {last}"))
-    })
-}
-
 /// Adapts the connector to hyper's connection pool.
 #[derive(Clone)]
 pub(super) struct PoolConnector(pub(super) Arc<Connector>);
@@ -242,13 +194,13 @@ pub(super) struct PoolConnector(pub(super) Arc<Connector>);
 impl tower_service::Service<Uri> for PoolConnector {
     type Response = HttpConnection;
     type Error = HttpError;
-    type Future = ConnectFuture<'static>;
+    type Future = ConnectFuture;
 
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), HttpError>> {
         Poll::Ready(Ok(()))
     }
 
-    fn call(&mut self, url: Uri) -> ConnectFuture<'static> {
+    fn call(&mut self, url: Uri) -> ConnectFuture {
         let connector = Arc::clone(&self.0);
         Box::pin(async move { connector.open(&url).await })
     }

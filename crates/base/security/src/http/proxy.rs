@@ -22,11 +22,10 @@ const PROXY_LOOPBACK_ENTRY: &str = "<-loopback>";
 #[derive(Clone, Debug)]
 pub struct Proxy {
     /// The config key, system property or environment variable that sets this proxy.
-    pub(super) source: String,
-    /// Whether the proxy is tried before a direct connection.
-    pub(super) is_preferred: bool,
-    /// A parse error is reported only if connecting directly fails too, since the setting may be
-    /// meant for other programs.
+    source: String,
+    /// The system property or environment variable that lists the hosts to reach directly.
+    exclusions: Option<&'static str>,
+    /// A parse error is reported only for a host that needs the proxy.
     server: Result<Server, &'static str>,
 }
 
@@ -87,7 +86,7 @@ impl Proxy {
             .or(server.login);
         Ok(Proxy {
             source: key.to_owned(),
-            is_preferred: true,
+            exclusions: None,
             server: Ok(server),
         })
     }
@@ -119,7 +118,7 @@ impl Proxy {
             });
             let proxy = Proxy {
                 source: proxy_host.to_string(),
-                is_preferred: true,
+                exclusions: Some("-Dhttp.nonProxyHosts"),
                 server: server.map_err(|_| "proxyPort is not a port"),
             };
             let exempt = java
@@ -140,14 +139,28 @@ impl Proxy {
                 .find_map(|name| Some((variable(&name)?, name)))
         };
         let (url, source) = variable_in_either_case("https_proxy")?;
-        let exempt = variable_in_either_case("no_proxy")
-            .map(|(list, _)| list)
-            .unwrap_or_default();
+        let (exempt, exclusions) = variable_in_either_case("no_proxy").unwrap_or_default();
         (!is_no_proxy_host(&exempt, host, port)).then(|| Proxy {
             source,
-            is_preferred: false,
+            exclusions: Some(if exclusions == "no_proxy" {
+                "no_proxy"
+            } else {
+                "NO_PROXY"
+            }),
             server: Server::parse(&url),
         })
+    }
+
+    /// Adds the proxy's origin to a failure to connect to `host`, and how to bypass the proxy.
+    pub(super) fn explain(&self, error: &HttpError, host: &str) -> HttpError {
+        let bypass = self
+            .exclusions
+            .map(|list| format!("; to connect directly, add {host} to {list}"))
+            .unwrap_or_default();
+        error.kind.with_message(format!(
+            "through the proxy of {}: {error}{bypass}",
+            self.source
+        ))
     }
 
     /// Returns the value of `Proxy-Authorization`.
