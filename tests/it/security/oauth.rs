@@ -70,7 +70,8 @@ impl Issuer {
     pub(super) fn broker(&self) -> SecuredBroker {
         SecuredBroker::start(&format!(
             "listener.name.sasl_ssl.sasl.enabled.mechanisms=OAUTHBEARER\nsasl.oauthbearer.jwks.endpoint.url={}/keys\n\
-             sasl.oauthbearer.expected.audience=kafka\nsuper.users=User:orders\n\
+             sasl.oauthbearer.expected.audience=kafka\nsasl.oauthbearer.expected.issuer=ours\n\
+             super.users=User:orders\n\
              authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
             self.url
         ))
@@ -105,7 +106,7 @@ pub(super) fn token(key: u8, audience: &str, seconds_left: i64) -> String {
         .cast_signed();
     sign_token(
         key,
-        &json!({"sub": "orders", "aud": audience, "iat": 0, "exp": now + seconds_left}),
+        &json!({"sub": "orders", "iss": "ours", "aud": audience, "iat": 0, "exp": now + seconds_left}),
     )
 }
 
@@ -184,7 +185,8 @@ async fn the_log_says_what_is_wrong_with_a_token() {
 async fn any_audience_is_accepted_only_on_request() {
     let issuer = Issuer::start();
     let keys = format!(
-        "listener.name.sasl_ssl.sasl.enabled.mechanisms=OAUTHBEARER\nsasl.oauthbearer.jwks.endpoint.url={}/keys",
+        "listener.name.sasl_ssl.sasl.enabled.mechanisms=OAUTHBEARER\nsasl.oauthbearer.jwks.endpoint.url={}/keys\n\
+         sasl.oauthbearer.expected.issuer=ours",
         issuer.url
     );
     let allowed = format!("{keys}\nsasl.oauthbearer.allow.unverified.audience=true");
@@ -195,20 +197,17 @@ async fn any_audience_is_accepted_only_on_request() {
         .await
         .expect("logs in");
 
-    for properties in [
-        keys,
-        format!("{allowed}\nsasl.oauthbearer.expected.audience=kafka"),
-    ] {
-        let secured = SecuredBroker::start(&properties);
-        secured
-            .refuses(
-                "SASL_SSL",
-                &with_token_file(&secured, &of_mail),
-                "invalid_token",
-                "audience is \"mail\"",
-            )
-            .await;
-    }
+    let secured = SecuredBroker::start(&format!(
+        "{allowed}\nsasl.oauthbearer.expected.audience=kafka"
+    ));
+    secured
+        .refuses(
+            "SASL_SSL",
+            &with_token_file(&secured, &of_mail),
+            "invalid_token",
+            "audience is \"mail\"",
+        )
+        .await;
 }
 
 #[tokio::test]
@@ -331,6 +330,7 @@ async fn a_key_set_is_fetched_with_the_current_bearer_token() {
         let node = SecuredBroker::start(&format!(
             "listener.name.sasl_ssl.sasl.enabled.mechanisms=OAUTHBEARER\n\
              sasl.oauthbearer.jwks.endpoint.url={url}\nsasl.oauthbearer.expected.audience=kafka\n\
+             sasl.oauthbearer.expected.issuer=ours\n\
              {prefix}.sasl.server.callback.handler.class={handler}\n\
              {prefix}.sasl.jaas.config=org.apache.kafka.common.security.oauthbearer.\
              OAuthBearerLoginModule required oauth.jwks.endpoint.uri=\"{url}\" \

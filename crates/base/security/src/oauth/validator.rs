@@ -5,8 +5,6 @@
 //! - Signatures are required unless the unsecured handler is configured. Kafka verifies them only
 //!   if both its validator handler and a JWKS are configured.
 //! - A signed token's scope is ignored. Kafka only rejects blank and duplicate scopes.
-//! - For compatibility with earlier releases, a missing expected audience or issuer only logs a
-//!   warning. Startup fails, as in Kafka 4.4, only if `allow.unverified.*` is `false`.
 
 use serde_json::Value;
 
@@ -58,9 +56,8 @@ enum Rules {
 
 struct SignedTokenRules {
     keys: KeySource,
+    /// Empty only with `allow.unverified.audience`, which accepts any `aud` claim, or none.
     audiences: Vec<String>,
-    /// Whether to accept any `aud` claim. Only used if `audiences` is empty.
-    allows_any_audience: bool,
     issuer: Option<String>,
 }
 
@@ -106,7 +103,6 @@ impl Validator {
                     .into_iter()
                     .map(str::to_owned)
                     .collect(),
-                allows_any_audience: settings.boolean(UNVERIFIED_AUDIENCE, false)?,
                 issuer: settings.text(ISSUER).map(str::to_owned),
             }),
         })
@@ -127,7 +123,7 @@ impl Validator {
         )))
     }
 
-    /// Returns a warning for each unverified claim, or an error if that is not allowed.
+    /// Requires an expected audience and issuer. Returns a warning for each that is waived.
     pub(crate) fn check_expected_claims(settings: &Settings) -> Result<Vec<String>, SettingError> {
         let mut warnings = Vec::new();
         if settings.text(JWKS_URL).is_none()
@@ -146,23 +142,15 @@ impl Validator {
                 continue;
             }
 
-            warnings.push(match settings.text(allow_unverified_key) {
-                None => {
-                    format!(
-                        "OAUTHBEARER has no expected {claim}, which Apache Kafka 4.4 requires: set \
-                         {expected_key}, or {allow_unverified_key}=true"
-                    )
-                }
-                Some(_) if is_allowed => format!(
-                    "OAUTHBEARER accepts tokens with any {claim}, because {expected_key} is not set"
-                ),
-                Some(_) => {
-                    return Err(settings.error(
-                        allow_unverified_key,
-                        format!("the value false needs an {claim} to verify; set {expected_key}"),
-                    ));
-                }
-            });
+            if !is_allowed {
+                return Err(SettingError(format!(
+                    "OAUTHBEARER cannot verify the {claim} of tokens: set {expected_key} (or, to \
+                     accept any {claim}, {allow_unverified_key}=true)"
+                )));
+            }
+            warnings.push(format!(
+                "OAUTHBEARER accepts tokens with any {claim}, because {expected_key} is not set"
+            ));
         }
 
         Ok(warnings)
@@ -264,11 +252,9 @@ impl SignedTokenRules {
             }
         }
 
-        // A token's `aud` claim is enforced even if the broker has no expected audience.
         let audiences = jwt.strings("aud");
         match jwt.claim("aud") {
-            None if self.audiences.is_empty() => Ok(()),
-            Some(_) if self.audiences.is_empty() && self.allows_any_audience => Ok(()),
+            _ if self.audiences.is_empty() => Ok(()),
             None => Err(missing_claim_message("aud")),
             Some(_)
                 if self

@@ -22,14 +22,13 @@ use crate::sasl::tests::{send, server};
 const TOKENS: &str = include_str!("../../../../../../tests/golden/oauth/tokens.txt");
 
 async fn broker(url: &str, more: &[(&str, &str)]) -> Result<SaslServer, String> {
-    server(
-        &[
-            &[("sasl.enabled.mechanisms", "OAUTHBEARER"), (JWKS_URL, url)],
-            more,
-        ]
-        .concat(),
-    )
-    .await
+    let usual = [
+        ("sasl.enabled.mechanisms", "OAUTHBEARER"),
+        (JWKS_URL, url),
+        ("sasl.oauthbearer.allow.unverified.audience", "true"),
+        ("sasl.oauthbearer.allow.unverified.issuer", "true"),
+    ];
+    server(&[&usual, more].concat()).await
 }
 
 async fn broker_with_file(more: &[(&str, &str)]) -> SaslServer {
@@ -165,7 +164,7 @@ async fn claims_are_checked() {
         (&lax, json!({"exp": null}), "lacks the claim exp"),
         (&lax, json!({"iat": null}), "lacks the claim iat"),
         (&lax, json!({"sub": " "}), "lacks the claim sub"),
-        (&lax, json!({"aud": "a"}), "audience is \"a\""),
+        (&lax, json!({"aud": "a", "iss": "j"}), "User:alice"),
         (&strict, json!({"aud": ["c", "b"], "iss": "i"}), "User:i"),
         (
             &strict,
@@ -182,21 +181,35 @@ async fn claims_are_checked() {
 }
 
 #[tokio::test]
-async fn unset_audience_or_issuer_warns_unless_required() {
-    for claim in ["audience", "issuer"] {
+async fn an_expected_audience_and_issuer_are_required_unless_waived() {
+    let url = format!("file://{DATA}/jwks.json");
+    let start = async |more: &[(&str, &str)]| {
+        let keys = [("sasl.enabled.mechanisms", "OAUTHBEARER"), (JWKS_URL, &url)];
+        server(&[&keys, more].concat()).await
+    };
+
+    for (claim, other) in [("audience", "issuer"), ("issuer", "audience")] {
         let expected = format!("sasl.oauthbearer.expected.{claim}");
-        let allowance = format!("sasl.oauthbearer.allow.unverified.{claim}");
-        let is_warned = |broker: SaslServer| broker.warnings().concat().contains(&expected);
-        let forbidden = (allowance.as_str(), "false");
-        assert!(is_warned(broker_with_file(&[]).await));
-        assert!(!is_warned(
-            broker_with_file(&[forbidden, (expected.as_str(), "x")]).await
-        ));
-        assert!(
-            broker(&format!("file://{DATA}/jwks.json"), &[forbidden])
-                .await
-                .is_err_and(|error| error.contains(&allowance))
-        );
+        let waiver = format!("sasl.oauthbearer.allow.unverified.{claim}");
+        let other = format!("sasl.oauthbearer.expected.{other}");
+        let other = (other.as_str(), "x");
+
+        for settings in [
+            vec![other],
+            vec![other, (&expected, " ")],
+            vec![other, (&waiver, "false")],
+        ] {
+            let error = start(&settings).await.unwrap_err();
+            assert!(
+                error.contains(&expected) && error.contains(&waiver),
+                "{error}"
+            );
+        }
+
+        let waived = start(&[other, (&waiver, "true")]).await.unwrap();
+        assert!(waived.warnings().concat().contains(&expected));
+        let verified = start(&[other, (&expected, "x")]).await.unwrap();
+        assert!(verified.warnings().is_empty());
     }
 }
 
