@@ -87,7 +87,7 @@ fn a_second_run_renews_and_adds_and_keeps_the_identity_and_edits() {
     assert!(read("nodes/d/server.properties").contains("\nnode.id=4\nprocess.roles=broker\n"));
     let client = read("admin/client.properties");
     assert!(client.contains("\nbootstrap.servers=a:9092,10.0.0.2:9092,[fd00::3]:9092,d:9092\n"));
-    assert!(client.contains("\n#! ottla.sql.url=https://a:8088,https://10.0.0.2:8088,"));
+    assert!(client.contains("\nottla.sql.url=https://a:8088,https://10.0.0.2:8088,"));
 
     fs::remove_file(cluster.join("certificates/authority.json")).expect("removed");
     expect_failure(home, "cluster init c", "authority.json is missing");

@@ -395,9 +395,8 @@ fn a_client_file_reaches_every_service_although_its_first_instance_is_dead() {
 
     team.ok("find . -name profiles.json -delete; ottla profile create bob --command-config bob");
 
-    // Earlier releases read the first line, which has one URL.
-    let lines = format!("ottla.sql.url=https://{dead}\n#! ottla.sql.url=https://{dead},https://");
-    assert!(team.ok("cat bob").contains(&lines));
+    let line = format!("\nottla.sql.url=https://{dead},https://");
+    assert!(team.ok("cat bob").contains(&line));
 
     let bob = |command: &str| team.ok(&format!("{command} --command-config bob"));
     team.ok(r#"echo '{"type": "record", "name": "O", "fields": [{"name": "n", "type": "int"}]}' > o.avsc"#);

@@ -44,12 +44,12 @@ pub(crate) fn read_file(path: &str) -> Result<PropertiesFile, ConnectError> {
         path: path.to_owned(),
         source,
     })?;
-    // `--secure` writes the URLs of services as `#! KEY=URL`, which other programs skip.
+    // Files for librdkafka, and those that earlier releases wrote, name services in comments.
     for (key, urls) in String::from_utf8_lossy(&bytes)
         .lines()
         .filter_map(|line| line.strip_prefix("#! ottla.")?.split_once('='))
     {
-        // A list extends the one URL that is there for earlier releases.
+        // Earlier releases wrote one URL first, and then the list that extends it.
         let stored = file.properties.entry(format!("ottla.{key}"));
         let stored = stored.or_insert_with(|| urls.to_owned());
         if split_urls(urls).contains(&stored.as_str()) {

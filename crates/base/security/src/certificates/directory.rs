@@ -224,7 +224,7 @@ impl Directory {
     /// Returns the client properties with the generated password of a user or of the nodes.
     pub fn client_properties(&self, user: &str) -> Option<String> {
         let password = self.password(user)?;
-        Some(files::client_properties(&self.state, user, password))
+        Some(files::login_properties(&self.state, user, password))
     }
 
     /// Adds the existing certificates to the ledger, since older releases kept none.
@@ -601,7 +601,7 @@ mod tests {
         }
 
         let path = directory.user_folder(ADMIN).join("client.properties");
-        let lines = "#! ottla.sql.url=https://a\n#! ottla.sql.url=https://a,https://b\n";
-        assert!(fs::read_to_string(path).unwrap().ends_with(lines));
+        let line = "\nottla.sql.url=https://a,https://b\n";
+        assert!(fs::read_to_string(path).unwrap().ends_with(line));
     }
 }

@@ -136,14 +136,9 @@ pub fn service_url_property(service: &str) -> String {
     format!("ottla.{}.url", service.replace('-', "."))
 }
 
-/// Returns a client file's lines for the URLs of a service. Earlier releases take only one URL,
-/// from the first line, which begins with `prefix`. A comment lists all.
-pub fn service_lines(prefix: &str, key: &str, urls: &[&str]) -> String {
-    match urls {
-        [] => String::new(),
-        [only] => format!("{prefix}{key}={only}\n"),
-        [first, ..] => format!("{prefix}{key}={first}\n#! {key}={}\n", urls.join(",")),
-    }
+/// Returns a client file's line for the URLs of a service's instances.
+pub fn service_line(service: &str, urls: &[&str]) -> String {
+    format!("{}={}\n", service_url_property(service), urls.join(","))
 }
 
 /// Makes one value of a properties file. On Windows, generated PEM has CRLF line ends.
@@ -158,11 +153,21 @@ fn truststore(state: &State) -> String {
     )
 }
 
+/// Returns the client properties with which a user logs in to the brokers.
+pub(super) fn login_properties(state: &State, user: &str, password: &Secret) -> String {
+    let password = password.expose();
+    format!(
+        "\
+security.protocol=SASL_SSL
+sasl.mechanism=PLAIN
+sasl.jaas.config={PLAIN_MODULE} username=\"{user}\" password=\"{password}\";
+{}",
+        truststore(state)
+    )
+}
+
 /// Returns the text of a user's `client.properties`.
 pub(super) fn client_properties(state: &State, user: &str, password: &Secret) -> String {
-    let password = password.expose();
-    let truststore = truststore(state);
-
     let mut instances: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for (key, url) in state.services.iter().chain(&state.instances) {
         // The key of an instance is the service's name, a space and the node id.
@@ -173,19 +178,12 @@ pub(super) fn client_properties(state: &State, user: &str, password: &Secret) ->
         }
     }
 
-    // These are comments, because programs built with earlier releases of Streams reject unknown
-    // keys.
     let services: String = instances
         .iter()
-        .map(|(name, urls)| service_lines("#! ", &service_url_property(name), urls))
+        .map(|(name, urls)| service_line(name, urls))
         .collect();
-    format!(
-        "{OVERWRITE_NOTICE}
-security.protocol=SASL_SSL
-sasl.mechanism=PLAIN
-sasl.jaas.config={PLAIN_MODULE} username=\"{user}\" password=\"{password}\";
-{truststore}{services}"
-    )
+    let login = login_properties(state, user, password);
+    format!("{OVERWRITE_NOTICE}\n{login}{services}")
 }
 
 /// Returns a user's files. The properties contain the certificates, so they work on any machine.

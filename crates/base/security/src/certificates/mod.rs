@@ -26,7 +26,7 @@ pub use self::authority::{Authority, CertificatesError, Issued, Validity};
 pub use self::directory::{Directory, Request};
 pub use self::directory::{hash as content_hash, lock as lock_folder, write_folder};
 pub use self::files::{
-    escape as escape_property, node_security_properties, service_lines, service_url_property,
+    escape as escape_property, node_security_properties, service_line, service_url_property,
 };
 pub use self::state::ADMIN;
 pub use self::state::{authority_from, new_root_certificate, random_hex, validate_host_name};

@@ -6,8 +6,7 @@ use std::path::Path;
 use anyhow::{Context, bail};
 use ottla_cli::connect::{self, Connection};
 use ottla_cli::session::Session;
-use ottla_security::certificates::{escape_property, service_lines, service_url_property};
-use ottla_security::http::split_urls;
+use ottla_security::certificates::{escape_property, service_url_property};
 use ottla_security::jaas::password_entry;
 use ottla_security::text_file::read_text;
 use ottla_wire::common::config_providers;
@@ -139,7 +138,7 @@ pub(super) fn to_text(target: &ClientFile, properties: &Properties) -> String {
             value.clone()
         };
         text += &if key.starts_with("ottla.") {
-            service_lines(prefix, key, &split_urls(&value))
+            format!("{prefix}{key}={value}\n")
         } else {
             format!("{key}={value}\n")
         };

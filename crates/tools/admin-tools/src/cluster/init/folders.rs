@@ -7,8 +7,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ottla_log::metadata::config::formatting::{CLUSTER_ID, INITIAL_CONTROLLERS, SCRAM_CREDENTIALS};
 use ottla_security::certificates::{
-    ADMIN, Directory, escape_property, node_security_properties, service_lines,
-    service_url_property,
+    ADMIN, Directory, escape_property, node_security_properties, service_line,
 };
 use ottla_security::sasl::NODE_USER;
 use ottla_wire::common::escape::posix_word;
@@ -105,7 +104,7 @@ impl Folders<'_> {
         let mut text = format!(
             "# Connects as {user}, who may do everything.\nbootstrap.servers={}\n{}",
             Vec::from_iter(servers).join(","),
-            without_comments(&login.context("a password is missing")?)
+            login.context("a password is missing")?
         );
 
         for (name, port) in &self.plan.services {
@@ -113,7 +112,7 @@ impl Folders<'_> {
             let mut urls = Vec::from_iter(brokers.iter().map(url));
             urls.dedup();
             let urls = Vec::from_iter(urls.iter().map(String::as_str));
-            text += &service_lines("#! ", &service_url_property(name), &urls);
+            text += &service_line(name, &urls);
         }
         Ok(text)
     }
