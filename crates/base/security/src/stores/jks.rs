@@ -1,4 +1,7 @@
 //! The JKS keystore format, `keytool`'s default up to Java 8. Source: `JavaKeyStore`.
+//!
+//! The crate jks cannot read a truststore without its password, as Java does, and allocates
+//! whatever length a damaged file states.
 
 use bytes::Buf;
 use ring::digest::SHA1_OUTPUT_LEN;

@@ -2,6 +2,9 @@
 //!
 //! Differs: Java trusts only certificates with its trust attribute, so an OpenSSL truststore looks
 //! empty to it. Here all are trusted if a store has neither such attributes nor keys.
+//!
+//! The crate p12-keystore decrypts keys with the store's password, so it cannot read a store that
+//! needs `ssl.key.password`.
 
 use super::encryption::{check_mac, decrypt};
 use super::{Store, StoreError, StoredKey, parse_or_corrupt};
