@@ -1,15 +1,16 @@
 //! A range of IP addresses in CIDR notation, such as `10.0.0.0/8`.
 //!
 //! The syntax and error messages match Kafka's for ACL hosts. Source: `CidrUtils` (KIP-1276).
+//! ipnet does the matching, but its parser rejects leading zeros, brackets and zones, which stored
+//! ACLs may have.
 
 use std::net::{IpAddr, Ipv6Addr};
 
+use ipnet::IpNet;
+
 /// An IP address range in CIDR notation.
 #[derive(Clone, Copy, Debug)]
-pub struct Network {
-    pub(crate) address: IpAddr,
-    pub(crate) prefix_bits: u32,
-}
+pub struct Network(IpNet);
 
 impl Network {
     /// Parses `ADDRESS/BITS`. The address's host bits need not be zero.
@@ -31,21 +32,17 @@ impl Network {
                 up_to(c, 255)?,
                 up_to(d, 255)?,
             ]);
-            return Ok(Network {
-                address,
-                prefix_bits: up_to(bits, 32)?.into(),
-            });
+            let network = IpNet::new(address, up_to(bits, 32)?);
+            return network.map(Network).map_err(|_| malformed(text, ""));
         }
 
         let bits: i32 = bits
             .parse()
             .map_err(|_| malformed(text, " - invalid prefix length"))?;
-        if !(0..=128).contains(&bits) {
-            return Err(malformed(
-                text,
-                " - prefix length must be between 0 and 128",
-            ));
-        }
+        let bits = u8::try_from(bits)
+            .ok()
+            .filter(|bits| *bits <= 128)
+            .ok_or_else(|| malformed(text, " - prefix length must be between 0 and 128"))?;
 
         // Java accepts brackets and an IPv6 zone id, and ignores both when matching.
         let bare = address
@@ -63,23 +60,15 @@ impl Network {
             .to_canonical()
         {
             IpAddr::V4(_) => Err(malformed(address, " - not an IPv6 address")),
-            address => Ok(Network {
-                address,
-                prefix_bits: bits.unsigned_abs(),
-            }),
+            address => IpNet::new(address, bits)
+                .map(Network)
+                .map_err(|_| malformed(text, "")),
         }
     }
 
     /// Returns whether `address` is in range. IPv4 addresses never match IPv6 ranges, even `::/0`.
     pub(crate) fn contains(self, address: IpAddr) -> bool {
-        let differing = match (self.address, address) {
-            (IpAddr::V4(one), IpAddr::V4(other)) => {
-                u128::from(one.to_bits() ^ other.to_bits()) << 96
-            }
-            (IpAddr::V6(one), IpAddr::V6(other)) => one.to_bits() ^ other.to_bits(),
-            _ => return false,
-        };
-        differing.leading_zeros() >= self.prefix_bits
+        self.0.contains(&address)
     }
 }
 
@@ -105,5 +94,45 @@ pub fn why_cidr_never_matches(host: &str, supports_cidr_hosts: bool) -> Option<S
             "the network {host} matches no client until 'kafka-features upgrade --feature \
              metadata.version=32'"
         )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_range_has_kafkas_syntax_and_one_address_family() {
+        for (range, inside, outside) in [
+            ("010.001.2.3/16", "10.1.255.255", "10.2.0.0"),
+            ("10.0.0.1/32", "10.0.0.1", "10.0.0.0"),
+            ("0.0.0.0/0", "255.255.255.255", "::1"),
+            ("[fe80::1%eth0]/64", "fe80::2", "fe80:0:0:1::"),
+            ("::/0", "::1", "10.0.0.1"),
+        ] {
+            let network = Network::parse(range).unwrap();
+            assert!(network.contains(inside.parse().unwrap()), "{range}");
+            assert!(!network.contains(outside.parse().unwrap()), "{range}");
+        }
+    }
+
+    #[test]
+    fn an_invalid_range_has_kafkas_message() {
+        for (range, message) in [
+            ("10.0.0/8", "Could not parse [10.0.0/8]"),
+            ("10.0.0.256/8", "Value [256] not in range [0,255]"),
+            ("10.0.0.0/33", "Value [33] not in range [0,32]"),
+            ("::/x", "Could not parse [::/x] - invalid prefix length"),
+            (
+                "::/129",
+                "Could not parse [::/129] - prefix length must be between 0 and 128",
+            ),
+            (
+                "::ffff:10.0.0.0/8",
+                "Could not parse [::ffff:10.0.0.0] - not an IPv6 address",
+            ),
+        ] {
+            assert_eq!(Network::parse(range).unwrap_err(), message);
+        }
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! | Job | Modules |
 //! |---|---|
-//! | HTTP | [`http_server`], [`routes`], [`streamed`] bodies, [`websocket`], [`forwarding`] |
+//! | HTTP | [`http_server`], [`routes`], [`streamed`] bodies, [`forwarding`] |
 //! | Listening | [`ports`], for the broker's listeners too |
 //! | Security | cross-site checks ([`browsers`]), [`logins`] and their [`throttle`], [`cluster_users`], [`caller`] permissions, per-client limits ([`shares`]), `audit` |
 //! | Configuration | [`rest_config`], the [`advertised`] host, environment [`variables`] |
@@ -38,4 +38,3 @@ pub mod signals;
 pub mod streamed;
 pub mod throttle;
 pub mod variables;
-pub mod websocket;

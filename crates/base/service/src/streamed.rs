@@ -51,7 +51,7 @@ pub(crate) struct OutgoingBody {
 }
 
 /// A guard in the request and response extensions that marks the connection as busy.
-pub(crate) type BusyGuard = Arc<dyn Send + Sync>;
+pub type BusyGuard = Arc<dyn Send + Sync>;
 
 impl OutgoingBody {
     pub(crate) fn from_response(mut response: Response<Bytes>) -> Response<OutgoingBody> {

@@ -9,7 +9,7 @@
 //! | `server`, `config`, `headless` | startup, shutdown and configuration |
 //! | `rest`, `health`, `api_error`, `session` | routes, errors, and what a request sets |
 //! | `statements`, `describe`, `peer_status`, `windows`, `connectors`, `assertions`, `termination` | what `/ksql` does |
-//! | `select`, `plans`, `pull`, `look_up`, `forwarded`, `push`, `print`, `outbox`, `query_response`, `json`, `inserts` | rows out and in |
+//! | `select`, `plans`, `pull`, `look_up`, `forwarded`, `push`, `print`, `outbox`, `query_response`, `websocket`, `json`, `inserts` | rows out and in |
 //! | `node`, `commands`, `ledger` | shared state, the command topic, and its state machine |
 //! | `persistent`, `lag`, `leftovers`, `processing_log`, `kafka` | running queries, and cleaning up after them |
 //! | `guarantee`, `first_offsets` | whether a new query runs exactly once, and where it begins |
@@ -69,6 +69,7 @@ mod session;
 mod statements;
 mod termination;
 mod transients;
+mod websocket;
 mod windows;
 
 pub use colocated::SERVICE;

@@ -10,7 +10,6 @@ use hyper::header::{ACCEPT, HeaderMap};
 use ottla_resource_limits::run_blocking;
 use ottla_service::shares::Share;
 use ottla_service::streamed::continue_body;
-use ottla_service::websocket::Message;
 use ottla_sql_formats::{Format, FormatSpec, Part, Serde, schema_of};
 use ottla_sql_functions::MemoryReservation;
 use ottla_sql_language::{Column, LogicalSchema, Row, SqlType};
@@ -19,6 +18,7 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
 use crate::api_error::{ApiError, BAD_STATEMENT, Result, SERVER_ERROR, response};
 use crate::json::{fields, write_list, write_row, write_string};
+use crate::websocket::Message;
 
 /// The size at which a chunk of the response body is sent.
 const CHUNK_BYTES: usize = 32 << 10;

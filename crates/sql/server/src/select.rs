@@ -6,7 +6,6 @@ use bytes::Bytes;
 use hyper::{Request, Response};
 use ottla_resource_limits::poll_blocking;
 use ottla_service::caller::Caller;
-use ottla_service::websocket;
 use ottla_sql::Select;
 use ottla_sql_language::ast::{ExprKind, Query, SelectItem, SourceKind, Statement};
 use percent_encoding::percent_decode_str;
@@ -17,7 +16,7 @@ use crate::plans::PullPlan;
 use crate::pull::ForwardedPart;
 use crate::query_response::{MediaType, QueryResponse, close_with_error};
 use crate::session::{Arguments, Session, read_body, split_statements};
-use crate::{permissions, print, pull, push};
+use crate::{permissions, print, pull, push, websocket};
 
 /// Requests below this size are parsed inline without delaying others.
 const MAX_INLINE_REQUEST_BYTES: usize = 4_096;

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use hyper::Uri;
+use ipnet::IpNet;
 use ottla_wire::common::java_options::JavaOptions;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -302,22 +303,15 @@ pub fn is_no_proxy_host(list: &str, host: &str, port: u16) -> bool {
         let name = name.trim_matches(['[', ']']);
         match host.parse::<IpAddr>() {
             _ if item == "*" => true,
-            Ok(address) => is_in_network(address, name),
+            Ok(address) => {
+                name.parse() == Ok(address)
+                    || name
+                        .parse()
+                        .is_ok_and(|network: IpNet| network.contains(&address))
+            }
             Err(_) => is_in_domain(host, name.trim_start_matches('*')),
         }
     };
     let is_exempt_loopback = is_loopback(host) && !items().any(|item| item == PROXY_LOOPBACK_ENTRY);
     is_exempt_loopback || items().any(matches)
-}
-
-fn is_in_network(address: IpAddr, network: &str) -> bool {
-    let (start, length) = network.split_once('/').unwrap_or((network, "128"));
-    let (Ok(start), Ok(prefix_bits)) = (start.parse(), length.parse()) else {
-        return false;
-    };
-    crate::network::Network {
-        address: start,
-        prefix_bits,
-    }
-    .contains(address)
 }
