@@ -1,6 +1,7 @@
 //! Decodes keys and values in the formats that a user has chosen, for `ottla browse`, the console
 //! and SQL. `ottla consume` uses the same schema decoder and deserializers, in Kafka's formatters.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use clap::Arg;
@@ -33,31 +34,52 @@ impl ChosenSchema {
         Ok(chosen)
     }
 
-    /// Loads `--key-schema` or `--value-schema`, with its imports.
-    pub(crate) fn from_options(options: &Options, part: Part) -> anyhow::Result<Option<Self>> {
-        let has_file = options.has("key-schema") || options.has("value-schema");
-        let folders = schema_options::search_paths(&options.values("schema-path"), has_file)?;
-        let file_flag = flag_name(part, "schema");
-        let message_flag = flag_name(part, "message");
-        let message = options.value(&message_flag)?.map(str::to_owned);
+    pub(crate) fn decoder(&self, part: Part, codec: CodecOptions) -> Result<Decoder, SerdesError> {
+        let message = self.message.clone();
+        Decoder::local(&*self.schema, part, CodecOptions { message, ..codec })
+    }
+}
 
-        let Some(path) = options.value(&file_flag)? else {
+/// The schema files that the user has named for keys and for values, before they are loaded.
+pub(crate) struct SchemaFiles<'a> {
+    pub(crate) paths: [Option<&'a str>; 2],
+    messages: [Option<&'a str>; 2],
+    /// The folders with the imports.
+    folders: Vec<PathBuf>,
+}
+
+impl<'a> SchemaFiles<'a> {
+    pub(crate) fn from_options(options: &'a Options) -> Result<SchemaFiles<'a>, Usage> {
+        let paths = [options.value("key-schema")?, options.value("value-schema")?];
+        let folders = options.values("schema-path");
+        Ok(SchemaFiles {
+            paths,
+            folders: schema_options::search_paths(&folders, paths != [None; 2])?,
+            messages: [
+                options.value("key-message")?,
+                options.value("value-message")?,
+            ],
+        })
+    }
+
+    /// Loads the schema for the part at `index` of [`PARTS`], with its imports.
+    pub(crate) fn load(&self, index: usize) -> anyhow::Result<Option<ChosenSchema>> {
+        let file_flag = flag_name(PARTS[index], "schema");
+        let message_flag = flag_name(PARTS[index], "message");
+        let message = self.messages[index].map(str::to_owned);
+
+        let Some(path) = self.paths[index] else {
             return match message {
                 Some(_) => Err(Usage(format!("--{message_flag} needs --{file_flag} FILE")).into()),
                 None => Ok(None),
             };
         };
 
-        let schema = schema_options::load(path, None, &folders, References::default())?.parsed;
+        let schema = schema_options::load(path, None, &self.folders, References::default())?.parsed;
         if message.is_some() && schema.schema_type() != SchemaType::Protobuf {
             return Err(Usage(format!("--{message_flag} is for Protobuf schemas")).into());
         }
         Ok(Some(ChosenSchema::new(schema, message)?))
-    }
-
-    pub(crate) fn decoder(&self, part: Part, codec: CodecOptions) -> Result<Decoder, SerdesError> {
-        let message = self.message.clone();
-        Decoder::local(&*self.schema, part, CodecOptions { message, ..codec })
     }
 }
 
@@ -87,14 +109,16 @@ impl PartFormat {
 
     /// Returns the formats of keys and of values.
     pub fn from_options(options: &Options) -> anyhow::Result<[PartFormat; 2]> {
-        let [key, value] = PARTS.map(|part| -> anyhow::Result<PartFormat> {
+        let files = SchemaFiles::from_options(options)?;
+        let [key, value] = [0, 1].map(|index| -> anyhow::Result<PartFormat> {
+            let part = PARTS[index];
             let flag = flag_name(part, "deserializer");
             options.conflict(&flag, &[&flag_name(part, "schema")])?;
             let deserializer = options.value(&flag)?.map(deserializer::named);
 
             Ok(PartFormat {
                 deserializer: deserializer.transpose()?,
-                schema: ChosenSchema::from_options(options, part)?,
+                schema: files.load(index)?,
                 keeps_bytes: false,
             })
         });

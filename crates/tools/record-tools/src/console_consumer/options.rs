@@ -822,3 +822,60 @@ fn start_at_offset(text: &str, listed: Option<&[RangeInclusive<i32>]>) -> Option
         _ => None,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn request(line: &str, is_short: bool) -> Result<ConsumerRequest, String> {
+        let line = format!("--bootstrap-server=h:1 --topic=t --decode=never {line}");
+        let words: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
+        let mut options = Options::parse(command(), &words, false).unwrap();
+        if is_short {
+            options = options.to_tool_options(command(), words).unwrap();
+        }
+
+        let mut session = Session::for_test(BTreeMap::new());
+        let mode = Mode::of(&session);
+        parse(&mut session, &options, mode, None).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn a_search_joins_a_group_only_with_consent() {
+        let role = |line| request(line, false).map(|request| request.group);
+        assert_eq!(role(""), Ok(GroupRole::None));
+        assert_eq!(role("--group=g"), Ok(GroupRole::Member));
+        assert_eq!(role("--group=g --peek --key=k"), Ok(GroupRole::Observer));
+        assert_eq!(
+            role("--group=g --key=k --command-property=enable.auto.commit=false"),
+            Ok(GroupRole::Observer)
+        );
+        assert_eq!(role("--group=g --key=k --yes"), Ok(GroupRole::Member));
+        assert!(
+            role("--group=g --key=k")
+                .unwrap_err()
+                .contains("add --peek")
+        );
+    }
+
+    #[test]
+    fn mistakes_are_explained_in_the_words_of_the_command() {
+        for (line, long, short) in [
+            (
+                "--include=u",
+                "--topic and --include",
+                "a topic and --include",
+            ),
+            (
+                "--tail=1 --command-property=group.id=g",
+                "kafka-consumer-groups --reset-offsets",
+                "'ottla groups reset'",
+            ),
+        ] {
+            for (is_short, expected) in [(false, long), (true, short)] {
+                let error = request(line, is_short).map(|_| ()).unwrap_err();
+                assert!(error.contains(expected), "{error}");
+            }
+        }
+    }
+}

@@ -9,12 +9,14 @@ use ottla_cli::exit::Usage;
 use ottla_cli::output::Format;
 use ottla_cli::session::Session;
 use ottla_schema::SchemaType;
+use ottla_serdes_core::URL;
 
 use super::decoding::RecordDecoder;
 use super::formatter::{self, Formatter};
 use super::mode::Mode;
-use super::schemas::Settings;
+use super::schemas::{Decode, DecodingRequest, Settings};
 use super::search::Search;
+use crate::formats::SchemaFiles;
 use crate::schema_options;
 
 /// Picks a renamed option's old or new name. Warns about the old one, and fails if both are set.
@@ -94,7 +96,7 @@ pub(crate) fn parse_output_options(
         class = Some("DefaultMessageFormatter");
     }
 
-    // `searched` and `printed` each have one flag for the key and one for the value.
+    // `searched` has one flag for the key and one for the value.
     let mut searched = [false; 2];
     if search.flag().is_some() {
         // The formatter prints the warnings about the deserializers.
@@ -136,8 +138,25 @@ pub(crate) fn parse_output_options(
         .into());
     }
 
-    let printed = [prints_key, prints_value && !search.has_selection()];
-    let decoders = settings.build_decoders(session, options, &mut formatter, printed, searched)?;
+    let client_properties = options.occurrences(&["command-property", "consumer-property"]);
+    let request = DecodingRequest {
+        decode: match options.last("decode") {
+            Some("always") => Decode::Always,
+            Some("never") => Decode::Never,
+            _ => Decode::Auto,
+        },
+        files: SchemaFiles::from_options(options)?,
+        printed: [
+            prints_key || options.has("filter-key"),
+            (prints_value && !search.has_selection()) || options.has("filter-value"),
+        ],
+        searched,
+        connection: options.connection(),
+        has_url_property: client_properties
+            .iter()
+            .any(|(_, pair)| pair.starts_with(URL)),
+    };
+    let decoders = settings.build_decoders(session, &request, &mut formatter)?;
     search.decoding = decoders.searched;
     let mut decoding = decoders.printed;
     if skips_errors && let Some(decoding) = &mut decoding {

@@ -3,7 +3,7 @@
 //! A properties file or profile may configure a registry for other programs. That never affects
 //! byte-exact exports, and is ignored in compatibility mode.
 
-use ottla_cli::args::{Options, value};
+use ottla_cli::args::{Connection, value};
 use ottla_cli::exit::{Usage, one_line};
 use ottla_cli::session::{Session, runtime};
 use ottla_cli::{local_registry, schema_registry};
@@ -13,7 +13,7 @@ use ottla_serdes_core::{Decoder, Notices, Registry, URL};
 use super::decoding::{ErrorPolicy, RecordDecoder};
 use super::formatter::Formatter;
 use super::mode::Mode;
-use crate::formats::ChosenSchema;
+use crate::formats::SchemaFiles;
 use crate::schema_options::{self, PARTS, Properties, flag_name, take_boolean};
 
 /// The classes that can be named as `key.deserializer` or `value.deserializer`.
@@ -47,6 +47,26 @@ pub(crate) fn args() -> Vec<clap::Arg> {
         .chain([decode])
         .chain(schema_options::file_args())
         .collect()
+}
+
+/// The value of `--decode`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Decode {
+    Auto,
+    Always,
+    Never,
+}
+
+/// What the arguments say about decoding. Each array has a value for keys and one for values.
+pub(super) struct DecodingRequest<'a> {
+    pub(super) decode: Decode,
+    pub(super) files: SchemaFiles<'a>,
+    /// Whether the part is printed, or a regular expression is matched against what would be.
+    pub(super) printed: [bool; 2],
+    pub(super) searched: [bool; 2],
+    pub(super) connection: &'a Connection,
+    /// Whether a client property on the command line names a registry.
+    pub(super) has_url_property: bool,
 }
 
 /// The decoders for printing and for searching. `None` leaves records undecoded.
@@ -128,17 +148,15 @@ impl Settings {
         Ok(settings)
     }
 
-    /// Builds the decoders for the parts (key, value) that are `printed` and `searched`.
+    /// Builds the decoders for the parts (key, value) that are printed or searched.
     pub(super) fn build_decoders(
         self,
         session: &mut Session,
-        options: &Options,
+        request: &DecodingRequest<'_>,
         formatter: &mut Formatter,
-        printed: [bool; 2],
-        searched: [bool; 2],
     ) -> anyhow::Result<RecordDecoders> {
-        let is_off = options.last("decode") == Some("never")
-            || matches!(formatter, Formatter::Coordinator(..));
+        let is_off =
+            request.decode == Decode::Never || matches!(formatter, Formatter::Coordinator(..));
         let deserializers = formatter.deserializers();
 
         // First load `--key-schema` and `--value-schema`. A part without a file needs a registry.
@@ -147,11 +165,10 @@ impl Settings {
         for (index, part) in PARTS.into_iter().enumerate() {
             let file_flag = flag_name(part, "schema");
             let is_decoded = !is_off && deserializers[index].is_none();
-            let is_filtered = options.has(&format!("filter-{}", part.name()));
-            let is_printed = is_decoded && (printed[index] || is_filtered);
-            let is_searched = !is_off && searched[index];
+            let is_printed = is_decoded && request.printed[index];
+            let is_searched = !is_off && request.searched[index];
 
-            if options.has(&file_flag) && !is_decoded && !is_searched {
+            if request.files.paths[index].is_some() && !is_decoded && !is_searched {
                 return Err(Usage(format!(
                     "--{file_flag} cannot be used with a deserializer, this formatter or --decode \
                      never"
@@ -159,7 +176,7 @@ impl Settings {
                 .into());
             }
 
-            let Some(schema) = ChosenSchema::from_options(options, part)? else {
+            let Some(schema) = request.files.load(index)? else {
                 wants_registry[PRINTING][index] = is_printed;
                 wants_registry[SEARCHING][index] = is_searched;
                 continue;
@@ -180,10 +197,10 @@ impl Settings {
         }
 
         let found = if wants_registry.as_flattened().contains(&true) {
-            self.find_registry(session, options)?
+            self.find_registry(session, request)?
         } else if decoders.as_flattened().iter().any(Option::is_some) {
             // A schema file needs no registry, and its decoder reports a missing one itself.
-            self.find_registry(session, options).unwrap_or(None)
+            self.find_registry(session, request).unwrap_or(None)
         } else {
             None
         };
@@ -254,35 +271,30 @@ impl Settings {
     fn find_registry(
         &self,
         session: &mut Session,
-        options: &Options,
+        request: &DecodingRequest<'_>,
     ) -> anyhow::Result<Option<(Registry, bool)>> {
         let mode = Mode::of(session);
-        let always_decodes = options.last("decode") == Some("always");
-        let has_file = options.has("key-schema") || options.has("value-schema");
+        let always_decodes = request.decode == Decode::Always;
+        let has_file = request.files.paths != [None; 2];
         if self.has_deserializer || (always_decodes && !has_file && !self.is_confluent_formatter) {
             let mut registry =
-                schema_registry::require(session, options.connection(), &self.registry);
+                schema_registry::require(session, request.connection, &self.registry);
             if registry.is_err() && always_decodes && self.registry.is_empty() {
-                let local =
-                    runtime()?.block_on(local_registry::find(session, options.connection()));
+                let local = runtime()?.block_on(local_registry::find(session, request.connection));
                 registry = local.map_or(registry, Ok);
             }
             return Ok(Some((registry?, true)));
         }
 
-        let client_properties = options.occurrences(&["command-property", "consumer-property"]);
-        let has_url_property = self.registry.contains_key(URL)
-            || client_properties
-                .iter()
-                .any(|(_, pair)| pair.starts_with(URL));
+        let has_url_property = self.registry.contains_key(URL) || request.has_url_property;
         let is_asked_for = (mode.discovers_registry && has_url_property)
             || self.is_confluent_formatter
-            || options.connection().registry_flag().is_some()
+            || request.connection.registry_flag().is_some()
             || always_decodes;
         if is_asked_for {
             let found = schema_options::registry(
                 session,
-                options.connection(),
+                request.connection,
                 &self.registry,
                 self.is_confluent_formatter,
             )?;
@@ -292,10 +304,10 @@ impl Settings {
             return Ok(None);
         }
 
-        let found = match schema_registry::find(session, options.connection(), &self.registry) {
+        let found = match schema_registry::find(session, request.connection, &self.registry) {
             // Piped output must not depend on whether a registry happens to be running.
             Ok(None) if session.is_for_people() && self.registry.is_empty() => {
-                runtime()?.block_on(local_registry::find(session, options.connection()))
+                runtime()?.block_on(local_registry::find(session, request.connection))
             }
             Ok(found) => found,
             // Only warn, so that bad registry settings do not block reading schemaless topics.
