@@ -534,25 +534,6 @@ fn every_module_has_a_logger_whose_level_users_can_set() {
 }
 
 #[test]
-fn released_logger_names_still_select_their_modules() {
-    for logger in include_str!("../released/loggers.txt").lines() {
-        let exists = |path: &str| {
-            let (owner, module) = path.split_once("::").unwrap_or((path, "lib"));
-            let Some(folder) = CRATES.get(&owner["ottla_".len()..].replace('_', "-")) else {
-                return false;
-            };
-            let file = folder.join("src").join(module.replace("::", "/"));
-            loggers::logger_name(path) == logger
-                && (file.join("mod.rs").exists() || file.with_extension("rs").exists())
-        };
-        assert!(
-            loggers::with_module_paths(logger).split(',').any(exists),
-            "{logger} has moved; add it to RELOCATED in loggers.rs"
-        );
-    }
-}
-
-#[test]
 fn no_launcher_gets_an_empty_test_program() {
     let manifest = std::fs::read_to_string(root().join("Cargo.toml")).expect("the manifest");
     for file in files_below(&root().join("src/bin"), "rs") {

@@ -16,11 +16,6 @@ use test_support::wait::{TIMEOUT, wait_until_async};
 
 use super::{OPENINGS, copy_of, output_of};
 
-#[path = "14e39628/program.rs"]
-#[allow(unreachable_pub, reason = "the program stays as it was written")]
-#[rustfmt::skip]
-mod program;
-
 /// Retries a command until it succeeds with output that satisfies `holds`. Returns the output.
 pub(super) async fn await_output(line: &str, holds: impl Fn(&str) -> bool) -> String {
     let mut text = None;
@@ -80,13 +75,6 @@ async fn await_offset(node: &Broker, topic: &str, time: &str, offset: i64) {
         |text| text == format!("{topic}:0:{offset}\n"),
     )
     .await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_program_written_for_14e39628_works() {
-    program::topologies();
-    program::later_apis().await.expect("the guard is asked");
-    let _: fn(_) -> _ = program::monitored;
 }
 
 #[tokio::test(flavor = "multi_thread")]

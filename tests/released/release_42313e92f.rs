@@ -16,13 +16,9 @@ use test_support::programs::{self, ottla};
 use test_support::records::write_transaction;
 use test_support::wait::{eventually, wait_until};
 
+use super::node::Node;
 use super::release_14e39628::{assert_has, await_output, on, serve};
-use super::services::Node;
-use super::{OPENINGS, copy_of, output_of, stored};
-
-fn read(path: &Path) -> String {
-    fs::read_to_string(path).expect("text")
-}
+use super::{OPENINGS, copy_of, output_of, read, stored};
 
 /// Sends the last batch of the idempotent producer again, and returns the offset in the response.
 fn retry_last_batch(servers: &str) -> i64 {
@@ -64,16 +60,21 @@ async fn the_cluster_of_42313e92f_keeps_its_producers_and_the_state_of_its_servi
         let order = format!("order-{opening}");
         write_transaction(servers, "open", "orders", &order, Some(true)).await;
         orders += &format!("{order}\n");
-        node.play(&format!(
-            "$? ottla consume orders --isolation-level read_committed\n{orders}"
-        ));
+        node.await_output(
+            "ottla consume orders --isolation-level read_committed",
+            &orders,
+        );
 
         // A schema gets the next ID, and the sink continues at its offset.
-        node.play(&format!(
-            "$ ottla schemas register refund.avsc --subject refunds-value --output json \
-             | grep -o '\"id\": *[0-9]*' | tr -d ' '\n\"id\":2\n\
-             $ ottla sql --output json 'SHOW TABLES' | grep -o ENTRIES\nENTRIES\n\
-             $ echo c:{opening} | ottla produce table -f '%k:%s'\n"
+        let register = "ottla schemas register refund.avsc --subject refunds-value --output json";
+        let id = node.run(&format!(
+            "{register} | grep -o '\"id\": *[0-9]*' | tr -d ' '"
+        ));
+        assert_eq!(id, "\"id\":2\n");
+        let tables = node.run("ottla sql --output json 'SHOW TABLES'");
+        assert!(tables.contains("ENTRIES"), "{tables}");
+        node.run(&format!(
+            "echo c:{opening} | ottla produce table -f '%k:%s'"
         ));
         entries += &format!("{opening}\n");
         wait_until("the sink has written each record once", || {
@@ -99,10 +100,9 @@ async fn the_query_of_42313e92f_keeps_its_windows_open_for_a_partition_that_lags
     let producer = producer.expect("connected");
     producer.init_transactions().await.expect("initialized");
 
-    node.play(
-        "$? ottla consume views --isolation-level read_committed\n\
-         {\"TOTAL\":4}\n\
-         {\"TOTAL\":2}\n",
+    node.await_output(
+        "ottla consume views --isolation-level read_committed",
+        "{\"TOTAL\":4}\n{\"TOTAL\":2}\n",
     );
     node.stop();
 }

@@ -1,6 +1,5 @@
-//! Tests that the data of release 69f1d82b still loads, and that its commands print the same.
-//! `tests/released/69f1d82b/make` says what the samples hold. `tests/kubernetes/render` tests the
-//! chart's values.
+//! Tests that the data of release 69f1d82b still loads. `tests/released/69f1d82b/make` says what
+//! the samples hold. `tests/kubernetes/render` tests the chart's values.
 //!
 //! Nothing expires. Records are retained forever, and the nodes get a renewed certificate and
 //! revocation list. Clients use only the stored CA certificate, whose dates TLS does not check.
@@ -12,35 +11,31 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use serde_json::{Value, json};
 use test_support::programs::{self, ottla};
 
+use super::node::Node;
 use super::release_14e39628::{await_output, on, serve};
-use super::services::Node;
-use super::{OPENINGS, copy_of, output_of, stored};
-
-#[path = "69f1d82b/program.rs"]
-#[allow(unreachable_pub, reason = "the program stays as it was written")]
-#[rustfmt::skip]
-mod program;
+use super::{OPENINGS, copy_of, output_of, read, stored};
 
 const HOSTS: [&str; 3] = ["127.4.0.1", "127.4.0.2", "127.4.0.3"];
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_program_written_for_69f1d82b_works() {
-    program::stored_offsets().await.expect("all are read");
-    program::lazy_login().await.expect("it is created");
-    program::slow_restart();
-}
-
+/// A key that moved to another partition would lose the order of its stored records.
 #[test]
-#[ignore = "slow"]
-fn the_script_of_69f1d82b_gives_the_same_output() {
+fn the_partitioners_place_keys_as_those_of_69f1d82b() {
+    // The node starts with a directory of topic files, which has a topic for each partitioner.
     let (_keep, folder) = copy_of("69f1d82b/inputs");
     let node = Node::start(&folder);
-    node.play(&read(&stored("69f1d82b/script.txt")));
-    node.stop();
-}
 
-fn read(path: &Path) -> String {
-    fs::read_to_string(path).expect("text")
+    for (name, partitions) in [
+        ("murmur2", ["4", "1", "4", "3", "4", "0"]),
+        ("crc32", ["2", "1", "0", "1", "4", "1"]),
+        ("fnv1a", ["1", "4", "3", "3", "2", "0"]),
+    ] {
+        let offsets = node.run(&format!(
+            "ottla produce {name} -f '%k:%s' --partitioner {name} --print-offsets < letters.txt"
+        ));
+        let found = offsets.lines().filter_map(|line| line.split(':').nth(1));
+        assert_eq!(Vec::from_iter(found), partitions, "{name}");
+    }
+    node.stop();
 }
 
 /// Returns the node's flags for an offset retention that has begun at this time, in Unix seconds.

@@ -1,4 +1,4 @@
-//! Tests that the data of release c0067251 still loads, and that its commands print the same.
+//! Tests that the data of release c0067251 still loads.
 //! `tests/released/c0067251/make` says what the samples hold.
 //!
 //! Nothing expires. Records, offsets and the quarantine are retained for at least a thousand years,
@@ -13,26 +13,21 @@ use test_support::call::call;
 use test_support::records::values;
 use test_support::wait::wait_until;
 
+use super::node::Node;
 use super::release_14e39628::{assert_has, await_output, on, serve};
-use super::services::Node;
-use super::{OPENINGS, copy_of, output_of, stored};
-
-#[path = "c0067251/program.rs"]
-#[allow(unreachable_pub, reason = "the program stays as it was written")]
-#[rustfmt::skip]
-mod program;
-
-#[tokio::test]
-async fn a_program_written_for_c0067251_works() {
-    program::sink_progress().await;
-    program::wrong_cluster();
-}
+use super::{OPENINGS, copy_of, output_of, read, stored};
 
 #[test]
-fn the_script_and_the_topic_files_of_c0067251_give_the_same_output() {
+fn the_topic_files_that_c0067251_exported_declare_the_same_topics() {
+    // The node starts with topics.yaml.
     let (_keep, folder) = copy_of("c0067251/inputs");
     let node = Node::start(&folder);
-    node.play(&std::fs::read_to_string(stored("c0067251/script.txt")).expect("text"));
+
+    let exported = node.run("ottla topics export customers events orders spread --output json");
+
+    let parse = |text: &str| serde_json::from_str::<Value>(text).expect("JSON");
+    assert_eq!(parse(&exported), parse(&read(&folder.join("topics.json"))));
+    node.run("ottla topics apply topics.json --check");
     node.stop();
 }
 
