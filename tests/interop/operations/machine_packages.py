@@ -20,6 +20,13 @@ from operations.site import INSTALL_PACKAGE, follow, step
 RELEASED = Path(ROOT, "tests/machines/0.4.0")
 UNIT, PROPERTIES = "/etc/systemd/system/ottla.service", "/etc/ottla/server.properties"
 CONTROL = "Package: ottla\nVersion: 0.4.0~released\nArchitecture: all\nMaintainer: ottla <ottla@localhost>\nDescription: ottla\n"
+MOVED_EDITS = f"""[Service]
+TimeoutStopSec=600
+PrivateTmp=no
+Environment=A=b
+ExecStart=
+ExecStart=ottla serve --config {PROPERTIES} --override num.partitions=7
+"""
 
 
 def build_released_package(site, program):
@@ -87,7 +94,7 @@ def upgrade(site, load):
     for id in (1, 2, 3):
         properties, process = site.file(id, PROPERTIES).read_text(), site.unit(id, "InvocationID")
         site.ask(f"ottla health --can-stop {id} --wait")
-        apt_install(site, id)
+        assert "hides the package's unit" in apt_install(site, id)
         site.ask("ottla health --wait")
         assert site.file(id, PROPERTIES).read_text() == properties
         assert site.unit(id, "InvocationID") != process, "the old program still runs"
@@ -104,10 +111,19 @@ def upgrade(site, load):
         assert set(site.unit(2, "Environment").split()) == {"A=b", "XDG_STATE_HOME=/var/lib/ottla-state"}
         assert "num.partitions=7" in site.unit(2, "ExecStart")
 
-    expect_new_unit_and_edits()
     processes = [site.unit(id, "InvocationID") for id in (1, 2, 3)]
     site.ask("ottla cluster init cluster")
     for id in (1, 2, 3):
+        said = install_folder(site, id)
+        assert "which runs" in said and "hides the package's unit" in said, said
+        assert site.unit(id, "FragmentPath") == UNIT
+    assert "num.partitions=7" in site.unit(2, "ExecStart")
+
+    step("move the edits to a drop-in, and switch to the package's unit")
+    site.on(2, f"mkdir {UNIT}.d")
+    site.file(2, f"{UNIT}.d/override.conf").write_text(MOVED_EDITS)
+    for id in (1, 2, 3):
+        site.on(id, f"rm {UNIT}")
         assert "which runs" in install_folder(site, id)
     assert [site.unit(id, "InvocationID") for id in (1, 2, 3)] == processes, "install has restarted a node"
     expect_new_unit_and_edits()

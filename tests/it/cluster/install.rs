@@ -1,5 +1,5 @@
-//! Tests the `install` of a node's folder, and the package's `convert-unit`, with stand-ins for
-//! systemd. `tests/interop/operations/three_machines.py` runs both under the real one.
+//! Tests the `install` of a node's folder, with stand-ins for systemd.
+//! `tests/interop/operations/three_machines.py` runs it under the real one.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -11,7 +11,6 @@ use test_support::programs::{ottla, output_of};
 
 const COPY: &str = "etc/systemd/system/ottla.service";
 const DROP_IN: &str = "etc/systemd/system/ottla.service.d/00-cluster.conf";
-const EDITS: &str = "etc/systemd/system/ottla.service.d/01-earlier-unit.conf";
 const PACKAGE_UNIT: &str = "usr/local/lib/systemd/system/ottla.service";
 const PROPERTIES: &str = "config/server.properties";
 
@@ -58,8 +57,7 @@ impl Machine {
             .replace("-le 180", "-le 10")
             .replace("=/etc/systemd", "=$ROOT/etc/systemd")
             .replace("state=/var", "state=$ROOT/var")
-            .replace("convert=/usr", "convert=$ROOT/usr")
-            .replace("unit=/usr", "unit=$ROOT/usr");
+            .replace("packaged=/", "packaged=$ROOT/");
         machine.write("c/nodes/a/install", &script);
         for (name, text) in STAND_INS {
             machine.write_script(&format!("bin/{name}"), &format!("#!/bin/sh\n{text}\n"));
@@ -73,10 +71,12 @@ impl Machine {
 
     fn with_package() -> Machine {
         let machine = Machine::new();
-        machine.write(PACKAGE_UNIT, &of_repository("packaging/ottla.service"));
-        let script = of_repository("packaging/convert-unit");
-        machine.write_script("usr/local/share/ottla/convert-unit", &script);
+        machine.install_package();
         machine
+    }
+
+    fn install_package(&self) {
+        self.write(PACKAGE_UNIT, &of_repository("packaging/ottla.service"));
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -104,7 +104,7 @@ impl Machine {
             .args(["-c", &format!("exec 2>&1; {line}")])
             .current_dir(root)
             .env("PATH", format!("{}/bin:/usr/bin:/bin", root.display()))
-            .envs([("ROOT", root), ("DPKG_ROOT", root)])
+            .env("ROOT", root)
             .output()
             .expect("it runs");
 
@@ -118,21 +118,6 @@ impl Machine {
 
     fn install(&self, options: &str) -> Result<String, String> {
         self.run(&format!("sh c/nodes/a/install {options}"))
-    }
-
-    /// Converts the unit that 0.4.0 has installed, after `edit`. Returns the drop-in's settings.
-    fn convert(&self, edit: impl Fn(&str) -> String) -> String {
-        let released = "tests/released/69f1d82b/cluster/folders/nodes/127.4.0.1/ottla.service";
-        let unit = of_repository(released).replace(" -/srv/cluster/bucket", "");
-        self.write("etc/ottla/.ottla.service.installed", &unit);
-        self.write(COPY, &edit(&unit));
-
-        let convert = format!("usr/local/share/ottla/convert-unit $ROOT/{PACKAGE_UNIT}");
-        self.run(&convert).expect("converted");
-
-        assert!(!self.path(COPY).exists());
-        let text = fs::read_to_string(self.path(EDITS)).unwrap_or_default();
-        Vec::from_iter(text.lines().skip(1)).join("\n")
     }
 }
 
@@ -190,8 +175,11 @@ fn install_writes_a_whole_unit_only_if_no_package_has_one() {
 
     let machine = Machine::with_package();
     let said = machine.install("").expect("installed");
-    assert!(!said.contains("has edits"), "{said}");
-    assert!(!machine.path(COPY).exists() && !machine.path(EDITS).exists());
+    assert!(
+        !said.contains("has edits") && !said.contains("hides"),
+        "{said}"
+    );
+    assert!(!machine.path(COPY).exists());
     let root = machine.0.path().display();
     for line in [
         format!("\nRequiresMountsFor={root}/data\n"),
@@ -203,60 +191,48 @@ fn install_writes_a_whole_unit_only_if_no_package_has_one() {
 }
 
 #[test]
-fn the_edits_of_a_folders_unit_reach_a_machine_with_the_package() {
-    let machine = Machine::with_package();
-    // The script looks for the properties below DPKG_ROOT.
-    std::os::unix::fs::symlink("../config", machine.path("etc/ottla")).expect("linked");
-    let unit = machine.read("c/nodes/a/ottla.service");
-    machine.write(
-        "c/nodes/a/ottla.service",
-        &unit.replace("User=", "Nice=1\nUser="),
-    );
+fn the_edits_of_a_folders_unit_reach_a_machine_without_the_drop_in() {
+    for has_drop_in in [false, true] {
+        let machine = Machine::with_package();
+        if has_drop_in {
+            machine.install("").expect("installed");
+        }
+        let edited = machine
+            .read("c/nodes/a/ottla.service")
+            .replace("User=", "Nice=1\nUser=");
+        machine.write("c/nodes/a/ottla.service", &edited);
 
-    for _ in 0..2 {
-        assert!(
-            machine
-                .install("")
-                .expect("installed")
-                .contains("has edits")
+        let said = machine.install("").expect("installed");
+
+        assert!(said.contains("has edits"), "{said}");
+        assert_eq!(machine.path(DROP_IN).exists(), has_drop_in);
+        assert_eq!(
+            fs::read_to_string(machine.path(COPY)).ok(),
+            (!has_drop_in).then_some(edited)
         );
-        assert_eq!(machine.read(EDITS).matches("\nNice=1\n").count(), 1);
-        assert!(!machine.path(COPY).exists());
     }
 }
 
 #[test]
-fn an_upgrade_keeps_exactly_the_edits_of_the_copied_unit() {
-    let converted = |old: &str, new: &str| {
-        Machine::with_package().convert(|unit| {
-            assert!(unit.contains(old), "{old}");
-            unit.replacen(old, new, 1)
-        })
-    };
+fn an_installed_unit_keeps_its_edits_beside_a_package_until_it_is_deleted() {
+    let machine = Machine::new();
+    machine.install("").expect("installed");
+    let edited = machine
+        .read(COPY)
+        .replace("ottla serve", "ottla serve --secure");
+    machine.write(COPY, &edited);
+    machine.install_package();
 
-    assert_eq!(converted("", ""), "");
-    for (old, new, expected) in [
-        ("=180", "=600", "[Service]\nTimeoutStopSec=600"),
-        ("ProtectSystem=strict\n", "", "[Service]\nProtectSystem=no"),
-        (
-            "Wants=",
-            "After=zfs.target\nWants=",
-            "[Unit]\nAfter=zfs.target",
-        ),
-        (
-            "User=",
-            "# Ours.\nEnvironment=A=b|c\nUser=",
-            "[Service]\n# Ours.\nEnvironment=A=b|c\nEnvironment=XDG_STATE_HOME=/var/lib/ottla-state",
-        ),
-        (
-            "server.properties\n",
-            "server.properties \\\n    --log-format json\n",
-            "[Service]\nExecStart=\n[Service]\n\
-             ExecStart=ottla serve --config /etc/ottla/server.properties \\\n--log-format json",
-        ),
-    ] {
-        assert_eq!(converted(old, new), expected);
-    }
+    let said = machine.install("").expect("installed");
+
+    assert!(said.contains("hides the package's unit"), "{said}");
+    assert_eq!(machine.read(COPY), edited);
+    assert!(!machine.path(DROP_IN).exists(), "it replaces ExecStart");
+
+    fs::remove_file(machine.path(COPY)).expect("removed");
+    machine.install("").expect("installed");
+
+    assert!(machine.path(DROP_IN).exists() && !machine.path(COPY).exists());
 }
 
 #[test]

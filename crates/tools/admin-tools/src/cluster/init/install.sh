@@ -142,18 +142,24 @@ END
 }
 
 # Where a package has the unit, the folder only adds its paths, so upgrades bring the unit's fixes.
-convert=/usr/local/share/ottla/convert-unit unit=/usr/local/lib/systemd/system/ottla.service
-[ -x "$convert" ] || convert=/usr/share/ottla/convert-unit unit=/lib/systemd/system/ottla.service
-if [ -x "$convert" ]; then
-    if ! generated_unit | cmp -s - ottla.service; then
-        echo "The folder's ottla.service has edits, which reach a machine only once. Move them to the folder's 00-cluster.conf, delete ottla.service, and run 'ottla cluster init' again." >&2
-        [ -e "$units/ottla.service.d/01-earlier-unit.conf" ] || update ottla.service "$units" 644
-    fi
-    "$convert" "$unit"
-    install -d -m 755 "$units/ottla.service.d"
-    update 00-cluster.conf "$units/ottla.service.d" 644
-else
+copy=$units/ottla.service packaged=/usr/local/lib/systemd/system/ottla.service
+[ -e "$packaged" ] || packaged=/lib/systemd/system/ottla.service
+is_whole=''
+if [ ! -e "$packaged" ]; then
+    is_whole=yes
+elif ! generated_unit | cmp -s - ottla.service; then
+    echo "The folder's ottla.service has edits, which a machine with the drop-in does not get. Move them to the folder's 00-cluster.conf, delete ottla.service, and run 'ottla cluster init' again." >&2
+    [ -e "$copy.d/00-cluster.conf" ] || is_whole=yes
+fi
+# A whole unit that this script has installed stays, because the drop-in would replace an edited ExecStart.
+if [ -n "$is_whole" ] || { [ -f "$copy" ] && [ -e "$config/.ottla.service.installed" ]; }; then
     update ottla.service "$units" 644
+else
+    install -d -m 755 "$copy.d"
+    update 00-cluster.conf "$copy.d" 644
+fi
+if [ -e "$packaged" ] && [ -f "$copy" ] && [ ! -L "$copy" ]; then
+    echo "$copy hides the package's unit and its fixes. Move your changes to 'systemctl edit ottla', delete it, and run this again." >&2
 fi
 
 # The node refuses an empty directory if its data was on another disk, which may only be unmounted.
