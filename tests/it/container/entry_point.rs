@@ -157,6 +157,29 @@ fn the_variables_of_a_service_run_only_that_service() {
 }
 
 #[test]
+fn configure_makes_no_node_of_a_services_variables() {
+    let container = Container::new()
+        .with_image()
+        .with("CONNECT_BOOTSTRAP_SERVERS={clients}");
+    let file = container.mount(GENERATED, "untouched");
+
+    let output = container
+        .entry_point(&["configure"])
+        .output()
+        .expect("runs");
+
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        !output.status.success() && error.contains("'ottla connect' and no node"),
+        "{error}"
+    );
+    assert_eq!(std::fs::read_to_string(file).expect("read"), "untouched");
+
+    let node = container.with("KAFKA_LISTENERS=PLAINTEXT://{clients}");
+    assert!(node.succeeds(&["configure"]));
+}
+
+#[test]
 fn a_node_that_shares_its_variables_with_a_service_stays_a_node() {
     let in_file = Container::new().with_image();
     in_file.mount(

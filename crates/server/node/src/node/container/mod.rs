@@ -51,7 +51,7 @@ pub fn command() -> Command {
             Arg::new("action")
                 .value_name("ACTION")
                 .required(true)
-                .value_parser(["run", "configure", "launch", "health", "only-service"]),
+                .value_parser(["run", "configure", "launch", "health"]),
         )
         .arg(
             Arg::new("words")
@@ -66,13 +66,16 @@ pub fn main(words: Vec<OsString>) -> ExitCode {
     let matches =
         command().get_matches_from(std::iter::once(OsString::from("ottla container")).chain(words));
 
-    run_action(&matches).unwrap_or_else(|error| {
-        print_notice(&one_line(&error));
-        ExitCode::FAILURE
-    })
+    match run_action(&matches) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            print_notice(&one_line(&error));
+            ExitCode::FAILURE
+        }
+    }
 }
 
-fn run_action(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
+fn run_action(matches: &ArgMatches) -> anyhow::Result<()> {
     if cfg!(windows) {
         bail!("this command runs only in the Linux image; use 'ottla serve' on Windows");
     }
@@ -90,16 +93,13 @@ fn run_action(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
         .map_or_else(|| image.properties_file(), PathBuf::from);
 
     match text("action") {
-        "run" => run(&image, text("scripts"), &words)?,
-        "configure" => image.write_properties(&image.generate_properties(ottla()?)?)?,
-        "launch" => launch(&file, &image.addresses_files(&file))?,
-        "health" if words.is_empty() => check_container(&image)?,
-        "health" => check_node(&image, &file)?,
-        // The remaining action, `only-service`, answers with the exit code.
-        _ if role::is_only_service(&words) => {}
-        _ => return Ok(ExitCode::FAILURE),
+        "run" => run(&image, text("scripts"), &words),
+        "configure" => configure(&image),
+        "launch" => launch(&file, &image.addresses_files(&file)),
+        // The remaining action is `health`.
+        _ if words.is_empty() => check_container(&image),
+        _ => check_node(&image, &file),
     }
-    Ok(ExitCode::SUCCESS)
 }
 
 /// Returns a command that runs this program.
@@ -137,6 +137,21 @@ fn run(image: &Image<'_>, scripts: &str, assignments: &[&str]) -> anyhow::Result
     }
 
     Err(run_in_place(&mut command)).context("cannot start the container's program")
+}
+
+/// Writes the node's properties, for a script that launches the node itself.
+fn configure(image: &Image<'_>) -> anyhow::Result<()> {
+    // That script would start an empty broker in the place of a registry or a worker.
+    if let Some(service) = role::sole_service(true) {
+        bail!(
+            "the variables describe 'ottla {}' and no node; start it with the image's own {}/run, or \
+             set KAFKA_LISTENERS to run a node",
+            service.command,
+            image::SCRIPTS
+        );
+    }
+
+    image.write_properties(&image.generate_properties(ottla()?)?)
 }
 
 fn run_node(image: &Image<'_>) -> anyhow::Result<()> {

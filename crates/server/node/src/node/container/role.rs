@@ -51,7 +51,7 @@ const NODE_VARIABLES: [&str; 7] = [
 ];
 
 /// Returns whether one of these variables is set, and none that only a node has.
-pub(super) fn is_only_service(names: &[&str]) -> bool {
+fn is_only_service(names: &[&str]) -> bool {
     let is_set = |name: &&str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
     names.iter().any(is_set) && !NODE_VARIABLES.iter().any(is_set)
 }
