@@ -17,7 +17,7 @@ SHORT = frozenset(re.findall(r"\S+", """
     client-guide-java-secure client-guide-python client-guide-python-secure client-guide-javascript-secure
     registry-clients-example registry-faults-once
     distance-first-group-on-apache
-    completion-zsh completion-fish completion-released-bash completion-local-broker
+    completion-zsh completion-fish completion-local-broker
     connect-api-secured connect-cluster-few-kills connect-guide-own-connector connect-registry-with-python
     connect-jdbc-postgres-every-type connect-redis-types connect-postgres-first-run connect-mariadb-capture-first-run
     connect-http-batches connect-salesforce-changes

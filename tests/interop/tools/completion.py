@@ -1,4 +1,4 @@
-"""Tab in real shells: zsh, fish and PowerShell, and with the scripts of the last release.
+"""Tab in real shells: zsh, fish and PowerShell.
 
 `cargo test` covers bash. Both take their cases from tests/golden/completion.json.
 """
@@ -19,8 +19,6 @@ from pathlib import Path
 from harness import ROOT, Ottla, Skip, sh, wait_for
 
 GOLDEN = json.loads(Path(ROOT, "tests/golden/completion.json").read_text())
-#: The last release whose scripts know the flags themselves.
-RELEASE = "c3392d7"
 TOOLS = ["topics", "topics.sh", "configs", "consumer-groups", "console-consumer", "console-producer"]
 
 #: Stands in for each program: it notes its last argument, and then lets the next case be typed.
@@ -32,7 +30,6 @@ printf '%s\\n' "$last" >> "$HOME/got"
 
 #: For each shell: its arguments, and the commands that set it up. No variable is exported.
 SHELLS = {
-    "bash": (["--norc", "-i"], "BROKERS={}; source ./script"),
     "zsh": (
         ["-f", "-i"],
         "BROKERS={}; OPTIONS=(--profile production); autoload -U compinit; compinit -u -D; source ./script",
@@ -123,17 +120,7 @@ def type_into(suite, user, shell, script, cases):
 def current(suite, shell):
     need(suite, shell)
     user = User(suite, f"completion-{shell}")
-    type_into(suite, user, shell, user.run("completion", shell), GOLDEN["released"] + GOLDEN["cases"])
-
-
-def released(suite, shell):
-    need(suite, shell)
-    file = {"bash": "ottla.bash", "zsh": "_ottla", "fish": "ottla.fish"}[shell]
-    show = ["git", "show", f"{RELEASE}:completions/{file}"]
-    shown = subprocess.run(show, cwd=ROOT, capture_output=True, text=True, check=False)
-    if shown.returncode:
-        raise Skip(f"this clone lacks the commit {RELEASE}")
-    type_into(suite, User(suite, f"completion-released-{shell}"), shell, shown.stdout, GOLDEN["released"])
+    type_into(suite, user, shell, user.run("completion", shell), GOLDEN["cases"])
 
 
 def powershell(suite):
@@ -142,7 +129,7 @@ def powershell(suite):
     user = User(suite, "completion-powershell")
     # Some cases have the backslashes of Unix shells, or take two steps. In `--flag=a,'b'`
     # PowerShell passes the quotes on.
-    cases = [it for it in GOLDEN["released"] + GOLDEN["cases"] if not re.search(r"[\\\t]|--group=.*,", it[0])]
+    cases = [it for it in GOLDEN["cases"] if not re.search(r"[\\\t]|--group=.*,", it[0])]
     script = f"""
         ottla completion powershell | Out-String | Invoke-Expression
         $BROKERS = '{user.broker.bootstrap}'; $OPTIONS = '--profile', 'production'
@@ -183,7 +170,5 @@ def local_broker(suite):
 def completion(suite):
     for shell in ("zsh", "fish"):
         suite.test(f"completion-{shell}", lambda shell=shell: current(suite, shell))
-    for shell in SHELLS:
-        suite.test(f"completion-released-{shell}", lambda shell=shell: released(suite, shell))
     suite.test("completion-powershell", lambda: powershell(suite))
     suite.test("completion-local-broker", lambda: local_broker(suite))

@@ -412,7 +412,7 @@ async fn bash_completion_inserts_a_name_without_executing_it() {
     ])
     .await;
 
-    let cases = [golden::<Vec<(String, String)>>("released"), golden("cases")].concat();
+    let cases = golden::<Vec<(String, String)>>("cases");
     for name in installed_shells(&["bash"]) {
         // Stub each program to record its last argument. The variables are not exported.
         let setup = format!(

@@ -13,7 +13,6 @@ mod cache;
 mod call;
 mod cluster;
 mod kinds;
-mod legacy;
 mod line;
 mod offers;
 mod properties;
@@ -64,7 +63,6 @@ pub(super) fn run(
             Ok(Exit::SUCCESS)
         }
         (["kinds"], ..) => print_kinds(session, own),
-        ([kind, line], ..) => legacy::run(session, own, kind, line),
         _ => Err(Usage::new(
             "'complete' is internal to shell completion; see 'ottla completion --help' to set it \
              up",

@@ -278,7 +278,7 @@ fn addresses(session: &Session, property: &str) -> Vec<String> {
     ))
 }
 
-pub(super) const SCHEMA_FILES: &[&str] = &[".avsc", ".proto", ".json"];
+const SCHEMA_FILES: &[&str] = &[".avsc", ".proto", ".json"];
 
 /// Completes the path `typed` with directories, and files that have one of `endings`.
 pub(super) fn paths(typed: &str, endings: &[&str]) -> Vec<Candidate> {
