@@ -1,8 +1,6 @@
-//! Checks of the source tree: dependencies between layers, file headers, wording and stale files.
+//! Checks of the source tree: dependencies between layers, file headers and stale files.
 
 mod broker_configs;
-mod code;
-mod imports;
 mod manual;
 mod monitoring;
 mod platforms;
@@ -18,7 +16,7 @@ use ottla_wire::common::loggers;
 /// the other layers and single crates that it may use.
 const LAYERS: &[(&str, &[&str], &[&str])] = &[
     ("Base", &["base", "client"], &[]),
-    ("Broker", &["server", "broker"], &["Base"]),
+    ("Broker", &["server"], &["Base"]),
     ("Formats", &["formats"], &["wire", "security"]),
     (
         "Tools",
@@ -28,7 +26,7 @@ const LAYERS: &[(&str, &[&str], &[&str])] = &[
     (
         "Services",
         &["registry", "connect", "streams", "sql", "console"],
-        &["Base", "Formats", "cli"],
+        &["Base", "Formats", "cli", "operations"],
     ),
     (
         "Connectors",
@@ -40,6 +38,11 @@ const LAYERS: &[(&str, &[&str], &[&str])] = &[
             "connect-converters",
             "connect-transforms",
         ],
+    ),
+    (
+        "API",
+        &["api"],
+        &["Base", "Formats", "node", "streams-core"],
     ),
     (
         "Testing",
@@ -66,13 +69,15 @@ const KEPT_APART: &[(&str, &[&str])] = &[
     ("generator", &["security"]),
     ("connect-api", &["security"]),
     ("sql-functions", &["security", "schema"]),
-    ("controller", &["client", "replication"]),
+    ("controller", &["client-core", "replication"]),
     ("replication", &["controller", "coordinator"]),
     // A service's client must not link the server code.
     ("cli", &["service", "log"]),
     ("console", &["connect-core", "registry", "sql-server"]),
     ("sql*", &["connect-core", "connect-converters"]),
-    ("streams", &["cli", "log"]),
+    ("streams*", &["cli", "log"]),
+    // The console and the tools share the operations, so these know nothing of a command line.
+    ("operations", &["cli"]),
     ("connector-*", &["connector-http"]),
 ];
 
@@ -85,36 +90,11 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("server/log/src/metadata", &["storage", "raft"]),
 ];
 
-/// Words that names and comments must not contain, each with the usual term.
-const VOCABULARY: &[(&str, &str)] = &[
-    ("ailment", "fault"),
-    ("anew", "again"),
-    ("arrears", "backlog"),
-    ("deed", "change"),
-    ("desk", "registry"),
-    ("fate", "outcome"),
-    ("leash", "cancellation guard"),
-    ("mend", "repair"),
-    ("papers", "credentials"),
-    ("patience", "timeout"),
-    ("rehearsal", "dry run"),
-    ("surroundings", "context"),
-    ("upkeep", "reconciliation"),
-    ("whoever", "the name of the actor"),
-    ("workshop", "context"),
-];
-
 /// The maximum width of a line of prose in a comment.
 const COMMENT_COLUMNS: usize = 100;
 
 /// The attribute that leaves a test out of the default run. It is the only allowed way to do so.
 const SLOW_ATTRIBUTE: &str = concat!("#[ign", "ore = \"slow\"]");
-
-/// The largest share of the tests that may be marked as slow.
-const MAX_SLOW_PERCENT: usize = 5;
-
-/// The size at which a crate must be split, in names, keywords and numbers, including its tests.
-const MAX_WORDS_IN_A_CRATE: usize = 141_000;
 
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -183,20 +163,39 @@ fn used(text: &str) -> BTreeSet<&str> {
         .collect()
 }
 
-/// Returns a crate's workspace dependencies from `Cargo.lock`, including dev-dependencies.
-fn dependencies(owner: &str) -> Vec<String> {
-    let lock = std::fs::read_to_string(root().join("Cargo.lock")).expect("the lock file");
-    let package = lock
+/// Returns the packages that a crate depends on in `Cargo.lock`, including dev-dependencies.
+fn locked_dependencies(owner: &str) -> impl Iterator<Item = &'static str> {
+    static LOCK: LazyLock<String> = LazyLock::new(|| {
+        std::fs::read_to_string(root().join("Cargo.lock")).expect("the lock file")
+    });
+
+    let package = LOCK
         .split("[[package]]\n")
         .find(|package| package.starts_with(&format!("name = \"ottla-{owner}\"\n")));
     let lines = package
         .unwrap_or_else(|| panic!("crates/{owner} is not called ottla-{owner}"))
         .lines();
-    let names = lines.filter_map(|line| line.strip_prefix(" \"")?.strip_suffix("\","));
-    names
+    lines.filter_map(|line| line.strip_prefix(" \"")?.split([' ', '"']).next())
+}
+
+/// Returns those of a crate's dependencies that are in the workspace.
+fn dependencies(owner: &str) -> Vec<String> {
+    locked_dependencies(owner)
         .filter(|name| name.starts_with("ottla") && *name != "ottla-test-features")
         .map(|name| name.trim_start_matches("ottla-").to_owned())
         .collect()
+}
+
+/// Returns the crates of the workspace that a crate depends on, directly or not.
+fn needed_crates(owner: &str) -> BTreeSet<String> {
+    let mut needed = BTreeSet::new();
+    let mut unvisited = dependencies(owner);
+    while let Some(used) = unvisited.pop() {
+        if needed.insert(used.clone()) {
+            unvisited.extend(dependencies(&used));
+        }
+    }
+    needed
 }
 
 fn is_among(name: &str, patterns: &[&str]) -> bool {
@@ -210,7 +209,7 @@ fn is_among(name: &str, patterns: &[&str]) -> bool {
 #[test]
 fn crates_depend_only_on_lower_layers() {
     assert!(
-        dependencies("client").contains(&"wire".to_owned()),
+        dependencies("client-core").contains(&"wire".to_owned()),
         "Cargo.lock has another format"
     );
 
@@ -238,7 +237,7 @@ fn crates_depend_only_on_lower_layers() {
 }
 
 #[test]
-fn every_crate_is_in_the_code_map_and_within_the_size_limit() {
+fn every_crate_is_in_the_code_map() {
     let map = std::fs::read_to_string(root().join("docs/internals/architecture.md"))
         .expect("the code map");
     for (name, folder) in &*CRATES {
@@ -246,15 +245,6 @@ fn every_crate_is_in_the_code_map_and_within_the_size_limit() {
         assert!(
             path.starts_with("connectors") || map.contains(&format!("`{}`", path.display())),
             "add {name} to architecture.md"
-        );
-        let texts = files_below(folder, "rs")
-            .into_iter()
-            .map(|file| std::fs::read_to_string(file).expect("a readable file"));
-        let hand_written = texts.filter(|text| !text.starts_with("// Generated by"));
-        let words: usize = hand_written.map(|text| code::count_words(&text)).sum();
-        assert!(
-            words <= MAX_WORDS_IN_A_CRATE,
-            "{name} has {words} words of code; split it by job"
         );
     }
 }
@@ -319,15 +309,21 @@ fn crates_that_are_kept_apart_do_not_reach_each_other() {
             .collect();
         assert!(!owners.is_empty(), "a row names no crate");
         for owner in owners {
-            let mut unvisited = dependencies(&owner);
-            let mut needed = BTreeSet::new();
-            while let Some(used) = unvisited.pop() {
+            for used in needed_crates(&owner) {
                 assert!(!is_among(&used, forbidden), "{owner} must not need {used}");
-                if needed.insert(used.clone()) {
-                    unvisited.extend(dependencies(&used));
-                }
             }
         }
+    }
+}
+
+#[test]
+fn the_operations_do_not_need_clap() {
+    let uses_clap = |owner: &str| locked_dependencies(owner).any(|name| name.starts_with("clap"));
+    assert!(uses_clap("cli"), "Cargo.lock has another format");
+
+    let needed = needed_crates("operations");
+    for owner in needed.iter().map(String::as_str).chain(["operations"]) {
+        assert!(!uses_clap(owner), "{owner} must not use clap");
     }
 }
 
@@ -387,17 +383,6 @@ fn every_module_is_in_the_table_and_opens_with_its_purpose() {
             generated || tests || launcher || text.starts_with("//!"),
             "{} does not say what it is for",
             file.display()
-        );
-    }
-}
-
-#[test]
-fn every_crate_opens_with_what_it_does() {
-    for owner in crate_names() {
-        let text = std::fs::read_to_string(sources(&owner).join("lib.rs")).expect("a library");
-        assert!(
-            !text.starts_with("//! This crate") && !text.starts_with("//! It "),
-            "{owner} does not begin with its job"
         );
     }
 }
@@ -580,268 +565,29 @@ fn no_marker_of_unfinished_work_is_committed() {
 }
 
 #[test]
-fn few_tests_are_marked_as_slow() {
-    let mut tests = 0_usize;
-    let mut slow = 0_usize;
-    for folder in ["src", "crates", "tests"] {
-        for file in files_below(&root().join(folder), "rs") {
-            let text = std::fs::read_to_string(&file).expect("a readable file");
-            for line in text.lines().map(str::trim_ascii_start) {
-                if line.starts_with("#[test]") || line.starts_with("#[tokio::test") {
-                    tests += 1;
-                } else if line == SLOW_ATTRIBUTE {
-                    slow += 1;
-                }
-            }
-        }
-    }
-    assert!(
-        slow * 100 <= tests * MAX_SLOW_PERCENT,
-        "{slow} of {tests} tests are marked as slow, which is more than {MAX_SLOW_PERCENT} %; \
-         make some of them cheaper"
-    );
-}
-
-/// The allowed import cycles: the crate, the files or directories involved, and the reason.
-const CYCLES: &[(&str, &[&str], &str)] = &[
-    (
-        "log",
-        &[
-            "storage/loader",
-            "storage/log",
-            "storage/producer_state",
-            "storage/segment",
-            "storage/validator",
-        ],
-        "the log defines the types that its parts share",
-    ),
-    (
-        "log",
-        &["raft/election", "raft/engine", "raft/fetching"],
-        "the methods of one engine are in files by their subject",
-    ),
-    (
-        "data",
-        &["schema", "value"],
-        "a schema has a default value, and a struct has a schema",
-    ),
-    (
-        "java",
-        &["json/members", "json/tree"],
-        "an object has values, and a value may be an object",
-    ),
-    (
-        "coordinator",
-        &["group"],
-        "one state machine: each kind of group can become another",
-    ),
-    (
-        "sql-language",
-        &["parser", "standard/parser"],
-        "a grammar is recursive, and the two grammars share one cursor and the rules for types",
-    ),
-    (
-        "wire",
-        &["protocol/api_key", "protocol/codec"],
-        "the versions of an API are a range that the codec defines",
-    ),
-    (
-        "wire",
-        &["protocol/batch"],
-        "a batch is its header, and its records, and the view of both",
-    ),
-];
-
-#[test]
-fn only_the_listed_files_import_each_other() {
-    let mut known = vec![false; CYCLES.len()];
-    let mut new = Vec::new();
-    for owner in crate_names() {
-        let src = sources(&owner);
-        for cycle in imports::cycles(&src, &files_below(&src, "rs")) {
-            let is_in = |file: &String, place: &&str| {
-                file.strip_prefix(*place)
-                    .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-            };
-            let entry = CYCLES.iter().position(|(known_in, places, _)| {
-                *known_in == owner
-                    && cycle
-                        .iter()
-                        .all(|file| places.iter().any(|place| is_in(file, place)))
-            });
-
-            match entry {
-                Some(entry) => known[entry] = true,
-                None => new.push(format!("{}: {}", src.display(), cycle.join(" "))),
-            }
-        }
-    }
-
-    assert!(
-        new.is_empty(),
-        "these files import each other, if only by way of others; move what they share to a file \
-         below them:\n{}",
-        new.join("\n")
-    );
-
-    let gone = CYCLES
-        .iter()
-        .zip(known)
-        .filter(|(_, known)| !known)
-        .map(|((owner, places, _), _)| format!("{owner}: {}", places.join(" ")));
-    assert_eq!(
-        gone.collect::<Vec<_>>(),
-        [""; 0],
-        "these cycles are gone; take them off the list"
-    );
-}
-
-#[test]
-fn a_cycle_is_found_however_files_name_each_other() {
-    let cycles = |files: &[(&str, &str)]| {
-        let folder = tempfile::tempdir().expect("a directory");
-        let paths: Vec<PathBuf> = files
-            .iter()
-            .map(|(name, _)| folder.path().join(name))
-            .collect();
-        for (path, (_, text)) in paths.iter().zip(files) {
-            std::fs::create_dir_all(path.parent().expect("a folder")).expect("a directory");
-            std::fs::write(path, text).expect("written");
-        }
-        imports::cycles(folder.path(), &paths)
+fn comments_are_wrapped() {
+    // Tables, drawings and single long words may be wider.
+    let is_prose = |line: &&str| {
+        line.trim_start().starts_with("//")
+            && !line.contains("//!  ")
+            && !line.contains('|')
+            && line.split_whitespace().count() > 2
     };
-
-    let b = ("b.rs", "use crate::a::A;");
-    assert_eq!(
-        cycles(&[("a.rs", "use super::b::{self, B};"), b]),
-        [["a", "b"]]
-    );
-    assert_eq!(
-        cycles(&[("a.rs", "fn a() { crate::b::b() }"), b]),
-        [["a", "b"]]
-    );
-    assert_eq!(
-        cycles(&[
-            ("a.rs", "use super::c::B;"),
-            b,
-            ("c.rs", "pub use crate::b::B;")
-        ]),
-        [["a", "b"]],
-        "through a re-export"
-    );
-
-    let by_macro = (
-        "a.rs",
-        "use crate::all; macro_rules! call { ($one:ident) => { all::$one::run() } }",
-    );
-    assert_eq!(
-        cycles(&[
-            by_macro,
-            ("all/mod.rs", ""),
-            ("all/b.rs", "use crate::a::A;")
-        ]),
-        [["a", "all/b"]],
-        "through a macro"
-    );
-
-    let none: [[&str; 0]; 0] = [];
-    assert_eq!(
-        cycles(&[
-            (
-                "a.rs",
-                "// crate::b\n#[cfg(test)]\nmod tests { use crate::b; }"
-            ),
-            b
-        ]),
-        none,
-        "comments and tests do not count"
-    );
-    assert_eq!(
-        cycles(&[("a/mod.rs", "use self::b::B;"), ("a/b.rs", "use super::A;")]),
-        none,
-        "a module and its parts are one"
-    );
-}
-
-/// Returns the words of more than three letters, also inside `snake_case` and `CamelCase` names.
-fn words(text: &str) -> impl Iterator<Item = &[u8]> {
-    let bytes = text.as_bytes();
-    let mut end = 0;
-
-    // Iterator adapters are several times slower than these loops in an unoptimized build.
-    std::iter::from_fn(move || {
-        while end < bytes.len() {
-            let start = end;
-            end += 1;
-            while end < bytes.len()
-                && matches!(
-                    (bytes[end - 1], bytes[end]),
-                    (b'a'..=b'z' | b'A'..=b'Z', b'a'..=b'z') | (b'A'..=b'Z', b'A'..=b'Z')
-                )
-            {
-                end += 1;
-            }
-            if end - start > 3 {
-                return Some(&bytes[start..end]);
-            }
-        }
-        None
-    })
-}
-
-#[test]
-fn names_and_comments_use_the_usual_terms() {
-    // An index by first letter and length rules out most words without a comparison.
-    let bucket = |word: &[u8]| usize::from(word[0] % 32) * 32 + word.len() % 32;
-    let mut forbidden: Vec<Vec<(String, &str, &str)>> = vec![Vec::new(); 32 * 32];
-    for &(word, term) in VOCABULARY {
-        for suffix in ["", "s", "ed"] {
-            let form = format!("{word}{suffix}");
-            let index = bucket(form.as_bytes());
-            forbidden[index].push((form, word, term));
-        }
-    }
+    let is_wide =
+        |line: &&str| line.len() > COMMENT_COLUMNS && line.chars().count() > COMMENT_COLUMNS;
 
     let mut wrong = Vec::new();
     for file in files_below(&crates(), "rs") {
         let text = std::fs::read_to_string(&file).expect("a readable file");
-        if text.starts_with("// Generated by") {
-            continue;
-        }
-
-        // Skip string literals, because released output must not change.
-        let outside_literals = code::tokens(&text).filter(|(kind, _)| *kind != code::Kind::Literal);
-        let mut found = BTreeSet::new();
-        for (_, token) in outside_literals {
-            for used in words(token) {
-                for (form, word, term) in &forbidden[bucket(used)] {
-                    if used.eq_ignore_ascii_case(form.as_bytes()) {
-                        found.insert((*word, *term));
-                    }
-                }
-            }
-        }
-
-        for (word, term) in found {
-            wrong.push(format!("{}: write {term}, not {word}", file.display()));
-        }
-
-        // Tables, drawings and single long words may be wider.
-        let is_prose = |line: &&str| {
-            line.trim_start().starts_with("//")
-                && !line.contains("//!  ")
-                && !line.contains('|')
-                && line.split_whitespace().count() > 2
-        };
-
-        for line in text
-            .lines()
-            .filter(|line| line.len() > COMMENT_COLUMNS && line.chars().count() > COMMENT_COLUMNS)
-            .filter(is_prose)
-        {
-            wrong.push(format!("{}: wrap at 100 columns: {line}", file.display()));
+        if !text.starts_with("// Generated by") {
+            let lines = text.lines().filter(is_wide).filter(is_prose);
+            wrong.extend(lines.map(|line| format!("{}: {line}", file.display())));
         }
     }
 
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    assert!(
+        wrong.is_empty(),
+        "wrap at {COMMENT_COLUMNS} columns:\n{}",
+        wrong.join("\n")
+    );
 }

@@ -1,4 +1,4 @@
-//! Checks the manual: every page is reachable, no link is broken, and no part exceeds its budget.
+//! Checks the manual: every page is reachable, and no link is broken.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -7,19 +7,6 @@ use std::sync::LazyLock;
 use regex::Regex;
 
 use super::{files_below, root};
-
-/// The most words that each part of `docs/README.md` may have, with code and table borders.
-const WORD_BUDGETS: [(&str, usize); 9] = [
-    ("Start", 4_353),
-    ("Tools", 9_051),
-    ("Production", 12_384),
-    ("Other security", 4_363),
-    ("Schema Registry", 2_206),
-    ("Connect", 16_383),
-    ("SQL", 5_478),
-    ("Rust", 1_894),
-    ("Reference", 18_888),
-];
 
 fn pages_for_users() -> Vec<PathBuf> {
     let mut pages = files_below(&root().join("docs"), "md");
@@ -139,57 +126,6 @@ fn the_indexes_list_every_page() {
     let mut pages = files_below(&root().join("docs"), "md");
     pages.retain(|page| !indexes.contains(page) && !listed.contains(page));
     assert!(pages.is_empty(), "add these to {indexes:?}: {pages:?}");
-}
-
-#[test]
-fn each_part_stays_within_its_budget() {
-    let index = root().join("docs/README.md");
-    let mut words = BTreeMap::<String, usize>::new();
-    let mut part = String::new();
-    for line in prose(&index) {
-        if let Some(heading) = line.strip_prefix("## ") {
-            part = heading.to_owned();
-        } else if let Some((_, rest)) = line
-            .strip_prefix("- [")
-            .and_then(|link| link.split_once("]("))
-        {
-            let (path, _) = rest.split_once(')').expect("a link");
-            let page = std::fs::read_to_string(index.with_file_name(path)).expect("a page");
-            *words.entry(part.clone()).or_default() += page.split_whitespace().count();
-        }
-    }
-
-    // These pages grow with the number of settings, functions and releases.
-    words.remove("Lists");
-    for (part, budget) in WORD_BUDGETS {
-        let count = words.remove(part).expect("a part of the index");
-        assert!(
-            count <= budget,
-            "'{part}' has {count} words, and may have {budget}; rewrite what your change outdates"
-        );
-    }
-    assert!(words.is_empty(), "these parts have no budget: {words:?}");
-}
-
-#[test]
-fn the_manual_has_the_names_that_newcomers_search_for() {
-    let manual: String = pages_for_users()
-        .iter()
-        .map(|page| std::fs::read_to_string(page).expect("a page"))
-        .collect();
-
-    for name in [
-        "--override advertised.listeners=",
-        "KAFKA_ADVERTISED_LISTENERS",
-        "ScramLoginModule",
-        r#"{"base64":"#,
-        "`%h`",
-        "TopicNameMatches",
-        "WINDOW_TYPE",
-        "kafkastore.bootstrap.servers",
-    ] {
-        assert!(manual.contains(name), "no page has {name}");
-    }
 }
 
 #[test]

@@ -3,7 +3,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::code::{Kind, tokens};
 use super::{files_below, root};
 
 /// The files and directories allowed to use Linux-only paths, each with its fallback behavior.
@@ -240,8 +239,15 @@ const SYSTEM_LIBRARIES: [&str; 6] = [
 /// Returns the first name of a system's own interface in `source`, outside its module of tests.
 fn find_system_interface(source: &str) -> Option<&str> {
     let code = source.split("mod tests {").next().unwrap_or(source);
+    let outside_strings = code.lines().flat_map(|line| {
+        let line = line.split_once("//").map_or(line, |(code, _comment)| code);
+        line.split('"').step_by(2)
+    });
+    let words = outside_strings
+        .flat_map(|text| text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_'));
+
     let mut previous = "";
-    for (_, word) in tokens(code).filter(|(kind, _)| *kind == Kind::Word) {
+    for word in words.filter(|word| !word.is_empty()) {
         match (previous, word) {
             ("std", "os") | ("os" | "net" | "signal", "unix" | "windows" | "fd") => {
                 return Some(word);
