@@ -16,10 +16,7 @@ jobs:
       # Nothing is built twice here, so cargo need not prepare for it.
       CARGO_INCREMENTAL: 0
     steps:
-      # A test of completion reads the script of an earlier commit.
       - uses: actions/checkout@v5
-        with:
-          fetch-depth: 0
       - uses: ./.github/actions/languages
       - name: Free disk space, because a runner may have only 14 GB
         run: sudo rm -rf /usr/local/lib/android /usr/local/.ghcup /usr/share/dotnet

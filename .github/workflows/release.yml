@@ -75,7 +75,7 @@ jobs:
       fail-fast: false
       matrix:
         include:
-          - { machine: x86_64, runner: ubuntu-24.04, more: simulator instructions }
+          - { machine: x86_64, runner: ubuntu-24.04, more: simulator-full instructions }
           - { machine: aarch64, runner: ubuntu-24.04-arm, more: '' }
     runs-on: ${{ matrix.runner }}
     container:
@@ -85,10 +85,7 @@ jobs:
     steps:
       - name: Free disk space, because a runner may have only 14 GB
         run: find /unused -mindepth 1 -delete
-      # The tests of completion read the scripts of an earlier commit.
       - uses: actions/checkout@v5
-        with:
-          fetch-depth: 0
       - uses: ./.github/actions/languages
       - run: |
           git config --global --add safe.directory "$PWD"
@@ -123,7 +120,7 @@ jobs:
       - run: >-
           packaging/release ${EARLIER:+--earlier "$EARLIER"}
           --allow-skip "pwsh is not installed|no trigger_fs_error|the comparison: counted with${EARLIER_SKIP-}"
-          downloads install old-glibc scenarios released monitoring power-cuts browser containers
+          install packages old-glibc scenarios released monitoring power-cuts browser-full containers
           interop-clients interop-security interop-services interop-rest ${{ matrix.more }}
       - name: Check that the packages ask for no more than glibc 2.17
         run: grep -F manylinux_2_17_ target/dist/packages/SHA256SUMS
@@ -237,7 +234,7 @@ jobs:
       - uses: actions/checkout@v5
       - uses: ./.github/actions/languages
       - uses: dtolnay/rust-toolchain@1.100.1
-      - run: packaging/release --allow-skip 'names no cluster' install scenarios released
+      - run: packaging/release --allow-skip 'names no cluster' packages scenarios released
       # From here on the tests need GNU's tools, and a browser on the PATH.
       - run: |
           brew install bash coreutils kcat
@@ -249,7 +246,7 @@ jobs:
         with:
           go-version: '1.27'
           cache: false
-      - run: packaging/release browser interop-clients
+      - run: packaging/release browser-full interop-clients
       - uses: actions/upload-artifact@v6
         with:
           name: packages-aarch64-macos

@@ -40,6 +40,10 @@ class Scratch(unittest.TestCase):
         file.write_text(text)
         file.chmod(mode)
 
+    def copy_scripts(self, *names):
+        for name in names:
+            self.write(name, (ROOT / name).read_text(), 0o755)
+
     def commit(self, cwd=None):
         """Commits all files, and returns the commit as `--version` prints it."""
         self.git("add", "--all", cwd=cwd)

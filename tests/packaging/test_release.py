@@ -4,7 +4,6 @@ The scripts that it calls are stand-ins, which note their call and then obey the
 """
 
 import re
-import shutil
 
 from scratch import ROOT, Scratch
 
@@ -37,16 +36,26 @@ RELEASED = """#!/bin/sh
 echo "$OTTLA_BIN_DIR has $("$OTTLA_BIN_DIR/ottla")" >> "$CALLS"
 echo "test result: ok. ${PASSED:-3} passed"
 """
+STAND_INS = {
+    ".ci": "advisories",
+    "benches": "instructions",
+    "packaging": "notices test",
+    "tests": "browser/run interop/run interop/containers/run interop/power_cuts/run system/run",
+    "tests/kubernetes": "run with-cluster",
+    "tests/monitoring": "rules metrics.py",
+    "tests/platforms": "run quickstart wine with-clusters",
+    "tools": "ottla ottla-simulator cargo ip iptables jq openssl",
+}
 
 
 class Release(Scratch):
     def setUp(self):
         super().setUp()
-        scripts = ".ci/run .ci/advisories benches/instructions packaging/test tests/interop/run tests/system/run"
-        for name in (*scripts.split(), "tests/interop/power_cuts/run", "tools/ottla", "tools/ottla-simulator"):
-            self.write(name, SCRIPT, 0o755)
-        for name in ("run", "quickstart", "wine", "with-clusters"):
-            self.write(f"tests/platforms/{name}", SCRIPT, 0o755)
+        for folder, names in STAND_INS.items():
+            for name in names.split():
+                self.write(f"{folder}/{name}", SCRIPT, 0o755)
+        self.write("tools/rustc", "#!/bin/sh\necho /\n", 0o755)
+        self.write(".ci/simulator/failed-seeds.txt", "7 a bug\n")
         self.write("packaging/cross", CROSS, 0o755)
         self.write("packaging/compile", COMPILE, 0o755)
         self.write("packaging/build", BUILD, 0o755)
@@ -56,21 +65,22 @@ class Release(Scratch):
         self.write("Cargo.toml", 'version = "1.2.3"\n')
         self.write("CHANGELOG.md", "# Changelog\n## 1.2.3\n\nReleased on 2027-01-01.\n")
         self.write(".gitignore", "/target\n")
-        shutil.copy(ROOT / "packaging/release", self.repo / "packaging")
+        self.copy_scripts("packaging/release", ".ci/steps")
         self.head = self.commit()
         (self.work / "kafka/tests/kafkatest").mkdir(parents=True)
-        self.env.update(CALLS=str(self.work / "calls"), ACT="")
+        self.env.update(CALLS=str(self.work / "calls"), ACT="", PATH=f"{self.repo}/tools:{self.env['PATH']}")
 
     def release(self, code, *words, kafka="../kafka", **variables):
         """Runs the script, and returns the states in its summary. Sets `said`, `calls` and `commits`."""
         (self.work / "calls").write_text("")
-        done = self.attempt("packaging/release", *words, *(["--kafka", kafka] if kafka else []), **variables)
+        script = 'echo $$ > ../pid; exec packaging/release "$@"'
+        done = self.attempt("sh", "-c", script, "sh", *words, *(["--kafka", kafka] if kafka else []), **variables)
         self.said, self.calls = done.stdout + done.stderr, (self.work / "calls").read_text()
         self.assertEqual(done.returncode, code, self.said)
         summary = done.stdout.partition("== release of")[2]
         states = dict(re.findall(r"^([a-z][a-z0-9-]*) +(\S+)", summary, re.MULTILINE))
         self.commits = dict(re.findall(r"^([a-z][a-z0-9-]*) +\S+ +(\w+) +\d+ s +\d+ s of CPU$", summary, re.MULTILINE))
-        is_whole = set(states.values()) == {"ok"} and len(set(self.commits.values())) == 1 and "--trial" not in words
+        is_whole = set(states.values()) <= {"ok", "soak"} and len(set(self.commits.values())) == 1 and "--trial" not in words
         self.assertEqual("passed whole" in self.said, is_whole, self.said)
         return states
 
@@ -80,30 +90,30 @@ class Release(Scratch):
         unpacked = f"{self.repo}/target/dist/unpacked/bin"
         self.assertEqual(set(re.findall(r"--bin (\S+)", self.calls)), {unpacked})
         self.assertIn(f"{unpacked} has 4.3.0 (ottla 1.2.3) commit {self.head}", self.calls)
-        # Without --bin the gate would build its own programs.
-        self.assertEqual(set(re.findall(r"\.ci/run (?!--bin)(.*)", self.calls)), {"licences", "macos"})
+        self.assertEqual(re.findall(r"tools/cargo (\w+)", self.calls), ["check"])
+        self.assertIn("tests/interop/run --install\n", self.calls)
 
     def test_a_named_step_builds_only_if_its_commit_has_no_packages(self):
-        states = self.release(0, "install")
-        self.assertEqual([it for it in states if states[it] != "not-run"], ["build", "packages", "install"])
+        states = self.release(0, "packages")
+        self.assertEqual([it for it in states if states[it] != "not-run"], ["build", "dist", "packages"])
         self.release(1, "--status")
-        self.release(0, "browser")
+        self.release(0, "browser-full")
         self.assertNotIn("packaging/", self.calls)
-        self.release(0, "build", "browser")
+        self.release(0, "build", "browser-full")
         self.assertIn("packaging/build", self.calls)
 
     def test_a_step_runs_again_after_a_fix_and_each_result_names_its_commit(self):
-        self.assertEqual(self.release(1, ACT='[ "$3" != containers ] || exit 1')["containers"], "FAILED")
+        self.assertEqual(self.release(1, ACT='[ "$0" != tests/interop/containers/run ] || exit 1')["containers"], "FAILED")
         fix = self.commit()
         self.assertEqual(set(self.release(0, "containers").values()), {"ok"})
-        self.assertEqual([it for it in self.commits if self.commits[it] == fix], ["build", "packages", "containers"])
+        self.assertEqual([it for it in self.commits if self.commits[it] == fix], ["build", "dist", "containers"])
         self.assertEqual(set(self.commits.values()), {self.head, fix})
         self.assertIn("These ran on another commit: licences", self.said)
 
     def test_lanes_run_side_by_side_and_tests_wait_for_the_downloads(self):
         # The downloads end only when the build has ended.
         act = 'if [ "$1" = --install ]; then until [ -e target/dist/unpacked ]; do sleep 0.1; done; echo installed >> "$CALLS"; fi'
-        self.release(0, "downloads", "interop-rest", ACT=act)
+        self.release(0, "install", "interop-rest", ACT=act)
         self.assertRegex(self.calls, r"installed\n(.*\n)*tests/interop/run --bin")
 
     def test_each_interop_test_is_in_one_part(self):
@@ -124,8 +134,8 @@ class Release(Scratch):
         self.release(2, "--earlier", "tools")
 
     def test_kubernetes_gets_the_image_of_the_release(self):
-        self.release(0, "kubernetes", ACT='echo "$3 has $IMAGE_FILES"')
-        self.assertIn(f"kubernetes has {self.repo}/target/dist/packages/image-ottla-1.2.3.tar.gz\n", self.said)
+        self.release(0, "kubernetes", ACT='echo "$0 has $IMAGE_FILES"')
+        self.assertIn(f"tests/kubernetes/run has {self.repo}/target/dist/packages/image-ottla-1.2.3.tar.gz\n", self.said)
 
     def test_the_program_is_linked_for_old_glibc_and_runs_with_it(self):
         self.release(0, "old-glibc")
@@ -142,15 +152,45 @@ class Release(Scratch):
                 self.assertIn(f"  ottla-{name}\n", (folder / "SHA256SUMS").read_text())
                 self.assertIn(f"tests/platforms/run {folder}\n", self.calls)
 
+    def test_every_build_for_another_system_has_the_services(self):
+        for words in ([], ["--trial", "tools/ottla"]):
+            self.release(0, *words)
+            builds = re.findall(r"packaging/cross \S+ cargo build .*", self.calls)
+            self.assertEqual(len(builds), 4 if words else 3)
+            for build in builds:
+                self.assertRegex(build, "--all-features|--features=services")
+
+    def test_arm64_and_macos_are_left_to_the_soak_unless_the_platform_layer_or_a_dependency_has_changed(self):
+        def states_after(name, text, *words, earlier=None):
+            self.write("../earlier", f"#!/bin/sh\necho '4.3.0 (ottla 1.2.2) commit {earlier or self.commit()}'\n", 0o755)
+            self.write(name, text)
+            self.commit()
+            states = self.release(0, "--earlier", "../earlier", *words)
+            self.assertEqual("quickstart arm64" in self.calls, states["arm64"] == "ok")
+            return states["arm64"], states["macos"]
+
+        self.assertEqual(states_after("Cargo.lock", 'version = "1.2.3"\n'), ("soak", "soak"))
+        self.assertEqual(self.release(0, "--status")["macos"], "soak")
+        self.assertEqual(states_after("README.md", "", "arm64"), ("ok", "soak"))
+        self.assertEqual(states_after("Cargo.lock", 'checksum = "01"\n'), ("ok", "ok"))
+        self.assertEqual(states_after("crates/base/sys/src/lib.rs", ""), ("ok", "ok"))
+        self.assertEqual(states_after("README.md", "", earlier="0123456789ab"), ("ok", "ok"))
+
+        self.commit()
+        self.release(1, "macos", ACT="exit 1")
+        self.write("../earlier", f"#!/bin/sh\necho '4.3.0 (ottla 1.2.2) commit {self.git('rev-parse', 'HEAD')}'\n", 0o755)
+        states = self.release(1, "--earlier", "../earlier", ACT='[ "$1" != check ] || exit 1')
+        self.assertEqual((states["arm64"], states["macos"]), ("soak", "FAILED"))
+
     def test_the_workflow_runs_every_step_that_its_runners_can(self):
         workflow = (ROOT / ".github/workflows/release.yml").read_text()
         commands = re.sub(r"(?m)^ *#.*|^ *needs: .*", "", workflow)
         missing = [name for name in self.release(1, "--status") if not re.search(rf"[ /]{name}(?![\w:-])", commands)]
         # arm64 and macOS run for real there, and the others need cgroup v1.
-        self.assertEqual(missing, ["arm64", "machines", "kubernetes", "macos"])
+        self.assertEqual(missing, ["machines", "kubernetes", "arm64", "macos"])
 
     def test_a_skip_is_not_a_pass(self):
-        states = self.release(3, ACT='[ "$1" != macos ] || echo SKIPPED macos: no network')
+        states = self.release(3, ACT='[ "$1" != check ] || echo SKIPPED macos: no network')
         self.assertEqual(states["macos"], "partial")
         self.release(3, "--status", "--allow-skip", "something else")
         self.assertEqual(self.release(0, "--status", "--allow-skip", "no network"), states)
@@ -168,14 +208,14 @@ class Release(Scratch):
     def test_a_failure_stops_what_needs_it_and_is_remembered(self):
         self.release(0)
         states = self.release(1, ACT='[ "$0" != packaging/compile ] || { echo the cause; exit 1; }')
-        self.assertEqual([states[it] for it in ("build", "simulator", "macos")], ["FAILED", "not-run", "ok"])
+        self.assertEqual([states[it] for it in ("build", "simulator-full", "macos")], ["FAILED", "not-run", "ok"])
         self.release(0, "build")
         self.assertEqual(self.said.count("that failed: 1"), 1)
         self.assertIn("the cause", (self.repo / f"target/dist/build.failed-{self.head}-1.log").read_text())
 
     def test_an_interrupted_step_loses_its_earlier_pass(self):
         self.release(0, "licences")
-        self.release(-9, "licences", ACT="kill -9 $PPID")
+        self.release(-9, "licences", ACT='kill -9 "$(cat ../pid)"; exit 1')
         self.assertEqual(self.release(1, "--status", "licences")["licences"], "FAILED")
 
     def test_only_the_commit_is_released(self):

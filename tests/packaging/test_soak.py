@@ -8,7 +8,7 @@ import re
 import tarfile
 import unittest
 
-from scratch import ROOT, Scratch
+from scratch import Scratch
 
 SCRIPT = """#!/bin/sh
 if [ "$1" = --list-suites ]; then printf 'first\\nsecond\\n'; exit; fi
@@ -22,7 +22,7 @@ INTERRUPT = 'kill -INT "$(cat ../pid)"; exec sleep 600'
 class Soak(Scratch):
     def setUp(self):
         super().setUp()
-        self.write(".ci/soak", (ROOT / ".ci/soak").read_text(), 0o755)
+        self.copy_scripts(".ci/soak", ".ci/steps")
         for name in (".ci/fuzz/run", "tests/interop/run", "bin/ottla", "bin/ottla-simulator", "bin/cargo"):
             self.write(name, SCRIPT, 0o755)
         for name in "abcdef":
@@ -92,6 +92,25 @@ class Soak(Scratch):
         self.assertIn("--minutes 120 ", call)
         self.assertEqual(self.soak(1, "endurance", minutes="125", act=""), [])
         self.assertIn("SKIPPED endurance: needs more than 130 minutes", self.said)
+
+    def test_the_builds_are_steps_of_the_gate_and_each_runs_once(self):
+        self.write(".ci/run", SCRIPT, 0o755)
+        self.assertEqual(self.soak(0, "builds", act=""), ["run arm64", "run macos", "run light-ottla", "run light-streams"])
+
+    def test_each_system_test_is_a_part_and_a_failed_listing_is_a_failure(self):
+        (self.work / "a kafka/tests/kafkatest").mkdir(parents=True)
+        listing = """[ "$2" != --list ] || { printf 'a.B.test 2\\n  variant\\nLEFT OUT c.D\\n'; exit $LISTED; }"""
+        self.write("tests/system/run", SCRIPT.replace("\n", f"\n{listing}\n", 1), 0o755)
+
+        self.env.update(LISTED="0")
+        [call] = self.soak(1, "system", "--kafka", "../a kafka", act="exit 1")
+        self.assertRegex(call, f"^run {self.work}/a kafka --bin {self.repo}/bin --out /.*/system --all --again --only ")
+        pattern = call.partition(" --only ")[2]
+        self.assertEqual([bool(re.search(pattern, name)) for name in ("a.B.test 1", "a.B.test_2", "axB.test")], [True, False, False])
+
+        self.env.update(LISTED="1")
+        self.assertEqual(self.soak(1, "system", "--kafka", "../a kafka", act=""), [])
+        self.assertIn("system-list: FAILED", self.said)
 
     @unittest.skipUnless((os.uname().sysname, os.uname().machine) == ("Linux", "x86_64"), "the simulator needs them")
     def test_the_simulator_gets_new_seeds_and_repeats_only_those_that_failed(self):
