@@ -1,7 +1,6 @@
 //! Tests that each AWS IAM setup authenticates as the right identity, against mocks.
 
-use ottla_security::aws::{AwsCredentials, SignedRequest, Signer, region_of_host, sts_url};
-use ottla_security::secret::Secret;
+use ottla_security::aws::{region_of_host, sts_url};
 use ottla_wire::protocol::api_key::ApiKey;
 use test_support::call::{Call, call};
 
@@ -470,61 +469,6 @@ async fn a_connection_logs_in_again_with_new_keys() {
             .count()
             > 1
     );
-}
-
-#[test]
-fn the_signer_gives_the_signatures_that_aws_publishes() {
-    let credentials = AwsCredentials {
-        access_key_id: "AKIDEXAMPLE".to_owned(),
-        secret_access_key: Secret::new("wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY"),
-        session_token: None,
-        expires_at_ms: None,
-    };
-    let signer = Signer {
-        credentials: &credentials,
-        region: "us-east-1",
-        service: "service",
-        now_ms: 1_440_938_160_999,
-    };
-
-    let request = |method, query: &[(&'static str, &str)]| SignedRequest {
-        method,
-        path: "/",
-        query: query
-            .iter()
-            .map(|(name, value)| (*name, (*value).to_owned()))
-            .collect(),
-        headers: vec![("host", "example.amazonaws.com".to_owned())],
-        body: b"",
-    };
-
-    // Cases from AWS's SigV4 suite: get-vanilla, post-vanilla and get-vanilla-query-order-key-case.
-    let unordered = [("Param2", "value2"), ("Param1", "value1")];
-    for (signed, signature) in [
-        (
-            signer.sign(request("GET", &[])),
-            "5fa00fa31553b73ebf1942676e86291e8372ff2a2260956d9b8aae1d763fbf31",
-        ),
-        (
-            signer.sign(request("POST", &[])),
-            "5da7c1a2acd57cee7505fc6676e4e544621c30862966e37dddb68e92efbe5d6b",
-        ),
-        (
-            signer.sign(request("GET", &unordered)),
-            "b97d918cfa904a5beff61c982a1b6f458b799221646efd99d3219ec94cdf2500",
-        ),
-        (
-            signer.presign(request("GET", &[]), 3600),
-            "e93c787ed7f371d5c6b165c1b38ede9550f4dce4144713e844b25b7192d3865d",
-        ),
-    ] {
-        assert!(
-            signed
-                .last()
-                .is_some_and(|(_, value)| value.ends_with(signature)),
-            "{signed:?}"
-        );
-    }
 }
 
 #[test]

@@ -7,8 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use hyper::header::HeaderValue;
-use hyper::{HeaderMap, Method};
+use hyper::{HeaderMap, Method, Request};
 use jiff::Timestamp;
 use ottla_connect_api::{Config, ConfigKey, ConnectError, Result};
 use ottla_connector_kit::client::{Client, Reply};
@@ -17,8 +16,9 @@ use ottla_connector_kit::proxy::ProxyKeys;
 use ottla_connector_kit::tls::client_tls;
 use ottla_connector_kit::url;
 use ottla_object_storage::AwsLogin;
-use ottla_security::aws::{AwsCredentials, AwsRole, SignedRequest, Signer, sts_url};
+use ottla_security::aws::{AwsCredentials, AwsRole, Signer, sts_url};
 use ottla_security::secret::Secret;
+use tokio::runtime::Handle;
 
 pub(crate) const CREDENTIALS_HINT: &str =
     "aws.access.key.id and aws.secret.access.key, or the worker's AWS credentials";
@@ -203,7 +203,9 @@ impl Service {
         let scope = Arc::clone(&self.scope);
         let body = call.body.clone();
         // Sign on a blocking thread, because hashing a large body takes tens of milliseconds.
-        let signed = tokio::task::spawn_blocking(move || scope.sign(call, &credentials, now_ms));
+        let signed = tokio::task::spawn_blocking(move || {
+            Handle::current().block_on(scope.sign(call, &credentials, now_ms))
+        });
         let (url, headers) = signed.await.map_err(ConnectError::failed)??;
         self.client.send(Method::POST, &url, headers, body).await
     }
@@ -211,59 +213,32 @@ impl Service {
 
 impl SigningScope {
     /// Returns the request's URL and its headers, including the SigV4 signature.
-    fn sign(
+    async fn sign(
         &self,
         call: AwsRequest,
         credentials: &AwsCredentials,
         now_ms: i64,
     ) -> Result<(String, HeaderMap)> {
-        let AwsRequest {
-            path,
-            mut headers,
-            body,
-        } = call;
-        let path = format!("{}{path}", self.prefix);
-        let url = format!("{}{path}", self.server);
-
-        headers.push((
-            "host",
-            self.server
-                .rsplit('/')
-                .next()
-                .unwrap_or_default()
-                .to_owned(),
-        ));
-
-        // SigV4 double-encodes the path for all services except S3.
-        let canonical = path.replace('%', "%25");
-        let request = SignedRequest {
-            method: "POST",
-            path: &canonical,
-            query: Vec::new(),
-            headers: headers.clone(),
-            body: &body,
-        };
-
-        headers.extend(
-            Signer {
-                credentials,
-                region: &self.region,
-                service: self.name,
-                now_ms,
-            }
-            .sign(request),
-        );
-
-        let mut map = HeaderMap::new();
-        for (name, value) in headers {
-            let invalid = |_| {
-                ConnectError::config(format!(
-                    "A setting has characters that the header {name} cannot hold"
-                ))
-            };
-            map.insert(name, HeaderValue::from_str(&value).map_err(invalid)?);
+        let url = format!("{}{}{}", self.server, self.prefix, call.path);
+        let mut request = Request::post(&url);
+        for (name, value) in call.headers {
+            request = request.header(name, value);
         }
 
-        Ok((url, map))
+        let signer = Signer {
+            credentials,
+            region: &self.region,
+            service: self.name,
+            now_ms,
+        };
+        let signed = signer
+            .sign(request, &call.body, None)
+            .await
+            .map_err(|error| {
+                ConnectError::config(format!(
+                    "A setting has characters that AWS's headers cannot hold: {error}"
+                ))
+            })?;
+        Ok((url, signed.headers))
     }
 }

@@ -17,6 +17,6 @@ pub use self::host_role::HostRole;
 pub use self::profiles::parse_aws_profiles;
 pub use self::provider::ServerCredentials;
 pub use self::region::region_of_host;
-pub use self::signature::{SignedRequest, Signer};
+pub use self::signature::Signer;
 pub use self::source::{AwsSource, Role as AwsRole};
 pub use self::sts::{sts_url, xml_text};

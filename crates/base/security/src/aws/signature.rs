@@ -1,27 +1,19 @@
-//! AWS Signature Version 4, in the query of a URL or in headers. Source: "Create a signed AWS API
-//! request" in the IAM User Guide.
+//! AWS Signature Version 4, in the query of a URL or in headers. reqsign computes it.
 
-use jiff::Timestamp;
-use ring::digest::{SHA256, digest};
-use ring::hmac;
+use std::time::Duration;
+
+use hyper::header::HOST;
+use hyper::http::request::{Builder, Parts};
+use reqsign_aws_v4::{
+    Credential, PayloadChecksumMode, PayloadHash, PercentEncodingMode, RequestSigner,
+};
+use reqsign_core::hash::hex_sha256;
+use reqsign_core::time::Timestamp;
+use reqsign_core::{Context, SignRequest};
+use reqsign_crypto_rustcrypto::RustCryptoProvider;
 
 use super::credentials::AwsCredentials;
-use crate::percent::uri_encode;
-
-const ALGORITHM: &str = "AWS4-HMAC-SHA256";
-
-/// Header or query parameter pairs, not yet URL-encoded.
-pub(crate) type NameValuePairs = Vec<(&'static str, String)>;
-
-pub struct SignedRequest<'a> {
-    pub method: &'a str,
-    /// The path in its canonical form, which is already encoded.
-    pub path: &'a str,
-    pub query: NameValuePairs,
-    /// The headers to sign, including `host`, with lowercase names.
-    pub headers: NameValuePairs,
-    pub body: &'a [u8],
-}
+use crate::http::authority;
 
 pub struct Signer<'a> {
     pub credentials: &'a AwsCredentials,
@@ -31,145 +23,99 @@ pub struct Signer<'a> {
 }
 
 impl Signer<'_> {
-    /// Returns the query parameters of a presigned URL that is valid for `expires_seconds`.
-    pub fn presign(&self, mut request: SignedRequest<'_>, expires_seconds: u32) -> NameValuePairs {
-        request.headers.sort_unstable();
-        request.query.extend([
-            ("X-Amz-Algorithm", ALGORITHM.to_owned()),
-            ("X-Amz-Credential", self.credential()),
-            ("X-Amz-Date", self.time()),
-            ("X-Amz-Expires", expires_seconds.to_string()),
-            ("X-Amz-SignedHeaders", signed_header_names(&request.headers)),
-        ]);
-        request
-            .query
-            .extend(self.session_token("X-Amz-Security-Token"));
-        let signature = self.signature(&request);
-        request.query.push(("X-Amz-Signature", signature));
-        request.query
-    }
+    /// Signs a request with an absolute URL, for a service other than S3. With a `lifetime`, the
+    /// signature is added to the URL's query, and otherwise to the headers.
+    pub async fn sign(
+        &self,
+        request: Builder,
+        body: &[u8],
+        lifetime: Option<Duration>,
+    ) -> reqsign_core::Result<Parts> {
+        let (mut request, ()) = request.body(())?.into_parts();
+        let payload = PayloadHash::new(hex_sha256(&RustCryptoProvider, body)?)?;
+        request.extensions.insert(payload);
 
-    /// Signs the request and returns the headers to add to it.
-    pub fn sign(&self, mut request: SignedRequest<'_>) -> NameValuePairs {
-        let mut added = vec![("x-amz-date", self.time())];
-        added.extend(self.session_token("x-amz-security-token"));
-        request.headers.extend(added.clone());
-        request.headers.sort_unstable();
-        let credential = self.credential();
-        let names = signed_header_names(&request.headers);
-        let signature = self.signature(&request);
-        added.push((
-            "authorization",
-            format!(
-                "{ALGORITHM} Credential={credential}, SignedHeaders={names}, Signature={signature}"
-            ),
-        ));
-        added
-    }
+        // reqsign would leave out a default port, which the HTTP client sends.
+        let host = authority(&request.uri).parse()?;
+        request.headers.entry(HOST).or_insert(host);
 
-    /// Computes the SigV4 signature. The request's headers must be sorted.
-    fn signature(&self, request: &SignedRequest<'_>) -> String {
-        let SignedRequest {
-            method,
-            path,
-            query,
-            headers,
-            body,
-        } = request;
-
-        let line = |(name, value): &(&str, String)| {
-            format!(
-                "{name}:{}\n",
-                value.split_ascii_whitespace().collect::<Vec<_>>().join(" ")
-            )
+        // Without an expiry, because reqsign refuses credentials that end before the URL does.
+        let token = self.credentials.session_token.as_ref();
+        let credential = Credential {
+            access_key_id: self.credentials.access_key_id.clone(),
+            secret_access_key: self.credentials.secret_access_key.expose().to_owned(),
+            session_token: token.map(|token| token.expose().to_owned()),
+            expires_in: None,
         };
-        let canonical_headers: String = headers.iter().map(line).collect();
-        let canonical = format!(
-            "{method}\n{path}\n{}\n{canonical_headers}\n{}\n{}",
-            query_string(query),
-            signed_header_names(headers),
-            sha256(body)
-        );
-        let string_to_sign = format!(
-            "{ALGORITHM}\n{}\n{}\n{}",
-            self.time(),
-            self.scope(),
-            sha256(canonical.as_bytes())
-        );
 
-        // The first four rounds derive the signing key, and the last one signs with it.
-        let mut key = format!("AWS4{}", self.credentials.secret_access_key.expose()).into_bytes();
-        for part in [
-            self.date().as_str(),
-            self.region,
-            self.service,
-            "aws4_request",
-            &string_to_sign,
+        let context = Context::new().with_crypto(RustCryptoProvider);
+        RequestSigner::new(self.service, self.region)
+            .with_payload_checksum_mode(PayloadChecksumMode::NoHeader)
+            .with_percent_encoding_mode(PercentEncodingMode::Double)
+            .with_time(Timestamp::from_millisecond(self.now_ms)?)
+            .sign_request(&context, &mut request, Some(&credential), lifetime)
+            .await?;
+        Ok(request)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use hyper::Request;
+
+    use super::*;
+    use crate::secret::Secret;
+
+    #[tokio::test]
+    async fn the_signer_gives_the_signatures_that_aws_publishes() {
+        let credentials = AwsCredentials {
+            access_key_id: "AKIDEXAMPLE".to_owned(),
+            secret_access_key: Secret::new("wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY"),
+            session_token: None,
+            expires_at_ms: None,
+        };
+        let signer = Signer {
+            credentials: &credentials,
+            region: "us-east-1",
+            service: "service",
+            now_ms: 1_440_938_160_999,
+        };
+
+        // From AWS's SigV4 suite: get-vanilla, post-vanilla and get-vanilla-query-order-key-case.
+        let url = "https://example.amazonaws.com/";
+        for (request, lifetime, signature) in [
+            (
+                Request::get(url),
+                None,
+                "5fa00fa31553b73ebf1942676e86291e8372ff2a2260956d9b8aae1d763fbf31",
+            ),
+            (
+                Request::post(url),
+                None,
+                "5da7c1a2acd57cee7505fc6676e4e544621c30862966e37dddb68e92efbe5d6b",
+            ),
+            (
+                Request::get(format!("{url}?Param2=value2&Param1=value1")),
+                None,
+                "b97d918cfa904a5beff61c982a1b6f458b799221646efd99d3219ec94cdf2500",
+            ),
+            (
+                Request::get(url),
+                Some(Duration::from_secs(3600)),
+                "e93c787ed7f371d5c6b165c1b38ede9550f4dce4144713e844b25b7192d3865d",
+            ),
         ] {
-            key = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), part.as_bytes())
-                .as_ref()
-                .to_vec();
+            let signed = signer.sign(request, b"", lifetime).await.unwrap();
+            let text = match lifetime {
+                Some(_) => signed.uri.query().unwrap(),
+                None => signed.headers["authorization"].to_str().unwrap(),
+            };
+            assert!(text.ends_with(signature), "{text}");
         }
 
-        hex(&key)
+        let with_port = signer
+            .sign(Request::post("http://localhost:80/"), b"", None)
+            .await;
+        assert_eq!(with_port.unwrap().headers[HOST], "localhost:80");
     }
-
-    fn session_token(&self, name: &'static str) -> Option<(&'static str, String)> {
-        self.credentials
-            .session_token
-            .as_ref()
-            .map(|token| (name, token.expose().to_owned()))
-    }
-
-    fn credential(&self) -> String {
-        format!("{}/{}", self.credentials.access_key_id, self.scope())
-    }
-
-    fn scope(&self) -> String {
-        format!(
-            "{}/{}/{}/aws4_request",
-            self.date(),
-            self.region,
-            self.service
-        )
-    }
-
-    fn date(&self) -> String {
-        self.time().chars().take_while(|c| *c != 'T').collect()
-    }
-
-    fn time(&self) -> String {
-        format!(
-            "{:.0}",
-            Timestamp::from_millisecond(self.now_ms).unwrap_or_default()
-        )
-        .replace(['-', ':'], "")
-    }
-}
-
-/// Builds the canonical, URL-encoded query string.
-pub(crate) fn query_string(query: &NameValuePairs) -> String {
-    // A space sorts before any character of a name, so this sorts by name, then by value.
-    let mut parameters: Vec<String> = query
-        .iter()
-        .map(|(name, value)| format!("{} {}", uri_encode(name), uri_encode(value)))
-        .collect();
-    parameters.sort_unstable();
-    parameters.join("&").replace(' ', "=")
-}
-
-fn signed_header_names(headers: &NameValuePairs) -> String {
-    headers
-        .iter()
-        .map(|(name, _)| *name)
-        .collect::<Vec<_>>()
-        .join(";")
-}
-
-fn sha256(bytes: &[u8]) -> String {
-    hex(digest(&SHA256, bytes).as_ref())
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

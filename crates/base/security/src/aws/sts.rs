@@ -1,11 +1,17 @@
 //! Assumes roles at the Security Token Service. Source: the API Reference of AWS STS.
+//!
+//! reqsign's STS client lacks GetCallerIdentity, and its errors repeat the whole message of STS,
+//! which can contain a session token.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use hyper::Request;
+use hyper::header::CONTENT_TYPE;
+
 use super::credentials::AwsCredentials;
 use super::profiles::Profiles;
-use super::signature::{SignedRequest, Signer};
+use super::signature::Signer;
 use super::source::Role;
 use crate::http::{self, Endpoint, FORM_TYPE, Form, RetryPolicy};
 use crate::percent::uri_encode;
@@ -101,19 +107,13 @@ impl Sts {
         role: &Role,
         caller: &AwsCredentials,
     ) -> Result<AwsCredentials, String> {
-        self.assume(
+        let form = role_form(
+            "AssumeRole",
             role,
-            self.signed(
-                role_form(
-                    "AssumeRole",
-                    role,
-                    "ExternalId",
-                    role.external_id.as_deref(),
-                ),
-                caller,
-            ),
-        )
-        .await
+            "ExternalId",
+            role.external_id.as_deref(),
+        );
+        self.assume(role, self.signed(form, caller).await?).await
     }
 
     /// Calls AssumeRoleWithWebIdentity. The token authenticates it, so the request is unsigned.
@@ -136,10 +136,10 @@ impl Sts {
 
     /// Returns the ARN of the user or the role to whom the credentials belong.
     pub(super) async fn caller_identity(&self, caller: &AwsCredentials) -> Result<String, String> {
-        let body = self
-            .endpoint
-            .fetch(&self.signed(action_form("GetCallerIdentity"), caller))
+        let form = self
+            .signed(action_form("GetCallerIdentity"), caller)
             .await?;
+        let body = self.endpoint.fetch(&form).await?;
         xml_text(&body, "Arn")
             .ok_or_else(|| format!("the response of {} has no Arn", self.endpoint))
     }
@@ -157,31 +157,24 @@ impl Sts {
             .map_err(|problem| failed(format!("{}: the response has {problem}", self.endpoint)))
     }
 
-    fn signed(&self, form: Form, credentials: &AwsCredentials) -> Form {
-        let url = &self.endpoint.url;
-        let body = form.body();
-        let headers = vec![
-            ("host", http::authority(url).to_owned()),
-            ("content-type", FORM_TYPE.to_owned()),
-        ];
-        let request = SignedRequest {
-            method: "POST",
-            path: url.path(),
-            query: Vec::new(),
-            headers,
-            body: body.as_bytes(),
+    async fn signed(&self, form: Form, credentials: &AwsCredentials) -> Result<Form, String> {
+        let signer = Signer {
+            credentials,
+            region: &self.region,
+            service: "sts",
+            now_ms: self.now_ms,
         };
+        let request = Request::post(&self.endpoint.url).header(CONTENT_TYPE, FORM_TYPE);
+        let signed = signer
+            .sign(request, form.body().as_bytes(), None)
+            .await
+            .map_err(|error| format!("cannot sign the request to STS: {error}"))?;
 
-        Form {
-            headers: Signer {
-                credentials,
-                region: &self.region,
-                service: "sts",
-                now_ms: self.now_ms,
-            }
-            .sign(request),
-            ..form
-        }
+        let headers = ["x-amz-date", "x-amz-security-token", "authorization"]
+            .into_iter()
+            .filter_map(|name| Some((name, signed.headers.get(name)?.to_str().ok()?.to_owned())))
+            .collect();
+        Ok(Form { headers, ..form })
     }
 }
 

@@ -7,12 +7,14 @@
 use std::time::Duration;
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
+use hyper::Request;
+use hyper::header::HOST;
 use serde_json::{Value, json};
 
 use crate::aws::credentials::AwsCredentials;
 use crate::aws::provider::{Identity, Provider};
 use crate::aws::region;
-use crate::aws::signature::{self, NameValuePairs, SignedRequest, Signer};
+use crate::aws::signature::Signer;
 use crate::aws::source::Role;
 use crate::aws::sts::{self, StsOptions};
 use crate::jaas::{self, JaasContext, LoginModule};
@@ -21,7 +23,7 @@ use crate::quote::quote;
 use crate::renewal::FetchFuture;
 use crate::secret::Secret;
 use crate::settings::{SettingError, Settings};
-use crate::{command, oauth};
+use crate::{command, oauth, percent};
 
 pub(super) const MECHANISM: &str = "AWS_MSK_IAM";
 
@@ -29,7 +31,7 @@ const HANDLER: &str = "software.amazon.msk.auth.iam.IAMClientCallbackHandler";
 const OAUTH_HANDLER: &str = "software.amazon.msk.auth.iam.IAMOAuthBearerLoginCallbackHandler";
 const VERSION: &str = "2020_10_22";
 const USER_AGENT: &str = concat!("ottla/", env!("CARGO_PKG_VERSION"));
-const EXPIRES_SECONDS: u32 = 900;
+const SIGNATURE_LIFETIME: Duration = Duration::from_secs(900);
 
 const KEYS: [&str; 3] = [
     "awsRoleAccessKeyId",
@@ -128,8 +130,9 @@ impl MskIam {
             ));
         }
         let mut message = json!({"version": VERSION, "host": host, "user-agent": USER_AGENT});
-        for (name, value) in self.presign(host, &self.region(host)?, now_ms).await? {
-            message[name.to_lowercase()] = value.into();
+        let query = self.presign(host, &self.region(host)?, now_ms).await?;
+        for (name, value) in query.split('&').filter_map(|pair| pair.split_once('=')) {
+            message[name.to_lowercase()] = percent::decode(value).into();
         }
         Ok(message.to_string().into_bytes())
     }
@@ -138,12 +141,10 @@ impl MskIam {
     pub(super) async fn token(&self, host: &str, now_ms: i64) -> Result<Secret, String> {
         let region = self.region(host)?;
         let host = format!("kafka.{region}.amazonaws.com");
-        let mut query = self.presign(&host, &region, now_ms).await?;
-        query.push(("User-Agent", USER_AGENT.to_owned()));
-        Ok(Secret::new(BASE64_URL_SAFE_NO_PAD.encode(format!(
-            "https://{host}/?{}",
-            signature::query_string(&query)
-        ))))
+        let query = self.presign(&host, &region, now_ms).await?;
+        let agent = percent::uri_encode(USER_AGENT);
+        let url = format!("https://{host}/?{query}&User-Agent={agent}");
+        Ok(Secret::new(BASE64_URL_SAFE_NO_PAD.encode(url)))
     }
 
     fn region(&self, host: &str) -> Result<String, String> {
@@ -154,29 +155,23 @@ impl MskIam {
         })
     }
 
-    async fn presign(
-        &self,
-        host: &str,
-        region: &str,
-        now_ms: i64,
-    ) -> Result<NameValuePairs, String> {
-        let credentials = &self.credentials(now_ms).await?;
-        let query = vec![("Action", "kafka-cluster:Connect".to_owned())];
-        let headers = vec![("host", host.to_owned())];
-        let request = SignedRequest {
-            method: "GET",
-            path: "/",
-            query,
-            headers,
-            body: b"",
-        };
-        Ok(Signer {
-            credentials,
+    /// Returns the query of a presigned request to connect to `host`.
+    async fn presign(&self, host: &str, region: &str, now_ms: i64) -> Result<String, String> {
+        let signer = Signer {
+            credentials: &self.credentials(now_ms).await?,
             region,
             service: "kafka-cluster",
             now_ms,
-        }
-        .presign(request, EXPIRES_SECONDS))
+        };
+
+        // The header is what is signed. A URL could not hold every host, such as an IPv6 address.
+        let request =
+            Request::get("https://kafka/?Action=kafka-cluster%3AConnect").header(HOST, host);
+        let signed = signer
+            .sign(request, b"", Some(SIGNATURE_LIFETIME))
+            .await
+            .map_err(|error| format!("cannot sign the login: {error}"))?;
+        Ok(signed.uri.query().unwrap_or_default().to_owned())
     }
 }
 
