@@ -28,7 +28,7 @@ async fn brokers_and_controllers_are_listed() {
     .transcript()
     .await;
     let json = format!(
-        "[{{\"id\":1,\"nodeId\":1,\"host\":\"127.0.0.1\",\"port\":{},\"rack\":null,\"endpointType\":\"controller\"}}]\n",
+        "[{{\"nodeId\":1,\"host\":\"127.0.0.1\",\"port\":{},\"rack\":null,\"endpointType\":\"controller\"}}]\n",
         controller.port()
     );
     assert!(listed.ends_with(&json), "{listed}");

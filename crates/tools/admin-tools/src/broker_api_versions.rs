@@ -210,7 +210,6 @@ pub(super) async fn show(session: &mut Session, admin: &Admin) -> anyhow::Result
             let brokers: Vec<_> = answers
                 .iter()
                 .map(|(broker, apis)| BrokerJson {
-                    id: broker.id,
                     node_id: broker.id,
                     host: &broker.host,
                     port: broker.port,
@@ -228,7 +227,6 @@ pub(super) async fn show(session: &mut Session, admin: &Admin) -> anyhow::Result
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct BrokerJson<'a> {
-    id: i32,
     node_id: i32,
     host: &'a str,
     port: i32,

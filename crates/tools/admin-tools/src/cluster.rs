@@ -544,7 +544,7 @@ async fn unregister(
     match session.format() {
         Format::Json => print_json(
             session,
-            &json!({"id": id, "nodeId": id, "change": "unregistered", "dryRun": false}),
+            &json!({"nodeId": id, "change": "unregistered", "dryRun": false}),
         )?,
         _ => writeln!(session.out, "Broker {id} is no longer registered.")?,
     }
@@ -565,7 +565,7 @@ fn preview_unregister(
     match session.format() {
         Format::Json => print_json(
             session,
-            &json!({"id": id, "nodeId": id, "change": "unregistered", "dryRun": true}),
+            &json!({"nodeId": id, "change": "unregistered", "dryRun": true}),
         )?,
         _ => writeln!(session.out, "Broker {id}{state} would be unregistered.")?,
     }
@@ -575,7 +575,6 @@ fn preview_unregister(
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Endpoint<'a> {
-    id: i32,
     node_id: i32,
     host: &'a str,
     port: i32,
@@ -626,7 +625,6 @@ async fn list_endpoints(
 
     let of_controllers = admin.cluster().is_of_controllers();
     let endpoints = cluster.brokers.iter().map(|broker| Endpoint {
-        id: broker.id,
         node_id: broker.id,
         host: &broker.host,
         port: broker.port,
@@ -690,7 +688,7 @@ fn format_plain(endpoints: &[Endpoint<'_>]) -> String {
     for endpoint in endpoints {
         line(
             [
-                &endpoint.id.to_string(),
+                &endpoint.node_id.to_string(),
                 endpoint.host,
                 &endpoint.port.to_string(),
                 endpoint.rack.unwrap_or("null"),
@@ -722,7 +720,7 @@ fn table(endpoints: &[Endpoint<'_>], of_controllers: bool) -> Table {
     let mut table = Table::new(columns);
     for endpoint in endpoints {
         let mut row = vec![
-            endpoint.id.into(),
+            endpoint.node_id.into(),
             endpoint.host.into(),
             endpoint.port.into(),
             endpoint.rack.unwrap_or("-").into(),
@@ -750,9 +748,7 @@ mod tests {
 
     #[test]
     fn columns_are_as_wide_as_the_longest_host() {
-        let broker = |id, host, rack| Endpoint {
-            id,
-            node_id: id,
+        let broker = |id, host, rack| Endpoint { node_id: id,
             host,
             port: 9092,
             rack,
@@ -767,7 +763,6 @@ mod tests {
         );
 
         let controller = Endpoint {
-            id: 3,
             node_id: 3,
             host: "c",
             port: 9093,

@@ -88,7 +88,7 @@ pub(super) async fn run(
     if is_json {
         let describe = |(id, entry): &(i32, ReportedEntry)| {
             let mut json = entry.to_json();
-            (json["broker"], json["deleted"]) = (json!(id), json!(deletes));
+            (json["nodeId"], json["deleted"]) = (json!(id), json!(deletes));
             json
         };
         print_json(session, &entries.iter().map(describe).collect::<Value>())?;

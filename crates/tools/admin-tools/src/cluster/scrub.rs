@@ -173,7 +173,7 @@ fn print(session: &mut Session, outcomes: &[(i32, DamageReport)]) -> anyhow::Res
                 })
             });
             json!({
-                "broker": id,
+                "nodeId": id,
                 "bytes": report.scrubbed_bytes,
                 "found": report.found,
                 "repaired": report.repaired,

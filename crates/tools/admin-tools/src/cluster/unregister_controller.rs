@@ -56,7 +56,7 @@ pub(super) async fn run(
     match session.format() {
         Format::Json => print_json(
             session,
-            &json!({"id": id, "nodeId": id, "change": "unregistered", "dryRun": dry_run}),
+            &json!({"nodeId": id, "change": "unregistered", "dryRun": dry_run}),
         )?,
         _ if dry_run => writeln!(session.out, "Controller {id} would be unregistered.")?,
         _ => writeln!(session.out, "Controller {id} is no longer registered.")?,

@@ -217,7 +217,6 @@ struct Status {
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Node {
-    id: i32,
     node_id: i32,
     /// `None` for statically configured voters.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -229,7 +228,7 @@ struct Node {
 impl Node {
     /// Formats the voter like Kafka's tool: JSON with spaces after separators.
     fn text(&self) -> String {
-        let mut text = format!("{{\"id\": {}", self.id);
+        let mut text = format!("{{\"id\": {}", self.node_id);
         if let Some(id) = &self.directory_id {
             text.push_str(&format!(", \"directoryId\": \"{id}\""));
         }
@@ -266,7 +265,6 @@ impl Status {
         };
 
         let node = |replica: &QuorumReplica| Node {
-            id: replica.replica_id,
             node_id: replica.replica_id,
             directory_id: (!replica.replica_directory_id.is_zero())
                 .then(|| replica.replica_directory_id.to_string()),

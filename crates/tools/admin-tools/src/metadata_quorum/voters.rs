@@ -345,7 +345,6 @@ fn print_added(
         print_json(
             session,
             &json!({
-                "id": id,
                 "nodeId": id,
                 "directoryId": directory_id,
                 "endpoints": addresses,
@@ -528,7 +527,6 @@ fn print_removed(
 ) -> anyhow::Result<Exit> {
     if session.format() == Format::Json {
         let mut change = json!({
-            "id": id,
             "nodeId": id,
             "directoryId": directory_id.to_string(),
             "change": "removed",

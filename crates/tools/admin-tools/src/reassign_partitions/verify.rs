@@ -326,7 +326,6 @@ pub(super) async fn run(
                 json!({
                     "topic": partition.topic,
                     "partition": partition.partition,
-                    "broker": broker_id,
                     "nodeId": broker_id,
                     "done": state.is_done(),
                     "state": text,
