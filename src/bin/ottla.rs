@@ -16,7 +16,8 @@ use std::process::ExitCode;
 use ottla_control_plane::config::BrokerConfig;
 use ottla_log::start_check::{CONFIG_CHECK, StartCheck};
 use ottla_node::{check_start, child, container, serve, service_command, set_stop_check};
-use ottla_tools::{OwnCommand, dispatch, read_topics_file, wait_until_can_stop};
+use ottla_operations::health::before_stop::wait_until_can_stop;
+use ottla_tools::{OwnCommand, dispatch, read_topics_file};
 
 use services::SERVICES;
 

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use ottla_cli::brokers::RegisteredBrokers;
+use ottla_cli::suggestion::complete_advice;
 use ottla_client_core::admin::{ElectionType, QuorumInfo, QuorumReplica, TopicPartitionInfo};
 use ottla_client_core::{ErrorCode, TopicPartition};
-use ottla_tools::{
-    METADATA_VERSION, MetadataVersion, balancer_status, check_moves, complete_advice,
-    predict_election,
-};
+use ottla_operations::brokers::{RegisteredBrokers, release_of_level};
+use ottla_operations::election::predict_outcome;
+use ottla_operations::reassignment::balancer_status::balancer_status;
+use ottla_operations::reassignment::check_moves;
 use serde_json::{Value, json};
 
 use crate::call::ApiCall;
@@ -189,11 +189,8 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
     answer["features"] = Value::from_iter(features.iter().flat_map(|all| {
         all.supported.iter().map(|(name, supported)| {
             let level = all.finalized.get(name).map(|finalized| finalized.max);
-            let releases = [level, Some(supported.min), Some(supported.max)].map(|level| {
-                MetadataVersion(level?)
-                    .name()
-                    .filter(|_| name == METADATA_VERSION)
-            });
+            let releases = [level, Some(supported.min), Some(supported.max)]
+                .map(|level| release_of_level(name, level?));
             json!({
                 "name": name,
                 "level": level,
@@ -273,7 +270,7 @@ pub(crate) async fn elect(call: &ApiCall) -> Result<ChangePlan<'_>> {
             .iter()
             .filter(|info| chosen.is_none_or(|chosen| chosen == info.partition))
         {
-            let Some(outlook) = predict_election(election, &info.clone().into()) else {
+            let Some(outlook) = predict_outcome(election, &info.clone().into()) else {
                 continue;
             };
 

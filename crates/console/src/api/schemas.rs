@@ -1,12 +1,12 @@
 //! API routes for Schema Registry subjects and versions.
 
 use futures_util::future::join_all;
+use ottla_operations::schemas::assessment::fetch_level_and_policy;
+use ottla_operations::schemas::verdict::{SchemaVerdict, assess_schema};
+use ottla_operations::schemas::{deletion, diff};
 use ottla_schema::SchemaType;
 use ottla_schema::compatibility::Level;
 use ottla_serdes_core::{LocalSchema, PublishMode, Reference, Version};
-use ottla_tools::{
-    SchemaVerdict, assess_schema, level_of_subject, preview_schema_deletion, schema_diff,
-};
 use ottla_wire::common::escape::shell_word;
 use serde_json::{Value, json};
 
@@ -89,7 +89,10 @@ pub(crate) async fn details(call: &ApiCall) -> Result<Value> {
         .flatten()
         .is_some_and(|config| config["compatibilityLevel"].is_string());
 
-    let level = level_of_subject(registry, subject).await.ok();
+    let level = fetch_level_and_policy(registry, subject)
+        .await
+        .ok()
+        .map(|(level, _)| level.name());
     let referrers = registry
         .referenced_by(subject, version)
         .await
@@ -104,7 +107,7 @@ pub(crate) async fn details(call: &ApiCall) -> Result<Value> {
 }
 
 pub(crate) async fn diff(call: &ApiCall) -> Result<Value> {
-    let lines = schema_diff(
+    let lines = diff::lines(
         call.clients().registry()?,
         call.name("subject")?,
         call.int("from")?,
@@ -252,7 +255,7 @@ pub(crate) async fn set_level(call: &ApiCall) -> Result<ChangePlan<'_>> {
 
     // Check that the subject exists, since the registry would store a level for any name.
     registry.versions(subject, false).await?;
-    let old = level_of_subject(registry, subject).await?;
+    let old = fetch_level_and_policy(registry, subject).await?.0.name();
     let new = level.name();
     let apply = async move {
         Ok(registry
@@ -282,10 +285,10 @@ pub(crate) async fn delete(call: &ApiCall) -> Result<ChangePlan<'_>> {
     );
     reject_alias(call, subject).await?;
 
-    let rows = preview_schema_deletion(registry, subject, version)
+    let rows = deletion::plan(registry, subject, version.map(Version::Number), false)
         .await?
         .into_iter()
-        .map(|line| vec![line])
+        .map(|version| vec![version.describe_effect()])
         .collect();
     let what = version.map_or_else(
         || format!("Subject '{subject}'"),

@@ -7,7 +7,8 @@ use ottla_client_core::admin::{
     TransactionState,
 };
 use ottla_client_core::{Admin, TopicPartition};
-use ottla_tools::{HANGING_TXN_AGE_MS, filter_hanging};
+use ottla_operations::health::MIN_HANGING_AGE_MS;
+use ottla_operations::transactions::retain_hanging;
 use serde_json::{Value, json};
 
 use crate::call::ApiCall;
@@ -188,7 +189,7 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
     let unclaimed = if unclaimed.is_empty() {
         Ok(unclaimed)
     } else {
-        filter_hanging(admin, unclaimed).await
+        retain_hanging(admin, unclaimed).await
     };
 
     for open @ (_, state) in &unclaimed
@@ -202,7 +203,7 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
             "state": "Unknown",
             "ageMs": age,
             "timeoutMs": null,
-            "isHanging": age > HANGING_TXN_AGE_MS,
+            "isHanging": age > MIN_HANGING_AGE_MS,
             "partitions": [partition_json(open)],
         }));
     }
@@ -291,7 +292,7 @@ pub(crate) async fn abort(call: &ApiCall) -> Result<ChangePlan<'_>> {
     })?;
 
     // Aborting a live transaction in one partition would break its atomicity.
-    if filter_hanging(admin, vec![(topic_partition.clone(), state.clone())])
+    if retain_hanging(admin, vec![(topic_partition.clone(), state.clone())])
         .await?
         .is_empty()
     {

@@ -4,7 +4,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use ottla_cli::advertised;
+use ottla_cli::suggestion::complete_advice;
 use ottla_client_core::ClientKind;
+use ottla_operations::health;
 use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::sync::{Notify, watch};
@@ -242,16 +245,19 @@ impl Sampler {
     async fn check_health(&self) {
         let began = Instant::now();
         let found: Result<Value> = async {
-            Ok(ottla_tools::health(
-                &self.clients.config(ClientKind::Admin, &[])?,
-                &self.clients.cli_flags(),
-            )
-            .await?)
+            let config = self.clients.config(ClientKind::Admin, &[])?;
+            let mut report = health::check(&config, health::REQUEST_TIMEOUT, None, |problem| {
+                advertised::explain(problem, advertised::FLAG)
+            })
+            .await?;
+            let flags = self.clients.cli_flags();
+            report.complete_advice(|text| complete_advice(text, &flags));
+            Ok(report.to_json())
         }
         .await;
 
         // Back off after an authorization failure, because the brokers log each one.
-        let pause = if found.as_ref().is_ok_and(ottla_tools::health_was_denied) {
+        let pause = if found.as_ref().is_ok_and(health::was_denied) {
             MAX_REFRESH_DELAY
         } else {
             next_refresh_delay(began)

@@ -10,7 +10,6 @@ use std::io::Write;
 
 use clap::Command;
 use ottla_cli::args::{self, Options, connection_args};
-use ottla_cli::brokers::RegisteredBrokers;
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::java_exception::CausedBy;
 use ottla_cli::output::{Format, Table, TableCell, Tone, number, paint, print_json, text};
@@ -19,9 +18,12 @@ use ottla_cli::tool::{Parser, Tool};
 use ottla_cli::{connect, java_exception};
 use ottla_client_core::admin::Admin;
 use ottla_client_core::metadata::Broker;
+use ottla_operations::brokers::RegisteredBrokers;
 use ottla_wire::protocol::api_key::ApiKey;
 use ottla_wire::protocol::codec::VersionRange;
 use serde::Serialize;
+
+use crate::offline_brokers::warn_offline;
 
 pub const TOOL: Tool = Tool {
     name: "kafka-broker-api-versions",
@@ -191,7 +193,7 @@ pub(super) async fn show(session: &mut Session, admin: &Admin) -> anyhow::Result
         && !admin.cluster().is_of_controllers()
         && let Ok(registered) = RegisteredBrokers::fetch(admin).await
     {
-        registered.warn_offline(session);
+        warn_offline(session, &registered);
     }
 
     match session.format() {

@@ -33,13 +33,14 @@ use ottla_cli::session::Session;
 use ottla_cli::tool::{Parser, Tool};
 use ottla_client_core::ClientError;
 use ottla_client_core::admin::{Admin, DescribedBroker};
+use ottla_operations::reassignment::guard;
 use ottla_wire::protocol::api_key::ApiKey;
 use ottla_wire::protocol::error_code::ErrorCode;
 use serde::Serialize;
 use serde_json::json;
 
 use super::broker_api_versions;
-use crate::moves::{self, guard};
+use crate::moves;
 pub use init::certificate_days;
 use plan::{ResizeKind, ResizeRequest};
 
@@ -277,6 +278,29 @@ fn command() -> Command {
     args::with_general_args(command)
 }
 
+/// A command that works on a running cluster.
+enum Request<'a> {
+    ClusterId,
+    ListEndpoints {
+        includes_fenced: bool,
+    },
+    ApiVersions,
+    Unregister {
+        id: i32,
+        is_dry_run: bool,
+        is_forced: bool,
+    },
+    UnregisterController {
+        id: i32,
+        is_dry_run: bool,
+    },
+    Resize(ResizeRequest),
+    Rebalance(rebalance::Request),
+    Balancer(balancer::Action),
+    Scrub(Vec<i32>),
+    Quarantine(quarantine::Request<'a>),
+}
+
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let command = COMMANDS.chosen_with_operands(options, |command| match command {
         "balancer" | "quarantine" => 1,
@@ -300,31 +324,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     }
 
     // Parse the command's arguments before connecting, so that usage errors come first.
-    let resizing = match command {
-        "add-broker" => Some(resize_request(options, ResizeKind::Add)?),
-        "drain" => Some(resize_request(options, ResizeKind::Drain)?),
-        "decommission" => Some(resize_request(options, ResizeKind::Decommission)?),
-        _ => None,
-    };
-    let rebalancing = (command == "rebalance")
-        .then(|| rebalance::Request::read(options))
-        .transpose()?;
-    let balancer_action = if command == "balancer" {
-        balancer::Action::read(options)?
-    } else {
-        balancer::Action::Status
-    };
-    let brokers = if matches!(command, "scrub" | "quarantine") {
-        broker_ids(options)?
-    } else {
-        Vec::new()
-    };
-
-    let is_purge = command == "quarantine" && quarantine::is_purge(options)?;
-    let node = match command {
-        "unregister" | "unregister-controller" => Some(node_id(options)?),
-        _ => None,
-    };
+    let request = parse(options, command)?;
     connect::require_servers_or(
         session,
         options.connection(),
@@ -337,8 +337,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         "listNodes"
     };
 
-    let includes_fenced = options.has("include-fenced-brokers");
-    if includes_fenced && options.has("bootstrap-controller") {
+    if options.has("include-fenced-brokers") && options.has("bootstrap-controller") {
         return Err(Failure::new(
             "The option --include-fenced-brokers is only supported with --bootstrap-server option",
         )
@@ -349,38 +348,91 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         session,
         options.connection(),
         call,
-        async |session, admin| match (command, node, &rebalancing, &resizing) {
-            ("cluster-id", ..) => cluster_id(session, admin).await,
-            ("unregister", Some(broker), ..) => {
-                unregister(
-                    session,
-                    admin,
-                    broker,
-                    options.has("dry-run"),
-                    options.has("force"),
-                )
-                .await
+        async |session, admin| match request {
+            Request::ClusterId => cluster_id(session, admin).await,
+            Request::ListEndpoints { includes_fenced } => {
+                list_endpoints(session, admin, includes_fenced).await
             }
-            ("unregister-controller", Some(id), ..) => {
-                unregister_controller::run(session, admin, id, options.has("dry-run")).await
+            Request::ApiVersions => broker_api_versions::show(session, admin).await,
+            Request::Unregister {
+                id,
+                is_dry_run,
+                is_forced,
+            } => unregister(session, admin, id, is_dry_run, is_forced).await,
+            Request::UnregisterController { id, is_dry_run } => {
+                unregister_controller::run(session, admin, id, is_dry_run).await
             }
-            ("api-versions", ..) => broker_api_versions::show(session, admin).await,
-            (.., Some(request)) => Box::pin(resize::run(session, admin, request)).await,
-            (.., Some(request), _) => Box::pin(rebalance::run(session, admin, request)).await,
-            ("balancer", ..) => Box::pin(balancer::run(session, admin, balancer_action)).await,
-            ("scrub", ..) => Box::pin(scrub::run(session, admin, &brokers)).await,
-            ("quarantine", ..) => {
-                Box::pin(quarantine::run(session, admin, options, &brokers, is_purge)).await
+            Request::Resize(request) => Box::pin(resize::run(session, admin, &request)).await,
+            Request::Rebalance(request) => Box::pin(rebalance::run(session, admin, &request)).await,
+            Request::Balancer(action) => Box::pin(balancer::run(session, admin, action)).await,
+            Request::Scrub(brokers) => Box::pin(scrub::run(session, admin, &brokers)).await,
+            Request::Quarantine(request) => {
+                Box::pin(quarantine::run(session, admin, &request)).await
             }
-            _ => list_endpoints(session, admin, includes_fenced).await,
         },
     )
 }
 
-fn node_id(options: &Options) -> Result<i32, Usage> {
-    options
-        .integer("id", "/-i")?
-        .ok_or_else(|| options.mistake("argument --id/-i is required", "--id is missing"))
+fn parse<'a>(options: &'a Options, command: &str) -> Result<Request<'a>, Usage> {
+    let operand = options.stray().get(1).map(String::as_str);
+    let is_dry_run = options.has("dry-run");
+
+    Ok(match command {
+        "cluster-id" => Request::ClusterId,
+        "api-versions" => Request::ApiVersions,
+        "unregister" | "unregister-controller" => {
+            let id = options.integer("id", "/-i")?.ok_or_else(|| {
+                options.mistake("argument --id/-i is required", "--id is missing")
+            })?;
+            if command == "unregister" {
+                Request::Unregister {
+                    id,
+                    is_dry_run,
+                    is_forced: options.has("force"),
+                }
+            } else {
+                Request::UnregisterController { id, is_dry_run }
+            }
+        }
+        "add-broker" | "drain" | "decommission" => {
+            let ids = broker_ids(options)?;
+            if ids.is_empty() {
+                return Err(Usage::new("--id is missing"));
+            }
+
+            let throttle = moves::parse_rate(options, "throttle")?;
+            if throttle.is_some_and(|rate| rate <= 0) {
+                return Err(Usage::new(
+                    "--throttle must be above 0; omit it for no limit",
+                ));
+            }
+
+            Request::Resize(ResizeRequest {
+                goal: match command {
+                    "add-broker" => ResizeKind::Add,
+                    "drain" => ResizeKind::Drain,
+                    _ => ResizeKind::Decommission,
+                },
+                ids,
+                throttle: throttle.map(i64::unsigned_abs),
+                ignores_racks: options.has("disable-rack-aware"),
+                is_dry_run,
+            })
+        }
+        "rebalance" => Request::Rebalance(rebalance::Request::read(options)?),
+        "balancer" => Request::Balancer(balancer::Action::parse(operand)?),
+        "scrub" => Request::Scrub(broker_ids(options)?),
+        "quarantine" => Request::Quarantine(quarantine::Request {
+            brokers: broker_ids(options)?,
+            topics: options.values("topic"),
+            names: options.values("name"),
+            is_purge: quarantine::is_purge(operand)?,
+            is_dry_run,
+        }),
+        _ => Request::ListEndpoints {
+            includes_fenced: options.has("include-fenced-brokers"),
+        },
+    })
 }
 
 fn broker_ids(options: &Options) -> Result<Vec<i32>, Usage> {
@@ -399,28 +451,6 @@ fn broker_ids(options: &Options) -> Result<Vec<i32>, Usage> {
         }
     }
     Ok(ids)
-}
-
-fn resize_request(options: &Options, goal: ResizeKind) -> Result<ResizeRequest, Usage> {
-    let ids = broker_ids(options)?;
-    if ids.is_empty() {
-        return Err(Usage::new("--id is missing"));
-    }
-    let throttle = match moves::parse_rate(options, "throttle")? {
-        Some(..=0) => {
-            return Err(Usage::new(
-                "--throttle must be above 0; omit it for no limit",
-            ));
-        }
-        rate => rate.map(i64::unsigned_abs),
-    };
-    Ok(ResizeRequest {
-        goal,
-        ids,
-        throttle,
-        ignores_racks: options.has("disable-rack-aware"),
-        is_dry_run: options.has("dry-run"),
-    })
 }
 
 async fn cluster_id(session: &mut Session, admin: &Admin) -> anyhow::Result<Exit> {
@@ -748,7 +778,8 @@ mod tests {
 
     #[test]
     fn columns_are_as_wide_as_the_longest_host() {
-        let broker = |id, host, rack| Endpoint { node_id: id,
+        let broker = |id, host, rack| Endpoint {
+            node_id: id,
             host,
             port: 9092,
             rack,

@@ -26,6 +26,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::feature_levels::{self, KnownLevels, LevelSyntax};
+use crate::offline_brokers::require_online;
 
 pub const TOOL: Tool = Tool {
     name: "kafka-features",
@@ -242,7 +243,7 @@ async fn describe(session: &mut Session, admin: &Admin, node: Option<i32>) -> an
         return Err(Failure::new(format!("Invalid node id {id}: must be non-negative.")).into());
     }
 
-    ottla_cli::brokers::require_online(session, admin, node).await?;
+    require_online(session, admin, node).await?;
     let FeatureMetadata {
         finalized,
         finalized_epoch,

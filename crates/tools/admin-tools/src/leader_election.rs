@@ -18,6 +18,7 @@ use ottla_cli::tool::{Parser, Tool};
 use ottla_cli::{connect, java_exception};
 use ottla_client_core::ClientError;
 use ottla_client_core::admin::{Admin, ElectionType, TopicPartitionInfo};
+use ottla_operations::election::predict_outcome;
 use ottla_wire::common::suggest;
 use ottla_wire::common::text::Encoding;
 use ottla_wire::common::topic_partition::TopicPartition;
@@ -441,7 +442,7 @@ async fn elect(
             session.report(
                 &Failure::new(format!("{partition}: {error}"))
                     .caused_by(error)
-                    .advise(ottla_cli::brokers::down(*id).message)
+                    .advise(ottla_operations::brokers::down(*id).message)
                     .into(),
             );
         } else {
@@ -463,7 +464,7 @@ async fn find_offline_preferred(
     admin: &Admin,
     partitions: impl Iterator<Item = &TopicPartition>,
 ) -> Vec<(TopicPartition, i32)> {
-    let down = ottla_cli::brokers::RegisteredBrokers::fetch(admin)
+    let down = ottla_operations::brokers::RegisteredBrokers::fetch(admin)
         .await
         .map(|registered| registered.down())
         .unwrap_or_default();
@@ -505,31 +506,6 @@ struct Candidate {
     replicas: Vec<i32>,
     /// The predicted outcome, or `None` if no election is needed.
     outlook: Option<String>,
-}
-
-/// Returns what an election of this type would do to a partition, or `None` if it needs none.
-pub fn predict_outcome(election_type: ElectionType, info: &TopicPartitionInfo) -> Option<String> {
-    let preferred = info.replicas.first().copied();
-    match election_type {
-        ElectionType::Preferred if info.leader == preferred => None,
-        ElectionType::Preferred => Some(
-            match preferred.filter(|replica| info.isr.contains(replica)) {
-                Some(replica) => format!("{replica} would lead"),
-                None => "the preferred replica is not in sync".to_owned(),
-            },
-        ),
-        ElectionType::Unclean if info.leader.is_some() => None,
-        ElectionType::Unclean => Some(
-            match info
-                .replicas
-                .iter()
-                .find(|replica| !info.offline_replicas.contains(replica))
-            {
-                Some(replica) => format!("{replica} would lead, and records may be lost"),
-                None => "no replica is alive".to_owned(),
-            },
-        ),
-    }
 }
 
 /// Dry run: prints the partitions that need an election.

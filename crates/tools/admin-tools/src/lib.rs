@@ -23,6 +23,7 @@ pub mod log_dirs;
 pub mod metadata_quorum;
 pub mod metadata_shell;
 pub mod moves;
+mod offline_brokers;
 pub mod rate_meter;
 pub mod reassign_partitions;
 pub mod replica_verification;

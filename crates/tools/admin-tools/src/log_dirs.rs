@@ -12,7 +12,6 @@ use std::io::Write;
 use clap::Command;
 use indicatif::HumanBytes;
 use ottla_cli::args::{self, Options, connection_args, flag, value};
-use ottla_cli::brokers::RegisteredBrokers;
 use ottla_cli::exit::{Exit, Failure, Usage, is_broken_pipe};
 use ottla_cli::java_exception::CausedBy;
 use ottla_cli::output::{Elide, Format, Table, TableCell, Tone, number, print_json, text};
@@ -20,7 +19,10 @@ use ottla_cli::session::{Session, runtime};
 use ottla_cli::tool::{Parser, Tool};
 use ottla_cli::{connect, java_exception, java_json};
 use ottla_client_core::admin::{LogDirDescription, Results};
+use ottla_operations::brokers::RegisteredBrokers;
 use serde_json::{Value, json};
+
+use crate::offline_brokers::warn_offline;
 
 pub const TOOL: Tool = Tool {
     name: "kafka-log-dirs",
@@ -117,7 +119,7 @@ fn execute(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         }
 
         if wanted.is_empty() && !session.compat() {
-            registered.warn_offline(session);
+            warn_offline(session, &registered);
         }
 
         let asked = if wanted.is_empty() {

@@ -7,7 +7,6 @@
 //! group of modules below uses only itself and the groups after it.
 
 // Modules that use a session.
-pub mod brokers;
 pub mod connect;
 pub mod examples;
 pub mod help;

@@ -167,10 +167,22 @@ fn command_length(text: &str) -> Option<usize> {
 
 /// Writes `kafka-*` commands as `ottla` commands, because ottla need not be installed under
 /// Kafka's names.
-pub fn with_ottla_names(text: &str) -> String {
+fn with_ottla_names(text: &str) -> String {
     CLUSTER_COMMANDS.iter().fold(text.to_owned(), |text, noun| {
         text.replace(&format!("'kafka-{noun} "), &format!("'ottla {noun} "))
     })
+}
+
+/// Appends the `connection` flags to each command. Returns the new advice and its commands.
+pub fn complete_advice(advice: &str, connection: &str) -> (String, Vec<String>) {
+    let suggestions = Suggestions {
+        cluster: connection.to_owned(),
+        connect: connection.to_owned(),
+        ..Suggestions::default()
+    };
+
+    // A controller may suggest a kafka-* tool.
+    suggestions.complete(&with_ottla_names(advice))
 }
 
 /// Formats one flag for a shell, with a leading space.

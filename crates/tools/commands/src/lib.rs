@@ -43,9 +43,6 @@ mod schemas;
 mod short;
 mod users;
 
-// Code that several tools share.
-mod decisions;
-
 use std::ffi::OsString;
 use std::path::Path;
 use std::process::ExitCode;
@@ -179,12 +176,8 @@ fn other_tools(name: &str) -> Vec<Command> {
 
 use std::collections::BTreeMap;
 
-pub use crate::decisions::*;
 pub use crate::dispatch::dispatch;
-pub use crate::health::before_stop::wait_until_can_stop;
-pub use ottla_admin_tools::moves::balancer_status::balancer_status;
 pub use ottla_admin_tools::topics::declarative::startup::read_topics_file;
-pub use ottla_log::metadata::features::{METADATA_VERSION, MetadataVersion};
 
 /// Splits a partial command line as bash, zsh, fish and PowerShell do, for tests and fuzzers.
 pub fn words_in_each_shell(line: &str, variables: &BTreeMap<String, String>) -> Vec<Vec<String>> {

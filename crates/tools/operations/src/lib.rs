@@ -7,10 +7,16 @@
 //! Invariant: nothing here knows of flags, terminals, output formats or `KAFKA_CLI_COMPAT`.
 
 pub mod acls;
+pub mod brokers;
 pub mod configs;
 pub mod counts;
+pub mod election;
 pub mod groups;
+pub mod health;
 pub mod placement;
 pub mod produce;
+pub mod reassignment;
 pub mod scan;
+pub mod schemas;
 pub mod topics;
+pub mod transactions;

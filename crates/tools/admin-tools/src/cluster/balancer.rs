@@ -5,17 +5,16 @@ use std::io::Write;
 use std::time::Duration;
 
 use indicatif::{HumanBytes, HumanDuration};
-use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Failure, Usage};
 use ottla_cli::output::{Elide, Format, Table, TableCell, number, print_json, printable, text};
 use ottla_cli::session::Session;
 use ottla_client_core::admin::{
     Admin, AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType,
 };
+use ottla_operations::reassignment::balancer_status::balancer_status;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
-use crate::moves::balancer_status::balancer_status;
 use crate::moves::start::{PROPAGATION_TIMEOUT, RETRY_DELAY};
 
 const PAUSED_CONFIG: &str = "balancer.paused";
@@ -31,8 +30,8 @@ pub(super) enum Action {
 }
 
 impl Action {
-    pub(super) fn read(options: &Options) -> Result<Action, Usage> {
-        match options.stray().get(1).map(String::as_str) {
+    pub(super) fn parse(word: Option<&str>) -> Result<Action, Usage> {
+        match word {
             None | Some("status") => Ok(Action::Status),
             Some("pause") => Ok(Action::Pause),
             Some("resume") => Ok(Action::Resume),

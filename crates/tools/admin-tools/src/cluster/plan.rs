@@ -5,18 +5,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_cli::brokers::RegisteredBrokers;
 use ottla_cli::exit::Failure;
 use ottla_cli::session::Session;
 use ottla_client_core::admin::{Admin, ConfigSource, PartitionReassignment};
+use ottla_operations::brokers::RegisteredBrokers;
+use ottla_operations::reassignment::guard::{self, Placement};
 use ottla_wire::common::topic_partition::TopicPartition;
 
 use super::throttles::{self, Throttles};
 use crate::moves::disks::Disks;
-use crate::moves::guard::{self, Placement};
 use crate::moves::spread::{PlacementGoal, State, spread};
 use crate::moves::summary::Summary;
-use crate::moves::{Assignment, stalls};
+use crate::moves::{Assignment, check_brokers_listed, warn_of_stalls};
 
 pub(super) const CORDON_CONFIG: &str = "cordoned.log.dirs";
 
@@ -60,7 +60,7 @@ pub(super) async fn plan(
         .iter()
         .map(|placement| placement.partition.topic.as_str())
         .collect();
-    guard::check_brokers_listed(&registered, &placements, &[])?;
+    check_brokers_listed(&registered, &placements, &[])?;
 
     if request.goal == ResizeKind::Decommission
         && let Err(unknown) = request
@@ -99,7 +99,7 @@ pub(super) async fn plan(
         .moves
         .sort_by_key(|planned| !under_way.contains_key(&planned.partition));
     summary.warn(session, &disks);
-    stalls::warn(session, admin, &summary.moves).await;
+    warn_of_stalls(session, admin, &summary.moves).await;
 
     let throttles =
         Throttles::read(session, admin, topics, &summary.moves, request.throttle).await?;

@@ -6,7 +6,6 @@ use std::io::Write;
 use std::path::Path;
 
 use indicatif::HumanBytes;
-use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Failure, Usage};
 use ottla_cli::output::{Format, Table, TableCell, number, print_json, printable, text};
 use ottla_cli::session::Session;
@@ -26,9 +25,18 @@ use crate::counts::pluralize;
 /// Each deletion syncs a directory, and a request must not time out.
 const ENTRIES_PER_REQUEST: usize = 100;
 
+pub(super) struct Request<'a> {
+    /// Each of these three selects everything if it is empty.
+    pub(super) brokers: Vec<i32>,
+    pub(super) topics: Vec<&'a str>,
+    pub(super) names: Vec<&'a str>,
+    pub(super) is_purge: bool,
+    pub(super) is_dry_run: bool,
+}
+
 /// Returns whether the command is `purge`, and not `list`.
-pub(super) fn is_purge(options: &Options) -> Result<bool, Usage> {
-    match options.stray().get(1).map(String::as_str) {
+pub(super) fn is_purge(word: Option<&str>) -> Result<bool, Usage> {
+    match word {
         None | Some("list") => Ok(false),
         Some("purge") => Ok(true),
         Some(other) => Err(Usage(format!(
@@ -40,13 +48,16 @@ pub(super) fn is_purge(options: &Options) -> Result<bool, Usage> {
 pub(super) async fn run(
     session: &mut Session,
     admin: &Admin,
-    options: &Options,
-    ids: &[i32],
-    is_purge: bool,
+    request: &Request<'_>,
 ) -> anyhow::Result<Exit> {
-    let mut entries = list(session, admin, ids).await?;
-    let topics = options.values("topic");
-    let names = options.values("name");
+    let Request {
+        ref brokers,
+        ref topics,
+        ref names,
+        is_purge,
+        is_dry_run,
+    } = *request;
+    let mut entries = list(session, admin, brokers).await?;
     let has_name = |entry: &ReportedEntry, name: &str| {
         !name.is_empty() && Path::new(&entry.path).ends_with(name)
     };
@@ -64,7 +75,7 @@ pub(super) async fn run(
     }
 
     let is_json = session.format() == Format::Json;
-    let deletes = is_purge && !options.has("dry-run") && !entries.is_empty();
+    let deletes = is_purge && !is_dry_run && !entries.is_empty();
     let bytes = entries
         .iter()
         .fold(0, |sum, (_, entry)| entry.bytes.saturating_add(sum));

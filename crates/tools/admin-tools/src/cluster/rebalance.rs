@@ -31,12 +31,13 @@ use ottla_cli::session::Session;
 use ottla_cli::signals::Signals;
 use ottla_cli::time;
 use ottla_client_core::admin::{Admin, ElectionType};
+use ottla_operations::reassignment::guard;
 use ottla_wire::common::pattern::Pattern;
 
 use super::resize::RESUME_HINT;
 use super::throttles::Throttles;
 use crate::counts::pluralize;
-use crate::moves::{self, guard};
+use crate::moves;
 use collector::StateCollector;
 use rounds::BalancerLoop;
 

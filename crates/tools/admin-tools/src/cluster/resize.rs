@@ -9,13 +9,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
-use ottla_cli::brokers::RegisteredBrokers;
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
 use ottla_cli::signals::Signals;
 use ottla_client_core::ClientError;
 use ottla_client_core::admin::{Admin, AlterConfigOp, AlterConfigOpType, ElectionType};
+use ottla_operations::brokers::RegisteredBrokers;
+use ottla_operations::reassignment::format_ids;
+use ottla_operations::reassignment::guard;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::json;
@@ -26,7 +28,6 @@ use super::throttles;
 use crate::counts::pluralize;
 use crate::moves::start::{PROPAGATION_TIMEOUT, RETRY_DELAY, start};
 use crate::moves::summary::Move;
-use crate::moves::{format_ids, guard};
 use crate::reassign_partitions;
 
 /// The maximum number of concurrent partition moves. It limits the extra disk space needed, and

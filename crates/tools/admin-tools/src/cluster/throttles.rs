@@ -12,7 +12,6 @@ use ottla_balance::throttle_markers::{
     self, DIRECTORY, FOLLOWER, LEADER, REBALANCE_MARK, REPLICA_LIST_CONFIGS, RESIZE_MARK, SIDES,
     ThrottleSide, has_marker, owner_marker, parse_entry,
 };
-use ottla_cli::brokers::{RegisteredBrokers, down};
 use ottla_cli::exit::Failure;
 use ottla_cli::session::Session;
 use ottla_client_core::ClientError;
@@ -20,6 +19,7 @@ use ottla_client_core::admin::{
     Admin, AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType, ConfigSource,
     TopicPartitionReplica,
 };
+use ottla_operations::brokers::{RegisteredBrokers, down};
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;
 use tokio::time::Instant;

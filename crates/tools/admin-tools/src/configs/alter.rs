@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::outcome::Outcome;
 use ottla_cli::session::Session;
-use ottla_cli::{brokers, propagation, secret};
+use ottla_cli::{propagation, secret};
 use ottla_client_core::admin::{
     Admin, ConfigResource, UserScramCredentialAlteration as Alteration,
 };
@@ -18,6 +18,7 @@ use ottla_operations::configs::{checks, credentials, quotas};
 use super::report::{self, client_error};
 use super::request::{AlterConfigs, AlterCredentials, AlterQuotas};
 use crate::data_loss;
+use crate::offline_brokers::require_online;
 
 pub(super) async fn configs(
     session: &mut Session,
@@ -31,7 +32,7 @@ pub(super) async fn configs(
     let resources = entities.resources(&entities.names);
 
     let node_ids = entities.names.iter().filter_map(|name| type_.node_id(name));
-    brokers::require_online(session, admin, node_ids).await?;
+    require_online(session, admin, node_ids).await?;
     for resource in &resources {
         check_names(session, admin, request, resource).await?;
     }

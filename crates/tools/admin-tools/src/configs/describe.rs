@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use ottla_cli::brokers::RegisteredBrokers;
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::select;
 use ottla_cli::session::Session;
 use ottla_client_core::admin::{Admin, ClientQuotaEntity};
+use ottla_operations::brokers::RegisteredBrokers;
 use ottla_operations::configs::describe::{group_ids, list_entity_names, override_source};
 use ottla_operations::configs::entity::EntityType;
 use ottla_operations::configs::quotas;
@@ -16,6 +16,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use super::description::{self, ConfigPrinter, EntityQuotas};
 use super::report::{self, client_error};
 use super::request::{DescribeConfigs, QuotaEntities};
+use crate::offline_brokers::warn_offline;
 
 pub(super) async fn configs(
     session: &mut Session,
@@ -71,7 +72,7 @@ async fn select_entities(
 
     if wanted.is_empty() {
         if let Some(registered) = &registered {
-            registered.warn_offline(session);
+            warn_offline(session, &registered);
         }
 
         let listing = session

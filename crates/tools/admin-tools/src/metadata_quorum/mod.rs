@@ -155,23 +155,41 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
                 },
             )
         }
-        "add-controller" => voters::add(session, options),
+        "add-controller" => {
+            let Some(config_file) = options.last("command-config") else {
+                return Err(voters::missing_config_error(session).into());
+            };
+            let request = voters::Addition {
+                connection: options.connection(),
+                config_file,
+                is_forced: options.has("force"),
+                is_dry_run: options.has("dry-run"),
+            };
+            voters::add(session, &request)
+        }
         // The remaining command is `remove-controller`.
         _ => {
+            let missing = |name: &str, letter: char| {
+                options.mistake(
+                    format!("argument --{name}/-{letter} is required"),
+                    format!("--{name} is missing"),
+                )
+            };
             let id = options
                 .integer("controller-id", "/-i")?
-                .ok_or_else(|| missing_argument(options, "controller-id", "i"))?;
+                .ok_or_else(|| missing("controller-id", 'i'))?;
             let Some(directory) = options.last("controller-directory-id") else {
-                return Err(missing_argument(options, "controller-directory-id", "d").into());
+                return Err(missing("controller-directory-id", 'd').into());
             };
-            voters::remove(session, options, id, directory)
+            let request = voters::Removal {
+                connection: options.connection(),
+                id,
+                directory,
+                unregisters: options.has("unregister"),
+                is_forced: options.has("force"),
+                is_dry_run: options.has("dry-run"),
+            };
+            voters::remove(session, &request)
         }
     }
-}
-
-fn missing_argument(options: &Options, name: &str, letter: &str) -> Usage {
-    options.mistake(
-        format!("argument --{name}/-{letter} is required"),
-        format!("--{name} is missing"),
-    )
 }

@@ -5,8 +5,7 @@
 use std::collections::BTreeMap;
 use std::io::Write;
 
-use ottla_cli::args::Options;
-use ottla_cli::connect::{self, ConnectError};
+use ottla_cli::connect::{self, ConnectError, Connection};
 use ottla_cli::exit::{Exit, Failure, Usage};
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
@@ -152,18 +151,27 @@ fn listeners(properties: &BTreeMap<String, String>) -> Result<Vec<QuorumListener
     Ok(found)
 }
 
-pub(super) fn add(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
-    let Some(path) = options.last("command-config") else {
-        let text = "You must supply the configuration file of the controller you are adding when \
+pub(super) struct Addition<'a> {
+    pub(super) connection: &'a Connection,
+    /// The properties of the new controller.
+    pub(super) config_file: &'a str,
+    pub(super) is_forced: bool,
+    pub(super) is_dry_run: bool,
+}
+
+pub(super) fn missing_config_error(session: &Session) -> Failure {
+    let text = "You must supply the configuration file of the controller you are adding when \
                     using add-controller.";
-        let failure = Failure::new(text);
-        return Err(if session.compat() {
-            failure
-        } else {
-            failure.advise("--command-config names it")
-        }
-        .into());
-    };
+    let failure = Failure::new(text);
+    if session.compat() {
+        failure
+    } else {
+        failure.advise("--command-config names it")
+    }
+}
+
+pub(super) fn add(session: &mut Session, request: &Addition<'_>) -> anyhow::Result<Exit> {
+    let path = request.config_file;
 
     let mut properties = connect::properties_file(session, path)?;
     let unresolved = config_providers::resolve(&mut properties)
@@ -173,22 +181,22 @@ pub(super) fn add(session: &mut Session, options: &Options) -> anyhow::Result<Ex
     }
 
     let controller = Controller::read(&properties)?;
-    let dry_run = options.has("dry-run");
+    let dry_run = request.is_dry_run;
     if dry_run && session.compat() {
         return print_added(session, &controller, true);
     }
 
     if !session.compat() {
-        choose_credentials(session, options, &controller, &mut properties)?;
+        choose_credentials(session, request.connection, &controller, &mut properties)?;
     }
 
     // Most of these are controller properties, so do not warn about unknown client properties.
-    let config = connect::admin_builder(session, options.connection(), properties)?
+    let config = connect::admin_builder(session, request.connection, properties)?
         .build()
         .map_err(ConnectError::from)?;
     connect::with_client(session, &config, async |session, admin| {
         if !session.compat() {
-            check_addition(session, admin, &controller, options).await?;
+            check_addition(session, admin, &controller, request).await?;
         }
 
         if !dry_run {
@@ -212,19 +220,17 @@ pub(super) fn add(session: &mut Session, options: &Options) -> anyhow::Result<Ex
 /// without a mix of both. A file or `-X` with `security.protocol` is meant for a client already.
 fn choose_credentials(
     session: &Session,
-    options: &Options,
+    connection: &Connection,
     controller: &Controller,
     properties: &mut BTreeMap<String, String>,
 ) -> anyhow::Result<()> {
     const PROTOCOL: &str = "security.protocol";
-    if properties.contains_key(PROTOCOL)
-        || options.connection().properties()?.contains_key(PROTOCOL)
-    {
+    if properties.contains_key(PROTOCOL) || connection.properties()?.contains_key(PROTOCOL) {
         return Ok(());
     }
 
-    if options.has("bootstrap-controller")
-        && options.profile().is_none()
+    if connection.controllers()?.is_some()
+        && !connection.has_profile()
         && let Some(listener) = controller.listeners.first()
         && let Some(protocol) = listener_protocol(properties, &listener.name)
     {
@@ -251,7 +257,7 @@ fn choose_credentials(
     let choose_profile = connect::profile(session)?;
     let env_servers = connect::env_servers_unless_compat(session);
     // An invalid profile is reported when the client is built.
-    if choose_profile(options.value("bootstrap-server")?, env_servers.as_deref())
+    if choose_profile(connection.servers()?, env_servers.as_deref())
         .is_ok_and(|profile| profile.properties.keys().any(is_security))
     {
         properties.retain(|key, _| !is_security(key));
@@ -273,7 +279,7 @@ async fn check_addition(
     session: &mut Session,
     admin: &Admin,
     controller: &Controller,
-    options: &Options,
+    request: &Addition<'_>,
 ) -> anyhow::Result<()> {
     let id = controller.id;
     let quorum = require_dynamic_quorum(admin).await?;
@@ -283,7 +289,7 @@ async fn check_addition(
     });
 
     match observer {
-        Some(observer) if !is_voter && !options.has("force") => {
+        Some(observer) if !is_voter && !request.is_forced => {
             let voters: Vec<&QuorumReplica> = quorum.voters.iter().chain([observer]).collect();
             majority::require(
                 session,
@@ -295,7 +301,7 @@ async fn check_addition(
             .await?;
         }
         // In a real run, the leader rejects existing voters and nodes that never fetched.
-        _ if !options.has("dry-run") => {}
+        _ if !request.is_dry_run => {}
         _ if is_voter => {
             return Err(Failure::new(format!("controller {id} is already a voter")).into());
         }
@@ -368,13 +374,22 @@ fn print_added(
     Ok(Exit::SUCCESS)
 }
 
-pub(super) fn remove(
-    session: &mut Session,
-    options: &Options,
-    id: i32,
-    directory: &str,
-) -> anyhow::Result<Exit> {
-    let unregisters = options.has("unregister");
+pub(super) struct Removal<'a> {
+    pub(super) connection: &'a Connection,
+    pub(super) id: i32,
+    pub(super) directory: &'a str,
+    pub(super) unregisters: bool,
+    pub(super) is_forced: bool,
+    pub(super) is_dry_run: bool,
+}
+
+pub(super) fn remove(session: &mut Session, request: &Removal<'_>) -> anyhow::Result<Exit> {
+    let Removal {
+        id,
+        directory,
+        unregisters,
+        ..
+    } = *request;
     if unregisters && session.compat() {
         return Err(Usage::new("unrecognized arguments: '--unregister'").into());
     }
@@ -389,23 +404,21 @@ pub(super) fn remove(
         ))
     };
     let directory_id: Uuid = directory.parse().map_err(malformed)?;
-    let dry_run = options.has("dry-run");
+    let dry_run = request.is_dry_run;
     if dry_run && session.compat() {
         return print_removed(session, id, directory_id, true, false);
     }
 
     connect::with_admin(
         session,
-        options.connection(),
+        request.connection,
         "removeRaftVoter",
         async |session, admin| {
             if unregisters {
                 require_controller_unregistration(admin).await?;
             }
 
-            if !session.compat()
-                && !confirm_removal(session, admin, id, directory_id, options).await?
-            {
+            if !session.compat() && !confirm_removal(session, admin, directory_id, request).await? {
                 return Ok(Exit::FAILURE);
             }
 
@@ -446,10 +459,10 @@ pub(super) fn remove(
 async fn confirm_removal(
     session: &mut Session,
     admin: &Admin,
-    id: i32,
     directory_id: Uuid,
-    options: &Options,
+    request: &Removal<'_>,
 ) -> anyhow::Result<bool> {
+    let id = request.id;
     let quorum = require_dynamic_quorum(admin).await?;
     let voters = &quorum.voters;
     let ids = voters
@@ -465,7 +478,7 @@ async fn confirm_removal(
             ));
             let advice =
                 format!("'kafka-cluster unregister-controller --id {id}' only unregisters it");
-            return Err(if options.has("unregister") {
+            return Err(if request.unregisters {
                 failure.advise(advice)
             } else {
                 failure
@@ -482,7 +495,7 @@ async fn confirm_removal(
         Some(_) => {}
     }
 
-    if !options.has("force") {
+    if !request.is_forced {
         let others: Vec<&QuorumReplica> = voters
             .iter()
             .filter(|voter| voter.replica_id != id)
@@ -503,7 +516,7 @@ async fn confirm_removal(
         .await?;
     }
 
-    if options.has("dry-run") {
+    if request.is_dry_run {
         return Ok(true);
     }
 

@@ -3,17 +3,15 @@
 use std::collections::BTreeMap;
 
 use ottla_balance::Volume;
-use ottla_cli::brokers::RegisteredBrokers;
 use ottla_cli::exit::Failure;
 use ottla_cli::session::Session;
 use ottla_client_core::admin::{Admin, LogDirDescription};
+use ottla_operations::brokers::RegisteredBrokers;
+use ottla_operations::reassignment::clamp_size;
 use ottla_wire::common::topic_partition::TopicPartition;
 
 use super::Sizes;
 use super::spread::{Broker, Brokers, State};
-
-/// Reported partition sizes are capped at this, so that sums cannot overflow.
-const MAX_PARTITION_BYTES: i64 = 1 << 43;
 
 /// The disk usage that the brokers report in DescribeLogDirs.
 #[derive(Debug, Default)]
@@ -104,10 +102,6 @@ impl Disks {
         }
         Ok(brokers)
     }
-}
-
-pub fn clamp_size(size: i64) -> u64 {
-    size.clamp(0, MAX_PARTITION_BYTES).unsigned_abs()
 }
 
 /// Returns a broker's placement state and available bytes. Brokers before Kafka 3.3 do not report

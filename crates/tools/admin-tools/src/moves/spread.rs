@@ -4,9 +4,10 @@ pub(crate) use ottla_balance::spread::{Broker, Brokers, PlacementGoal, State};
 
 use ottla_balance::PartitionName;
 use ottla_cli::exit::Failure;
+use ottla_operations::reassignment::guard;
 use ottla_wire::common::topic_partition::TopicPartition;
 
-use super::{Assignment, Sizes, guard};
+use super::{Assignment, Sizes};
 
 /// Assigns replicas for `partitions`. The remaining partitions, `others`, count as existing load.
 pub(crate) fn spread(

@@ -7,11 +7,13 @@ use std::time::Duration;
 use indicatif::{HumanBytes, HumanDuration};
 use ottla_cli::output::{Elide, Table, TableCell, number, text};
 use ottla_cli::session::Session;
+use ottla_operations::reassignment::format_ids;
+use ottla_operations::reassignment::stalls::ReplicaChange;
 use ottla_wire::common::topic_partition::TopicPartition;
 use serde_json::{Value, json};
 
+use super::Assignment;
 use super::disks::Disks;
-use super::{Assignment, format_ids};
 use crate::counts::pluralize;
 
 /// The assumed rate for the time estimate of an unthrottled plan. The real rate is unknown.
@@ -19,7 +21,7 @@ const ASSUMED_BYTES_PER_SEC: u64 = 100 << 20;
 
 /// A change to a partition's replica set or replica order.
 #[derive(Clone, Debug)]
-pub struct Move {
+pub(crate) struct Move {
     pub(crate) partition: TopicPartition,
     pub(crate) from: Vec<i32>,
     pub(crate) to: Vec<i32>,
@@ -27,13 +29,8 @@ pub struct Move {
 }
 
 impl Move {
-    pub fn with_unknown_size(partition: TopicPartition, from: Vec<i32>, to: Vec<i32>) -> Move {
-        Move {
-            partition,
-            from,
-            to,
-            size: 0,
-        }
+    pub(crate) fn replica_change(&self) -> ReplicaChange<'_> {
+        (&self.partition, &self.from, &self.to)
     }
 
     pub(crate) fn added(&self) -> Vec<i32> {

@@ -6,13 +6,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::time::Duration;
 
-use ottla_cli::brokers::RegisteredBrokers;
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::java_exception;
 use ottla_cli::output::{Elide, Format, Table, TableCell, number, print_json, text};
 use ottla_cli::session::Session;
 use ottla_client_core::admin::{Admin, TopicPartitionReplica};
 use ottla_client_core::{ApiError, ClientError};
+use ottla_operations::brokers::RegisteredBrokers;
+use ottla_operations::reassignment::format_ids;
+use ottla_operations::reassignment::guard;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::{Value, json};
@@ -22,7 +24,7 @@ use super::plan::{self, LogDirs, Plan};
 use super::{TerseError, message, print_status, throttles};
 use crate::moves::disks::Disks;
 use crate::moves::summary::Summary;
-use crate::moves::{Assignment, format_ids, guard, stalls};
+use crate::moves::{Assignment, warn_of_stalls};
 
 /// The retry delay for a log directory move while the broker does not have the replica yet.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -358,7 +360,7 @@ async fn summarize(
 
     summary.announce(session)?;
     summary.warn(session, disks);
-    stalls::warn(session, admin, &summary.moves).await;
+    warn_of_stalls(session, admin, &summary.moves).await;
     Ok(())
 }
 

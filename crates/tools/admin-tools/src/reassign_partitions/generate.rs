@@ -7,13 +7,15 @@ use std::collections::BTreeMap;
 use std::io::Write;
 
 use ottla_cli::args::Options;
-use ottla_cli::brokers::RegisteredBrokers;
 use ottla_cli::exit::{Exit, Failure, Usage};
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::select::{self, Candidate};
 use ottla_cli::session::Session;
 use ottla_cli::{java_exception, java_json};
 use ottla_client_core::admin::Admin;
+use ottla_operations::brokers::RegisteredBrokers;
+use ottla_operations::reassignment::guard;
+use ottla_operations::topics::partitions::Partitions;
 use ottla_wire::common::placement::{UsableBroker, place};
 use ottla_wire::common::random::Random;
 use ottla_wire::common::topic_partition::TopicPartition;
@@ -25,8 +27,7 @@ use super::plan::{self, LogDirs, Plan, read_brokers, read_topics};
 use crate::moves::disks::Disks;
 use crate::moves::spread::{PlacementGoal, spread};
 use crate::moves::summary::Summary;
-use crate::moves::{Assignment, guard};
-use ottla_operations::topics::partitions::Partitions;
+use crate::moves::{Assignment, check_brokers_listed};
 
 /// The partitions to move, and their possible destinations.
 #[derive(Clone, Debug, Default)]
@@ -230,7 +231,7 @@ impl Request {
         if self.to.is_empty() {
             let mut placements = guard::placements(admin).await?;
             placements.retain(|placement| current.contains_key(&placement.partition));
-            guard::check_brokers_listed(&registered, &placements, &self.removed)?;
+            check_brokers_listed(&registered, &placements, &self.removed)?;
         }
 
         // With explicit destinations, spread the selected partitions evenly and ignore other load.

@@ -26,10 +26,11 @@ use ottla_cli::tool::{Parser, Tool};
 use ottla_cli::{connect, java_exception};
 use ottla_client_core::ClientError;
 use ottla_client_core::admin::{Admin, PartitionReassignment};
+use ottla_operations::reassignment::format_ids;
 use ottla_wire::common::topic_partition::TopicPartition;
 use serde_json::{Value, json};
 
-use crate::moves::{self, Assignment, format_ids};
+use crate::moves::{self, Assignment};
 use execute::ExecuteOptions;
 use options::Action;
 use plan::Plan;

@@ -5,7 +5,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_cli::brokers::{RegisteredBrokers, down};
 use ottla_cli::java_exception;
 use ottla_cli::session::Session;
 use ottla_client_core::ClientError;
@@ -13,6 +12,7 @@ use ottla_client_core::admin::{
     Admin, AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType,
     PartitionReassignment,
 };
+use ottla_operations::brokers::{RegisteredBrokers, down};
 use ottla_wire::common::topic_partition::TopicPartition;
 
 use super::print_status;

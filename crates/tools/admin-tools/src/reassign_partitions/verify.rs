@@ -6,12 +6,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
-use ottla_cli::brokers::{RegisteredBrokers, down};
 use ottla_cli::exit::Exit;
 use ottla_cli::java_exception;
 use ottla_cli::output::{Elide, Format, Table, TableCell, Tone, number, print_json, text};
 use ottla_cli::session::Session;
 use ottla_client_core::admin::{Admin, TopicPartitionReplica};
+use ottla_operations::brokers::{RegisteredBrokers, down};
+use ottla_operations::reassignment::format_ids;
+use ottla_operations::reassignment::guard;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::{Value, json};
@@ -20,7 +22,6 @@ use super::plan::{LogDirs, Plan};
 use super::{TerseError, print_status, throttles};
 use crate::group_tools::behavior::Behavior;
 use crate::group_tools::partitions::check_existence;
-use crate::moves::{format_ids, guard};
 
 /// The current and the planned replicas of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]

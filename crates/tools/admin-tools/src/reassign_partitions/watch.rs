@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ottla_cli::brokers::RegisteredBrokers;
 use ottla_cli::exit::Exit;
 use ottla_cli::session::Session;
 use ottla_cli::signals::Signals;
 use ottla_client_core::ClientError;
 use ottla_client_core::admin::{Admin, PartitionReassignment, TopicPartitionReplica};
+use ottla_operations::brokers::RegisteredBrokers;
 use ottla_wire::common::topic_partition::TopicPartition;
 
 use super::plan::{self, Plan};

@@ -16,7 +16,6 @@ use clap::Command;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use ottla_cli::args::{self, Options, file, flag, value};
-use ottla_cli::brokers::{self, RegisteredBrokers};
 use ottla_cli::exit::{Exit, Failure, Usage, is_broken_pipe};
 use ottla_cli::java_exception::CausedBy;
 use ottla_cli::output::Format;
@@ -29,6 +28,7 @@ use ottla_client_core::admin::{
     Admin, IsolationLevel, OffsetSpec, ReplicaFetch, ReplicaRecords, Results,
 };
 use ottla_client_core::{ClientConfig, ClientKind};
+use ottla_operations::brokers::{self, RegisteredBrokers};
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::batch::{BatchError, Batches};

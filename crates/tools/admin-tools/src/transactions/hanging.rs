@@ -2,20 +2,18 @@
 //!
 //! Source: `FindHangingTransactionsCommand`.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use ottla_cli::exit::Exit;
 use ottla_cli::session::Session;
-use ottla_client_core::admin::{
-    Admin, ListTransactionsFilter, ProducerState, TransactionDescription,
-};
+use ottla_client_core::ClientError;
+use ottla_client_core::admin::{Admin, ProducerState};
+use ottla_operations::transactions::{OpenTxn, retain_hanging};
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::json;
 
 use super::report::{self, Column, number, text, time};
 use super::{kafkas_message, producers, producers_message, to_user_error};
+use crate::offline_brokers::require_online;
 
 const MAX_ITEMS_PER_REQUEST: usize = 500;
 
@@ -42,14 +40,12 @@ const COLUMNS: [Column; 8] = [
     number("Duration(min)", "durationMinutes", "MINUTES"),
 ];
 
-type OpenTxn = (TopicPartition, ProducerState);
-
 pub(super) async fn find(
     session: &mut Session,
     admin: &Admin,
     search: &Search,
 ) -> anyhow::Result<Exit> {
-    ottla_cli::brokers::require_online(session, admin, search.broker).await?;
+    require_online(session, admin, search.broker).await?;
     let partitions = partitions(session, admin, search).await?;
     let candidates = session
         .with_progress(
@@ -60,7 +56,12 @@ pub(super) async fn find(
     let hanging = if candidates.is_empty() {
         candidates
     } else {
-        retain_hanging(session, admin, candidates).await?
+        retain_hanging(admin, candidates).await.map_err(|error| {
+            match error.downcast_ref::<ClientError>() {
+                Some(cause) => to_user_error(session, &error, cause.clone(), kafkas_message(cause)),
+                None => error,
+            }
+        })?
     };
 
     let now_ms = SystemClock::new().now_ms();
@@ -181,72 +182,4 @@ async fn candidates(
     }
 
     Ok(candidates)
-}
-
-/// Filters out transactions that a coordinator still tracks and will therefore complete.
-pub async fn retain_hanging(
-    session: &Session,
-    admin: &Admin,
-    candidates: Vec<OpenTxn>,
-) -> anyhow::Result<Vec<OpenTxn>> {
-    let producer_ids: BTreeSet<i64> = candidates
-        .iter()
-        .map(|(_, state)| state.producer_id)
-        .collect();
-    let filter = ListTransactionsFilter {
-        producer_ids: producer_ids.iter().copied().collect(),
-        ..Default::default()
-    };
-    let what = format!(
-        "Failed to list transactions for {} producers",
-        producer_ids.len()
-    );
-    let listed = admin.list_transactions(&filter).await;
-    let listed = listed
-        .map_err(|error| to_user_error(session, &what, error.clone(), kafkas_message(&error)))?;
-
-    let mut transactional_ids: BTreeMap<i64, String> = BTreeMap::new();
-    for (_, listings) in listed {
-        let listings = listings.map_err(|error| {
-            to_user_error(session, &what, error.clone(), kafkas_message(&error))
-        })?;
-        let asked = listings
-            .into_iter()
-            .filter(|listing| producer_ids.contains(&listing.producer_id));
-        transactional_ids
-            .extend(asked.map(|listing| (listing.producer_id, listing.transactional_id)));
-    }
-
-    let names: Vec<String> = transactional_ids.values().cloned().collect();
-    let mut described: BTreeMap<String, TransactionDescription> = BTreeMap::new();
-    for (id, description) in admin.describe_transactions(&names).await {
-        match description {
-            Ok(description) => {
-                described.insert(id, description);
-            }
-            Err(error) if error.is(ErrorCode::TransactionalIdNotFound) => {}
-            Err(error) => {
-                let what = format!("Failed to describe {} transactions", names.len());
-                return Err(to_user_error(
-                    session,
-                    what,
-                    error.clone(),
-                    kafkas_message(&error),
-                ));
-            }
-        }
-    }
-
-    // The coordinator lists all partitions of an ongoing transaction, but for a completing
-    // transaction only the partitions that still need a marker.
-    let is_live = |(partition, state): &OpenTxn| {
-        let description = transactional_ids
-            .get(&state.producer_id)
-            .and_then(|id| described.get(id));
-        description.is_some_and(|description| description.topic_partitions.contains(partition))
-    };
-    Ok(candidates
-        .into_iter()
-        .filter(|open| !is_live(open))
-        .collect())
 }

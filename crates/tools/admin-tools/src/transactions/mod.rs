@@ -33,6 +33,8 @@ use serde_json::{Value, json};
 
 use report::{Column, number, text, time as time_column};
 
+use crate::offline_brokers::require_online;
+
 pub const TOOL: Tool = Tool {
     name: "kafka-transactions",
     parser: Parser::Argparse4jOrFail,
@@ -210,11 +212,15 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             Action::DescribeProducers(partition, broker) => {
                 describe_producers(session, &admin, &partition, broker).await
             }
-            Action::Abort(partition, transaction) => {
-                abort(session, options, &admin, partition, transaction).await
-            }
+            Action::Abort {
+                partition,
+                transaction,
+                is_dry_run,
+            } => abort(session, &admin, partition, transaction, is_dry_run).await,
             Action::FindHanging(search) => hanging::find(session, &admin, &search).await,
-            Action::ForceTerminate(id) => force_terminate(session, options, &admin, &id).await,
+            Action::ForceTerminate { id, is_dry_run } => {
+                force_terminate(session, &admin, &id, is_dry_run).await
+            }
         }
     });
 
@@ -257,9 +263,16 @@ enum Action {
     List(ListTransactionsFilter),
     Describe(String),
     DescribeProducers(TopicPartition, Option<i32>),
-    Abort(TopicPartition, Transaction),
+    Abort {
+        partition: TopicPartition,
+        transaction: Transaction,
+        is_dry_run: bool,
+    },
     FindHanging(hanging::Search),
-    ForceTerminate(String),
+    ForceTerminate {
+        id: String,
+        is_dry_run: bool,
+    },
 }
 
 /// Returns the last value of an option as a number, as argparse4j does.
@@ -301,6 +314,7 @@ impl Action {
         let topic = options.last("topic").unwrap_or_default();
         let topic_partition = TopicPartition::new(topic, partition.unwrap_or_default());
         let broker = parse_number(options, "broker-id")?;
+        let is_dry_run = options.has("dry-run");
 
         Ok(match command {
             "list" => Action::List(ListTransactionsFilter {
@@ -312,7 +326,11 @@ impl Action {
             }),
             "describe" => Action::Describe(id()),
             "describe-producers" => Action::DescribeProducers(topic_partition, broker),
-            "abort" => Action::Abort(topic_partition, Transaction::read(options)?),
+            "abort" => Action::Abort {
+                partition: topic_partition,
+                transaction: Transaction::read(options)?,
+                is_dry_run,
+            },
             "find-hanging" => {
                 let topic = options.last("topic").map(str::to_owned);
                 if session.compat() && topic.is_none() && broker.is_none() {
@@ -338,7 +356,10 @@ impl Action {
                     older_than_ms,
                 })
             }
-            _ => Action::ForceTerminate(id()),
+            _ => Action::ForceTerminate {
+                id: id(),
+                is_dry_run,
+            },
         })
     }
 }
@@ -603,7 +624,7 @@ async fn describe_producers(
     partition: &TopicPartition,
     broker: Option<i32>,
 ) -> anyhow::Result<Exit> {
-    ottla_cli::brokers::require_online(session, admin, broker).await?;
+    require_online(session, admin, broker).await?;
     let asking = producers(admin, std::slice::from_ref(partition), broker);
     let mut results = session.with_progress("Asking the broker", asking).await;
     let states = results
@@ -638,10 +659,10 @@ async fn describe_producers(
 
 async fn abort(
     session: &mut Session,
-    options: &Options,
     admin: &Admin,
     topic_partition: TopicPartition,
     transaction: Transaction,
+    is_dry_run: bool,
 ) -> anyhow::Result<Exit> {
     let (producer_id, producer_epoch, coordinator_epoch) = match transaction {
         Transaction::Producer {
@@ -697,7 +718,7 @@ async fn abort(
     };
 
     let what = format!("the transaction of producer {producer_id} in {topic_partition}");
-    if options.has("dry-run") {
+    if is_dry_run {
         return print_dry_run(session, &what, "aborted");
     }
 
@@ -757,15 +778,15 @@ async fn abort(
 
 async fn force_terminate(
     session: &mut Session,
-    options: &Options,
     admin: &Admin,
     id: &str,
+    is_dry_run: bool,
 ) -> anyhow::Result<Exit> {
     let what = format!("the transaction of '{id}'");
     if !session.compat() {
         // Check that the transactional id exists, because the next request would create it.
         let found = fetch_transaction(session, admin, id).await?;
-        if options.has("dry-run") {
+        if is_dry_run {
             return print_dry_run(
                 session,
                 &format!("{what}, which is {},", found.state.name()),

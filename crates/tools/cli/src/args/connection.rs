@@ -136,6 +136,11 @@ impl Connection {
         borrowed(&self.controllers)
     }
 
+    /// Returns whether `--profile` was given.
+    pub fn has_profile(&self) -> bool {
+        self.has_profile
+    }
+
     /// Returns the value of `--command-config`.
     pub fn config_file(&self) -> Result<Option<&str>, Usage> {
         borrowed(&self.config_file)

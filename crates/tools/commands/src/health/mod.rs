@@ -1,55 +1,33 @@
 //! `ottla health` shows on one screen a cluster's problems and their fixes, or whether a node can
 //! be stopped. It uses only Kafka's protocol, so it also works with Apache Kafka.
 //!
-//! `gather`, `hanging`, `incomplete` and `uploads` collect a snapshot (`facts`). `checks`,
-//! `bucket`, `balance`, `redundancy`, `services` and `can_stop` turn it into a [`report`] without
-//! any I/O, and `screen` prints it. `before_stop` is the same check for a node's `/can-stop`.
+//! [`ottla_operations::health`] makes the report, and `screen` prints it.
 //!
-//! Invariant: anything the cluster does not report is shown as not checked, never as healthy. If
-//! the cluster reports it to nobody, the exit code ignores it, except with `--can-stop`.
+//! Invariant: if the cluster reports something to nobody, the exit code ignores it, except with
+//! `--can-stop`.
 
-pub(crate) mod advice;
-mod balance;
-pub(crate) mod before_stop;
-mod bucket;
-mod can_stop;
-mod checks;
-mod facts;
-mod gather;
-mod hanging;
-mod incomplete;
-mod redundancy;
-mod report;
-mod request;
 mod screen;
-mod services;
 #[cfg(test)]
 mod tests;
-mod uploads;
 
 use std::ffi::OsString;
 use std::io::{self, Write};
 use std::time::Duration;
 
 use clap::Command;
-pub(crate) use hanging::MIN_HANGING_AGE_MS;
 use ottla_cli::args::{self, Options, connection_args, flag, optional_value, value};
 use ottla_cli::exit::{Exit, Usage, is_broken_pipe};
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::{Session, runtime};
-use ottla_cli::{connect, time};
+use ottla_cli::suggestion::complete_advice;
+use ottla_cli::{advertised, connect, time};
 use ottla_client_core::ClientConfig;
-use report::{Report, Status};
-pub(crate) use request::DENIED_PREFIX;
+use ottla_operations::health::report::{Report, Status};
+use ottla_operations::health::{self, REQUEST_TIMEOUT, VOTER_SETTLE_TIME, poll_interval};
 use tokio::time::{Instant, sleep, sleep_until};
 
-/// The default request timeout per node. `--timeout` overrides it.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout when `--wait` is given without a value.
 const DEFAULT_WAIT: Duration = Duration::from_secs(600);
-/// `--can-stop` waits this long before it trusts a snapshot, because a voter that has just stopped
-/// still looks alive for `VOTER_TIMEOUT_MS`.
-const VOTER_SETTLE_TIME: Duration = Duration::from_secs(3);
 /// The exit code if no problem was found, but something could not be checked.
 const EXIT_NOT_CHECKED: Exit = Exit(3);
 
@@ -124,8 +102,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     };
 
     let health_args = HealthArgs::read(&options)?;
-    let config = connect::admin_config(session, options.connection(), None)?
-        .with_call_timeout(health_args.answer_within);
+    let config = connect::admin_config(session, options.connection(), None)?;
     session.log_to_stderr();
     let runtime = runtime()?;
     let report = runtime.block_on(poll_report(session, &config, &health_args));
@@ -133,7 +110,8 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     // Do not wait for pending DNS lookups.
     runtime.shutdown_background();
     let mut report = report?;
-    report.complete_advice(&session.connection_flags());
+    let flags = session.connection_flags();
+    report.complete_advice(|text| complete_advice(text, &flags));
 
     match print(session, &report) {
         // Other tools exit with 0 on a closed pipe, but here that would mean "healthy".
@@ -158,16 +136,13 @@ async fn poll_report(
     let mut announced_kind = "";
     loop {
         let poll_start = Instant::now();
-        let gathering =
-            gather::collect_snapshot(config, question.answer_within, question.can_stop.is_none());
-        let mut report = match (
-            session.with_progress("Asking the nodes", gathering).await?,
+        let checking = health::check(
+            config,
+            question.answer_within,
             question.can_stop,
-        ) {
-            (Ok(facts), None) => checks::check_cluster(&facts),
-            (Ok(facts), Some(node)) => can_stop::evaluate(&facts, node),
-            (Err(unreachable), node) => checks::unreachable(&unreachable, node),
-        };
+            |problem| advertised::explain(problem, advertised::FLAG),
+        );
+        let mut report = session.with_progress("Asking the nodes", checking).await?;
 
         if question.fails_on_warning {
             report.count_warnings_as_problems();
@@ -196,32 +171,6 @@ async fn poll_report(
         }
         sleep(poll_interval(poll_start).min(left)).await;
     }
-}
-
-/// Returns the pause after a snapshot that began at `look`. A large cluster responds more slowly,
-/// so it is polled less often.
-fn poll_interval(look: Instant) -> Duration {
-    look.elapsed()
-        .clamp(Duration::from_millis(500), Duration::from_secs(5))
-}
-
-/// Checks the cluster once, and returns what `--output json` prints.
-pub(crate) async fn check_once(
-    config: &ClientConfig,
-    connection_flags: &str,
-) -> anyhow::Result<serde_json::Value> {
-    let mut report = match gather::collect_snapshot(
-        &config.clone().with_call_timeout(REQUEST_TIMEOUT),
-        REQUEST_TIMEOUT,
-        true,
-    )
-    .await?
-    {
-        Ok(facts) => checks::check_cluster(&facts),
-        Err(unreachable) => checks::unreachable(&unreachable, None),
-    };
-    report.complete_advice(connection_flags);
-    Ok(report.to_json())
 }
 
 fn print(session: &mut Session, report: &Report) -> anyhow::Result<()> {

@@ -1,8 +1,7 @@
 //! Renders a health report as text, reducing detail until it fits on one screen.
 
 use ottla_cli::output::{Elide, Tone, cut, paint, printable, wrap_words};
-
-use super::report::{Check, Report, Status};
+use ottla_operations::health::report::{Check, Report, Status};
 
 /// A 24-line terminal, minus one line for the shell prompt.
 const MAX_LINES: usize = 23;

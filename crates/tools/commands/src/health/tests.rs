@@ -1,7 +1,14 @@
 use std::collections::BTreeMap;
 
+use ottla_cli::suggestion::complete_advice;
 use ottla_log::storage::damage::report::DamageReport;
 use ottla_log::storage::quarantine::report::ReportedEntry;
+use ottla_operations::health::before_stop::{Decision, decide};
+use ottla_operations::health::facts::{
+    AddingReplicas, Broker, DataGap, Disk, Fetched, Quorum, Snapshot, Topic, Unreachable, Upload,
+};
+use ottla_operations::health::report::{Report, Status};
+use ottla_operations::health::{can_stop, checks, redundancy};
 use ottla_security::tls::CertificateInfo;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::messages::describe_log_dirs_response::{
@@ -12,12 +19,7 @@ use ottla_wire::protocol::messages::metadata_response::MetadataResponsePartition
 use ottla_wire::protocol::notices::{ABOUT_TO_STOP, EXPECTED_SERVICES};
 use ottla_wire::protocol::service_report::{DROPPING, ServiceReport, State};
 
-use super::before_stop::{Decision, decide};
-use super::facts::{
-    AddingReplicas, Broker, DataGap, Disk, Fetched, Quorum, Snapshot, Topic, Unreachable, Upload,
-};
-use super::report::{Report, Status};
-use super::{can_stop, checks, screen};
+use super::screen;
 
 const NOW_MS: i64 = 1_800_000_000_000;
 const DAY_MS: i64 = 86_400_000;
@@ -393,7 +395,7 @@ fn a_certificate_that_brokers_share_is_named_once() {
         Broker::Unreachable(Unreachable {
             reason: "expired".to_owned(),
             has_expired: true,
-            advice: None,
+            listeners: None,
         }),
     );
     assert!(kinds(&checks::check_cluster(&facts)).contains(&"certificateExpired"));
@@ -416,7 +418,7 @@ fn topics_that_cannot_lose_a_broker_are_named_with_their_fix() {
     ];
 
     let mut report = checks::check_cluster(&facts);
-    report.complete_advice("");
+    report.complete_advice(|text| complete_advice(text, ""));
 
     assert_eq!(
         messages(&report),
@@ -457,7 +459,7 @@ fn redundancy_warns_exactly_if_some_node_of_several_cannot_stop() {
             let can_all_stop =
                 (1..=nodes).all(|node| can_stop::evaluate(&facts, node).status() == Status::Ok);
 
-            let (_, check) = super::redundancy::evaluate(&facts);
+            let (_, check) = redundancy::evaluate(&facts);
 
             let expected = if can_all_stop {
                 Status::Ok
@@ -850,7 +852,7 @@ fn skew_is_a_warning_that_never_becomes_a_problem() {
              3 (has 0)"
         ]
     );
-    report.complete_advice(" --bootstrap-server kafka:9092");
+    report.complete_advice(|text| complete_advice(text, " --bootstrap-server kafka:9092"));
     let screen = screen::lines(&report, Some(80), false).join("\n");
     assert!(
         screen.contains("'ottla cluster rebalance --leaders-only --bootstrap-server kafka:9092'"),

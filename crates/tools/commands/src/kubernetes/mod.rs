@@ -21,13 +21,13 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use clap::{Arg, Command};
-use ottla_cli::args::{self, Options};
-use ottla_cli::brokers::RegisteredBrokers;
-use ottla_cli::connect;
+use ottla_cli::args;
+use ottla_cli::connect::{self, Connection};
 use ottla_cli::exit::{Exit, Usage};
 use ottla_cli::session::{Session, runtime};
 use ottla_client_core::{Admin, ClientConfig, ClientError};
 use ottla_log::start_check::CONFIG_CHECK;
+use ottla_operations::brokers::RegisteredBrokers;
 use ottla_sys::process::executable_path;
 
 use api::Api;
@@ -62,17 +62,21 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
         return Ok(Exit::SUCCESS);
     };
     let runtime = runtime()?;
-    let result = runtime.block_on(run_action(session, &options));
+    let result = runtime.block_on(run_action(session, options.connection(), options.stray()));
     // Do not wait for pending DNS lookups.
     runtime.shutdown_background();
     result.map(|()| Exit::SUCCESS)
 }
 
-async fn run_action(session: &mut Session, options: &Options) -> anyhow::Result<()> {
-    let words: Vec<&str> = options.stray().iter().map(String::as_str).collect();
+async fn run_action(
+    session: &mut Session,
+    connection: &Connection,
+    words: &[String],
+) -> anyhow::Result<()> {
+    let words: Vec<&str> = words.iter().map(String::as_str).collect();
     match words[..] {
-        ["prepare"] => prepare(session, options).await,
-        ["finish"] => finish(session, options).await,
+        ["prepare"] => prepare(session, connection).await,
+        ["finish"] => finish(session, connection).await,
         ["zone", node, file] => {
             let object = Api::in_pod(session)?.node(node).await?;
             let zone = object["metadata"]["labels"][ZONE_LABEL].as_str();
@@ -86,7 +90,7 @@ async fn run_action(session: &mut Session, options: &Options) -> anyhow::Result<
 }
 
 /// Fills the cluster's secrets, and drains the brokers that a scale-down will remove.
-async fn prepare(session: &mut Session, options: &Options) -> anyhow::Result<()> {
+async fn prepare(session: &mut Session, connection: &Connection) -> anyhow::Result<()> {
     let api = Api::in_pod(session)?;
     let release = &Release::from_environment(session)?;
     if let Some(check) = CONFIG_CHECK.get() {
@@ -108,7 +112,7 @@ async fn prepare(session: &mut Session, options: &Options) -> anyhow::Result<()>
     }
 
     if current["spec"]["replicas"].as_i64() > Some(i64::from(release.replicas)) {
-        let config = connect::admin_config(session, options.connection(), None)?;
+        let config = connect::admin_config(session, connection, None)?;
         let (_, brokers) = connect_and_list(&config)
             .await
             .context("scaling down needs a running cluster, to move the replicas")?;
@@ -119,10 +123,10 @@ async fn prepare(session: &mut Session, options: &Options) -> anyhow::Result<()>
 
 /// Waits until all brokers have registered, then applies the users, decommissions surplus brokers
 /// and runs the release's commands.
-async fn finish(session: &mut Session, options: &Options) -> anyhow::Result<()> {
+async fn finish(session: &mut Session, connection: &Connection) -> anyhow::Result<()> {
     let api = Api::in_pod(session)?;
     let release = &Release::from_environment(session)?;
-    let config = connect::admin_config(session, options.connection(), None)?;
+    let config = connect::admin_config(session, connection, None)?;
 
     let ca = release
         .ca_file

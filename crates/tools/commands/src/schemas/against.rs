@@ -1,34 +1,41 @@
 //! `ottla schemas check FILE --against EARLIER` compares files without a registry.
 
-use ottla_cli::args::{Options, join_names};
+use std::path::PathBuf;
+
+use ottla_cli::args::join_names;
 use ottla_cli::exit::{Exit, Usage};
-use ottla_cli::schema_registry;
 use ottla_cli::session::Session;
-use ottla_schema::compatibility::Policy;
+use ottla_operations::schemas::assessment::{Assessment, CheckResult};
+use ottla_operations::schemas::breaks::{self, NamedSchema};
+use ottla_operations::schemas::validation::{InvalidFile, check_as_new, check_not_empty};
+use ottla_operations::schemas::warnings::Warnings;
+use ottla_schema::compatibility::{Level, Policy};
 use ottla_serdes_core::{SchemaFile, SharedFile, Side};
 
-use super::assessment::{Assessment, CheckResult};
-use super::breaks::{self, NamedSchema};
-use super::file::{self, InvalidFile};
-use super::warnings::Warnings;
-use super::{check, options};
+use super::check;
+use super::file::{self, FileSettings};
 
-pub(super) fn run(session: &mut Session, options: &Options, path: &str) -> anyhow::Result<Exit> {
-    options.conflict(
-        "against",
-        &[
-            "subject",
-            "reference",
-            "normalize",
-            "allow-new",
-            "profile",
-            "command-config",
-        ],
-    )?;
+pub(super) struct Request {
+    pub(super) path: String,
+    /// The earlier files, oldest first.
+    pub(super) old_paths: Vec<String>,
+    pub(super) files: FileSettings,
+    /// The directories with the imports of the earlier files, if they have their own.
+    pub(super) old_include: Vec<PathBuf>,
+    pub(super) level: Level,
+    /// Whether warnings count as a failure.
+    pub(super) is_strict: bool,
+}
 
-    options.conflict("against", &schema_registry::FLAGS)?;
-    let level = options::level(options)?.unwrap_or_default();
-    let old_paths = options.values("against");
+pub(super) fn run(session: &mut Session, request: &Request) -> anyhow::Result<Exit> {
+    let Request {
+        ref path,
+        ref old_paths,
+        ref files,
+        level,
+        is_strict,
+        ..
+    } = *request;
     if old_paths.len() > 1 && !level.is_transitive() {
         return Err(Usage(format!(
             "{} compares with one file; give one --against, or a transitive --level",
@@ -37,21 +44,21 @@ pub(super) fn run(session: &mut Session, options: &Options, path: &str) -> anyho
         .into());
     }
 
-    let new_file = file::read(session, options, path)?;
+    let new_file = file::read(session, files, path)?;
     let old_files = old_paths
         .iter()
-        .map(|name| file::read(session, options, name))
+        .map(|name| file::read(session, files, name))
         .collect::<anyhow::Result<Vec<_>>>()?;
     let all: Vec<&SchemaFile> = old_files.iter().chain([&new_file]).collect();
 
     // With `--against-include`, the `--include` directories are used exactly as given.
-    let (old_include_flag, others) = if options.has("against-include") {
-        ("against-include", &[][..])
+    let (old_include, others) = if request.old_include.is_empty() {
+        (&files.include, &all[..])
     } else {
-        ("include", &all[..])
+        (&request.old_include, &[][..])
     };
-    let new_side = load(options, "include", path, &new_file, others)?;
-    file::check_as_new(&new_side.schema, path)?;
+    let new_side = load(&files.include, path, &new_file, others)?;
+    check_as_new(&new_side.schema, path)?;
 
     let new = NamedSchema {
         name: path,
@@ -61,10 +68,9 @@ pub(super) fn run(session: &mut Session, options: &Options, path: &str) -> anyho
     let mut warnings = Warnings::from_schema(new);
 
     // `--against` lists the oldest file first, so age 0 is the latest.
-    for (age, (&name, old_file)) in old_paths.iter().zip(&old_files).rev().enumerate() {
+    for (age, (name, old_file)) in old_paths.iter().zip(&old_files).rev().enumerate() {
         let old_side = load(
-            options,
-            old_include_flag,
+            old_include,
             name,
             old_file,
             if others.is_empty() {
@@ -75,7 +81,7 @@ pub(super) fn run(session: &mut Session, options: &Options, path: &str) -> anyho
         )?;
 
         if let Some(gap) = check_shared_imports(new_side.shared_with(&old_side), path, name)? {
-            if options.has("strict") {
+            if is_strict {
                 warnings.add_gap(format!(
                     "{gap}; give {name} its own imports with --against-include"
                 ));
@@ -110,7 +116,7 @@ pub(super) fn run(session: &mut Session, options: &Options, path: &str) -> anyho
 
     check::report_result(
         session,
-        options,
+        is_strict,
         new,
         None,
         &join_names(old_paths, "and"),
@@ -119,15 +125,13 @@ pub(super) fn run(session: &mut Session, options: &Options, path: &str) -> anyho
 }
 
 fn load(
-    options: &Options,
-    flag: &str,
+    include: &[PathBuf],
     path: &str,
     file: &SchemaFile,
     others: &[&SchemaFile],
 ) -> Result<Side, InvalidFile> {
-    let side = Side::load(file, &file::folders(options, flag), others)
-        .map_err(|error| InvalidFile(error.to_string()))?;
-    file::check_not_empty(&side.schema, path).map(|()| side)
+    let side = Side::load(file, include, others).map_err(|error| InvalidFile(error.to_string()))?;
+    check_not_empty(&side.schema, path).map(|()| side)
 }
 
 /// Returns a warning if both versions import the same file, whose changes cannot be detected.

@@ -2,40 +2,60 @@
 
 use std::io::{self, Write};
 
-use ottla_cli::args::{Options, join_names};
-use ottla_cli::exit::{Exit, Usage, is_broken_pipe};
+use ottla_cli::args::join_names;
+use ottla_cli::exit::{Exit, is_broken_pipe};
 use ottla_cli::output::{Format, Tone, paint, print_json, printable};
 use ottla_cli::session::Session;
+use ottla_operations::schemas::assessment::{Assessment, Candidate, CheckResult};
+use ottla_operations::schemas::breaks::{self, BreakingChange, NamedSchema};
+use ottla_operations::schemas::subjects;
+use ottla_operations::schemas::validation::InvalidFile;
+use ottla_operations::schemas::warnings::Warnings;
+use ottla_schema::compatibility::Level;
 use ottla_serdes_core::Registry;
 use serde_json::json;
 
-use super::assessment::{Assessment, Candidate, CheckResult};
-use super::breaks::{self, NamedSchema};
-use super::file::{self, InvalidFile};
-use super::warnings::Warnings;
-use super::{options, registry};
+use super::file::{self, FileSettings};
 
 const EXIT_NOT_CONFIRMED: Exit = Exit(3);
 const INVALID_FILE: Exit = Exit(4);
 const UNKNOWN_SUBJECT: Exit = Exit(5);
 
+/// A schema file, and the subject to check it against or to register it under.
+pub(super) struct Proposal {
+    pub(super) path: String,
+    pub(super) subject: String,
+    pub(super) files: FileSettings,
+    pub(super) normalizes: bool,
+    /// Whether warnings count as a failure.
+    pub(super) is_strict: bool,
+}
+
+pub(super) struct Request {
+    pub(super) proposal: Proposal,
+    /// A level to check in addition to the subject's.
+    pub(super) level: Option<Level>,
+    pub(super) allows_new: bool,
+}
+
 pub(super) async fn run(
     session: &mut Session,
-    options: &Options,
     registry: &Registry,
-    path: &str,
+    request: &Request,
 ) -> anyhow::Result<Exit> {
-    let subject = options
-        .value("subject")?
-        .filter(|subject| !subject.trim().is_empty());
-    let subject =
-        subject.ok_or_else(|| Usage::new("check needs --subject SUBJECT, or --against FILE"))?;
-    let (schema, _) = file::load(session, options, registry, subject, path).await?;
-    let versions = registry::version_numbers(registry, subject, false).await?;
+    let Proposal {
+        path,
+        subject,
+        files,
+        normalizes,
+        is_strict,
+    } = &request.proposal;
+    let (schema, _) = file::load(session, files, registry, subject, path).await?;
+    let versions = subjects::version_numbers(registry, subject, false).await?;
 
     // A registry reports any schema as compatible with an unknown subject.
-    if versions.is_empty() && !options.has("allow-new") {
-        let mut failure = registry::unknown_subject(registry, subject).await;
+    if versions.is_empty() && !request.allows_new {
+        let mut failure = subjects::unknown_subject(registry, subject).await;
         failure.message.push_str(" (--allow-new accepts that)");
         session.report(&failure.into());
         return Ok(UNKNOWN_SUBJECT);
@@ -46,12 +66,10 @@ pub(super) async fn run(
         subject,
         path,
         schema: &schema,
-        normalize: options.has("normalize"),
+        normalize: *normalizes,
     };
 
-    let assessment = candidate
-        .assess(&versions, options::level(options)?)
-        .await?;
+    let assessment = candidate.assess(&versions, request.level).await?;
 
     let target = format!(
         "{}'{subject}'",
@@ -64,7 +82,7 @@ pub(super) async fn run(
 
     report_result(
         session,
-        options,
+        *is_strict,
         NamedSchema {
             name: path,
             schema: &*schema.parsed,
@@ -84,8 +102,8 @@ pub(super) fn report_error(session: &mut Session, error: &anyhow::Error) -> Exit
     }
 }
 
-pub(super) fn fails_strict_mode(options: &Options, assessment: &Assessment) -> bool {
-    options.has("strict") && !assessment.warnings.is_empty()
+pub(super) fn fails_strict_mode(is_strict: bool, assessment: &Assessment) -> bool {
+    is_strict && !assessment.warnings.is_empty()
 }
 
 /// Prints warnings on standard error, so that a pipe gets only the result.
@@ -98,7 +116,7 @@ pub(super) fn print_warnings(session: &mut Session, warnings: &Warnings) {
 /// Prints an assessment and returns its exit code. `target` names what the file was compared with.
 pub(super) fn report_result(
     session: &mut Session,
-    options: &Options,
+    is_strict: bool,
     NamedSchema { name: path, schema }: NamedSchema<'_>,
     subject: Option<&str>,
     target: &str,
@@ -106,7 +124,7 @@ pub(super) fn report_result(
 ) -> anyhow::Result<Exit> {
     let level = assessment.level.name();
     let (word, exit, sentence) = match &assessment.verdict {
-        _ if fails_strict_mode(options, assessment) => (
+        _ if fails_strict_mode(is_strict, assessment) => (
             "harmful",
             Exit::FAILURE,
             format!(
@@ -184,11 +202,42 @@ fn print(
     };
     let sentence = paint(&printable(sentence), tone, session.color());
     writeln!(session.out, "{sentence}")?;
-    breaks::print(session, &assessment.breaks)?;
+    print_breaks(session, &assessment.breaks)?;
     if assessment.breaks.is_empty() {
         for message in &assessment.messages {
             writeln!(session.out, "  The registry says: {}", printable(message))?;
         }
     }
+    Ok(())
+}
+
+pub(super) fn print_breaks(session: &mut Session, breaks: &[BreakingChange]) -> io::Result<()> {
+    for broken in breaks {
+        let reader = printable(&broken.reader);
+        let writer = printable(&broken.writer);
+        writeln!(
+            session.out,
+            "Consumers that use {reader} cannot read records written with {writer}:"
+        )?;
+
+        for cause in &broken.causes {
+            let field = paint(
+                &printable(if cause.field.is_empty() {
+                    "the schema"
+                } else {
+                    &cause.field
+                }),
+                Tone::Strong,
+                session.color(),
+            );
+
+            writeln!(
+                session.out,
+                "  {field}: {}",
+                printable(&broken.reason(cause))
+            )?;
+        }
+    }
+
     Ok(())
 }

@@ -2,55 +2,47 @@
 //! canonical form first, so that the layout of a file makes no difference.
 
 use std::io::Write;
-use std::sync::Arc;
-use std::time::Duration;
 
-use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Failure};
-use ottla_cli::output::{Format, Tone, paint, print_json, printable};
+use ottla_cli::output::{Format, Tone, paint, print_json};
 use ottla_cli::session::Session;
-use ottla_schema::Schema;
+use ottla_operations::schemas::diff::{DiffInput, load_from_registry, unified_diff};
+use ottla_operations::schemas::{assessment, breaks, subjects};
 use ottla_schema::compatibility::Level;
-use ottla_serdes_core::{Reference, Registry};
+use ottla_serdes_core::Registry;
+use ottla_serdes_core::Version;
 use serde_json::json;
-use similar::{ChangeTag, TextDiff};
 
-use super::breaks::{self, NamedSchema};
-use super::{assessment, file, options, registry};
+use super::check::print_breaks;
+use super::file::{self, FileSettings};
 
-/// The time limit for minimizing the diff. After it, the diff is correct but may be longer.
-const DIFF_TIMEOUT: Duration = Duration::from_secs(2);
-
-struct DiffInput {
-    name: String,
-    schema: Arc<dyn Schema>,
-    /// A registered version's references, metadata and rules. `None` for a file.
-    extras: Option<String>,
+pub(super) struct Request {
+    pub(super) subject: String,
+    /// The old and the new side. `None` compares the last two versions.
+    pub(super) sides: Option<(Side, Side)>,
+    pub(super) files: FileSettings,
+    pub(super) includes_deleted: bool,
 }
 
-impl DiffInput {
-    fn named(&self) -> NamedSchema<'_> {
-        NamedSchema {
-            name: &self.name,
-            schema: &*self.schema,
-        }
-    }
+#[derive(Clone)]
+pub(super) enum Side {
+    Version(Version),
+    File(String),
 }
 
 pub(super) async fn run(
     session: &mut Session,
-    options: &Options,
     registry: &Registry,
-    subject: &str,
-    words: &[&str],
+    request: &Request,
 ) -> anyhow::Result<Exit> {
-    let (old, new) = match *words {
-        [old, new] => (old.to_owned(), new.to_owned()),
-        [word] if is_version(word) => (word.to_owned(), "latest".to_owned()),
-        [path] => ("latest".to_owned(), path.to_owned()),
-        _ => match registry::require_versions(registry, subject, options.has("deleted")).await?[..]
+    let subject = &request.subject;
+    let numbered = |number| Side::Version(Version::Number(number));
+    let (old, new) = match request.sides.clone() {
+        Some(sides) => sides,
+        None => match subjects::require_versions(registry, subject, request.includes_deleted)
+            .await?[..]
         {
-            [.., old, new] => (old.to_string(), new.to_string()),
+            [.., old, new] => (numbered(old), numbered(new)),
             _ => {
                 return Err(Failure::new(format!("'{subject}' has only one version"))
                     .advise("specify a file to compare it with")
@@ -59,8 +51,8 @@ pub(super) async fn run(
         },
     };
 
-    let old = load_input(session, options, registry, subject, &old).await?;
-    let new = load_input(session, options, registry, subject, &new).await?;
+    let old = load_input(session, registry, request, old).await?;
+    let new = load_input(session, registry, request, new).await?;
     let diff = unified_diff(&old, &new);
 
     let mut found = Vec::new();
@@ -101,122 +93,30 @@ pub(super) async fn run(
 
     if !found.is_empty() {
         writeln!(session.out)?;
-        breaks::print(session, &found)?;
+        print_breaks(session, &found)?;
     }
 
     Ok(Exit::SUCCESS)
 }
 
-fn is_version(word: &str) -> bool {
-    word == "latest" || word.bytes().all(|byte| byte.is_ascii_digit())
-}
-
-/// Loads one side of the diff. `word` is a version of `subject`, or else the path of a file.
 async fn load_input(
     session: &mut Session,
-    options: &Options,
     registry: &Registry,
-    subject: &str,
-    word: &str,
+    request: &Request,
+    side: Side,
 ) -> anyhow::Result<DiffInput> {
-    if !is_version(word) {
-        let (schema, _) = file::load(session, options, registry, subject, word).await?;
-        return Ok(DiffInput {
-            name: word.to_owned(),
-            schema: schema.parsed,
-            extras: None,
-        });
+    let subject = &request.subject;
+    match side {
+        Side::Version(version) => {
+            load_from_registry(registry, subject, version, request.includes_deleted).await
+        }
+        Side::File(path) => {
+            let (schema, _) = file::load(session, &request.files, registry, subject, &path).await?;
+            Ok(DiffInput {
+                name: path,
+                schema: schema.parsed,
+                extras: None,
+            })
+        }
     }
-    load_from_registry(registry, subject, word, options.has("deleted")).await
-}
-
-async fn load_from_registry(
-    registry: &Registry,
-    subject: &str,
-    word: &str,
-    deleted: bool,
-) -> anyhow::Result<DiffInput> {
-    let version = registry::fetch(registry, subject, options::version(word)?, deleted).await?;
-    let mut extras = String::new();
-    for Reference {
-        name,
-        subject,
-        version,
-    } in &version.schema.references
-    {
-        extras.push_str(&format!(
-            "reference: {} is {}, version {version}\n",
-            printable(name),
-            printable(subject)
-        ));
-    }
-
-    for field in ["metadata", "ruleSet"] {
-        extras.extend(
-            version
-                .others
-                .get(field)
-                .filter(|value| !value.is_null())
-                .map(|value| format!("{field}: {value}\n")),
-        );
-    }
-
-    let name = format!(
-        "version {}",
-        version
-            .version
-            .map_or_else(|| word.to_owned(), |number| number.to_string())
-    );
-    Ok(DiffInput {
-        name,
-        schema: registry.resolve(version).await?.parse()?,
-        extras: Some(extras),
-    })
-}
-
-/// Returns a full line diff of two versions. Each line is marked `-`, `+` or space.
-pub(super) async fn lines(
-    registry: &Registry,
-    subject: &str,
-    old: i32,
-    new: i32,
-) -> anyhow::Result<Vec<(char, String)>> {
-    let old = load_from_registry(registry, subject, &old.to_string(), false).await?;
-    let (before, after) = texts(
-        &old,
-        &load_from_registry(registry, subject, &new.to_string(), false).await?,
-    );
-    let diff = TextDiff::configure()
-        .timeout(DIFF_TIMEOUT)
-        .diff_lines(before.as_str(), after.as_str());
-    let mark = |tag| match tag {
-        ChangeTag::Delete => '-',
-        ChangeTag::Insert => '+',
-        ChangeTag::Equal => ' ',
-    };
-    Ok(diff
-        .iter_all_changes()
-        .map(|change| (mark(change.tag()), change.value().trim_end().to_owned()))
-        .collect())
-}
-
-fn texts(old: &DiffInput, new: &DiffInput) -> (String, String) {
-    let (old_extras, new_extras) = old
-        .extras
-        .as_deref()
-        .zip(new.extras.as_deref())
-        .unwrap_or_default();
-    let text =
-        |side: &DiffInput, extras: &str| format!("{}\n{extras}", side.schema.pretty().trim_end());
-    (text(old, old_extras), text(new, new_extras))
-}
-
-fn unified_diff(old: &DiffInput, new: &DiffInput) -> String {
-    let (before, after) = texts(old, new);
-    let diff = TextDiff::configure()
-        .timeout(DIFF_TIMEOUT)
-        .diff_lines(before.as_str(), after.as_str());
-    diff.unified_diff()
-        .header(&printable(&old.name), &printable(&new.name))
-        .to_string()
 }

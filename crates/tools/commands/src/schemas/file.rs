@@ -2,30 +2,31 @@
 
 use std::path::{Path, PathBuf};
 
-use ottla_cli::args::Options;
 use ottla_cli::exit::Usage;
 use ottla_cli::session::Session;
+use ottla_operations::schemas::subjects;
+use ottla_operations::schemas::validation::{InvalidFile, check_not_empty};
+use ottla_schema::SchemaType;
 use ottla_schema::names::{is_context, is_reserved, qualify_reference};
-use ottla_schema::{SchemaType, Strictness};
 use ottla_serdes_core::{LocalSchema, Reference, Registry, SchemaFile, Version};
 
-use super::{options, registry};
-
-/// The error for a file that cannot be read, or is not a schema.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub(super) struct InvalidFile(pub(super) String);
+/// How to read schema files.
+pub(super) struct FileSettings {
+    /// `None` detects the format from the file.
+    pub(super) format: Option<SchemaType>,
+    /// The additional directories to search for imports.
+    pub(super) include: Vec<PathBuf>,
+    /// The name, the subject and the version of each import that comes from the registry.
+    pub(super) references: Vec<(String, String, Version)>,
+}
 
 /// Reads a schema file, and prints its format if that was guessed.
 pub(super) fn read(
     session: &mut Session,
-    options: &Options,
+    settings: &FileSettings,
     path: &str,
 ) -> anyhow::Result<SchemaFile> {
-    let stated = options
-        .value("format")?
-        .and_then(|name| SchemaType::from_name(&name.to_ascii_uppercase()));
-    let file = SchemaFile::read(Path::new(path), stated)
+    let file = SchemaFile::read(Path::new(path), settings.format)
         .map_err(|error| InvalidFile(error.to_string()))?;
     if file.is_guessed && !session.quiet() {
         session.warn(format_args!(
@@ -36,18 +37,10 @@ pub(super) fn read(
     Ok(file)
 }
 
-pub(super) fn folders(options: &Options, flag: &str) -> Vec<PathBuf> {
-    options
-        .values(flag)
-        .into_iter()
-        .map(PathBuf::from)
-        .collect()
-}
-
 /// Loads a schema file to check or register under a subject.
 pub(super) async fn load(
     session: &mut Session,
-    options: &Options,
+    settings: &FileSettings,
     registry: &Registry,
     subject: &str,
     path: &str,
@@ -68,12 +61,8 @@ pub(super) async fn load(
         .into());
     }
 
-    let mut wanted = options
-        .values("reference")
-        .into_iter()
-        .map(reference)
-        .collect::<Result<Vec<_>, Usage>>()?;
-    let file = read(session, options, path)?;
+    let mut wanted = settings.references.clone();
+    let file = read(session, settings, path)?;
 
     // Add the file's own references, unless `--reference` overrides them.
     for Reference {
@@ -104,7 +93,7 @@ pub(super) async fn load(
 
     for (name, target, version) in wanted {
         let found =
-            registry::fetch(registry, &qualify_reference(&home, &target), version, false).await?;
+            subjects::fetch(registry, &qualify_reference(&home, &target), version, false).await?;
         direct.push(Reference {
             name,
             subject: target,
@@ -114,44 +103,8 @@ pub(super) async fn load(
 
     let registered = registry.references(&home, direct).await?;
     let schema = file
-        .load(&folders(options, "include"), registered)
+        .load(&settings.include, registered)
         .map_err(|error| InvalidFile(error.with_include_flag("--include").to_string()))?;
     check_not_empty(&schema, path)?;
     Ok((schema, file))
-}
-
-/// Returns the name, the subject and the version of a `--reference`.
-fn reference(text: &str) -> Result<(String, String, Version), Usage> {
-    let (name, target) = text.split_once('=').ok_or_else(|| {
-        Usage(format!(
-            "--reference takes NAME=SUBJECT[@VERSION], not '{text}'"
-        ))
-    })?;
-    let versioned = target
-        .rsplit_once('@')
-        .and_then(|(target, version)| Some((target, options::version(version).ok()?)));
-    let (target, version) = versioned.unwrap_or((target, Version::Latest));
-    Ok((name.to_owned(), target.to_owned(), version))
-}
-
-/// Rejects a comment-only Protobuf file, which is valid but cannot be registered.
-pub(super) fn check_not_empty(schema: &LocalSchema, path: &str) -> Result<(), InvalidFile> {
-    if schema.parsed.canonical().trim().is_empty() {
-        Err(InvalidFile(format!("{path} contains no schema")))
-    } else {
-        Ok(())
-    }
-}
-
-/// Validates a schema by the stricter rules for new registrations.
-pub(super) fn check_as_new(schema: &LocalSchema, path: &str) -> Result<(), InvalidFile> {
-    let parsed = ottla_schema::parse(
-        schema.parsed.schema_type(),
-        &schema.text,
-        &schema.dependencies(),
-        Strictness::New,
-    );
-    parsed
-        .map(drop)
-        .map_err(|error| InvalidFile(format!("{path}: {error}")))
 }

@@ -3,36 +3,39 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::io::Write;
 
-use ottla_cli::args::Options;
-use ottla_cli::exit::{Exit, Usage};
+use ottla_cli::exit::Exit;
 use ottla_cli::output::{
     Elide, Format, Table, TableCell, Tone, number, or_dash, print_json, printable, text,
 };
 use ottla_cli::session::Session;
-use ottla_serdes_core::{RegisteredSchema, Registry, SerdesError, Version};
-use serde_json::{Value, json};
-
-use super::registry::{
+use ottla_operations::schemas::subjects::{
     ignore_not_found, ignore_unsupported, require_versions, summary, version_numbers,
 };
+use ottla_serdes_core::{RegisteredSchema, Registry, SerdesError, Version};
+use serde_json::{Value, json};
 
 const MAX_IN_FLIGHT: usize = 8;
 
 /// A subject, a version, and whether the version is soft-deleted.
 type Row = (String, Version, bool);
 
+pub(super) enum Scope {
+    /// All subjects, or those with a prefix.
+    Subjects(Option<String>),
+    VersionsOf(String),
+}
+
 pub(super) async fn run(
     session: &mut Session,
-    options: &Options,
     registry: &Registry,
-    subject: Option<&str>,
+    scope: &Scope,
+    deleted: bool,
 ) -> anyhow::Result<Exit> {
-    let deleted = options.has("deleted");
-    let prefix = options.value("prefix")?;
+    let (subject, prefix) = match scope {
+        Scope::Subjects(prefix) => (None, prefix.as_deref()),
+        Scope::VersionsOf(subject) => (Some(subject), None),
+    };
     let rows: Vec<Row> = match subject {
-        Some(_) if prefix.is_some() => {
-            return Err(Usage::new("specify a subject or --prefix, not both").into());
-        }
         Some(subject) => {
             let all = require_versions(registry, subject, deleted).await?;
             let live = if deleted {

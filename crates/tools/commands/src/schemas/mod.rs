@@ -1,17 +1,11 @@
 //! `ottla schemas` reads and changes any Schema Registry, and checks a file against it.
 //!
-//! `options` defines the actions, and `registry` finds the registry and its subjects. `check` and
-//! `register` test compatibility with `assessment`, which `breaks` explains field by field;
-//! `against` compares local files. `warnings` finds compatible but harmful changes. `migrate`
-//! copies another registry.
-//!
-//! Invariant: a file is reported as compatible with a subject only if the registry confirms it.
+//! `options` turns the arguments into a request, `registry` finds the registry, and each action has
+//! a module. `against` compares local files, and `migrate` copies another registry. The rules of
+//! compatibility and deletion are in [`ottla_operations::schemas`].
 
 mod against;
-mod assessment;
-mod breaks;
 mod check;
-pub(crate) mod decisions;
 mod delete;
 mod diff;
 mod file;
@@ -22,7 +16,6 @@ mod register;
 mod registry;
 mod settings;
 mod show;
-mod warnings;
 
 use std::ffi::OsString;
 
@@ -30,6 +23,8 @@ use ottla_cli::args::{self, Options};
 use ottla_cli::exit::{Exit, Failure, Usage};
 use ottla_cli::session::{Session, runtime};
 use ottla_serdes_core::{Registry, SerdesError};
+
+use options::{RegistryAction, Request};
 
 pub(super) use options::{ACTIONS, command};
 pub(super) use registry::find as find_registry;
@@ -65,31 +60,36 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     session.set_wait_limit(options.wait_limit()?);
     session.report_retries();
     session.log_to_stderr();
-    let (action, operands) = options::action(&options).map_err(advised)?;
-    options.require_used_with("against-include", &["against"])?;
 
-    let result = if options.has("against") {
-        against::run(session, &options, operands[0])
-    } else {
-        run_with_registry(session, &options, action, &operands)
+    let request = options::parse(&options)?;
+    let result = match &request {
+        Request::Against(request) => against::run(session, request),
+        Request::Registry(action) => {
+            registry::find(session, &options).and_then(|(registry, is_default)| {
+                run_with_registry(session, &registry, is_default, action)
+            })
+        }
     };
 
+    let is_check = matches!(
+        request,
+        Request::Against(_) | Request::Registry(RegistryAction::Check(_))
+    );
     match result {
-        Err(error) if action == "check" => Ok(check::report_error(session, &error)),
+        Err(error) if is_check => Ok(check::report_error(session, &error)),
         result => result,
     }
 }
 
 fn run_with_registry(
     session: &mut Session,
-    options: &Options,
-    action: &str,
-    operands: &[&str],
+    registry: &Registry,
+    is_default: bool,
+    action: &RegistryAction,
 ) -> anyhow::Result<Exit> {
-    let (registry, is_default) = registry::find(session, options)?;
     session.set_cluster(Some(&registry.url().to_string()));
     runtime()?
-        .block_on(run_action(session, options, &registry, action, operands))
+        .block_on(run_action(session, registry, action))
         .map_err(|error| {
             let is_default_unavailable =
                 is_default && matches!(error.downcast_ref(), Some(SerdesError::Unavailable(_)));
@@ -107,23 +107,32 @@ fn run_with_registry(
 
 async fn run_action(
     session: &mut Session,
-    options: &Options,
     registry: &Registry,
-    action: &str,
-    operands: &[&str],
+    action: &RegistryAction,
 ) -> anyhow::Result<Exit> {
-    let first = operands.first().copied();
-    let second = operands.get(1).copied();
-    // The number of operands was already validated.
     match action {
-        "show" => show::run(session, options, registry, first, second).await,
-        "register" => register::run(session, options, registry, operands[0]).await,
-        "check" => check::run(session, options, registry, operands[0]).await,
-        "diff" => diff::run(session, options, registry, operands[0], &operands[1..]).await,
-        "delete" => delete::run(session, options, registry, operands[0], second).await,
-        "config" => settings::config(session, options, registry, first).await,
-        "mode" => settings::mode(session, options, registry, first).await,
-        "migrate" => migrate::run(session, options, registry, operands[0]).await,
-        _ => list::run(session, options, registry, first).await,
+        RegistryAction::List {
+            scope,
+            includes_deleted,
+        } => list::run(session, registry, scope, *includes_deleted).await,
+        RegistryAction::Show {
+            wanted,
+            includes_deleted,
+        } => show::run(session, registry, wanted, *includes_deleted).await,
+        RegistryAction::Register {
+            proposal,
+            is_dry_run,
+        } => register::run(session, registry, proposal, *is_dry_run).await,
+        RegistryAction::Check(request) => check::run(session, registry, request).await,
+        RegistryAction::Diff(request) => diff::run(session, registry, request).await,
+        RegistryAction::Delete(request) => delete::run(session, registry, request).await,
+        RegistryAction::Config {
+            request,
+            is_confirmed,
+        } => settings::config(session, registry, request, *is_confirmed).await,
+        RegistryAction::Mode { request, is_forced } => {
+            settings::mode(session, registry, request, *is_forced).await
+        }
+        RegistryAction::Migrate(request) => migrate::run(session, registry, request).await,
     }
 }

@@ -1,12 +1,24 @@
-//! The actions of `ottla schemas`, with their operands and flags.
+//! The actions of `ottla schemas`, with their operands and flags, and their parser.
+
+use std::path::PathBuf;
 
 use clap::{Arg, Command, ValueHint};
 use ottla_cli::args::{self, Options, file, flag, value};
 use ottla_cli::exit::Usage;
 use ottla_cli::schema_registry;
+use ottla_schema::SchemaType;
 use ottla_schema::compatibility::Level;
+use ottla_schema::identity::Guid;
+use ottla_schema::names::{DEFAULT_CONTEXT, context_of, has_context, normalize, without_context};
+use ottla_serdes_core::SchemaId;
 use ottla_serdes_core::Version;
 use ottla_wire::common::suggest;
+
+use super::check::Proposal;
+use super::diff::Side;
+use super::file::FileSettings;
+use super::settings::Change;
+use super::{against, check, delete, diff, list, migrate, settings, show};
 
 pub(crate) struct Action {
     pub(crate) name: &'static str,
@@ -219,8 +231,279 @@ pub(crate) fn command() -> Command {
     args::with_general_args(command)
 }
 
+pub(super) enum Request {
+    /// A check against local files, which needs no registry.
+    Against(against::Request),
+    Registry(RegistryAction),
+}
+
+pub(super) enum RegistryAction {
+    List {
+        scope: list::Scope,
+        includes_deleted: bool,
+    },
+    Show {
+        wanted: show::Wanted,
+        includes_deleted: bool,
+    },
+    Register {
+        proposal: Proposal,
+        is_dry_run: bool,
+    },
+    Check(check::Request),
+    Diff(diff::Request),
+    Delete(delete::Request),
+    Config {
+        request: settings::Request<Level>,
+        is_confirmed: bool,
+    },
+    Mode {
+        request: settings::Request<String>,
+        is_forced: bool,
+    },
+    Migrate(migrate::Request),
+}
+
+/// The flags that only a check against a registry takes, besides those of the registry's client.
+const SUBJECT_CHECK_FLAGS: [&str; 6] = [
+    "subject",
+    "reference",
+    "normalize",
+    "allow-new",
+    "profile",
+    "command-config",
+];
+
+pub(super) fn parse(options: &Options) -> Result<Request, Usage> {
+    let (action, operands) =
+        action(options).map_err(|mistake| misplaced_setting(options.typed()).unwrap_or(mistake))?;
+    options.require_used_with("against-include", &["against"])?;
+    options.conflict("against", &SUBJECT_CHECK_FLAGS)?;
+    options.conflict("against", &schema_registry::FLAGS)?;
+    options.conflict("level", &["reset"])?;
+    options.conflict("set", &["reset"])?;
+
+    let first = operands.first().map(ToString::to_string);
+    let second = operands.get(1).copied();
+    // `action` has checked that the required operands are there.
+    let required = first.clone().unwrap_or_default();
+
+    let includes_deleted = options.has("deleted");
+    let is_dry_run = options.has("dry-run");
+    let is_strict = options.has("strict");
+    let is_forced = options.has("force");
+    let is_confirmed = options.has("yes");
+    let allows_new = options.has("allow-new");
+    let level = options.value("level")?.and_then(Level::from_name);
+
+    let directories = |flag| {
+        options
+            .values(flag)
+            .into_iter()
+            .map(PathBuf::from)
+            .collect()
+    };
+    let files = FileSettings {
+        format: options
+            .value("format")?
+            .and_then(|name| SchemaType::from_name(&name.to_ascii_uppercase())),
+        include: directories("include"),
+        references: options
+            .values("reference")
+            .into_iter()
+            .map(reference)
+            .collect::<Result<_, _>>()?,
+    };
+
+    if options.has("against") {
+        return Ok(Request::Against(against::Request {
+            path: required,
+            old_paths: options
+                .values("against")
+                .into_iter()
+                .map(str::to_owned)
+                .collect(),
+            files,
+            old_include: directories("against-include"),
+            level: level.unwrap_or_default(),
+            is_strict,
+        }));
+    }
+
+    let subject = options.value("subject")?.unwrap_or_default();
+    let proposal = |files| Proposal {
+        path: required.clone(),
+        subject: subject.to_owned(),
+        files,
+        normalizes: options.has("normalize"),
+        is_strict,
+    };
+
+    Ok(Request::Registry(match action {
+        "show" => RegistryAction::Show {
+            wanted: wanted_schema(first, second, options.value("id")?)?,
+            includes_deleted,
+        },
+        "register" => {
+            options.require("subject")?;
+            RegistryAction::Register {
+                proposal: proposal(files),
+                is_dry_run,
+            }
+        }
+        "check" if subject.trim().is_empty() => {
+            return Err(Usage::new(
+                "check needs --subject SUBJECT, or --against FILE",
+            ));
+        }
+        "check" => RegistryAction::Check(check::Request {
+            proposal: proposal(files),
+            level,
+            allows_new,
+        }),
+        "diff" => RegistryAction::Diff(diff::Request {
+            subject: required,
+            sides: diff_sides(&operands[1..])?,
+            files,
+            includes_deleted,
+        }),
+        "delete" => {
+            let version = second.map(version).transpose()?;
+            let is_permanent = options.has("permanent");
+            if is_permanent && version == Some(Version::Latest) {
+                return Err(Usage::new("--permanent needs a version number"));
+            }
+            RegistryAction::Delete(delete::Request {
+                subject: required,
+                version,
+                is_permanent,
+                is_dry_run,
+                is_confirmed,
+            })
+        }
+        "config" => RegistryAction::Config {
+            request: setting_request(options, first, "level", level)?,
+            is_confirmed,
+        },
+        "mode" => {
+            let mode = options.value("set")?.map(str::to_ascii_uppercase);
+            let imports = mode.as_deref() == Some("IMPORT");
+            let request = setting_request(options, first, "set", mode)?;
+            if is_forced && !imports {
+                return Err(Usage::new("--force works only with --set IMPORT"));
+            }
+            RegistryAction::Mode { request, is_forced }
+        }
+        "migrate" => RegistryAction::Migrate(migrate::Request {
+            origin: required,
+            config_file: options.value("source-config")?.map(str::to_owned),
+            is_forced,
+            is_dry_run,
+        }),
+        _ => {
+            let scope = match (first, options.value("prefix")?) {
+                (Some(_), Some(_)) => {
+                    return Err(Usage::new("specify a subject or --prefix, not both"));
+                }
+                (Some(subject), None) => list::Scope::VersionsOf(subject),
+                (None, prefix) => list::Scope::Subjects(prefix.map(str::to_owned)),
+            };
+            RegistryAction::List {
+                scope,
+                includes_deleted,
+            }
+        }
+    }))
+}
+
+fn wanted_schema(
+    subject: Option<String>,
+    number: Option<&str>,
+    id: Option<&str>,
+) -> Result<show::Wanted, Usage> {
+    match (id, subject) {
+        (Some(_), _) if number.is_some() => Err(Usage::new("specify a version or --id, not both")),
+        (Some(word), subject) => {
+            let id = word
+                .parse()
+                .ok()
+                .map(SchemaId::Id)
+                .or_else(|| Guid::parse(word).map(SchemaId::Guid))
+                .ok_or_else(|| Usage(format!("--id takes a number or a GUID, not '{word}'")))?;
+            Ok(show::Wanted::Id {
+                id,
+                text: word.to_owned(),
+                subject,
+            })
+        }
+        (None, Some(subject)) => Ok(show::Wanted::Version(
+            subject,
+            version(number.unwrap_or("latest"))?,
+        )),
+        (None, None) => Err(Usage::new("show needs a SUBJECT or --id")),
+    }
+}
+
+/// Returns the old and the new side. A single word is compared with the latest version.
+fn diff_sides(words: &[&str]) -> Result<Option<(Side, Side)>, Usage> {
+    let side = |word: &str| {
+        if word == "latest" || word.bytes().all(|byte| byte.is_ascii_digit()) {
+            version(word).map(Side::Version)
+        } else {
+            Ok(Side::File(word.to_owned()))
+        }
+    };
+
+    let latest = Side::Version(Version::Latest);
+    Ok(match *words {
+        [old, new] => Some((side(old)?, side(new)?)),
+        [word] => Some(match side(word)? {
+            old @ Side::Version(_) => (old, latest),
+            new @ Side::File(_) => (latest, new),
+        }),
+        _ => None,
+    })
+}
+
+/// Builds the request of `config` or `mode`. `setter` is the flag that supplies the `new` value.
+fn setting_request<T>(
+    options: &Options,
+    subject: Option<String>,
+    setter: &str,
+    new: Option<T>,
+) -> Result<settings::Request<T>, Usage> {
+    let is_global = options.has("global");
+    let change = new
+        .map(Change::Set)
+        .or(options.has("reset").then_some(Change::Reset));
+
+    match (&subject, &change) {
+        (Some(_), _) if is_global => Err(Usage::new("specify a subject or --global, not both")),
+        (Some(name), _) if normalize(name).is_empty() => Err(Usage(format!(
+            "'{name}' is not a subject or a context; use --global for the whole registry"
+        ))),
+        // Registries strip the first context prefix on updates, but not on listings.
+        (Some(name), _)
+            if context_of(name) == DEFAULT_CONTEXT && has_context(without_context(name)) =>
+        {
+            Err(Usage(format!(
+                "'{name}' contains two contexts; remove the first"
+            )))
+        }
+        (None, Some(Change::Reset)) => Err(Usage::new("--reset needs a SUBJECT")),
+        (None, Some(Change::Set(_))) if !is_global => Err(Usage(format!(
+            "--{setter} needs a SUBJECT, or --global for the whole registry"
+        ))),
+        _ => Ok(settings::Request {
+            subject,
+            change,
+            allows_new: options.has("allow-new"),
+        }),
+    }
+}
+
 /// Returns the action and its operands, after checking their number and the flags.
-pub(super) fn action(options: &Options) -> Result<(&'static str, Vec<&str>), Usage> {
+fn action(options: &Options) -> Result<(&'static str, Vec<&str>), Usage> {
     let mut words = options.stray().iter().map(String::as_str);
     let typed = words.next().unwrap_or("list");
     let names = || ACTIONS.iter().map(|action| action.name);
@@ -301,11 +584,7 @@ pub(super) fn misplaced_setting(words: &[String]) -> Option<Usage> {
     })
 }
 
-pub(super) fn level(options: &Options) -> Result<Option<Level>, Usage> {
-    Ok(options.value("level")?.and_then(Level::from_name))
-}
-
-pub(super) fn version(word: &str) -> Result<Version, Usage> {
+fn version(word: &str) -> Result<Version, Usage> {
     match word.parse() {
         Ok(number @ 1..) => Ok(Version::Number(number)),
         _ if word == "latest" => Ok(Version::Latest),
@@ -313,4 +592,18 @@ pub(super) fn version(word: &str) -> Result<Version, Usage> {
             "a version must be a positive number or 'latest', not '{word}'"
         ))),
     }
+}
+
+/// Returns the name, the subject and the version of a `--reference`.
+fn reference(text: &str) -> Result<(String, String, Version), Usage> {
+    let (name, target) = text.split_once('=').ok_or_else(|| {
+        Usage(format!(
+            "--reference takes NAME=SUBJECT[@VERSION], not '{text}'"
+        ))
+    })?;
+    let versioned = target
+        .rsplit_once('@')
+        .and_then(|(target, version)| Some((target, version(version).ok()?)));
+    let (target, version) = versioned.unwrap_or((target, Version::Latest));
+    Ok((name.to_owned(), target.to_owned(), version))
 }

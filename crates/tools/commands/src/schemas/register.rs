@@ -2,29 +2,34 @@
 
 use std::io::Write;
 
-use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::output::{Format, or_dash, print_json, printable};
 use ottla_cli::session::Session;
+use ottla_operations::schemas::assessment::{Candidate, CheckResult};
+use ottla_operations::schemas::breaks::NamedSchema;
+use ottla_operations::schemas::subjects;
+use ottla_operations::schemas::validation::InvalidFile;
+use ottla_operations::schemas::warnings::Warnings;
 use ottla_serdes_core::{PublishMode, Registry, SerdesError, has_metadata};
 use serde_json::json;
 
-use super::assessment::{Candidate, CheckResult};
-use super::breaks::NamedSchema;
-use super::file::{self, InvalidFile};
-use super::warnings::Warnings;
-use super::{check, registry};
+use super::check::{self, Proposal};
+use super::file;
 
 pub(super) async fn run(
     session: &mut Session,
-    options: &Options,
     registry: &Registry,
-    path: &str,
+    proposal: &Proposal,
+    is_dry: bool,
 ) -> anyhow::Result<Exit> {
-    options.require("subject")?;
-    let subject = options.value("subject")?.unwrap_or_default();
-    let is_dry = options.has("dry-run");
-    let (schema, schema_file) = file::load(session, options, registry, subject, path).await?;
+    let Proposal {
+        path,
+        subject,
+        files,
+        normalizes,
+        is_strict,
+    } = proposal;
+    let (schema, schema_file) = file::load(session, files, registry, subject, path).await?;
     schema_file
         .check_no_rules()
         .map_err(|error| InvalidFile(error.to_string()))?;
@@ -44,11 +49,11 @@ pub(super) async fn run(
         subject,
         path,
         schema: &schema,
-        normalize: options.has("normalize"),
+        normalize: *normalizes,
     };
 
     // Check compatibility first, so that no imports are registered for a rejected file.
-    let assessed = match registry::version_numbers(registry, subject, false).await {
+    let assessed = match subjects::version_numbers(registry, subject, false).await {
         Ok(versions) => candidate
             .assess(&versions, None)
             .await
@@ -60,7 +65,7 @@ pub(super) async fn run(
     let mut is_registered = false;
     let mut imports = Vec::new();
     let mut warnings = Warnings::from_schema(new);
-    let may_go_unchecked = !is_dry && !options.has("strict");
+    let may_go_unchecked = !is_dry && !is_strict;
 
     match assessed {
         // The user may have permission to register schemas but not to read them.
@@ -73,11 +78,11 @@ pub(super) async fn run(
         Err(error) => return Err(error),
         Ok((is_new, assessment)) => {
             if matches!(assessment.verdict, CheckResult::Incompatible)
-                || check::fails_strict_mode(options, &assessment)
+                || check::fails_strict_mode(*is_strict, &assessment)
             {
                 return check::report_result(
                     session,
-                    options,
+                    *is_strict,
                     new,
                     Some(subject),
                     &format!("'{subject}'"),
@@ -111,7 +116,7 @@ pub(super) async fn run(
 
     if is_new_subject
         && !session.quiet()
-        && let Some(near) = registry::similar_subject(registry, subject).await
+        && let Some(near) = subjects::similar_subject(registry, subject).await
     {
         session.warn(format_args!(
             "'{subject}' is a new subject; a similar one is '{near}'"

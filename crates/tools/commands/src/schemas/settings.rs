@@ -5,37 +5,49 @@
 
 use std::io::Write;
 
-use ottla_cli::args::Options;
-use ottla_cli::exit::{Exit, Failure, Usage};
+use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::output::{Format, Table, TableCell, Tone, print_json, printable, text};
 use ottla_cli::session::Session;
+use ottla_operations::schemas::subjects::{unknown_subject, version_numbers};
+use ottla_schema::compatibility::Level;
 use ottla_schema::names::{
-    DEFAULT_CONTEXT, GLOBAL_CONTEXT, context_of, has_context, is_context, normalize,
-    prefix_of_context, without_context,
+    GLOBAL_CONTEXT, context_of, is_context, prefix_of_context, without_context,
 };
 use ottla_serdes_core::Registry;
 use serde_json::{Value, json};
 
 use super::delete::confirm_hard_delete;
-use super::options;
-use super::registry::{unknown_subject, version_numbers};
 
 const LEVEL: &str = "compatibilityLevel";
 
+/// A request about a setting whose value has the type `T`.
+pub(super) struct Request<T> {
+    /// A subject or a context. `None` is the whole registry.
+    pub(super) subject: Option<String>,
+    /// `None` only shows the setting.
+    pub(super) change: Option<Change<T>>,
+    pub(super) allows_new: bool,
+}
+
+pub(super) enum Change<T> {
+    Set(T),
+    Reset,
+}
+
 pub(super) async fn config(
     session: &mut Session,
-    options: &Options,
     registry: &Registry,
-    subject: Option<&str>,
+    request: &Request<Level>,
+    is_confirmed: bool,
 ) -> anyhow::Result<Exit> {
-    check_flags(options, subject, "level")?;
+    let subject = request.subject.as_deref();
     let mut overrides = registry.config(subject, false).await?;
-    check_subject(options, registry, subject, overrides.is_some()).await?;
+    check_subject(registry, request, overrides.is_some()).await?;
 
-    if let Some(level) = options::level(options)? {
+    if let Some(Change::Set(level)) = request.change {
         registry.set_level(subject, level).await?;
         overrides = registry.config(subject, false).await?;
-    } else if options.has("reset")
+    } else if let Some(Change::Reset) = request.change
         && let Some(Value::Object(settings)) = overrides.take()
     {
         // List the settings first: deleting the config also deletes its rules and metadata.
@@ -51,7 +63,7 @@ pub(super) async fn config(
         let is_agreed = if is_only_level {
             session.confirm(question, false)?
         } else {
-            confirm_hard_delete(session, options, question)?
+            confirm_hard_delete(session, is_confirmed, question)?
         };
         if !is_agreed {
             return Ok(Exit::FAILURE);
@@ -71,29 +83,28 @@ pub(super) async fn config(
 
 pub(super) async fn mode(
     session: &mut Session,
-    options: &Options,
     registry: &Registry,
-    subject: Option<&str>,
+    request: &Request<String>,
+    force: bool,
 ) -> anyhow::Result<Exit> {
-    check_flags(options, subject, "set")?;
-    let new = options.value("set")?.map(str::to_ascii_uppercase);
-    let force = options.has("force");
-    let imports = new.as_deref() == Some("IMPORT");
-    if force && !imports {
-        return Err(Usage::new("--force works only with --set IMPORT").into());
-    }
+    let subject = request.subject.as_deref();
 
     // With `false`, `mode` returns only a mode set here; with `true`, also an inherited one.
     let mut own_mode = registry.mode(subject, false).await?;
-    check_subject(options, registry, subject, own_mode.is_some()).await?;
+    check_subject(registry, request, own_mode.is_some()).await?;
 
-    if let Some(new) = new {
-        if imports && !force && registry.mode(subject, true).await?.as_deref() != Some("IMPORT") {
+    if let Some(Change::Set(new)) = &request.change {
+        if new == "IMPORT"
+            && !force
+            && registry.mode(subject, true).await?.as_deref() != Some("IMPORT")
+        {
             check_empty(registry, subject).await?;
         }
-        registry.set_mode(subject, &new).await?;
-        own_mode = Some(new);
-    } else if let Some(subject) = subject.filter(|_| options.has("reset") && own_mode.is_some()) {
+        registry.set_mode(subject, new).await?;
+        own_mode = Some(new.clone());
+    } else if let (Some(subject), Some(Change::Reset)) = (subject, &request.change)
+        && own_mode.is_some()
+    {
         registry.delete_mode(subject).await?;
         own_mode = None;
     }
@@ -108,38 +119,14 @@ pub(super) async fn mode(
     )
 }
 
-/// Validates the flag combination. `setter` is the flag that supplies the new value.
-fn check_flags(options: &Options, subject: Option<&str>, setter: &str) -> Result<(), Usage> {
-    options.conflict(setter, &["reset"])?;
-    match subject {
-        Some(_) if options.has("global") => {
-            Err(Usage::new("specify a subject or --global, not both"))
-        }
-        Some(name) if normalize(name).is_empty() => Err(Usage(format!(
-            "'{name}' is not a subject or a context; use --global for the whole registry"
-        ))),
-        // Registries strip the first context prefix on updates, but not on listings.
-        Some(name) if context_of(name) == DEFAULT_CONTEXT && has_context(without_context(name)) => {
-            Err(Usage(format!(
-                "'{name}' contains two contexts; remove the first"
-            )))
-        }
-        None if options.has("reset") => Err(Usage::new("--reset needs a SUBJECT")),
-        None if options.has(setter) && !options.has("global") => Err(Usage(format!(
-            "--{setter} needs a SUBJECT, or --global for the whole registry"
-        ))),
-        _ => Ok(()),
-    }
-}
-
 /// Rejects a mistyped subject or an alias, for which a registry would still store settings.
-async fn check_subject(
-    options: &Options,
+async fn check_subject<T>(
     registry: &Registry,
-    subject: Option<&str>,
+    request: &Request<T>,
     has_settings: bool,
 ) -> anyhow::Result<()> {
-    if let Some(name) = subject.filter(|_| options.has("level") || options.has("set"))
+    let subject = request.subject.as_deref();
+    if let (Some(name), Some(Change::Set(_))) = (subject, &request.change)
         && let Some(target) = registry.alias(name).await?
     {
         let failure = Failure::new(format!(
@@ -149,8 +136,8 @@ async fn check_subject(
         return Err(failure.advise("use the target subject instead").into());
     }
 
-    let Some(subject) = subject
-        .filter(|subject| !has_settings && !options.has("allow-new") && !is_context(subject))
+    let Some(subject) =
+        subject.filter(|subject| !has_settings && !request.allows_new && !is_context(subject))
     else {
         return Ok(());
     };

@@ -3,55 +3,43 @@
 
 use std::io::Write;
 
-use ottla_cli::args::{Options, join_names};
-use ottla_cli::exit::{Exit, Failure, Usage};
+use ottla_cli::args::join_names;
+use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::output::{Format, Tone, paint, print_json, printable};
 use ottla_cli::session::Session;
-use ottla_schema::identity::Guid;
+use ottla_operations::schemas::subjects::{fetch, ignore_not_found, ignore_unsupported, summary};
+use ottla_serdes_core::Version;
 use ottla_serdes_core::{Reference, RegisteredSchema, Registry, Rule, SchemaId, has_metadata};
 use serde_json::{Value, json};
 
-use super::options;
-use super::registry::{fetch, ignore_not_found, ignore_unsupported, summary};
+pub(super) enum Wanted {
+    Version(String, Version),
+    Id {
+        id: SchemaId,
+        /// The id as the user has written it.
+        text: String,
+        /// A subject that selects the context.
+        subject: Option<String>,
+    },
+}
 
 pub(super) async fn run(
     session: &mut Session,
-    options: &Options,
     registry: &Registry,
-    subject: Option<&str>,
-    version: Option<&str>,
+    wanted: &Wanted,
+    deleted: bool,
 ) -> anyhow::Result<Exit> {
-    let deleted = options.has("deleted");
-    let schema = match (options.value("id")?, subject) {
-        (Some(_), _) if version.is_some() => {
-            return Err(Usage::new("specify a version or --id, not both").into());
-        }
-        (Some(word), _) => {
-            let id = word
-                .parse()
-                .ok()
-                .map(SchemaId::Id)
-                .or_else(|| Guid::parse(word).map(SchemaId::Guid));
-            let id =
-                id.ok_or_else(|| Usage(format!("--id takes a number or a GUID, not '{word}'")))?;
+    let schema = match wanted {
+        Wanted::Id { id, text, subject } => {
             let unknown = || {
                 Failure::new(format!(
-                    "{} has no schema with the id {word}",
+                    "{} has no schema with the id {text}",
                     registry.url()
                 ))
             };
-            ignore_not_found(registry.schema(id, subject).await)?.ok_or_else(unknown)?
+            ignore_not_found(registry.schema(*id, subject.as_deref()).await)?.ok_or_else(unknown)?
         }
-        (None, Some(subject)) => {
-            fetch(
-                registry,
-                subject,
-                options::version(version.unwrap_or("latest"))?,
-                deleted,
-            )
-            .await?
-        }
-        (None, None) => return Err(Usage::new("show needs a SUBJECT or --id").into()),
+        Wanted::Version(subject, version) => fetch(registry, subject, *version, deleted).await?,
     };
 
     if session.format() == Format::Plain {
@@ -70,9 +58,10 @@ pub(super) async fn run(
         return Ok(Exit::SUCCESS);
     }
 
-    let usages = match (options.has("id"), schema.id) {
-        (true, Some(id)) => {
-            ignore_unsupported(registry.usages(id, subject, deleted).await)?.unwrap_or_default()
+    let usages = match (wanted, schema.id) {
+        (Wanted::Id { subject, .. }, Some(id)) => {
+            ignore_unsupported(registry.usages(id, subject.as_deref(), deleted).await)?
+                .unwrap_or_default()
         }
         _ => schema
             .subject

@@ -11,11 +11,14 @@ use ottla_balance::throttle_markers::{self, REPLICA_LIST_CONFIGS};
 use ottla_balance::{
     Broker, Cause, Cluster, Directory, Partition, PartitionName, ProduceRateMeter, StoredReplica,
 };
-use ottla_cli::brokers::RegisteredBrokers;
 use ottla_client_core::ClientError;
 use ottla_client_core::admin::{
     Admin, ConfigResource, IsolationLevel, LogDirDescription, OffsetSpec,
 };
+use ottla_operations::brokers::RegisteredBrokers;
+use ottla_operations::reassignment::clamp_size;
+use ottla_operations::reassignment::guard;
+use ottla_operations::reassignment::stalls::MIN_ISR;
 use ottla_wire::common::pattern::Pattern;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -24,9 +27,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::Request;
 use crate::cluster::throttles::Throttles;
-use crate::moves::disks::clamp_size;
-use crate::moves::guard;
-use crate::moves::stalls::MIN_ISR;
+use crate::moves::check_brokers_listed;
 
 /// The default timeout for a broker's sizes or offsets. `--timeout` overrides it.
 const BROKER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -151,7 +152,7 @@ impl StateCollector {
         let placements = guard::placements(admin).await?;
         let metadata = admin.cluster().metadata();
         under_way.append(&mut admin.list_partition_reassignments(None).await?);
-        guard::check_brokers_listed(&registered, &placements, &[])?;
+        check_brokers_listed(&registered, &placements, &[])?;
 
         let is_refresh_due = self
             .refreshed

@@ -9,9 +9,9 @@ use ottla_balance::json::{move_to_json, problem_to_json};
 use ottla_balance::{BrokerLoad, Cause, Cluster, LoadMetric, Move, Plan, PlanProblem};
 use ottla_cli::output::{Elide, Format, Table, TableCell, number, print_json, printable, text};
 use ottla_cli::session::Session;
+use ottla_operations::reassignment::format_ids;
 use serde_json::{Value, json};
 
-use crate::moves::format_ids;
 use crate::moves::summary::Cost;
 
 const MAX_MOVES_LISTED: usize = 20;

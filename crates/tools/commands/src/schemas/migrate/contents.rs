@@ -3,13 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Context;
+use ottla_operations::schemas::subjects::version_numbers;
 use ottla_schema::names::resolve_relative;
 use ottla_serdes_core::{RegisteredSchema, Registry, Version};
 use ottla_wire::common::text;
 use serde_json::Value;
 use tokio::task::JoinSet;
-
-use crate::schemas::registry::version_numbers;
 
 /// How many subjects are read at once.
 const CONCURRENT_SUBJECTS: usize = 16;

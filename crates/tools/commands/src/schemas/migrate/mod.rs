@@ -10,27 +10,36 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
 use anyhow::Context;
-use ottla_cli::args::Options;
 use ottla_cli::connect::read_properties;
 use ottla_cli::exit::{Exit, Failure, Usage};
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
+use ottla_operations::schemas::subjects::ignore_unsupported;
 use ottla_schema::names::{context_of, join};
 use ottla_serdes_core::{RegisteredSchema, Registry, RegistryConfig, URL};
 use serde_json::json;
 
 use self::contents::{Contents, Entry, VersionKey};
-use super::registry::ignore_unsupported;
 
 const IMPORT: &str = "IMPORT";
 
+pub(super) struct Request {
+    /// The source: the URL of a registry, or a file.
+    pub(super) origin: String,
+    /// A properties file with the source's credentials.
+    pub(super) config_file: Option<String>,
+    /// Whether the target may already have schemas.
+    pub(super) is_forced: bool,
+    pub(super) is_dry_run: bool,
+}
+
 pub(super) async fn run(
     session: &mut Session,
-    options: &Options,
     target: &Registry,
-    origin: &str,
+    request: &Request,
 ) -> anyhow::Result<Exit> {
-    let source = open_source(session, options, origin)?;
+    let origin = &request.origin;
+    let source = open_source(session, origin, request.config_file.as_deref())?;
     if source.iter().chain([target]).any(has_context_in_url) {
         return Err(
             Usage::new("migrate copies all contexts; remove /contexts from the URL").into(),
@@ -67,7 +76,7 @@ pub(super) async fn run(
     for context in &contexts {
         is_resumed |= target.mode(scope(context), true).await?.as_deref() == Some(IMPORT);
     }
-    if !is_resumed && !outdated.is_empty() && !present.is_empty() && !options.has("force") {
+    if !is_resumed && !outdated.is_empty() && !present.is_empty() && !request.is_forced {
         let failure = Failure::new(format!(
             "{} already has schemas, whose ids may be those of the source",
             target.url()
@@ -76,7 +85,7 @@ pub(super) async fn run(
     }
 
     // A repeated run must not undo what has been configured on the target since the first.
-    let is_dry_run = options.has("dry-run");
+    let is_dry_run = request.is_dry_run;
     if !is_dry_run && (is_resumed || !outdated.is_empty()) {
         for context in &contexts {
             target.set_mode(scope(context), IMPORT).await?;
@@ -117,10 +126,9 @@ pub(super) async fn run(
 /// Returns the registry at `origin`, or `None` if that is a file.
 fn open_source(
     session: &mut Session,
-    options: &Options,
     origin: &str,
+    config_file: Option<&str>,
 ) -> anyhow::Result<Option<Registry>> {
-    let config_file = options.value("source-config")?;
     if !origin.contains("://") {
         return match config_file {
             Some(_) => Err(Usage::new("--source-config needs the URL of a registry").into()),

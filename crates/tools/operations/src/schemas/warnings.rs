@@ -19,22 +19,22 @@ struct Warning {
 }
 
 #[derive(Default)]
-pub(super) struct Warnings(Vec<Warning>);
+pub struct Warnings(Vec<Warning>);
 
 impl Warnings {
     /// Collects the warnings that depend only on the new schema.
-    pub(super) fn from_schema(new: NamedSchema<'_>) -> Warnings {
+    pub fn from_schema(new: NamedSchema<'_>) -> Warnings {
         let mut warnings = Warnings::default();
         warnings.add(hazards::find_in_schema(new.schema), None);
         warnings
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// Adds hazards for the directions that the compatibility level requires.
-    pub(super) fn compare(
+    pub fn compare(
         &mut self,
         old: NamedSchema<'_>,
         new: NamedSchema<'_>,
@@ -59,7 +59,7 @@ impl Warnings {
 
     /// Warns about fields that a rule inherited from the latest version no longer covers. `others`
     /// has that version's `ruleSet` and `metadata`.
-    pub(super) fn compare_tags(
+    pub fn compare_tags(
         &mut self,
         old: NamedSchema<'_>,
         others: &Map<String, Value>,
@@ -82,12 +82,12 @@ impl Warnings {
 
     /// Records a failed analysis, which must neither look clean nor change the compatibility
     /// result.
-    pub(super) fn add_analysis_failure(&mut self, cause: impl Display) {
+    pub fn add_analysis_failure(&mut self, cause: impl Display) {
         self.add_gap(format!("it was not searched for harmful changes: {cause}"));
     }
 
     /// Records that part of the analysis was skipped.
-    pub(super) fn add_gap(&mut self, reason: String) {
+    pub fn add_gap(&mut self, reason: String) {
         let hazard = Hazard {
             kind: "NOT_CHECKED",
             field: String::new(),
@@ -126,7 +126,7 @@ impl Warnings {
         }
     }
 
-    pub(super) fn lines(&self) -> impl Iterator<Item = String> {
+    pub fn lines(&self) -> impl Iterator<Item = String> {
         self.0.iter().map(|Warning { hazard, .. }| {
             format!(
                 "{}: {}",
@@ -140,7 +140,7 @@ impl Warnings {
         })
     }
 
-    pub(super) fn to_json(&self) -> Value {
+    pub fn to_json(&self) -> Value {
         let entry = |Warning { hazard, comparison }: &Warning| {
             let comparison = comparison.as_ref();
             json!({

@@ -6,9 +6,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use ottla_admin_tools::moves::balancer_status;
-use ottla_cli::advertised;
-use ottla_cli::exit::Failure;
 use ottla_client_core::conn::{
     AuthenticationError, Connection, ConnectionOptions, Credentials, RequestError,
 };
@@ -23,6 +20,7 @@ use ottla_security::x509::CERTIFICATE_EXPIRED;
 use ottla_tiered_storage::records::METADATA_TOPIC;
 use ottla_tiered_storage::report::TierReport;
 use ottla_wire::common::clock::{Clock, SystemClock};
+use ottla_wire::common::errors::Failure;
 use ottla_wire::common::topic_name::CLUSTER_METADATA;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::acls::AclOperation;
@@ -47,6 +45,7 @@ use super::request::{
     DENIED_PREFIX, MAX_ITEMS_PER_REQUEST, UNUSED_NAME, check_error_code, send_once, topic_configs,
 };
 use super::{hanging, incomplete, uploads};
+use crate::reassignment::balancer_status;
 
 const CLIENT_ID: &str = "ottla-health";
 const DESCRIBE_CLUSTER: &str = "Describe on the cluster";
@@ -93,7 +92,7 @@ pub(super) async fn collect_snapshot(
         Err(unreachable) => {
             let problem = ottla_client_core::reachability(&cluster).diagnosis();
             return Ok(Err(Unreachable {
-                advice: problem.map(|problem| advertised::explain(&problem, advertised::FLAG)),
+                listeners: problem,
                 ..unreachable
             }));
         }
@@ -355,7 +354,7 @@ fn unreachable(error: &ClientError) -> Unreachable {
     Unreachable {
         reason: error.to_string(),
         has_expired,
-        advice: None,
+        listeners: None,
     }
 }
 

@@ -4,17 +4,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use indicatif::HumanBytes;
-use ottla_admin_tools::counts::pluralize;
-use ottla_cli::exit::excerpt;
-use ottla_cli::time::utc_text;
+use ottla_client_core::UnreachableListeners;
 use ottla_log::storage::log_dirs::quarantined::QuarantineEntry;
+use ottla_wire::common::errors::excerpt;
 use ottla_wire::protocol::notices::{
     CONFIG_OVERRIDDEN, COPY_FAILED, LISTENER_EXPIRED, MIN_ISR_IGNORED, UNCLEAN_ELECTION,
 };
 
 use super::facts::{Broker, DAY_MS, DataGap, Quorum, Snapshot, Unreachable};
+use super::report::utc_text;
 use super::report::{AffectedItems, Check, Report, SHARE_GROUPS_CHECK, Status, format_brokers};
 use super::services;
+use crate::counts::pluralize;
 
 /// The disk usage threshold for a warning.
 const NEARLY_FULL_PERCENT: i128 = 90;
@@ -34,7 +35,7 @@ const ELECTION: &str = "'ottla leader-election --election-type unclean --all-top
 const ELECT_RUNNING: &str = "elect running replicas, which loses the records that they lack, or \
                              all if their disks are new";
 
-pub(super) fn check_cluster(facts: &Snapshot) -> Report {
+pub fn check_cluster(facts: &Snapshot) -> Report {
     let (internal_topics, redundancy) = super::redundancy::evaluate(facts);
     let mut checks = vec![
         check_nodes(facts),
@@ -133,8 +134,11 @@ fn add_effects_to_cause(checks: &mut [Check]) {
     }
 }
 
+/// Returns the advice for unreachable advertised addresses, which depends on the interface.
+pub type ExplainListeners = fn(&UnreachableListeners) -> String;
+
 /// Builds the report for a cluster with no reachable broker.
-pub(super) fn unreachable(cause: &Unreachable, node: Option<i32>) -> Report {
+pub fn unreachable(cause: &Unreachable, node: Option<i32>, explain: ExplainListeners) -> Report {
     let mut nodes = Check::new("nodes");
     let advice = if cause.has_expired {
         RENEW_HINT
@@ -144,7 +148,12 @@ pub(super) fn unreachable(cause: &Unreachable, node: Option<i32>) -> Report {
     nodes.fail(
         "clusterUnreachable",
         format!("no broker answers: {}", excerpt(&cause.reason)),
-        cause.advice.as_deref().unwrap_or(advice),
+        cause
+            .listeners
+            .as_ref()
+            .map(explain)
+            .as_deref()
+            .unwrap_or(advice),
     );
 
     let mut checks = vec![nodes];

@@ -16,7 +16,7 @@ use super::report::Status;
 use super::{REQUEST_TIMEOUT, VOTER_SETTLE_TIME, can_stop, gather, poll_interval};
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Decision {
+pub enum Decision {
     Stop,
     /// Stopping is not safe, and waiting does not help. The reason names no topic.
     GiveUp(&'static str),
@@ -73,7 +73,7 @@ async fn poll(config: ClientConfig, node: i32, log: fn(&str)) -> Option<&'static
     }
 }
 
-pub(super) fn decide(mut facts: Snapshot, node: i32) -> Decision {
+pub fn decide(mut facts: Snapshot, node: i32) -> Decision {
     let stopping: BTreeSet<i32> = facts
         .notices
         .iter()

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use indicatif::HumanBytes;
-use ottla_admin_tools::counts::{pluralize, pluralize_with_commas};
 use ottla_tiered_storage::report::{PartitionReport, Unrestorable};
 use ottla_wire::protocol::notices::USERS_NOT_BACKED_UP;
 
 use super::facts::{Broker, Snapshot, Upload};
 use super::report::{AffectedItems, Check, Status};
+use crate::counts::{pluralize, pluralize_with_commas};
 
 /// The delay after which a pending segment upload or a due backup counts as late.
 const MAX_UPLOAD_DELAY_MS: u64 = 300_000;

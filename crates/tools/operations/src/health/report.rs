@@ -3,25 +3,25 @@
 use std::collections::BTreeSet;
 use std::fmt::{self, Display};
 
-use ottla_admin_tools::counts::pluralize;
-use ottla_cli::exit::excerpt;
+use jiff::Timestamp;
+use ottla_wire::common::errors::excerpt;
 use serde_json::{Value, json};
 
-use super::advice::complete_advice;
 use super::facts::{DataGap, Quorum, Snapshot};
+use crate::counts::pluralize;
 
 const MAX_ITEMS: usize = 100;
 
 /// The name of the balance check, whose warnings never count as problems: leaders are skewed after
 /// every restart, which must not block a rolling restart script.
-pub(super) const BALANCE_CHECK: &str = "balance";
+pub const BALANCE_CHECK: &str = "balance";
 
 /// This check's advice quotes a group name, which must never be offered as a command.
-pub(super) const SHARE_GROUPS_CHECK: &str = "share groups";
+pub const SHARE_GROUPS_CHECK: &str = "share groups";
 
 /// The status of a check, ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Status {
+pub enum Status {
     /// There is nothing to check, such as certificates without TLS.
     NotApplicable,
     Ok,
@@ -33,7 +33,7 @@ pub(super) enum Status {
 }
 
 impl Status {
-    pub(super) fn name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             Status::NotApplicable => "n/a",
             Status::Ok => "ok",
@@ -44,15 +44,15 @@ impl Status {
     }
 }
 
-pub(super) struct Report {
-    pub(super) cluster_id: Option<String>,
+pub struct Report {
+    pub cluster_id: Option<String>,
     /// The node id given to `--can-stop`.
-    pub(super) node: Option<i32>,
-    pub(super) checks: Vec<Check>,
+    pub node: Option<i32>,
+    pub checks: Vec<Check>,
 }
 
 impl Report {
-    pub(super) fn status(&self) -> Status {
+    pub fn status(&self) -> Status {
         self.checks
             .iter()
             .map(Check::status)
@@ -60,7 +60,7 @@ impl Report {
             .unwrap_or(Status::Unknown)
     }
 
-    pub(super) fn count_warnings_as_problems(&mut self) {
+    pub fn count_warnings_as_problems(&mut self) {
         for finding in self
             .checks
             .iter_mut()
@@ -73,22 +73,23 @@ impl Report {
         }
     }
 
-    /// Adds the `connection` flags to every suggested command.
-    pub(super) fn complete_advice(&mut self, connection: &str) {
+    /// Lets `complete` rewrite every text that may suggest a command. It returns the new text and
+    /// the commands in it.
+    pub fn complete_advice(&mut self, complete: impl Fn(&str) -> (String, Vec<String>)) {
         for check in self
             .checks
             .iter_mut()
             .filter(|check| check.name != SHARE_GROUPS_CHECK)
         {
-            check.summary = complete_advice(&check.summary, connection).0;
+            check.summary = complete(&check.summary).0;
             for finding in &mut check.findings {
-                (finding.advice, finding.commands) = complete_advice(&finding.advice, connection);
+                (finding.advice, finding.commands) = complete(&finding.advice);
             }
         }
     }
 
     /// Returns the kind and message of the first issue that `--wait` is waiting on.
-    pub(super) fn obstacle(&self) -> Option<(&'static str, &str)> {
+    pub fn obstacle(&self) -> Option<(&'static str, &str)> {
         let problem = self
             .checks
             .iter()
@@ -105,7 +106,7 @@ impl Report {
     }
 
     /// Returns whether there is a problem that waiting cannot fix.
-    pub(super) fn is_final(&self) -> bool {
+    pub fn is_final(&self) -> bool {
         self.checks
             .iter()
             .flat_map(|check| &check.findings)
@@ -113,13 +114,13 @@ impl Report {
     }
 
     /// Removes the problems that waiting cannot fix.
-    pub(super) fn remove_lasting_problems(&mut self) {
+    pub fn remove_lasting_problems(&mut self) {
         for check in &mut self.checks {
             check.findings.retain(|finding| !finding.is_lasting);
         }
     }
 
-    pub(super) fn to_json(&self) -> Value {
+    pub fn to_json(&self) -> Value {
         let checks: Vec<Value> = self.checks.iter().map(Check::to_json).collect();
         let mut report =
             json!({"status": self.status().name(), "clusterId": self.cluster_id, "checks": checks});
@@ -132,30 +133,30 @@ impl Report {
 }
 
 /// The result of one health check, such as the disk check.
-pub(super) struct Check {
-    pub(super) name: &'static str,
+pub struct Check {
+    pub name: &'static str,
     /// The summary to show if everything was checked and nothing was found.
-    pub(super) summary: String,
-    pub(super) applies: bool,
+    pub summary: String,
+    pub applies: bool,
     /// The findings, most severe first.
-    pub(super) findings: Vec<Finding>,
-    pub(super) gaps: Vec<DataGap>,
+    pub findings: Vec<Finding>,
+    pub gaps: Vec<DataGap>,
     /// The gaps that are shown, but leave the exit code alone.
-    pub(super) excused: Vec<DataGap>,
+    pub excused: Vec<DataGap>,
 }
 
 /// One kind of problem, with the affected items.
-pub(super) struct Finding {
-    pub(super) severity: Status,
+pub struct Finding {
+    pub severity: Status,
     /// A machine-readable identifier.
-    pub(super) kind: &'static str,
-    pub(super) message: String,
-    pub(super) advice: String,
+    pub kind: &'static str,
+    pub message: String,
+    pub advice: String,
     /// The commands that `advice` quotes.
-    pub(super) commands: Vec<String>,
-    pub(super) items: AffectedItems,
+    pub commands: Vec<String>,
+    pub items: AffectedItems,
     /// Whether brokers that are down explain it, so that only JSON lists it separately.
-    pub(super) is_effect: bool,
+    pub is_effect: bool,
     /// Whether the problem would persist with all nodes up and all replicas in sync.
     is_lasting: bool,
     /// Whether the finding leaves the exit code alone, even with `--fail-on-warning`.
@@ -164,7 +165,7 @@ pub(super) struct Finding {
 
 impl Check {
     /// Records a problem or a not-checked reason if no quorum leader responded.
-    pub(super) fn require_leader(&mut self, quorum: &Quorum) {
+    pub fn require_leader(&mut self, quorum: &Quorum) {
         match quorum {
             Quorum::Led(_) => {}
             Quorum::Leaderless(reason) => {
@@ -176,7 +177,7 @@ impl Check {
         }
     }
 
-    pub(super) fn new(name: &'static str) -> Check {
+    pub fn new(name: &'static str) -> Check {
         Check {
             name,
             summary: String::new(),
@@ -187,7 +188,7 @@ impl Check {
         }
     }
 
-    pub(super) fn status(&self) -> Status {
+    pub fn status(&self) -> Status {
         let of_gaps = (!self.gaps.is_empty()).then_some(Status::Unknown);
         let worst = self
             .findings
@@ -203,18 +204,18 @@ impl Check {
     }
 
     /// Adds a problem that has no list of affected items.
-    pub(super) fn fail(&mut self, kind: &'static str, message: String, advice: &str) {
+    pub fn fail(&mut self, kind: &'static str, message: String, advice: &str) {
         self.findings
             .push(Finding::new(Status::Problem, kind, message, advice));
     }
 
-    pub(super) fn warn(&mut self, kind: &'static str, message: String, advice: &str) {
+    pub fn warn(&mut self, kind: &'static str, message: String, advice: &str) {
         self.findings
             .push(Finding::new(Status::Warning, kind, message, advice));
     }
 
     /// Adds a finding such as "2 partitions offline: a-0, a-1", unless there are no items.
-    pub(super) fn list(
+    pub fn list(
         &mut self,
         severity: Status,
         kind: &'static str,
@@ -232,7 +233,7 @@ impl Check {
     }
 
     /// Adds a problem such as "brokers 1, 2 are down", unless there are no brokers.
-    pub(super) fn name_brokers(
+    pub fn name_brokers(
         &mut self,
         kind: &'static str,
         items: AffectedItems,
@@ -251,7 +252,7 @@ impl Check {
     }
 
     /// Adds the brokers' own findings of this kind.
-    pub(super) fn add_notices(
+    pub fn add_notices(
         &mut self,
         facts: &Snapshot,
         kind: &'static str,
@@ -266,7 +267,7 @@ impl Check {
         }
     }
 
-    pub(super) fn mark_effect(&mut self, kind: &str, is_effect: bool) {
+    pub fn mark_effect(&mut self, kind: &str, is_effect: bool) {
         for finding in self
             .findings
             .iter_mut()
@@ -277,7 +278,7 @@ impl Check {
     }
 
     /// Adds a finding about the configs of `topics`, if there are any. Its items are complete.
-    pub(super) fn advise(
+    pub fn advise(
         &mut self,
         severity: Status,
         kind: &'static str,
@@ -312,21 +313,21 @@ impl Check {
     }
 
     /// Marks all current findings as permanent, meaning that waiting cannot fix them.
-    pub(super) fn mark_permanent(&mut self) {
+    pub fn mark_permanent(&mut self) {
         for finding in &mut self.findings {
             finding.is_lasting = true;
         }
     }
 
     /// Records why a part was not checked. Keeps only the first reasons, since most are alike.
-    pub(super) fn skip(&mut self, gap: Option<&DataGap>) {
+    pub fn skip(&mut self, gap: Option<&DataGap>) {
         if let Some(gap) = gap.filter(|gap| self.gaps.len() < 3 && !self.gaps.contains(gap)) {
             self.gaps.push(gap.clone());
         }
     }
 
     /// Excuses what the cluster tells to nobody, or such a cluster could never be healthy.
-    pub(super) fn excuse_unserved(&mut self) {
+    pub fn excuse_unserved(&mut self) {
         self.excused = self.gaps.extract_if(.., |gap| gap.is_unserved).collect();
         // The running brokers and those with replicas are known on every cluster.
         if !self.excused.is_empty() && self.name != "nodes" {
@@ -387,14 +388,14 @@ impl Finding {
 }
 
 /// The number of affected items, and the names of the first few.
-pub(super) struct AffectedItems {
+pub struct AffectedItems {
     noun: &'static str,
-    pub(super) count: usize,
+    pub count: usize,
     first: Vec<String>,
 }
 
 impl AffectedItems {
-    pub(super) fn new(noun: &'static str) -> AffectedItems {
+    pub fn new(noun: &'static str) -> AffectedItems {
         AffectedItems {
             noun,
             count: 0,
@@ -403,11 +404,11 @@ impl AffectedItems {
     }
 
     /// Returns a text such as "2 partitions".
-    pub(super) fn counted(&self) -> String {
+    pub fn counted(&self) -> String {
         pluralize(self.count, self.noun)
     }
 
-    pub(super) fn add(&mut self, name: fmt::Arguments<'_>) {
+    pub fn add(&mut self, name: fmt::Arguments<'_>) {
         self.count += 1;
         if self.first.len() < MAX_ITEMS {
             self.first.push(name.to_string());
@@ -441,7 +442,7 @@ impl Display for AffectedItems {
 }
 
 /// Returns "broker 1" or "brokers 1, 2, 3 and 4 more".
-pub(super) fn format_brokers(ids: &BTreeSet<i32>) -> String {
+pub fn format_brokers(ids: &BTreeSet<i32>) -> String {
     let mut items = AffectedItems::new("broker");
     for id in ids {
         items.add(format_args!("{id}"));
@@ -451,4 +452,9 @@ pub(super) fn format_brokers(ids: &BTreeSet<i32>) -> String {
         1 => format!("broker {items}"),
         _ => format!("brokers {items}"),
     }
+}
+
+/// Formats a time in UTC, to the second.
+pub(super) fn utc_text(ms: i64) -> String {
+    Timestamp::from_millisecond(ms).map_or_else(|_| ms.to_string(), |time| format!("{time:.0}"))
 }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_client_core::UnreachableListeners;
 use ottla_log::storage::damage::report::DamageReport;
 use ottla_log::storage::quarantine::report::ReportedEntry;
 use ottla_security::tls::CertificateInfo;
@@ -14,67 +15,67 @@ use ottla_wire::protocol::notices::Notice;
 use ottla_wire::protocol::service_report::ServiceReport;
 use serde_json::Value;
 
-pub(super) const DAY_MS: i64 = 86_400_000;
+pub const DAY_MS: i64 = 86_400_000;
 
 /// How long a voter may go without fetching before it counts as dead: the default
 /// `controller.quorum.fetch.timeout.ms`. A live voter fetches at least every 500 ms.
-pub(super) const VOTER_TIMEOUT_MS: i64 = 2_000;
+pub const VOTER_TIMEOUT_MS: i64 = 2_000;
 /// A voter is lagging if it is missing committed records and has not caught up for this long.
 const MAX_VOTER_LAG_MS: i64 = 5_000;
 
-pub(super) struct Snapshot {
-    pub(super) now_ms: i64,
-    pub(super) cluster_id: Option<String>,
+pub struct Snapshot {
+    pub now_ms: i64,
+    pub cluster_id: Option<String>,
     /// The registered brokers, plus unregistered brokers that have replicas assigned.
-    pub(super) brokers: BTreeMap<i32, Broker>,
-    pub(super) racks: BTreeMap<i32, String>,
+    pub brokers: BTreeMap<i32, Broker>,
+    pub racks: BTreeMap<i32, String>,
     /// Set if fenced brokers could not be listed, so `brokers` may omit any without replicas.
-    pub(super) unlisted_brokers: Option<DataGap>,
+    pub unlisted_brokers: Option<DataGap>,
     /// The corruption that each broker has detected. Apache Kafka does not track it.
-    pub(super) damage: BTreeMap<i32, DamageReport>,
-    pub(super) quarantine: BTreeMap<i32, Vec<ReportedEntry>>,
+    pub damage: BTreeMap<i32, DamageReport>,
+    pub quarantine: BTreeMap<i32, Vec<ReportedEntry>>,
     /// The services started by `ottla serve --with`, deduplicated across `--nodes`.
-    pub(super) services: BTreeSet<ServiceReport>,
+    pub services: BTreeSet<ServiceReport>,
     /// What the brokers have found themselves. Apache Kafka reports nothing.
-    pub(super) notices: BTreeSet<Notice>,
-    pub(super) quorum: Quorum,
-    pub(super) topics: Vec<Topic>,
+    pub notices: BTreeSet<Notice>,
+    pub quorum: Quorum,
+    pub topics: Vec<Topic>,
     /// The brokers' `min.insync.replicas`, or 0 if it is unknown or no topic inherits it.
-    pub(super) default_min_isr: usize,
+    pub default_min_isr: usize,
     /// Why `topics` may be incomplete.
-    pub(super) unlisted_topics: Option<DataGap>,
+    pub unlisted_topics: Option<DataGap>,
     /// The adding replicas of ongoing reassignments, by topic and partition.
-    pub(super) adding: Fetched<AddingReplicas>,
+    pub adding: Fetched<AddingReplicas>,
     /// The status of the controller's balancer, or null.
-    pub(super) balancer: Value,
+    pub balancer: Value,
     /// The partition of each hanging transaction.
-    pub(super) hanging: Vec<TopicPartition>,
+    pub hanging: Vec<TopicPartition>,
     /// Why `hanging` may be incomplete.
-    pub(super) unlisted_hanging: Option<DataGap>,
+    pub unlisted_hanging: Option<DataGap>,
     /// The transactional ids whose last transaction does not get its markers.
-    pub(super) incomplete: Vec<String>,
+    pub incomplete: Vec<String>,
     /// The tiered storage report of each broker that has or needs a bucket. Apache Kafka has none.
-    pub(super) tiers: BTreeMap<i32, TierReport>,
-    pub(super) uploads: Vec<Upload>,
+    pub tiers: BTreeMap<i32, TierReport>,
+    pub uploads: Vec<Upload>,
     /// Why `uploads` may be incomplete.
-    pub(super) unlisted_uploads: Option<DataGap>,
+    pub unlisted_uploads: Option<DataGap>,
 }
 
 /// The upload state of a tiered partition on its leader.
-pub(super) struct Upload {
-    pub(super) partition: TopicPartition,
-    pub(super) leader: i32,
-    pub(super) segment_bytes: i64,
-    pub(super) local_bytes: i64,
+pub struct Upload {
+    pub partition: TopicPartition,
+    pub leader: i32,
+    pub segment_bytes: i64,
+    pub local_bytes: i64,
     /// The number of offsets on local disk, followed by the number not yet uploaded.
-    pub(super) local: i64,
-    pub(super) pending: i64,
+    pub local: i64,
+    pub pending: i64,
 }
 
-pub(super) type AddingReplicas = BTreeMap<String, BTreeMap<i32, Vec<i32>>>;
+pub type AddingReplicas = BTreeMap<String, BTreeMap<i32, Vec<i32>>>;
 
 impl Snapshot {
-    pub(super) fn partitions(&self) -> impl Iterator<Item = (&Topic, &MetadataResponsePartition)> {
+    pub fn partitions(&self) -> impl Iterator<Item = (&Topic, &MetadataResponsePartition)> {
         self.topics.iter().flat_map(|topic| {
             topic
                 .partitions
@@ -83,15 +84,15 @@ impl Snapshot {
         })
     }
 
-    pub(super) fn is_responding(&self, broker: i32) -> bool {
+    pub fn is_responding(&self, broker: i32) -> bool {
         matches!(self.brokers.get(&broker), Some(Broker::Running { .. }))
     }
 
-    pub(super) fn is_down(&self, broker: i32) -> bool {
+    pub fn is_down(&self, broker: i32) -> bool {
         self.brokers.contains_key(&broker) && !self.is_responding(broker)
     }
 
-    pub(super) fn is_damaged(&self, broker: i32, partition: &str) -> bool {
+    pub fn is_damaged(&self, broker: i32, partition: &str) -> bool {
         self.damage.get(&broker).is_some_and(|damage| {
             damage
                 .damaged
@@ -102,7 +103,7 @@ impl Snapshot {
 
     /// Returns the ISR members that are reachable. A dead broker stays in the ISR for several
     /// seconds, or indefinitely if the quorum has no leader.
-    pub(super) fn in_sync<'a>(
+    pub fn in_sync<'a>(
         &'a self,
         partition: &'a MetadataResponsePartition,
     ) -> impl Iterator<Item = i32> {
@@ -116,19 +117,19 @@ impl Snapshot {
 
 /// Why something could not be checked.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct DataGap {
+pub struct DataGap {
     /// The explanation, printed after the word "because".
-    pub(super) reason: String,
+    pub reason: String,
     /// Whether a retry may succeed. False for a missing permission or an unsupported version.
-    pub(super) may_pass: bool,
+    pub may_pass: bool,
     /// Whether the cluster tells it to nobody, because of its version or its provider.
-    pub(super) is_unserved: bool,
+    pub is_unserved: bool,
 }
 
-pub(super) type Fetched<T> = Result<T, DataGap>;
+pub type Fetched<T> = Result<T, DataGap>;
 
 impl DataGap {
-    pub(super) fn permanent(reason: impl Into<String>) -> DataGap {
+    pub fn permanent(reason: impl Into<String>) -> DataGap {
         DataGap {
             reason: reason.into(),
             may_pass: false,
@@ -136,14 +137,14 @@ impl DataGap {
         }
     }
 
-    pub(super) fn unserved(reason: impl Into<String>) -> DataGap {
+    pub fn unserved(reason: impl Into<String>) -> DataGap {
         DataGap {
             is_unserved: true,
             ..DataGap::permanent(reason)
         }
     }
 
-    pub(super) fn transient(reason: impl Into<String>) -> DataGap {
+    pub fn transient(reason: impl Into<String>) -> DataGap {
         DataGap {
             may_pass: true,
             ..DataGap::permanent(reason)
@@ -151,7 +152,7 @@ impl DataGap {
     }
 }
 
-pub(super) enum Broker {
+pub enum Broker {
     Running {
         disks: Fetched<Vec<Disk>>,
         /// `None` on a listener without TLS.
@@ -164,34 +165,34 @@ pub(super) enum Broker {
 }
 
 #[derive(Default)]
-pub(super) struct Unreachable {
-    pub(super) reason: String,
+pub struct Unreachable {
+    pub reason: String,
     /// Whether the TLS handshake has failed because a certificate has expired.
-    pub(super) has_expired: bool,
-    /// The suggested fix, if the cause is known.
-    pub(super) advice: Option<String>,
+    pub has_expired: bool,
+    /// Set if the cluster is up, but advertises addresses that cannot be reached.
+    pub listeners: Option<UnreachableListeners>,
 }
 
-pub(super) struct Disk {
-    pub(super) path: String,
-    pub(super) is_offline: bool,
+pub struct Disk {
+    pub path: String,
+    pub is_offline: bool,
     /// The volume size. Like `usable_bytes`, negative if the broker does not report it.
-    pub(super) total_bytes: i64,
-    pub(super) usable_bytes: i64,
-    pub(super) is_cordoned: bool,
+    pub total_bytes: i64,
+    pub usable_bytes: i64,
+    pub is_cordoned: bool,
     /// The replicas in this log directory, by topic.
-    pub(super) topics: Vec<DescribeLogDirsTopic>,
+    pub topics: Vec<DescribeLogDirsTopic>,
 }
 
-pub(super) struct Topic {
-    pub(super) name: String,
-    pub(super) min_isr: Fetched<usize>,
-    pub(super) partitions: Vec<MetadataResponsePartition>,
+pub struct Topic {
+    pub name: String,
+    pub min_isr: Fetched<usize>,
+    pub partitions: Vec<MetadataResponsePartition>,
 }
 
 impl Topic {
     /// Returns the effective minimum ISR, which as in Kafka is capped at the number of replicas.
-    pub(super) fn effective_min_isr(
+    pub fn effective_min_isr(
         &self,
         partition: &MetadataResponsePartition,
     ) -> Result<usize, &DataGap> {
@@ -201,7 +202,7 @@ impl Topic {
     }
 }
 
-pub(super) enum Quorum {
+pub enum Quorum {
     Led(LeaderView),
     /// No quorum leader responded. Holds the reason.
     Leaderless(String),
@@ -209,14 +210,14 @@ pub(super) enum Quorum {
 }
 
 /// The quorum as its leader sees it.
-pub(super) struct LeaderView {
+pub struct LeaderView {
     /// The current time on the leader's clock, which the voters' timestamps also use.
-    pub(super) now_ms: i64,
-    pub(super) log: PartitionData,
+    pub now_ms: i64,
+    pub log: PartitionData,
 }
 
 impl Quorum {
-    pub(super) fn from_response(log: PartitionData) -> Quorum {
+    pub fn from_response(log: PartitionData) -> Quorum {
         // A non-leader's response may name the leader, but lacks its log end offset.
         let leader = log
             .current_voters
@@ -233,26 +234,26 @@ impl Quorum {
 }
 
 impl LeaderView {
-    pub(super) fn majority(&self) -> usize {
+    pub fn majority(&self) -> usize {
         self.log.current_voters.len() / 2 + 1
     }
 
     /// Returns whether the other voters are a majority if one stops.
-    pub(super) fn has_spare_voter(&self) -> bool {
+    pub fn has_spare_voter(&self) -> bool {
         self.log.current_voters.len() > self.majority()
     }
 
-    pub(super) fn is_silent(&self, voter: &ReplicaState) -> bool {
+    pub fn is_silent(&self, voter: &ReplicaState) -> bool {
         self.now_ms.saturating_sub(voter.last_fetch_timestamp) > VOTER_TIMEOUT_MS
     }
 
-    pub(super) fn lags(&self, voter: &ReplicaState) -> bool {
+    pub fn lags(&self, voter: &ReplicaState) -> bool {
         voter.log_end_offset < self.log.high_watermark
             && self.now_ms.saturating_sub(voter.last_caught_up_timestamp) > MAX_VOTER_LAG_MS
     }
 
     /// Returns a node's metadata log end offset, if it is a voter or observer.
-    pub(super) fn log_end_offset(&self, node: i32) -> Option<i64> {
+    pub fn log_end_offset(&self, node: i32) -> Option<i64> {
         let replicas = self.log.current_voters.iter().chain(&self.log.observers);
         replicas
             .filter(|replica| replica.replica_id == node)

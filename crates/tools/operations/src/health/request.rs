@@ -20,7 +20,7 @@ pub(super) const MAX_ITEMS_PER_REQUEST: usize = 5_000;
 pub(super) const UNUSED_NAME: &str = "ottla-health-unused-name";
 
 /// The prefix of not-checked reasons caused by a missing permission.
-pub(crate) const DENIED_PREFIX: &str = "this user lacks";
+pub(super) const DENIED_PREFIX: &str = "this user lacks";
 
 pub(super) async fn send_once<R: Request>(
     connection: &Connection,

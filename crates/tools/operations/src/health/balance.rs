@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use indicatif::HumanBytes;
-use ottla_admin_tools::moves::disks::clamp_size;
 use ottla_balance::{
     Cluster, Directory, LoadMetric, Partition, PartitionName, Plan, PlanScope, Reason,
     StoredReplica,
@@ -13,6 +12,7 @@ use serde_json::Value;
 
 use super::facts::{Broker, Disk, Snapshot};
 use super::report::{AffectedItems, BALANCE_CHECK, Check, Status};
+use crate::reassignment::clamp_size;
 
 const REBALANCE_HINT: &str =
     "run 'ottla cluster rebalance'; with --dry-run it only shows the moves";

@@ -6,21 +6,21 @@
 //! | Every plan that a tool makes | [`too_few_brokers`] |
 //! | `kafka-reassign-partitions --execute` | [`check_targets`] |
 //! | `kafka-reassign-partitions --cancel` | [`check_cancel`] |
-//! | Every plan for which the user names no target brokers | [`check_brokers_listed`] |
+//! | Every plan for which the user names no target brokers | `check_brokers_listed` in `admin-tools/moves/mod.rs` |
 //! | `kafka-cluster drain`, `decommission` | [`check_has_leader`] |
 //! | `kafka-cluster decommission` | [`check_empty`] |
 //! | `kafka-cluster unregister` | [`Placement::is_last_in_sync`] |
 //!
 //! Topic deletion and unclean election discard records on purpose, so they prompt instead.
 
-use ottla_cli::brokers::RegisteredBrokers;
-use ottla_cli::exit::Failure;
 use ottla_client_core::ClientError;
 use ottla_client_core::admin::Admin;
+use ottla_wire::common::errors::Failure;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::format_ids;
+use crate::brokers::RegisteredBrokers;
 use crate::counts::pluralize;
 
 /// A partition's leader, replicas and ISR.
@@ -35,13 +35,13 @@ pub struct Placement {
 impl Placement {
     /// Returns whether the broker has a replica and no other replica is in sync. An empty ISR
     /// counts, because any replica could then be the only complete one.
-    pub(crate) fn is_last_in_sync(&self, id: i32) -> bool {
+    pub fn is_last_in_sync(&self, id: i32) -> bool {
         self.replicas.contains(&id) && self.isr.iter().all(|member| *member == id)
     }
 }
 
 /// Returns all partitions that the user may describe.
-pub(crate) async fn placements(admin: &Admin) -> Result<Vec<Placement>, ClientError> {
+pub async fn placements(admin: &Admin) -> Result<Vec<Placement>, ClientError> {
     let listings = admin.list_topics().await?;
     let metadata = admin.cluster().metadata();
     let mut placements = Vec::new();
@@ -61,7 +61,7 @@ pub(crate) async fn placements(admin: &Admin) -> Result<Vec<Placement>, ClientEr
 
 /// Returns whether ACLs may hide topics from [`placements`]. Listing silently omits unauthorized
 /// topics, but describing one by name is denied even if it does not exist.
-pub(crate) async fn may_have_hidden_topics(admin: &Admin) -> bool {
+pub async fn may_have_hidden_topics(admin: &Admin) -> bool {
     let names = ["ottla-cluster-unused-name".to_owned()];
     let described = admin.describe_topics(&names).await;
     described.values().any(|result| {
@@ -73,7 +73,7 @@ pub(crate) async fn may_have_hidden_topics(admin: &Admin) -> bool {
 
 /// Builds the error for a partition with only `usable` eligible brokers. `obstacle` explains why
 /// another broker is ineligible.
-pub(crate) fn too_few_brokers(
+pub fn too_few_brokers(
     partition: &TopicPartition,
     count: usize,
     usable: usize,
@@ -102,38 +102,8 @@ pub fn check_targets(
         .try_for_each(|id| registered.check(*id))
 }
 
-/// Returns an error if a live broker is missing from the broker list because it lacks this
-/// connection's listener. A plan would treat it as dead and move its replicas away. A dead broker
-/// stays in an ISR only as its last member. Brokers in `excused` are not checked.
-pub(crate) fn check_brokers_listed(
-    registered: &RegisteredBrokers,
-    placements: &[Placement],
-    excused: &[i32],
-) -> Result<(), Failure> {
-    let listed: Vec<i32> = registered.all().map(|broker| broker.id).collect();
-    for placement in placements
-        .iter()
-        .filter(|placement| placement.isr.len() > 1)
-    {
-        if let Some(id) = placement
-            .isr
-            .iter()
-            .find(|id| !listed.contains(id) && !excused.contains(id))
-        {
-            let failure = Failure::new(format!(
-                "broker {id} is in sync for {}, but has no address on this listener",
-                placement.partition
-            ));
-            return Err(
-                failure.advise("point --bootstrap-server to a listener that all brokers have")
-            );
-        }
-    }
-    Ok(())
-}
-
 /// Fails if a partition has no leader to replicate from.
-pub(crate) fn check_has_leader(placement: &Placement) -> Result<(), Failure> {
+pub fn check_has_leader(placement: &Placement) -> Result<(), Failure> {
     if placement.leader.is_some() {
         return Ok(());
     }
@@ -163,7 +133,7 @@ pub fn check_cancel(placement: &Placement, adding: &[i32]) -> Result<(), Failure
 }
 
 /// Fails if the broker still hosts replicas. The caller adds advice to the error.
-pub(crate) fn check_empty(placements: &[Placement], id: i32) -> Result<(), Failure> {
+pub fn check_empty(placements: &[Placement], id: i32) -> Result<(), Failure> {
     let held: Vec<&Placement> = placements
         .iter()
         .filter(|placement| placement.replicas.contains(&id))

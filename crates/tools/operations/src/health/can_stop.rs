@@ -2,19 +2,19 @@
 //!
 //! Problems that stopping the node would not worsen are ignored, so a faulty node can be restarted.
 
-use ottla_admin_tools::counts::pluralize;
 use ottla_wire::protocol::messages::metadata_response::MetadataResponsePartition;
 
 use super::facts::{Broker, DataGap, Quorum, Snapshot, Topic};
 use super::report::{AffectedItems, Check, Report, Status};
+use crate::counts::pluralize;
 
-pub(super) enum Outage {
+pub enum Outage {
     Offline,
     BelowMinIsr,
 }
 
 /// Returns what happens to a partition that has only `left` replicas in sync.
-pub(super) fn outage<'a>(
+pub fn outage<'a>(
     topic: &'a Topic,
     partition: &MetadataResponsePartition,
     left: usize,
@@ -25,7 +25,7 @@ pub(super) fn outage<'a>(
     Ok((left < topic.effective_min_isr(partition)?).then_some(Outage::BelowMinIsr))
 }
 
-pub(super) fn evaluate(facts: &Snapshot, node: i32) -> Report {
+pub fn evaluate(facts: &Snapshot, node: i32) -> Report {
     let is_unknown = !facts.brokers.contains_key(&node)
         && matches!(&facts.quorum, Quorum::Led(leader) if leader.log_end_offset(node).is_none());
     let checks = if is_unknown {

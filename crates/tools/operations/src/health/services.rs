@@ -5,14 +5,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_admin_tools::counts::pluralize;
-use ottla_cli::exit::excerpt;
-use ottla_cli::time::utc_text;
+use ottla_wire::common::errors::excerpt;
 use ottla_wire::protocol::notices::EXPECTED_SERVICES;
 use ottla_wire::protocol::service_report::{DROPPING, NEXT_ATTEMPT, ServiceReport, State};
 
 use super::facts::{DAY_MS, DataGap, Snapshot};
+use super::report::utc_text;
 use super::report::{AffectedItems, Check, Status};
+use crate::counts::pluralize;
 
 /// For each state of a query that needs attention: the finding's kind, its text and its advice.
 const QUERY_FINDINGS: [[&str; 4]; 4] = [

@@ -29,7 +29,7 @@ use super::request::{MAX_ITEMS_PER_REQUEST, UNUSED_NAME, check_error_code, send_
 
 /// The default `transaction.max.timeout.ms`. Newer transactions may still complete normally, so it
 /// is no finding if they cannot be checked.
-pub(crate) const MIN_HANGING_AGE_MS: i64 = 15 * 60_000;
+pub const MIN_HANGING_AGE_MS: i64 = 15 * 60_000;
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct OpenTxn {

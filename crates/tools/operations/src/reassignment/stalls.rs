@@ -1,4 +1,4 @@
-//! Warns about replica moves that would block producers.
+//! Finds replica moves that would block producers.
 //!
 //! An `acks=all` write needs min(`min.insync.replicas`, replica count) in-sync replicas. An adding
 //! replica raises the replica count before it joins the ISR, which can put the partition under min
@@ -6,26 +6,27 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_cli::session::Session;
 use ottla_client_core::admin::{Admin, ConfigResource};
+use ottla_wire::common::topic_partition::TopicPartition;
 
-use super::summary::Move;
+pub const MIN_ISR: &str = "min.insync.replicas";
 
-pub(crate) const MIN_ISR: &str = "min.insync.replicas";
+/// A partition, its replicas before a move, and those after it.
+pub type ReplicaChange<'a> = (&'a TopicPartition, &'a [i32], &'a [i32]);
 
-/// Warns if a move would block `acks=all` writes. Skips topics with unreadable configs.
-pub async fn warn(session: &mut Session, admin: &Admin, moves: &[Move]) {
-    let copied: Vec<&Move> = moves
+/// Returns a warning if a move would block `acks=all` writes. Skips topics with unreadable configs.
+pub async fn warning(admin: &Admin, moves: &[ReplicaChange<'_>]) -> Option<String> {
+    let copied: Vec<&ReplicaChange<'_>> = moves
         .iter()
-        .filter(|planned| !planned.added().is_empty())
+        .filter(|(_, from, to)| to.iter().any(|id| !from.contains(id)))
         .collect();
     if copied.is_empty() {
-        return;
+        return None;
     }
 
     let topics: BTreeSet<&str> = copied
         .iter()
-        .map(|planned| planned.partition.topic.as_str())
+        .map(|(partition, ..)| partition.topic.as_str())
         .collect();
     let topics: Vec<ConfigResource> = topics.into_iter().map(ConfigResource::topic).collect();
     let names = [MIN_ISR.to_owned()];
@@ -46,19 +47,18 @@ pub async fn warn(session: &mut Session, admin: &Admin, moves: &[Move]) {
         );
     }
 
-    let mut stalled = copied.iter().filter(|planned| {
+    let mut stalled = copied.iter().filter(|(partition, from, _)| {
         min_isrs
-            .get(planned.partition.topic.as_str())
-            .is_some_and(|min_isr| planned.from.len() < *min_isr)
+            .get(partition.topic.as_str())
+            .is_some_and(|min_isr| from.len() < *min_isr)
     });
-    let Some(first) = stalled.next() else { return };
+    let (first, ..) = stalled.next()?;
     let others = match stalled.count() {
         0 => String::new(),
         count => format!(" and {count} more"),
     };
-    session.warn(format_args!(
-        "{}{others} will reject acks=all until the copy is complete; to avoid that, first lower \
-         {MIN_ISR} to the replication factor",
-        first.partition
-    ));
+    Some(format!(
+        "{first}{others} will reject acks=all until the copy is complete; to avoid that, first lower \
+         {MIN_ISR} to the replication factor"
+    ))
 }

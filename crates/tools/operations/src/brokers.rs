@@ -5,9 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_client_core::ClientError;
 use ottla_client_core::admin::{Admin, DescribedBroker};
-
-use crate::exit::Failure;
-use crate::session::Session;
+use ottla_log::metadata::features::{METADATA_VERSION, MetadataVersion};
+use ottla_wire::common::errors::Failure;
 
 /// The brokers registered with the controller. Before Kafka 4.0, only live ones are listed.
 pub struct RegisteredBrokers(BTreeMap<i32, DescribedBroker>);
@@ -64,13 +63,6 @@ impl RegisteredBrokers {
             }
         }
     }
-
-    /// Warns that offline brokers are missing from a cluster-wide result.
-    pub fn warn_offline(&self, session: &mut Session) {
-        for id in self.down() {
-            session.warn(down(id).advise("skipping it"));
-        }
-    }
 }
 
 /// Returns the error for a broker that is registered but offline.
@@ -78,23 +70,9 @@ pub fn down(id: i32) -> Failure {
     Failure::new(format!("broker {id} is down"))
 }
 
-/// Fails if any of these brokers is offline or unknown. Skipped in compatibility mode and when
-/// connected to controllers, which do not list brokers.
-pub async fn require_online(
-    session: &Session,
-    admin: &Admin,
-    ids: impl IntoIterator<Item = i32>,
-) -> anyhow::Result<()> {
-    let running = admin.cluster().metadata();
-    let missing: Vec<i32> = ids
-        .into_iter()
-        .filter(|id| !running.brokers.contains_key(id))
-        .collect();
-    if missing.is_empty() || session.compat() || admin.cluster().is_of_controllers() {
-        return Ok(());
-    }
-    let registered = RegisteredBrokers::fetch(admin).await?;
-    Ok(missing
-        .into_iter()
-        .try_for_each(|id| registered.check(id))?)
+/// Returns the Kafka release that a feature's level stands for. Only `metadata.version` has one.
+pub fn release_of_level(feature: &str, level: i16) -> Option<&'static str> {
+    MetadataVersion(level)
+        .name()
+        .filter(|_| feature == METADATA_VERSION)
 }

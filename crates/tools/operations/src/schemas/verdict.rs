@@ -1,9 +1,9 @@
-//! The logic of `ottla schemas` without its I/O, for the console.
+//! Summarizes an assessment in sentences.
 
-use ottla_serdes_core::{LocalSchema, Registry, Version};
+use ottla_serdes_core::{LocalSchema, Registry};
 
-use super::assessment::{self, Candidate, CheckResult};
-use super::{breaks, delete, diff, registry};
+use super::assessment::{Candidate, CheckResult};
+use super::{breaks, subjects};
 
 /// The predicted result of registering a schema.
 pub enum SchemaVerdict {
@@ -20,7 +20,7 @@ pub async fn assess_schema(
     subject: &str,
     schema: &LocalSchema,
 ) -> anyhow::Result<SchemaVerdict> {
-    let versions = registry::version_numbers(registry, subject, false).await?;
+    let versions = subjects::version_numbers(registry, subject, false).await?;
     let assessment = Candidate {
         registry,
         subject,
@@ -52,29 +52,5 @@ pub async fn assess_schema(
     })
 }
 
-/// Returns a subject's effective compatibility level.
-pub async fn level_of_subject(registry: &Registry, subject: &str) -> anyhow::Result<&'static str> {
-    Ok(assessment::fetch_level_and_policy(registry, subject)
-        .await?
-        .0
-        .name())
-}
 
-/// Returns a full line diff of two versions. Each line is marked `-`, `+` or space.
-pub async fn schema_diff(
-    registry: &Registry,
-    subject: &str,
-    old: i32,
-    new: i32,
-) -> anyhow::Result<Vec<(char, String)>> {
-    diff::lines(registry, subject, old, new).await
-}
 
-/// Describes the effect of a soft delete on each version, or fails if it is not allowed.
-pub async fn preview_schema_deletion(
-    registry: &Registry,
-    subject: &str,
-    version: Option<i32>,
-) -> anyhow::Result<Vec<String>> {
-    delete::preview_deletion(registry, subject, version.map(Version::Number)).await
-}

@@ -5,12 +5,12 @@
 
 use std::collections::BTreeSet;
 
-use ottla_admin_tools::counts::pluralize;
 use ottla_wire::common::topic_owner::TopicOwner;
 
 use super::can_stop::outage;
 use super::facts::{Quorum, Snapshot, Topic};
 use super::report::{AffectedItems, Check, Status, format_brokers};
+use crate::counts::pluralize;
 
 /// Kafka's default replication factor for internal topics.
 const USUAL_REPLICAS: usize = 3;
@@ -19,7 +19,7 @@ const NOT_CONFIRMED: &str = "not confirmed; see the other checks";
 
 /// Returns the check of the brokers' and services' topics, and unless the cluster is a single
 /// node, the check of the quorum and all other topics.
-pub(super) fn evaluate(facts: &Snapshot) -> (Check, Option<Check>) {
+pub fn evaluate(facts: &Snapshot) -> (Check, Option<Check>) {
     let is_internal = internal_topics(facts);
     let mut internal = check_topics(facts, "internal topics", &|topic, is_due_to_default| {
         !is_due_to_default && is_internal(topic)
@@ -107,7 +107,7 @@ pub(super) fn evaluate(facts: &Snapshot) -> (Check, Option<Check>) {
 }
 
 /// Returns a test for whether a topic belongs to the brokers or a service.
-pub(super) fn internal_topics(facts: &Snapshot) -> impl Fn(&str) -> bool {
+pub fn internal_topics(facts: &Snapshot) -> impl Fn(&str) -> bool {
     let names: BTreeSet<&str> = facts.topics.iter().map(|topic| &*topic.name).collect();
     move |topic: &str| TopicOwner::from_name(topic, &|name| names.contains(name)).is_some()
 }

@@ -1,31 +1,27 @@
 //! Explains schema incompatibilities by field, reader schema and writer schema.
 
-use std::io::{self, Write};
-
-use ottla_cli::output::{Tone, paint, printable};
-use ottla_cli::session::Session;
 use ottla_schema::compatibility::{Level, Policy};
 use ottla_schema::{Incompatibility, Schema, SchemaError};
 use serde_json::{Value, json};
 
 /// A schema and its display name, such as `version 2` or `order.avsc`.
 #[derive(Clone, Copy)]
-pub(super) struct NamedSchema<'a> {
-    pub(super) name: &'a str,
-    pub(super) schema: &'a dyn Schema,
+pub struct NamedSchema<'a> {
+    pub name: &'a str,
+    pub schema: &'a dyn Schema,
 }
 
 /// A reason why a reader schema cannot read a writer schema's records.
-pub(super) struct BreakingChange {
-    reader: String,
-    writer: String,
+pub struct BreakingChange {
+    pub reader: String,
+    pub writer: String,
     /// Whether the reader is the newer schema.
     is_backward: bool,
-    causes: Vec<Incompatibility>,
+    pub causes: Vec<Incompatibility>,
 }
 
 /// Returns the earlier versions, oldest first, that a compatibility level checks against.
-pub(super) fn versions_to_check<T>(level: Level, earlier: &[T]) -> &[T] {
+pub fn versions_to_check<T>(level: Level, earlier: &[T]) -> &[T] {
     let count = if level.is_transitive() {
         earlier.len()
     } else {
@@ -35,7 +31,7 @@ pub(super) fn versions_to_check<T>(level: Level, earlier: &[T]) -> &[T] {
 }
 
 /// Returns the incompatibilities in the directions that the level requires.
-pub(super) fn find_breaks(
+pub fn find_breaks(
     old: NamedSchema<'_>,
     new: NamedSchema<'_>,
     level: Level,
@@ -78,13 +74,13 @@ pub(super) fn find_breaks(
 }
 
 impl BreakingChange {
-    fn reason(&self, cause: &Incompatibility) -> String {
+    pub fn reason(&self, cause: &Incompatibility) -> String {
         insert_schema_names(&cause.reason, &self.reader, &self.writer)
     }
 }
 
 /// Replaces "the reader" and "the writer" in `reason` with the schemas' names.
-pub(super) fn insert_schema_names(reason: &str, reader: &str, writer: &str) -> String {
+pub fn insert_schema_names(reason: &str, reader: &str, writer: &str) -> String {
     reason
         .split("the reader")
         .map(|part| part.replace("the writer", writer))
@@ -92,7 +88,7 @@ pub(super) fn insert_schema_names(reason: &str, reader: &str, writer: &str) -> S
         .join(reader)
 }
 
-pub(super) fn describe_breaks(breaks: &[BreakingChange]) -> Vec<String> {
+pub fn describe_breaks(breaks: &[BreakingChange]) -> Vec<String> {
     let mut sentences = Vec::new();
     for broken @ BreakingChange { reader, writer, .. } in breaks {
         sentences.extend(broken.causes.iter().map(|cause| {
@@ -111,38 +107,7 @@ pub(super) fn describe_breaks(breaks: &[BreakingChange]) -> Vec<String> {
     sentences
 }
 
-pub(super) fn print(session: &mut Session, breaks: &[BreakingChange]) -> io::Result<()> {
-    for broken in breaks {
-        let reader = printable(&broken.reader);
-        let writer = printable(&broken.writer);
-        writeln!(
-            session.out,
-            "Consumers that use {reader} cannot read records written with {writer}:"
-        )?;
-
-        for cause in &broken.causes {
-            let field = paint(
-                &printable(if cause.field.is_empty() {
-                    "the schema"
-                } else {
-                    &cause.field
-                }),
-                Tone::Strong,
-                session.color(),
-            );
-
-            writeln!(
-                session.out,
-                "  {field}: {}",
-                printable(&broken.reason(cause))
-            )?;
-        }
-    }
-
-    Ok(())
-}
-
-pub(super) fn to_json(breaks: &[BreakingChange]) -> Value {
+pub fn to_json(breaks: &[BreakingChange]) -> Value {
     let mut entries = Vec::new();
     for broken in breaks {
         entries.extend(broken.causes.iter().map(|cause| {

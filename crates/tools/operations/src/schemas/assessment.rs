@@ -1,19 +1,19 @@
 //! Checks, read-only, whether a registry would accept a file as the next version of a subject. The
 //! registry decides, and the local compatibility rules explain why.
 
-use ottla_cli::exit::Failure;
 use ottla_schema::compatibility::{Level, Policy};
 use ottla_serdes_core as serdes;
 use ottla_serdes_core::{LocalSchema, PublishMode, Registry, SchemaText, SerdesError, Version};
+use ottla_wire::common::errors::Failure;
 
 use super::breaks::{self, BreakingChange, NamedSchema};
-use super::file::{self, InvalidFile};
-use super::registry::{ignore_not_found, ignore_unsupported, version_numbers};
+use super::subjects::{ignore_not_found, ignore_unsupported, version_numbers};
+use super::validation::{InvalidFile, check_as_new};
 use super::warnings::Warnings;
 
 const INVALID_SCHEMA: i32 = 42201;
 
-pub(super) enum CheckResult {
+pub enum CheckResult {
     Compatible,
     /// The schema is already registered as this version.
     Registered(i32),
@@ -24,21 +24,21 @@ pub(super) enum CheckResult {
     Unconfirmed,
 }
 
-pub(super) struct Assessment {
-    pub(super) verdict: CheckResult,
+pub struct Assessment {
+    pub verdict: CheckResult,
     /// The compatibility level that determined the result.
-    pub(super) level: Level,
-    pub(super) breaks: Vec<BreakingChange>,
+    pub level: Level,
+    pub breaks: Vec<BreakingChange>,
     /// The registry's own reasons for a rejection.
-    pub(super) messages: Vec<String>,
+    pub messages: Vec<String>,
     /// The subjects under which imported schemas would be newly registered.
-    pub(super) new_imports: Vec<String>,
+    pub new_imports: Vec<String>,
     /// Set only for a compatible new version.
-    pub(super) warnings: Warnings,
+    pub warnings: Warnings,
 }
 
 impl Assessment {
-    pub(super) fn new(level: Level) -> Assessment {
+    pub fn new(level: Level) -> Assessment {
         let (breaks, messages, new_imports, warnings) = Default::default();
         Assessment {
             verdict: CheckResult::Compatible,
@@ -52,17 +52,17 @@ impl Assessment {
 }
 
 /// A schema file to register under a subject.
-pub(super) struct Candidate<'a> {
-    pub(super) registry: &'a Registry,
-    pub(super) subject: &'a str,
-    pub(super) path: &'a str,
-    pub(super) schema: &'a LocalSchema,
-    pub(super) normalize: bool,
+pub struct Candidate<'a> {
+    pub registry: &'a Registry,
+    pub subject: &'a str,
+    pub path: &'a str,
+    pub schema: &'a LocalSchema,
+    pub normalize: bool,
 }
 
 impl Candidate<'_> {
     /// Checks the file against `versions`, at the subject's compatibility level and `demanded`.
-    pub(super) async fn assess(
+    pub async fn assess(
         &self,
         versions: &[i32],
         demanded: Option<Level>,
@@ -108,7 +108,7 @@ impl Candidate<'_> {
                         compare(registry, subject, versions, new, (own_level, policy), false)
                             .await?;
                     if result.breaks.is_empty() {
-                        file::check_as_new(schema, path)?;
+                        check_as_new(schema, path)?;
                     }
                     return Ok(Assessment {
                         verdict: CheckResult::Incompatible,
@@ -274,7 +274,7 @@ impl Candidate<'_> {
     }
 }
 
-pub(super) async fn fetch_level_and_policy(
+pub async fn fetch_level_and_policy(
     registry: &Registry,
     subject: &str,
 ) -> anyhow::Result<(Level, Policy)> {
