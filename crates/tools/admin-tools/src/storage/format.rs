@@ -60,7 +60,7 @@ pub(super) fn run(
         .map(|text| known.release(text, config.unstable_features))
         .transpose()?;
     let asked_levels = parse_feature_levels(&options.values("feature"))?;
-    let voters = voters(options, config, &mut random)?;
+    let voters = voters(InitialVoters::read(options), config, &mut random)?;
     let version = effective_release(
         known,
         asked_release,
@@ -209,20 +209,43 @@ fn parse_feature_levels(arguments: &[&str]) -> Result<BTreeMap<String, i16>, Fai
     arguments.iter().map(parse).collect()
 }
 
-/// Returns the initial KRaft voter set from the flags, or else from the properties.
+/// How the user wants the initial voters of a new quorum to be chosen.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum InitialVoters<'a> {
+    /// As the node's properties say.
+    Configured,
+    Standalone,
+    /// In the syntax of `--initial-controllers`.
+    Listed(&'a str),
+    /// The node joins a quorum that exists.
+    None,
+}
+
+impl InitialVoters<'_> {
+    /// Reads the three flags, which the caller has checked to exclude each other.
+    pub fn read(options: &Options) -> InitialVoters<'_> {
+        match options.last("initial-controllers") {
+            Some(list) if options.has("initial-controllers") => InitialVoters::Listed(list),
+            _ if options.has("standalone") => InitialVoters::Standalone,
+            _ if options.has("no-initial-controllers") => InitialVoters::None,
+            _ => InitialVoters::Configured,
+        }
+    }
+}
+
+/// Returns the initial KRaft voter set.
 pub fn voters(
-    options: &Options,
+    choice: InitialVoters<'_>,
     config: &NodeConfig,
     random: &mut Random,
 ) -> Result<Option<VoterSet>, Failure> {
-    let has_other_flag = options.has("standalone") || options.has("no-initial-controllers");
-    let configured = config.initial_controllers.as_deref();
-    let given = options
-        .last("initial-controllers")
-        .filter(|_| options.has("initial-controllers"))
-        .or(configured.filter(|_| !has_other_flag));
+    let given = match choice {
+        InitialVoters::Listed(list) => Some(list),
+        InitialVoters::Configured => config.initial_controllers.as_deref(),
+        InitialVoters::Standalone | InitialVoters::None => None,
+    };
 
-    if config.has_static_voters && (given.is_some() || options.has("standalone")) {
+    if config.has_static_voters && (given.is_some() || choice == InitialVoters::Standalone) {
         return fail(
             "You cannot specify controller.quorum.voters and format the node with \
              --initial-controllers or --standalone. If you want to use dynamic quorum, please \
@@ -265,7 +288,7 @@ pub fn voters(
         };
     }
 
-    if options.has("standalone") {
+    if choice == InitialVoters::Standalone {
         if !config.is_controller {
             return fail("You can only use --standalone on a controller.");
         }
@@ -280,7 +303,7 @@ pub fn voters(
         )])));
     }
 
-    if config.is_controller && !config.has_static_voters && !options.has("no-initial-controllers") {
+    if config.is_controller && !config.has_static_voters && choice != InitialVoters::None {
         return fail(
             "Because controller.quorum.voters is not set on this controller, you must specify one \
              of the following: --standalone, --initial-controllers, or --no-initial-controllers.",

@@ -35,7 +35,7 @@ use clap::{Arg, Command, ValueHint};
 use indicatif::{ProgressBar, ProgressStyle};
 use ottla_cli::args::{self, Options, flag, with_general_args};
 use ottla_cli::exit::{Exit, Failure, Usage};
-use ottla_cli::session::Session;
+use ottla_cli::session::{Session, runtime};
 use ottla_log::storage::check::{
     CheckedLog, Checker, Finding, Repair, repair, repair_checkpoints, restore, set_aside,
 };
@@ -129,10 +129,27 @@ pub(super) fn run(
     options.require_used_with("topic", &["remote"])?;
     options.require_used_with("uploads-end", &["repair", "accept-loss"])?;
     if let Some(bucket) = RemoteOptions::read(session, &options)? {
-        return remote::run(session, &options, &bucket);
+        options.conflict(
+            "remote",
+            &["repair", "restore", "accept-loss", "config", "override"],
+        )?;
+        if !options.stray().is_empty() {
+            return Err(
+                Usage::new("--remote takes no DIR; to check one topic, add --topic").into(),
+            );
+        }
+        return runtime()?.block_on(remote::check(session, &bucket, options.value("topic")?));
     }
+
     if let Some(file) = options.value("config")? {
-        return start::run(session, &options, file, check_start);
+        options.conflict("config", &["repair", "restore", "accept-loss"])?;
+        if !options.stray().is_empty() {
+            return Err(Usage::new(
+                "--config reads the directories from its file; remove DIR, or check it separately",
+            )
+            .into());
+        }
+        return start::run(session, file, &options.values("override"), check_start);
     }
 
     options.require_used_with("override", &["config"])?;
@@ -153,6 +170,7 @@ pub(super) fn run(
     let nodes = nodes::group_by_node(&directories)?;
     options.conflict("restore", &["repair"])?;
     options.conflict("accept-loss", &["repair", "restore"])?;
+    let upload_ends = uploads::parse_ends(&options.values("uploads-end"))?;
     let modifies_files =
         options.has("repair") || options.has("restore") || options.has("accept-loss");
 
@@ -221,7 +239,7 @@ pub(super) fn run(
     }
 
     if let Some(name) = options.value("accept-loss")? {
-        remove_corruption(session, &options, name, &report)?;
+        remove_corruption(session, &upload_ends, name, &report)?;
         report = check_nodes(session, &nodes)?;
     }
 
@@ -239,7 +257,7 @@ pub(super) fn run(
 
     if options.has("repair") && !report.findings.is_empty() {
         for log in report.logs.iter().filter(|log| log.repairable > 0) {
-            uploads::check_not_uploaded(&options, &report, log, log.end_offset)?;
+            uploads::check_not_uploaded(&upload_ends, &report, log, log.end_offset)?;
         }
 
         let before_repair = report.findings.clone();
@@ -282,7 +300,7 @@ pub(super) fn run(
 /// Implements `--accept-loss` for the partition `name`.
 fn remove_corruption(
     session: &mut Session,
-    options: &Options,
+    upload_ends: &uploads::UploadEnds,
     name: &str,
     report: &Report,
 ) -> anyhow::Result<()> {
@@ -305,7 +323,7 @@ fn remove_corruption(
 
     // An offset gap may mean that a segment lost its last batches.
     uploads::check_not_uploaded(
-        options,
+        upload_ends,
         report,
         log,
         log.gap

@@ -8,10 +8,9 @@ use std::io::Write;
 use std::sync::Arc;
 
 use indicatif::ProgressBar;
-use ottla_cli::args::Options;
-use ottla_cli::exit::{Exit, Usage};
+use ottla_cli::exit::Exit;
 use ottla_cli::output::{Format, print_json};
-use ottla_cli::session::{Session, runtime};
+use ottla_cli::session::Session;
 use ottla_record_tools::remote_options::{RemoteOptions, no_segments_error, to_user_error};
 use ottla_tiered_storage::{History, ListedSegment, RemoteError, RemoteStorage, SegmentMetadata};
 use ottla_wire::common::escape;
@@ -28,22 +27,7 @@ struct PartitionCheck<'a> {
     notes: Vec<String>,
 }
 
-pub(super) fn run(
-    session: &mut Session,
-    options: &Options,
-    remote: &RemoteOptions,
-) -> anyhow::Result<Exit> {
-    options.conflict(
-        "remote",
-        &["repair", "restore", "accept-loss", "config", "override"],
-    )?;
-    if !options.stray().is_empty() {
-        return Err(Usage::new("--remote takes no DIR; to check one topic, add --topic").into());
-    }
-    runtime()?.block_on(check(session, remote, options.value("topic")?))
-}
-
-async fn check(
+pub(super) async fn check(
     session: &mut Session,
     remote: &RemoteOptions,
     topic: Option<&str>,

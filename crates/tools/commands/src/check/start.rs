@@ -5,8 +5,7 @@
 
 use std::io::Write;
 
-use ottla_cli::args::Options;
-use ottla_cli::exit::{Exit, Failure, Usage};
+use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
 use ottla_log::start_check::{StartCheck, StartFinding};
@@ -18,18 +17,10 @@ pub(crate) type CheckStart = fn(&str, &[&str]) -> StartCheck;
 
 pub(super) fn run(
     session: &mut Session,
-    options: &Options,
     file: &str,
+    overrides: &[&str],
     check_start: Option<CheckStart>,
 ) -> anyhow::Result<Exit> {
-    options.conflict("config", &["repair", "restore", "accept-loss"])?;
-    if !options.stray().is_empty() {
-        return Err(Usage::new(
-            "--config reads the directories from its file; remove DIR, or check it separately",
-        )
-        .into());
-    }
-
     let check_start = check_start.ok_or_else(|| {
         Failure::new("--config is not available, because this program does not include a broker")
             .advise("use ottla")
@@ -38,7 +29,7 @@ pub(super) fn run(
         node_id,
         is_running,
         findings,
-    } = check_start(file, &options.values("override"));
+    } = check_start(file, overrides);
     let problems = findings.iter().filter(|finding| finding.is_problem).count();
 
     if session.format() == Format::Json {

@@ -1,16 +1,34 @@
 //! Keeps `--repair` and `--accept-loss` from dropping already uploaded records. Readers would skip
 //! them, and a truncated log would reuse their offsets.
 
-use ottla_cli::args::Options;
+use std::collections::BTreeMap;
+
 use ottla_cli::exit::{Failure, Usage};
 use ottla_log::storage::check::CheckedLog;
 use ottla_log::storage::fs;
 
 use super::report::Report;
 
+/// The offset at which the uploads of a partition end, according to the user.
+pub(super) type UploadEnds = BTreeMap<String, i64>;
+
+pub(super) fn parse_ends(values: &[&str]) -> Result<UploadEnds, Usage> {
+    let parse = |given: &&str| {
+        given
+            .rsplit_once(':')
+            .and_then(|(partition, offset)| Some((partition.to_owned(), offset.parse().ok()?)))
+            .ok_or_else(|| {
+                Usage(format!(
+                    "--uploads-end takes TOPIC-PARTITION:OFFSET, not '{given}'"
+                ))
+            })
+    };
+    values.iter().map(parse).collect()
+}
+
 /// Fails if `log` is tiered and may have uploaded `offset`, which is about to be dropped.
 pub(super) fn check_not_uploaded(
-    options: &Options,
+    known_ends: &UploadEnds,
     report: &Report,
     log: &CheckedLog,
     offset: i64,
@@ -26,20 +44,11 @@ pub(super) fn check_not_uploaded(
     });
 
     // The active segment is not uploaded.
-    let mut uploads_end = base_offsets.max().unwrap_or(0);
-    for given in options.values("uploads-end") {
-        let parsed = given
-            .rsplit_once(':')
-            .and_then(|(partition, offset)| Some((partition, offset.parse::<i64>().ok()?)));
-        let (partition, offset) = parsed.ok_or_else(|| {
-            Usage::new(format!(
-                "--uploads-end takes TOPIC-PARTITION:OFFSET, not '{given}'"
-            ))
-        })?;
-        if partition == name {
-            uploads_end = offset;
-        }
-    }
+    let uploads_end = known_ends
+        .get(&name)
+        .copied()
+        .or(base_offsets.max())
+        .unwrap_or(0);
 
     if offset.max(log.log_start_offset) >= uploads_end || !report.tiered.contains(&log.dir) {
         return Ok(());

@@ -5,7 +5,6 @@ use std::io::Write;
 use anyhow::Context;
 use indicatif::HumanBytes;
 use ottla_admin_tools::counts::{pluralize, pluralize_with_commas};
-use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, one_line};
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
@@ -14,6 +13,7 @@ use serde_json::{Value, json};
 
 use super::origin::CopySource;
 use super::plan::Plan;
+use super::request::CopyRequest;
 use super::running::{LazySignals, Outcome};
 use super::{to_file, to_topic};
 
@@ -40,7 +40,7 @@ pub(super) fn add_topic_context<T>(topic: &str, result: anyhow::Result<T>) -> an
 /// Runs the jobs. `is_list` selects the multi-topic output format, even for one topic.
 pub(super) async fn run(
     session: &mut Session,
-    options: &Options,
+    request: &CopyRequest,
     jobs: Vec<Job>,
     is_list: bool,
 ) -> anyhow::Result<Exit> {
@@ -49,7 +49,7 @@ pub(super) async fn run(
         job.plan.present(session, is_list);
     }
 
-    if options.has("dry-run") {
+    if request.is_dry_run {
         match is_json {
             true => print_json(
                 session,
@@ -93,7 +93,7 @@ pub(super) async fn run(
             Destination::Topic(prepared) => {
                 to_topic::copy(
                     session,
-                    options,
+                    request,
                     &mut origin,
                     &mut plan,
                     *prepared,

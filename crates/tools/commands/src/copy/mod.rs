@@ -1,9 +1,10 @@
 //! `ottla copy` copies topics to other topics, another cluster or files and back, and a group's
 //! offsets to another group. It uses only Kafka's protocol, so either side may be Apache Kafka.
 //!
-//! A `selection` chooses several topics, and `origin` describes the source of each. `to_topic` and
-//! `to_file` make its [`plan`] with `configs` and `groups`. `jobs` shows the plans and carries them
-//! out, and `running` lets [`ottla_record_tools::relay`] move the records.
+//! `options` makes the `request`. A `selection` chooses several topics, and `origin` describes the
+//! source of each. `to_topic` and `to_file` make its [`plan`] with `configs` and `groups`. `jobs`
+//! shows the plans and carries them out, and `running` lets [`ottla_record_tools::relay`] move the
+//! records.
 //!
 //! Invariant: all validation happens before the plan is printed, and nothing changes before that.
 
@@ -14,6 +15,7 @@ mod options;
 mod origin;
 mod plan;
 mod renumbering;
+mod request;
 mod running;
 mod selection;
 mod sides;
@@ -24,16 +26,15 @@ mod to_topic;
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
+use std::slice;
 
-use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::session::{Session, runtime};
-use ottla_record_tools::relay::Period;
 
 use groups::SourceGroups;
 use jobs::{Destination, Job};
-use options::CopyMode;
 use origin::CopySource;
+use request::{CopyMode, CopyRequest};
 use sides::ClusterConnection;
 
 pub(super) use options::command;
@@ -45,11 +46,10 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     };
     session.set_wait_limit(options.wait_limit()?);
     session.report_retries();
-    let mode = CopyMode::read(&options)?;
-    let period = options::parse_time_range(&options)?;
+    let request = options::parse(&options)?;
     session.log_to_stderr();
     let runtime = runtime()?;
-    let result = runtime.block_on(copy(session, &options, mode, period));
+    let result = runtime.block_on(copy(session, &request));
     // Exit without waiting for pending DNS lookups.
     runtime.shutdown_background();
     result
@@ -63,55 +63,44 @@ enum CopyTarget {
 }
 
 /// Opens the sources and the target, then plans and runs one job per topic.
-async fn copy(
-    session: &mut Session,
-    options: &Options,
-    route: CopyMode,
-    period: Period,
-) -> anyhow::Result<Exit> {
-    let is_list = route.is_multi_topic();
+async fn copy(session: &mut Session, request: &CopyRequest) -> anyhow::Result<Exit> {
+    let is_list = request.mode.is_multi_topic();
     if is_list {
         // Each topic keeps its journal or its file open.
         ottla_sys::limits::raise_open_files();
     }
 
-    let (origins, copy_target) = match route {
+    let (origins, copy_target) = match &request.mode {
         CopyMode::Groups {
             source,
             target,
             topic,
         } => {
-            let side = ClusterConnection::connect_default(session, options).await?;
-            return to_group::copy(
-                session,
-                options,
-                &side,
-                (&source, &target),
-                topic.as_deref(),
-            )
-            .await;
+            let side = ClusterConnection::connect_default(session, request).await?;
+            return to_group::copy(session, request, &side, (source, target), topic.as_deref())
+                .await;
         }
         CopyMode::ToFile { source, path } => {
-            let side = ClusterConnection::connect_default(session, options).await?;
+            let side = ClusterConnection::connect_default(session, request).await?;
             (
-                open_topics(session, options, &side, &[source], true).await?,
-                CopyTarget::File(path),
+                open_topics(session, request, &side, slice::from_ref(source), true).await?,
+                CopyTarget::File(path.clone()),
             )
         }
         CopyMode::FromFile { path, target } => {
-            let mut origin = CopySource::from_file(options, &path)?;
-            let side = connect_target(session, options).await?;
+            let mut origin = CopySource::from_file(request, path)?;
+            let side = connect_target(session, request).await?;
             let is_renamed = target
                 .as_ref()
                 .is_some_and(|name| *name != origin.description.topic);
             let is_within_cluster =
                 is_renamed && side.cluster_id() == origin.description.cluster_id;
-            origin.choose_groups(options, !is_within_cluster);
-            (vec![origin], CopyTarget::Cluster(side, target))
+            origin.choose_groups(request, !is_within_cluster);
+            (vec![origin], CopyTarget::Cluster(side, target.clone()))
         }
         CopyMode::Topics { source, target } => {
-            let source_side = ClusterConnection::connect_default(session, options).await?;
-            let side = ClusterConnection::connect_target(session, options)
+            let source_side = ClusterConnection::connect_default(session, request).await?;
+            let side = ClusterConnection::connect_target(session, request)
                 .await?
                 .unwrap_or_else(|| source_side.clone());
             let is_within_cluster =
@@ -119,24 +108,24 @@ async fn copy(
             (
                 open_topics(
                     session,
-                    options,
+                    request,
                     &source_side,
-                    &[source],
+                    slice::from_ref(source),
                     !is_within_cluster,
                 )
                 .await?,
-                CopyTarget::Cluster(side, Some(target)),
+                CopyTarget::Cluster(side, Some(target.clone())),
             )
         }
         CopyMode::SeveralToCluster(selection) => {
-            let source_side = ClusterConnection::connect_default(session, options).await?;
-            let side = ClusterConnection::connect_target(session, options)
+            let source_side = ClusterConnection::connect_default(session, request).await?;
+            let side = ClusterConnection::connect_target(session, request)
                 .await?
                 .unwrap_or_else(|| source_side.clone());
             (
                 open_topics(
                     session,
-                    options,
+                    request,
                     &source_side,
                     &selection
                         .select_in_cluster(&source_side.admin, &source_side.label)
@@ -154,11 +143,11 @@ async fn copy(
                     .into());
             }
 
-            let side = ClusterConnection::connect_default(session, options).await?;
+            let side = ClusterConnection::connect_default(session, request).await?;
             (
                 open_topics(
                     session,
-                    options,
+                    request,
                     &side,
                     &selection
                         .select_in_cluster(&side.admin, &side.label)
@@ -166,23 +155,23 @@ async fn copy(
                     true,
                 )
                 .await?,
-                CopyTarget::Dir(dir),
+                CopyTarget::Dir(dir.clone()),
             )
         }
         CopyMode::SeveralFromDir(selection, dir) => {
-            let origins = open_files(options, &dir, &selection.select_in_dir(session, &dir)?)?;
+            let origins = open_files(request, dir, &selection.select_in_dir(session, dir)?)?;
             (
                 origins,
-                CopyTarget::Cluster(connect_target(session, options).await?, None),
+                CopyTarget::Cluster(connect_target(session, request).await?, None),
             )
         }
     };
-    origin::check_named_groups(options, &origins)?;
+    origin::check_named_groups(request, &origins)?;
 
     let mut planned = Vec::new();
     for origin in origins {
         let topic = origin.description.topic.clone();
-        let job = plan_job(session, options, origin, &copy_target, period).await;
+        let job = plan_job(session, request, origin, &copy_target).await;
         planned.push(if is_list {
             jobs::add_topic_context(&topic, job.map_err(|error| add_exclude_hint(&topic, error)))?
         } else {
@@ -190,7 +179,7 @@ async fn copy(
         });
     }
 
-    jobs::run(session, options, planned, is_list).await
+    jobs::run(session, request, planned, is_list).await
 }
 
 /// Adds an `--exclude` hint to an error whose advice assumes a single-topic copy.
@@ -207,15 +196,14 @@ fn add_exclude_hint(topic: &str, mut error: anyhow::Error) -> anyhow::Error {
 
 async fn plan_job(
     session: &Session,
-    options: &Options,
+    request: &CopyRequest,
     mut origin: CopySource,
     target: &CopyTarget,
-    period: Period,
 ) -> anyhow::Result<Job> {
-    origin.narrow(period).await?;
+    origin.narrow(request.period).await?;
     let topic = &origin.description.topic;
     let into_file = |path: &Path| {
-        to_file::plan_copy(options, &origin, path)
+        to_file::plan_copy(request, &origin, path)
             .map(|(plan, sink)| (plan, Destination::File(Box::new(sink))))
     };
 
@@ -225,7 +213,7 @@ async fn plan_job(
         CopyTarget::Cluster(side, name) => {
             let (plan, prepared) = to_topic::plan_copy(
                 session,
-                options,
+                request,
                 &origin,
                 side,
                 name.as_ref().unwrap_or(topic),
@@ -245,17 +233,17 @@ async fn plan_job(
 /// Connects to the target cluster when restoring from files.
 async fn connect_target(
     session: &mut Session,
-    options: &Options,
+    request: &CopyRequest,
 ) -> anyhow::Result<ClusterConnection> {
-    match ClusterConnection::connect_target(session, options).await? {
+    match ClusterConnection::connect_target(session, request).await? {
         Some(other) => Ok(other),
-        None => ClusterConnection::connect_default(session, options).await,
+        None => ClusterConnection::connect_default(session, request).await,
     }
 }
 
 async fn open_topics(
     session: &Session,
-    options: &Options,
+    request: &CopyRequest,
     side: &ClusterConnection,
     names: &[String],
     groups_by_default: bool,
@@ -264,18 +252,22 @@ async fn open_topics(
     let mut origins = Vec::new();
     for name in names {
         origins.push(
-            CopySource::from_topic(session, options, side, name, groups_by_default, &mut groups)
+            CopySource::from_topic(session, request, side, name, groups_by_default, &mut groups)
                 .await?,
         );
     }
     Ok(origins)
 }
 
-fn open_files(options: &Options, dir: &Path, names: &[String]) -> anyhow::Result<Vec<CopySource>> {
+fn open_files(
+    request: &CopyRequest,
+    dir: &Path,
+    names: &[String],
+) -> anyhow::Result<Vec<CopySource>> {
     let mut origins = Vec::new();
     for name in names {
         let path = selection::topic_file_path(dir, name);
-        let mut origin = CopySource::from_file(options, &path)?;
+        let mut origin = CopySource::from_file(request, &path)?;
         if origin.description.topic != *name {
             let failure = Failure::new(format!(
                 "{} is a copy of topic '{}'",
@@ -286,7 +278,7 @@ fn open_files(options: &Options, dir: &Path, names: &[String]) -> anyhow::Result
                 .advise("rename the file after its topic, or move it elsewhere and use --from-file")
                 .into());
         }
-        origin.choose_groups(options, true);
+        origin.choose_groups(request, true);
         origins.push(origin);
     }
     Ok(origins)

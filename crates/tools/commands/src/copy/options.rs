@@ -1,4 +1,4 @@
-//! Defines the arguments of `ottla copy`, and checks which of them can be combined.
+//! Defines the arguments of `ottla copy`, and turns them into a request.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -12,6 +12,7 @@ use ottla_record_tools::relay::Period;
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::topic_name;
 
+use super::request::{CopyMode, CopyRequest, GroupChoice, TargetCluster};
 use super::selection::Selection;
 
 pub(crate) fn command() -> Command {
@@ -163,8 +164,14 @@ pub(crate) fn command() -> Command {
     args::with_general_args(command)
 }
 
-pub(super) const TARGET_CLUSTER_FLAGS: [&str; 3] =
-    ["to-profile", "to-bootstrap-server", "to-command-config"];
+const SOURCE_CLUSTER_FLAGS: [&str; 5] = [
+    "bootstrap-server",
+    "command-config",
+    args::CLIENT_PROPERTY,
+    "profile",
+    "connect-to",
+];
+const TARGET_CLUSTER_FLAGS: [&str; 3] = ["to-profile", "to-bootstrap-server", "to-command-config"];
 /// The flags that apply only when the target is a topic.
 const TARGET_TOPIC_FLAGS: [&str; 5] = [
     "config",
@@ -173,30 +180,6 @@ const TARGET_TOPIC_FLAGS: [&str; 5] = [
     "allow-cleanup",
     "journal-dir",
 ];
-
-/// The kind of source and target of a copy.
-pub(super) enum CopyMode {
-    Topics {
-        source: String,
-        target: String,
-    },
-    ToFile {
-        source: String,
-        path: PathBuf,
-    },
-    FromFile {
-        path: PathBuf,
-        target: Option<String>,
-    },
-    Groups {
-        source: String,
-        target: String,
-        topic: Option<String>,
-    },
-    SeveralToCluster(Selection),
-    SeveralToDir(Selection, PathBuf),
-    SeveralFromDir(Selection, PathBuf),
-}
 
 fn check_name(name: &str) -> Result<(), Usage> {
     let hint = match name {
@@ -214,197 +197,212 @@ fn check_name(name: &str) -> Result<(), Usage> {
     Ok(())
 }
 
-/// When restoring from files, accepts the standard or the `--to-*` connection flags, but not both.
-fn reject_two_clusters(options: &Options) -> Result<(), Usage> {
-    TARGET_CLUSTER_FLAGS.into_iter().try_for_each(|name| {
-        options.conflict(
-            name,
-            &[
-                "bootstrap-server",
-                "command-config",
-                args::CLIENT_PROPERTY,
-                "profile",
-                "connect-to",
-            ],
-        )
+pub(super) fn parse(options: &Options) -> anyhow::Result<CopyRequest> {
+    let mode = parse_mode(options)?;
+
+    let now_ms = SystemClock::new().now_ms();
+    let period = time_range(
+        parse_time("from", options.value("from")?, now_ms)?,
+        parse_time("to", options.value("to")?, now_ms)?,
+    )?;
+
+    let text = |name| options.value(name).map(|text| text.map(str::to_owned));
+    let target_cluster = TargetCluster {
+        profile: text("to-profile")?,
+        servers: text("to-bootstrap-server")?,
+        config_file: text("to-command-config")?,
+    };
+
+    let groups = match &options.values("group")[..] {
+        [] if options.has("all-groups") => GroupChoice::All,
+        [] if options.has("no-groups") => GroupChoice::None,
+        [] => GroupChoice::Default,
+        named => GroupChoice::Named(named.iter().map(ToString::to_string).collect()),
+    };
+
+    Ok(CopyRequest {
+        connection: options.connection().clone(),
+        target_cluster: Some(target_cluster).filter(|named| *named != TargetCluster::default()),
+        mode,
+        period,
+        groups,
+        configs: parse_configs(&options.values("config"))?,
+        replication_factor: options.parsed("replication-factor")?,
+        journal_dir: options.value("journal-dir")?.map(PathBuf::from),
+        copies_configs: !options.has("no-configs"),
+        appends: options.has("append"),
+        overwrites_file: options.has("overwrite"),
+        overwrites_offsets: options.has("overwrite-offsets"),
+        allows_cleanup: options.has("allow-cleanup"),
+        allows_gaps: options.has("allow-gaps"),
+        is_dry_run: options.has("dry-run"),
     })
 }
 
-impl CopyMode {
-    pub(super) fn read(options: &Options) -> Result<CopyMode, Usage> {
-        options.require_used_with("from-group", &["to-group"])?;
-        options.require_used_with("to-group", &["from-group"])?;
-        options.require_used_with("overwrite", &["to-file", "to-dir"])?;
-        options.conflict("group", &["all-groups", "no-groups"])?;
-        options.conflict("no-groups", &["all-groups", "overwrite-offsets"])?;
+fn parse_mode(options: &Options) -> Result<CopyMode, Usage> {
+    options.require_used_with("from-group", &["to-group"])?;
+    options.require_used_with("to-group", &["from-group"])?;
+    options.require_used_with("overwrite", &["to-file", "to-dir"])?;
+    options.conflict("group", &["all-groups", "no-groups"])?;
+    options.conflict("no-groups", &["all-groups", "overwrite-offsets"])?;
 
-        for mode in ["to-file", "to-dir", "from-group"] {
-            options.conflict(mode, &TARGET_CLUSTER_FLAGS)?;
-            options.conflict(mode, &TARGET_TOPIC_FLAGS)?;
+    for mode in ["to-file", "to-dir", "from-group"] {
+        options.conflict(mode, &TARGET_CLUSTER_FLAGS)?;
+        options.conflict(mode, &TARGET_TOPIC_FLAGS)?;
+    }
+
+    options.conflict("to-file", &["from-file", "overwrite-offsets"])?;
+    options.conflict(
+        "from-group",
+        &[
+            "to-file",
+            "from-file",
+            "group",
+            "all-groups",
+            "no-groups",
+            "no-configs",
+            "allow-gaps",
+        ],
+    )?;
+
+    options.conflict(
+        "from-group",
+        &["from", "to", "include", "exclude", "to-dir", "from-dir"],
+    )?;
+
+    // A copy from files has one cluster, which either kind of connection flags may name.
+    if options.has("from-file") || options.has("from-dir") {
+        for name in TARGET_CLUSTER_FLAGS {
+            options.conflict(name, &SOURCE_CLUSTER_FLAGS)?;
         }
+    }
 
-        options.conflict("to-file", &["from-file", "overwrite-offsets"])?;
-        options.conflict(
-            "from-group",
-            &[
-                "to-file",
-                "from-file",
-                "group",
-                "all-groups",
-                "no-groups",
-                "no-configs",
-                "allow-gaps",
-            ],
-        )?;
-
-        options.conflict(
-            "from-group",
-            &["from", "to", "include", "exclude", "to-dir", "from-dir"],
-        )?;
-
-        let names = options.stray();
-        if names.first().is_some_and(|name| name.contains(','))
-            || ["include", "exclude", "to-dir", "from-dir"]
-                .iter()
-                .any(|flag| options.has(flag))
-        {
-            return CopyMode::parse_multi_topic(options);
-        }
-
-        let has_one_topic = ["to-file", "from-file", "from-group"]
+    let names = options.stray();
+    if names.first().is_some_and(|name| name.contains(','))
+        || ["include", "exclude", "to-dir", "from-dir"]
             .iter()
-            .any(|mode| options.has(mode));
-        if let Some(extra) = names.get(if has_one_topic { 1 } else { 2 }) {
-            return Err(Usage(format!("unexpected argument '{extra}'")));
+            .any(|flag| options.has(flag))
+    {
+        return parse_multi_topic(options);
+    }
+
+    let has_one_topic = ["to-file", "from-file", "from-group"]
+        .iter()
+        .any(|mode| options.has(mode));
+    if let Some(extra) = names.get(if has_one_topic { 1 } else { 2 }) {
+        return Err(Usage(format!("unexpected argument '{extra}'")));
+    }
+
+    names.iter().try_for_each(|name| check_name(name))?;
+    let first = names.first().cloned();
+    if let (Some(source), Some(target)) = (options.value("from-group")?, options.value("to-group")?)
+    {
+        if source == target || target.is_empty() {
+            return Err(Usage::new("--to-group needs the name of another group"));
         }
+        return Ok(CopyMode::Groups {
+            source: source.to_owned(),
+            target: target.to_owned(),
+            topic: first,
+        });
+    }
 
-        names.iter().try_for_each(|name| check_name(name))?;
-        let first = names.first().cloned();
-        if let (Some(source), Some(target)) =
-            (options.value("from-group")?, options.value("to-group")?)
-        {
-            if source == target || target.is_empty() {
-                return Err(Usage::new("--to-group needs the name of another group"));
-            }
-            return Ok(CopyMode::Groups {
-                source: source.to_owned(),
-                target: target.to_owned(),
-                topic: first,
-            });
-        }
+    options.require_used_with("to-connect-to", &TARGET_CLUSTER_FLAGS)?;
+    let has_other_cluster = TARGET_CLUSTER_FLAGS.iter().any(|name| options.has(name));
 
-        options.require_used_with("to-connect-to", &TARGET_CLUSTER_FLAGS)?;
-        let has_other_cluster = TARGET_CLUSTER_FLAGS.iter().any(|name| options.has(name));
+    if let Some(path) = options.value("from-file")? {
+        return Ok(CopyMode::FromFile {
+            path: path.into(),
+            target: first,
+        });
+    }
 
-        if let Some(path) = options.value("from-file")? {
-            reject_two_clusters(options)?;
-            return Ok(CopyMode::FromFile {
-                path: path.into(),
-                target: first,
-            });
-        }
-
-        let source = first
-            .ok_or_else(|| Usage::new("TOPIC is missing, as in 'ottla copy orders orders-test'"))?;
-        match (options.value("to-file")?, names.get(1)) {
-            (Some("" | "-"), _) => Err(Usage::new(
-                "--to-file needs the name of a file, because a pipe cannot be resumed",
-            )),
-            (Some(path), _) => Ok(CopyMode::ToFile {
-                source,
-                path: path.into(),
-            }),
-            (None, Some(target)) => Ok(CopyMode::Topics {
-                source,
-                target: target.clone(),
-            }),
-            (None, None) if has_other_cluster => Ok(CopyMode::Topics {
-                target: source.clone(),
-                source,
-            }),
-            (None, None) => Err(Usage::new(
-                "the target is missing: NEW_TOPIC, --to-profile, --to-bootstrap-server or \
+    let source = first
+        .ok_or_else(|| Usage::new("TOPIC is missing, as in 'ottla copy orders orders-test'"))?;
+    match (options.value("to-file")?, names.get(1)) {
+        (Some("" | "-"), _) => Err(Usage::new(
+            "--to-file needs the name of a file, because a pipe cannot be resumed",
+        )),
+        (Some(path), _) => Ok(CopyMode::ToFile {
+            source,
+            path: path.into(),
+        }),
+        (None, Some(target)) => Ok(CopyMode::Topics {
+            source,
+            target: target.clone(),
+        }),
+        (None, None) if has_other_cluster => Ok(CopyMode::Topics {
+            target: source.clone(),
+            source,
+        }),
+        (None, None) => Err(Usage::new(
+            "the target is missing: NEW_TOPIC, --to-profile, --to-bootstrap-server or \
                  --to-file",
-            )),
-        }
-    }
-
-    fn parse_multi_topic(options: &Options) -> Result<CopyMode, Usage> {
-        for (flag, advice) in [
-            ("to-file", "use --to-dir"),
-            ("from-file", "use --from-dir"),
-            ("from-group", "name one, or none for all"),
-        ] {
-            if options.has(flag) {
-                return Err(Usage(format!(
-                    "--{flag} takes one topic; for several, {advice}"
-                )));
-            }
-        }
-
-        options.conflict("to-dir", &["from-dir", "overwrite-offsets"])?;
-        let named: Vec<&str> = match options.stray() {
-            [] => Vec::new(),
-            [_] if options.has("include") => {
-                return Err(Usage::new("TOPIC and --include cannot be used together"));
-            }
-            [names] => names.split(',').collect(),
-            [_, extra, ..] => {
-                return Err(Usage(format!(
-                    "unexpected argument '{extra}'; separate multiple topics with commas (they \
-                     cannot be renamed)"
-                )));
-            }
-        };
-        named.iter().try_for_each(|name| check_name(name))?;
-
-        let selection = Selection::new(options, &named)?;
-        if let Some(dir) = options.value("from-dir")? {
-            reject_two_clusters(options)?;
-            return Ok(CopyMode::SeveralFromDir(selection, dir.into()));
-        }
-
-        if named.is_empty() && !options.has("include") {
-            return Err(Usage::new(
-                "TOPIC or --include is missing; --include '.*' selects all topics",
-            ));
-        }
-
-        match options.value("to-dir")? {
-            Some(dir) => Ok(CopyMode::SeveralToDir(selection, dir.into())),
-            None if TARGET_CLUSTER_FLAGS.iter().any(|name| options.has(name)) => {
-                Ok(CopyMode::SeveralToCluster(selection))
-            }
-            None => Err(Usage::new(
-                "the target of several topics is missing: --to-profile, --to-bootstrap-server or \
-                 --to-dir",
-            )),
-        }
-    }
-
-    pub(super) fn is_multi_topic(&self) -> bool {
-        matches!(
-            self,
-            CopyMode::SeveralToCluster(_)
-                | CopyMode::SeveralToDir(..)
-                | CopyMode::SeveralFromDir(..)
-        )
+        )),
     }
 }
 
-pub(super) fn parse_time_range(options: &Options) -> Result<Period, Usage> {
-    let now_ms = SystemClock::new().now_ms();
-    let moment = |flag: &str| {
-        let parsed = options
-            .value(flag)?
-            .map(|text| time::parse_time(text, now_ms))
-            .transpose();
-        // Clamp to 0, because negative ListOffsets timestamps are sentinels.
-        parsed
-            .map(|ms| ms.map(|ms| ms.max(0)))
-            .map_err(|why| Usage(format!("--{flag}: {why}")))
+fn parse_multi_topic(options: &Options) -> Result<CopyMode, Usage> {
+    for (flag, advice) in [
+        ("to-file", "use --to-dir"),
+        ("from-file", "use --from-dir"),
+        ("from-group", "name one, or none for all"),
+    ] {
+        if options.has(flag) {
+            return Err(Usage(format!(
+                "--{flag} takes one topic; for several, {advice}"
+            )));
+        }
+    }
+
+    options.conflict("to-dir", &["from-dir", "overwrite-offsets"])?;
+    let named: Vec<&str> = match options.stray() {
+        [] => Vec::new(),
+        [_] if options.has("include") => {
+            return Err(Usage::new("TOPIC and --include cannot be used together"));
+        }
+        [names] => names.split(',').collect(),
+        [_, extra, ..] => {
+            return Err(Usage(format!(
+                "unexpected argument '{extra}'; separate multiple topics with commas (they \
+                     cannot be renamed)"
+            )));
+        }
     };
-    match (moment("from")?, moment("to")?) {
+    named.iter().try_for_each(|name| check_name(name))?;
+
+    let selection = Selection::new(&named, options.value("include")?, options.value("exclude")?)?;
+    if let Some(dir) = options.value("from-dir")? {
+        return Ok(CopyMode::SeveralFromDir(selection, dir.into()));
+    }
+
+    if named.is_empty() && !options.has("include") {
+        return Err(Usage::new(
+            "TOPIC or --include is missing; --include '.*' selects all topics",
+        ));
+    }
+
+    match options.value("to-dir")? {
+        Some(dir) => Ok(CopyMode::SeveralToDir(selection, dir.into())),
+        None if TARGET_CLUSTER_FLAGS.iter().any(|name| options.has(name)) => {
+            Ok(CopyMode::SeveralToCluster(selection))
+        }
+        None => Err(Usage::new(
+            "the target of several topics is missing: --to-profile, --to-bootstrap-server or \
+                 --to-dir",
+        )),
+    }
+}
+
+fn parse_time(flag: &str, text: Option<&str>, now_ms: i64) -> Result<Option<i64>, Usage> {
+    // Clamp to 0, because negative ListOffsets timestamps are sentinels.
+    text.map(|text| time::parse_time(text, now_ms).map(|ms| ms.max(0)))
+        .transpose()
+        .map_err(|why| Usage(format!("--{flag}: {why}")))
+}
+
+fn time_range(from: Option<i64>, to: Option<i64>) -> Result<Period, Usage> {
+    match (from, to) {
         (Some(from), Some(to)) if from > to => Err(Usage(format!(
             "--from {} is after --to {}; swap them",
             time::utc_text(from),
@@ -415,9 +413,9 @@ pub(super) fn parse_time_range(options: &Options) -> Result<Period, Usage> {
 }
 
 /// Returns the configs of `--config`, with units such as `7d` resolved.
-pub(super) fn configs(options: &Options) -> anyhow::Result<BTreeMap<String, String>> {
+fn parse_configs(pairs: &[&str]) -> anyhow::Result<BTreeMap<String, String>> {
     let mut configs = BTreeMap::new();
-    for pair in options.values("config") {
+    for pair in pairs {
         let (name, value) = pair
             .split_once('=')
             .ok_or_else(|| Usage(format!("--config takes NAME=VALUE, not '{pair}'")))?;

@@ -6,7 +6,6 @@ use std::path::Path;
 use ottla_admin_tools::counts::{pluralize, pluralize_with_commas};
 use ottla_admin_tools::group_tools::behavior::Behavior;
 use ottla_admin_tools::group_tools::partitions::no_such_topic;
-use ottla_cli::args::Options;
 use ottla_cli::exit::{Failure, one_line};
 use ottla_cli::session::Session;
 use ottla_client_core::admin::{IsolationLevel, OffsetSpec};
@@ -21,6 +20,7 @@ use serde_json::{Value, json};
 use super::configs;
 use super::groups::SourceGroups;
 use super::plan::Plan;
+use super::request::{CopyRequest, GroupChoice};
 use super::sides::ClusterConnection;
 
 pub(super) struct CopySource {
@@ -41,17 +41,12 @@ pub(super) struct CopySource {
     late: u64,
 }
 
-/// Returns whether to copy group offsets: `by_default`, unless a flag overrides it.
-fn wants_groups(options: &Options, by_default: bool) -> bool {
-    options.has("group") || options.has("all-groups") || (by_default && !options.has("no-groups"))
-}
-
 impl CopySource {
     /// Reads a topic's configs, group offsets and offset ranges. `groups_by_default` is whether to
     /// copy group offsets if no flag decides it.
     pub(super) async fn from_topic(
         session: &Session,
-        options: &Options,
+        request: &CopyRequest,
         side: &ClusterConnection,
         name: &str,
         groups_by_default: bool,
@@ -67,7 +62,7 @@ impl CopySource {
             .await);
         };
 
-        if !options.has("no-configs") {
+        if request.copies_configs {
             let entries = side.configs(name).await.map_err(|error| {
                 Failure::new(one_line(&error))
                     .advise("add --no-configs to copy without the topic's configs")
@@ -76,11 +71,11 @@ impl CopySource {
         }
 
         // Read group offsets first, so that none is beyond the end of the copy.
-        if wants_groups(options, groups_by_default) {
+        if request.groups.wants_any(groups_by_default) {
             description.groups = session
                 .with_progress(
                     "Reading offsets",
-                    groups.take(&topic, &options.values("group")),
+                    groups.take(&topic, &request.groups.named()),
                 )
                 .await?;
         }
@@ -111,7 +106,7 @@ impl CopySource {
 
         add_sizes_and_times(&topic, &mut description).await?;
         let mut origin = CopySource {
-            source: Source::from_topic(topic.clone(), &description, options.has("allow-gaps")),
+            source: Source::from_topic(topic.clone(), &description, request.allows_gaps),
             name: (
                 format!("topic '{name}' at {}", side.label),
                 json!({"topic": name, "clusterId": description.cluster_id}),
@@ -124,11 +119,11 @@ impl CopySource {
             period: Period::default(),
             late: 0,
         };
-        origin.choose_groups(options, groups_by_default);
+        origin.choose_groups(request, groups_by_default);
         Ok(origin)
     }
 
-    pub(super) fn from_file(options: &Options, path: &Path) -> anyhow::Result<CopySource> {
+    pub(super) fn from_file(request: &CopyRequest, path: &Path) -> anyhow::Result<CopySource> {
         let (archive, mut description) = Archive::open(path)?;
         let path = path.display().to_string();
         let topic = &description.topic;
@@ -144,12 +139,12 @@ impl CopySource {
             json!({"file": path, "topic": topic}),
         );
 
-        if options.has("no-configs") {
+        if !request.copies_configs {
             description.configs.clear();
             description.inherited_configs.clear();
         }
 
-        let source = Source::from_file(archive, &description, options.has("allow-gaps"));
+        let source = Source::from_file(archive, &description, request.allows_gaps);
         let whole = description.partitions.clone();
         let period = Period::default();
         Ok(CopySource {
@@ -165,13 +160,13 @@ impl CopySource {
         })
     }
 
-    pub(super) fn choose_groups(&mut self, options: &Options, by_default: bool) {
-        let named = options.values("group");
-        let wanted = wants_groups(options, by_default);
+    pub(super) fn choose_groups(&mut self, request: &CopyRequest, by_default: bool) {
+        let named = request.groups.named();
+        let wanted = request.groups.wants_any(by_default);
         self.description
             .groups
             .retain(|group, _| wanted && (named.is_empty() || named.contains(&group.as_str())));
-        self.awaits_groups = !wanted && !options.has("no-groups");
+        self.awaits_groups = !wanted && request.groups == GroupChoice::Default;
     }
 
     /// Restricts the copy to a time range.
@@ -193,7 +188,7 @@ impl CopySource {
     /// resume offset and the offset after the last record sent.
     pub(super) fn plan(
         &self,
-        options: &Options,
+        request: &CopyRequest,
         copied: &dyn Fn(i32) -> Option<(i64, i64)>,
     ) -> Result<Plan, Failure> {
         let mut plan = Plan::new(self.name.0.clone(), self.name.1.clone());
@@ -232,7 +227,7 @@ impl CopySource {
             }
 
             if position < whole.start {
-                if !options.has("allow-gaps") {
+                if !request.allows_gaps {
                     return Err(deleted_offsets_error(partition, &(position..whole.start)));
                 }
                 plan.gaps.push((partition, position..whole.start));
@@ -354,15 +349,19 @@ async fn add_sizes_and_times(topic: &Topic, description: &mut Description) -> an
 }
 
 /// Rejects a `--group` that has no committed offsets for any copied topic.
-pub(super) fn check_named_groups(options: &Options, origins: &[CopySource]) -> Result<(), Failure> {
+pub(super) fn check_named_groups(
+    request: &CopyRequest,
+    origins: &[CopySource],
+) -> Result<(), Failure> {
     let has_offsets = |group: &str| {
         origins
             .iter()
             .any(|origin| origin.description.groups.contains_key(group))
     };
 
-    let Some(lacking) = options
-        .values("group")
+    let Some(lacking) = request
+        .groups
+        .named()
         .into_iter()
         .find(|group| !has_offsets(group))
     else {

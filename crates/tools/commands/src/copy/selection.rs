@@ -5,7 +5,6 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
-use ottla_cli::args::Options;
 use ottla_cli::exit::{Failure, Usage};
 use ottla_cli::select;
 use ottla_cli::session::Session;
@@ -33,15 +32,19 @@ fn compile_patterns(list: &str) -> Result<Pattern, PatternError> {
 }
 
 impl Selection {
-    pub(super) fn new(options: &Options, named: &[&str]) -> Result<Selection, Usage> {
-        let pattern = |flag: &str| {
-            let pattern = options.value(flag)?.map(compile_patterns).transpose();
+    pub(super) fn new(
+        named: &[&str],
+        include: Option<&str>,
+        exclude: Option<&str>,
+    ) -> Result<Selection, Usage> {
+        let pattern = |flag: &str, text: Option<&str>| {
+            let pattern = text.map(compile_patterns).transpose();
             pattern.map_err(|error| Usage(format!("--{flag} is not a regular expression: {error}")))
         };
         Ok(Selection {
             named: named.iter().map(ToString::to_string).collect(),
-            include: pattern("include")?,
-            exclude: pattern("exclude")?,
+            include: pattern("include", include)?,
+            exclude: pattern("exclude", exclude)?,
         })
     }
 

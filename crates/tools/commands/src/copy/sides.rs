@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use anyhow::Context;
-use ottla_cli::args::Options;
 use ottla_cli::connect::{self, ConnectError};
 use ottla_cli::exit::Usage;
 use ottla_cli::lost_brokers::NoticeGuard;
@@ -15,7 +14,7 @@ use ottla_client_core::{ClientConfig, ClientError, ClientKind};
 use ottla_record_tools::relay::{Description, Topic};
 use ottla_wire::protocol::error_code::ErrorCode;
 
-use super::options::TARGET_CLUSTER_FLAGS;
+use super::request::CopyRequest;
 
 #[derive(Clone)]
 pub(super) struct ClusterConnection {
@@ -44,9 +43,9 @@ impl ClusterConnection {
     /// Connects to the cluster that the standard connection flags select.
     pub(super) async fn connect_default(
         session: &mut Session,
-        options: &Options,
+        request: &CopyRequest,
     ) -> anyhow::Result<ClusterConnection> {
-        let config = connect::admin_config(session, options.connection(), None)?;
+        let config = connect::admin_config(session, &request.connection, None)?;
         ClusterConnection::connect(session, &config, false).await
     }
 
@@ -54,18 +53,18 @@ impl ClusterConnection {
     /// credentials nor an address from the environment.
     pub(super) async fn connect_target(
         session: &mut Session,
-        options: &Options,
+        request: &CopyRequest,
     ) -> anyhow::Result<Option<ClusterConnection>> {
-        if !TARGET_CLUSTER_FLAGS.iter().any(|name| options.has(name)) {
+        let Some(target) = &request.target_cluster else {
             return Ok(None);
-        }
+        };
 
-        let properties = match options.value("to-command-config")? {
+        let properties = match &target.config_file {
             Some(path) => connect::properties_file(session, path)?,
             None => BTreeMap::new(),
         };
-        let name = options.value("to-profile")?;
-        let servers = options.value("to-bootstrap-server")?;
+        let name = target.profile.as_deref();
+        let servers = target.servers.as_deref();
 
         if name.is_none() && servers.is_none() && !properties.contains_key("bootstrap.servers") {
             return Err(Usage::new(

@@ -3,7 +3,6 @@
 use std::path::Path;
 
 use anyhow::Context;
-use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::session::Session;
 use ottla_record_tools::relay::{FileSink, PartitionRange, RetryBackoff, Sink};
@@ -11,15 +10,16 @@ use serde_json::json;
 
 use super::origin::CopySource;
 use super::plan::Plan;
+use super::request::CopyRequest;
 use super::running::{self, LazySignals, Outcome};
 
 pub(super) fn plan_copy(
-    options: &Options,
+    request: &CopyRequest,
     origin: &CopySource,
     path: &Path,
 ) -> anyhow::Result<(Plan, FileSink)> {
-    let sink = FileSink::open(path, &origin.description, options.has("overwrite"))?;
-    let mut plan = origin.plan(options, &|partition| {
+    let sink = FileSink::open(path, &origin.description, request.overwrites_file)?;
+    let mut plan = origin.plan(request, &|partition| {
         sink.position(partition)
             .map(|position| (position, position))
     })?;
@@ -47,7 +47,7 @@ pub(super) fn plan_copy(
             .into());
     }
 
-    let state = match (path.exists(), options.has("overwrite")) {
+    let state = match (path.exists(), request.overwrites_file) {
         (false, _) => "new",
         (true, false) => "to be extended",
         (true, true) => "to be replaced",

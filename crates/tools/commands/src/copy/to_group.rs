@@ -6,21 +6,20 @@ use ottla_admin_tools::counts::pluralize;
 use ottla_admin_tools::group_tools::behavior::Behavior;
 use ottla_admin_tools::group_tools::errors::worded;
 use ottla_admin_tools::topic_partitions::parse_topics;
-use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Failure};
-use ottla_cli::output::{
-    Elide, Format, Table, TableCell, number, or_dash, print_json, printable, text,
-};
+use ottla_cli::output::{Elide, Format, number, print_json, printable, text};
+use ottla_cli::report::Report;
 use ottla_cli::session::Session;
 use ottla_operations::groups::offsets::{all_offsets, offsets_to_copy};
 use serde_json::json;
 
 use super::groups;
+use super::request::CopyRequest;
 use super::sides::ClusterConnection;
 
 pub(super) async fn copy(
     session: &mut Session,
-    options: &Options,
+    request: &CopyRequest,
     side: &ClusterConnection,
     (source, target): (&str, &str),
     topic: Option<&str>,
@@ -52,11 +51,11 @@ pub(super) async fn copy(
         })
         .collect();
 
-    let is_dry = options.has("dry-run");
+    let is_dry = request.is_dry_run;
     if let Some((partition, ..)) = rows
         .iter()
         .find(|(_, old, new)| old.is_some_and(|old| old != *new))
-        && !options.has("overwrite-offsets")
+        && !request.overwrites_offsets
     {
         let failure = Failure::new(format!(
             "group '{target}' already has an offset for {partition}"
@@ -66,25 +65,20 @@ pub(super) async fn copy(
             .into());
     }
 
+    let report = Report::new(&rows)
+        .column("topic", text("TOPIC").cut(Elide::Middle), |(key, ..)| {
+            &key.topic
+        })
+        .column("partition", number("PARTITION"), |(key, ..)| key.partition)
+        .column("oldOffset", number("OLD-OFFSET"), |(_, old, _)| old)
+        .column("newOffset", number("NEW-OFFSET"), |(.., new)| new);
+
     if session.format() != Format::Json {
-        let mut table = Table::new([
-            text("TOPIC").cut(Elide::Middle),
-            number("PARTITION"),
-            number("OLD-OFFSET"),
-            number("NEW-OFFSET"),
-        ]);
-
-        for (partition, old, new) in &rows {
-            table.row([
-                TableCell::from(&partition.topic),
-                partition.partition.into(),
-                or_dash(old).into(),
-                new.into(),
-            ]);
-        }
-
         // Ignore a closed stdout, which would otherwise exit with success before copying.
-        let _ = table.print(session).and_then(|()| session.out.flush());
+        let _ = report
+            .table()
+            .print(session)
+            .and_then(|()| session.out.flush());
     }
 
     if !is_dry {
@@ -100,22 +94,13 @@ pub(super) async fn copy(
     }
 
     if session.format() == Format::Json {
-        let rows = rows.iter().map(|(key, old, new)| {
-            json!({
-                "topic": key.topic,
-                "partition": key.partition,
-                "oldOffset": old,
-                "newOffset": new,
-            })
-        });
-        let offsets: Vec<_> = rows.collect();
         print_json(
             session,
             &json!({
                 "dryRun": is_dry,
                 "source": {"group": source},
                 "target": {"group": target},
-                "offsets": offsets,
+                "offsets": report.json(),
             }),
         )?;
     } else if is_dry {

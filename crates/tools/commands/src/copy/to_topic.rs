@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use ottla_admin_tools::counts::pluralize;
-use ottla_cli::args::{Options, join_names};
+use ottla_cli::args::join_names;
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::propagation::{CommittedChanges, ExpectedTopic};
 use ottla_cli::session::Session;
@@ -20,6 +20,7 @@ use serde_json::json;
 use super::configs::{self, CleanupKind, TIMESTAMP_TYPE};
 use super::origin::CopySource;
 use super::plan::Plan;
+use super::request::{CopyRequest, GroupChoice};
 use super::running::{self, LazySignals, Outcome};
 use super::sides::ClusterConnection;
 use super::target::{self, PlannedTopic};
@@ -41,9 +42,8 @@ struct Target {
     is_owned: bool,
 }
 
-fn journal_dir(session: &Session, options: &Options) -> anyhow::Result<PathBuf> {
-    let dir = options.value("journal-dir")?.map(PathBuf::from);
-    let dir = dir.or_else(|| {
+fn journal_dir(session: &Session, request: &CopyRequest) -> anyhow::Result<PathBuf> {
+    let dir = request.journal_dir.clone().or_else(|| {
         let state = ottla_sys::dirs::state_dir(|name| session.variable(name))?;
         state.is_absolute().then(|| state.join("copy"))
     });
@@ -59,12 +59,16 @@ fn journal_path(dir: &Path, source: &Description, target: &Description) -> PathB
     dir.join(format!("{}.{}.journal", source.key(), target.key()))
 }
 
-fn write_options(options: &Options, side: &ClusterConnection, values: &Configs) -> WriteOptions {
+fn write_options(
+    request: &CopyRequest,
+    side: &ClusterConnection,
+    values: &Configs,
+) -> WriteOptions {
     WriteOptions {
         max_batch_bytes: configs::max_batch_bytes(values),
         max_request_bytes: side.max_request_bytes,
-        appends: options.has("append"),
-        allows_gaps: options.has("allow-gaps"),
+        appends: request.appends,
+        allows_gaps: request.allows_gaps,
     }
 }
 
@@ -82,7 +86,7 @@ fn unverified_warning(records: i64) -> Option<String> {
 /// Rejects a run that would leave source records missing from the target, because a copy cannot
 /// backfill. Returns warnings for gaps the user has allowed. `values` are the target's configs.
 async fn check_missing_records(
-    options: &Options,
+    request: &CopyRequest,
     origin: &CopySource,
     sink: &TopicSink,
     values: &Configs,
@@ -102,7 +106,7 @@ async fn check_missing_records(
             "topic '{name}' lacks offsets {first} to {last} of partition {partition}, and its copy \
              is already past them"
         );
-        if !options.has("allow-gaps") {
+        if !request.allows_gaps {
             return Err(refused(text, "--allow-gaps").into());
         }
         warnings.push(text);
@@ -126,7 +130,7 @@ async fn check_missing_records(
             || cleanups
                 .iter()
                 .any(|cleanup| cleanup.kind == CleanupKind::Retention);
-        if !is_expected && !options.has("allow-cleanup") {
+        if !is_expected && !request.allows_cleanup {
             return Err(refused(text, "--allow-cleanup").into());
         }
         warnings.push(text);
@@ -139,17 +143,17 @@ impl Target {
     /// Determines the state of the target topic, and fails if it cannot take the copy. `dir` holds
     /// the journals.
     async fn inspect(
-        options: &Options,
+        request: &CopyRequest,
         origin: &CopySource,
         side: &ClusterConnection,
         name: &str,
         dir: &Path,
     ) -> anyhow::Result<Target> {
         let source = &origin.description;
-        let given = super::options::configs(options)?;
-        let replicas = options.parsed("replication-factor")?;
+        let given = &request.configs;
+        let replicas = request.replication_factor;
         let Some((topic, found)) = side.find(name).await? else {
-            let draft = PlannedTopic::new(side, name, source, &given, replicas).await?;
+            let draft = PlannedTopic::new(side, name, source, given, replicas).await?;
             let values = draft.values.clone();
             let own = draft.topic.configs.clone();
             return Ok(Target {
@@ -222,7 +226,7 @@ impl Target {
         let Some(journal) = journal else {
             let ranges = topic.ranges(IsolationLevel::ReadUncommitted).await?;
             let is_empty = ranges.iter().all(|range| range.is_empty());
-            if !is_empty && !options.has("append") {
+            if !is_empty && !request.appends {
                 let text = format!(
                     "topic '{name}' has records, and {} has no journal of a copy from this source",
                     dir.display()
@@ -241,7 +245,7 @@ impl Target {
         };
 
         let mut backoff = RetryBackoff::new(&topic);
-        let mut sink = TopicSink::new(topic, journal, write_options(options, side, &values));
+        let mut sink = TopicSink::new(topic, journal, write_options(request, side, &values));
         while let Err(error) = sink.settle().await {
             backoff.pause(error).await?;
         }
@@ -266,7 +270,7 @@ impl Target {
     /// Extends the source's plan with the target's state, its configs and the groups to translate.
     async fn plan(
         &self,
-        options: &Options,
+        request: &CopyRequest,
         origin: &CopySource,
         side: &ClusterConnection,
         name: &str,
@@ -275,7 +279,7 @@ impl Target {
             self.sink()
                 .and_then(|sink| Some((sink.position(partition)?, sink.sent_end_offset(partition))))
         };
-        let mut plan = origin.plan(options, &copied)?;
+        let mut plan = origin.plan(request, &copied)?;
 
         let state = match &self.state {
             State::Missing(draft) => {
@@ -309,12 +313,12 @@ impl Target {
 
         if let Some(sink) = self.sink() {
             plan.warnings
-                .extend(check_missing_records(options, origin, sink, &self.values).await?);
+                .extend(check_missing_records(request, origin, sink, &self.values).await?);
         }
 
         if plan.offsets > 0 {
             self.sink().map_or(Ok(()), TopicSink::check_sole_writer)?;
-            self.check_configs(options, origin, name, &mut plan)?;
+            self.check_configs(request, origin, name, &mut plan)?;
         }
 
         let notes = self
@@ -328,14 +332,14 @@ impl Target {
             name,
             &plan.groups,
             &notes,
-            options.has("overwrite-offsets"),
+            request.overwrites_offsets,
         )
         .await?;
 
         if let Some((group, reason)) = plan
             .skipped
             .first_key_value()
-            .filter(|_| options.has("group"))
+            .filter(|_| matches!(request.groups, GroupChoice::Named(_)))
         {
             return Err(Failure::new(format!(
                 "cannot set the offsets of group '{group}': {reason}"
@@ -346,8 +350,8 @@ impl Target {
         plan.groups
             .retain(|group, _| !plan.skipped.contains_key(group));
 
-        if self.has_foreign_records(options) && !plan.groups.is_empty() {
-            if options.has("group") || options.has("all-groups") {
+        if self.has_foreign_records(request) && !plan.groups.is_empty() {
+            if request.groups.is_requested() {
                 plan.warnings.push(
                     "a group skips the records that others have written before its new offsets"
                         .to_owned(),
@@ -376,8 +380,8 @@ impl Target {
 
     /// Returns whether other producers' records precede, or will precede, this copy's in the
     /// target.
-    fn has_foreign_records(&self, options: &Options) -> bool {
-        (!self.is_owned && options.has("append"))
+    fn has_foreign_records(&self, request: &CopyRequest) -> bool {
+        (!self.is_owned && request.appends)
             || self
                 .sink()
                 .is_some_and(|sink| !sink.journal.notes().owns_target)
@@ -386,7 +390,7 @@ impl Target {
     /// Checks that the target's configs accept the records unchanged, and retain them.
     fn check_configs(
         &self,
-        options: &Options,
+        request: &CopyRequest,
         origin: &CopySource,
         name: &str,
         plan: &mut Plan,
@@ -412,7 +416,7 @@ impl Target {
             origin.topic.is_some(),
             now_ms,
         ) {
-            let is_accepted = cleanup.is_as_source || plan.resumes || options.has("allow-cleanup");
+            let is_accepted = cleanup.is_as_source || plan.resumes || request.allows_cleanup;
             if !is_accepted {
                 let remedy = cleanup.remedy;
                 return Err(Failure::new(cleanup.what).advise(match self.state {
@@ -446,7 +450,7 @@ impl Target {
     /// Creates the topic and the journal, unless they exist.
     async fn open(
         self,
-        options: &Options,
+        request: &CopyRequest,
         source: &Description,
         side: &ClusterConnection,
         dir: &Path,
@@ -455,7 +459,7 @@ impl Target {
             owns_target: self.is_owned,
             ..target::init_journal_meta(side).await?
         };
-        let has_foreign_records = self.has_foreign_records(options);
+        let has_foreign_records = self.has_foreign_records(request);
         let unwritable = |error| {
             Failure::new(format!("cannot write into {}: {error}", dir.display()))
                 .advise("add --journal-dir DIR")
@@ -498,7 +502,7 @@ impl Target {
         Ok(TopicSink::new(
             topic,
             journal,
-            write_options(options, side, &self.values),
+            write_options(request, side, &self.values),
         ))
     }
 }
@@ -513,14 +517,14 @@ pub(super) struct ValidatedTarget {
 
 pub(super) async fn plan_copy(
     session: &Session,
-    options: &Options,
+    request: &CopyRequest,
     origin: &CopySource,
     side: &ClusterConnection,
     name: &str,
 ) -> anyhow::Result<(Plan, ValidatedTarget)> {
-    let dir = journal_dir(session, options)?;
-    let target = Target::inspect(options, origin, side, name, &dir).await?;
-    let plan = target.plan(options, origin, side, name).await?;
+    let dir = journal_dir(session, request)?;
+    let target = Target::inspect(request, origin, side, name, &dir).await?;
+    let plan = target.plan(request, origin, side, name).await?;
     Ok((
         plan,
         ValidatedTarget {
@@ -536,7 +540,7 @@ pub(super) async fn plan_copy(
 /// configs and commits group offsets.
 pub(super) async fn copy(
     session: &mut Session,
-    options: &Options,
+    request: &CopyRequest,
     origin: &mut CopySource,
     plan: &mut Plan,
     ValidatedTarget {
@@ -550,7 +554,7 @@ pub(super) async fn copy(
     let own = target.own.clone();
     let is_new = matches!(target.state, State::Missing(_));
     let mut sink = target
-        .open(options, &origin.description, &side, &dir)
+        .open(request, &origin.description, &side, &dir)
         .await?;
 
     if is_new {
@@ -600,12 +604,7 @@ pub(super) async fn copy(
 
     let finishing = async {
         target::restore_configs(&mut sink).await?;
-        groups::commit(
-            &mut sink,
-            &mut plan.groups,
-            options.has("overwrite-offsets"),
-        )
-        .await
+        groups::commit(&mut sink, &mut plan.groups, request.overwrites_offsets).await
     };
 
     let (skipped, refused) = match signals

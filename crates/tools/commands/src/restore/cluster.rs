@@ -4,7 +4,6 @@ use std::path::PathBuf;
 
 use ottla_admin_tools::counts::pluralize;
 use ottla_admin_tools::storage::scram;
-use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Failure, Usage};
 use ottla_cli::session::Session;
 use ottla_cli::time::utc_text;
@@ -27,15 +26,33 @@ const OLD_RELEASE_NOTICE: &str = "this restore was started by an older release, 
                                   the retention settings; start the brokers with the original \
                                   settings, or with log.retention.ms=-1";
 
+pub(super) struct Request<'a> {
+    /// The id of the restored cluster, as the user has written it.
+    pub(super) cluster_id: Option<&'a str>,
+    /// The cluster whose backup to restore, if the bucket has several.
+    pub(super) of_cluster: Option<&'a str>,
+    pub(super) added_users: Vec<&'a str>,
+    pub(super) added_topics: Vec<&'a str>,
+    /// The directory, the number of nodes and the properties file, for the command that starts
+    /// the restored nodes.
+    pub(super) data_dir: Option<&'a str>,
+    pub(super) node_count: Option<&'a str>,
+    pub(super) config_file: Option<&'a str>,
+    pub(super) has_remote_config: bool,
+    pub(super) keeps_expired: bool,
+    pub(super) is_read_only: bool,
+    pub(super) is_dry_run: bool,
+}
+
 pub(super) async fn run(
     session: &mut Session,
-    options: &Options,
+    asked: &Request<'_>,
     store: &Store,
     url: &str,
     target: &Target,
 ) -> anyhow::Result<Exit> {
-    let is_dry = options.has("dry-run");
-    let is_read_only = options.has("read-only");
+    let is_dry = asked.is_dry_run;
+    let is_read_only = asked.is_read_only;
     let dirs: Vec<&PathBuf> = target.nodes.iter().flat_map(|node| node.dirs()).collect();
     let found = match install::detect_restore_state(&dirs) {
         Err(error) if is_dry => {
@@ -45,25 +62,26 @@ pub(super) async fn run(
         found => found?,
     };
 
-    let cluster_id = cluster_id(options, target, &found)?;
+    let cluster_id = cluster_id(asked, target, &found)?;
 
     // Seed from the cluster id, so that all voters generate the same SCRAM salts.
     let mut random = Random::new(cluster_id.halves().0.cast_unsigned());
-    let users = options
-        .values("add-scram")
-        .into_iter()
+    let users = asked
+        .added_users
+        .iter()
         .map(|user| Ok(VersionedRecord::new(scram::parse(user, &mut random)?, 0)));
     let users = users.collect::<Result<Vec<_>, Failure>>()?;
 
     let request = RestoreRequest {
         cluster_id: cluster_id.to_string(),
-        of_cluster: options.value("of-cluster")?.map(str::to_owned),
+        of_cluster: asked.of_cluster.map(str::to_owned),
         brokers: target.brokers.clone(),
-        keeps_expired: options.has("keep-expired"),
-        has_properties: options.has("config"),
-        added_topics: options
-            .values("add-topic")
-            .into_iter()
+        keeps_expired: asked.keeps_expired,
+        has_properties: asked.config_file.is_some(),
+        added_topics: asked
+            .added_topics
+            .iter()
+            .copied()
             .map(parse_added_topic)
             .collect::<Result<_, _>>()?,
         now_ms: SystemClock::shared().now_ms(),
@@ -82,7 +100,7 @@ pub(super) async fn run(
     };
     check(store, &plan, &request, target).await?;
 
-    match check_retention(options, &plan, target) {
+    match check_retention(asked, &plan, target) {
         Err(error) if is_dry => session.warn(error),
         checked => checked?,
     }
@@ -116,7 +134,7 @@ pub(super) async fn run(
             // Another run may have saved its plan first, so check the returned one again.
             plan = plan.save(store).await?;
             check(store, &plan, &request, target).await?;
-            check_retention(options, &plan, target)?;
+            check_retention(asked, &plan, target)?;
         }
 
         if !is_read_only {
@@ -139,7 +157,7 @@ pub(super) async fn run(
 
     let exit = report(&plan, target, false).print(session)?;
     session.out.flush()?;
-    let next = next_step(options, url, target, &plan)?;
+    let next = next_step(asked, url, target, &plan)?;
     session.warn(next);
     Ok(exit)
 }
@@ -157,15 +175,14 @@ fn parse_added_topic(text: &str) -> Result<AddedTopic, Usage> {
 }
 
 /// Returns the restored cluster's id: the given one, that of an earlier restore, or a new one.
-fn cluster_id(options: &Options, target: &Target, found: &RestoreState) -> Result<Uuid, Usage> {
+fn cluster_id(asked: &Request<'_>, target: &Target, found: &RestoreState) -> Result<Uuid, Usage> {
     const HINT: &str = "generate one with 'ottla storage random-uuid', and use it on every node";
     let new = Uuid::random(&mut Random::from_entropy());
     let configured = target.properties.get(formatting::CLUSTER_ID);
     // Nodes that are restored separately must be told the same id.
-    let needs_given_id = target.is_part && !options.has("dry-run");
+    let needs_given_id = target.is_part && !asked.is_dry_run;
     let configured = configured.filter(|_| needs_given_id);
-    let given = options.value("cluster-id")?;
-    match (given.or(configured.map(|id| id.trim())), found) {
+    match (asked.cluster_id.or(configured.map(|id| id.trim())), found) {
         (Some(text), _) => text
             .parse()
             .map_err(|_| Usage(format!("--cluster-id {text} is not an id; {HINT}"))),
@@ -173,7 +190,7 @@ fn cluster_id(options: &Options, target: &Target, found: &RestoreState) -> Resul
             "the restored cluster needs a new --cluster-id; {HINT}"
         ))),
         // A copy must not reuse the cluster id of a restore that owns the bucket.
-        (None, _) if options.has("of-cluster") || options.has("read-only") => Ok(new),
+        (None, _) if asked.of_cluster.is_some() || asked.is_read_only => Ok(new),
         (None, RestoreState::Unfinished(id) | RestoreState::Whole(id)) => {
             Ok(id.parse().unwrap_or(new))
         }
@@ -269,8 +286,8 @@ async fn check(
 }
 
 /// Rejects broker retention settings that would delete records that the old cluster retained.
-fn check_retention(options: &Options, plan: &RestorePlan, target: &Target) -> anyhow::Result<()> {
-    let (Some(file), Some(retention)) = (options.value("config")?, &plan.retention) else {
+fn check_retention(asked: &Request<'_>, plan: &RestorePlan, target: &Target) -> anyhow::Result<()> {
+    let (Some(file), Some(retention)) = (asked.config_file, &plan.retention) else {
         return Ok(());
     };
     let missing = retention.unmet_settings(&target.properties);
@@ -336,7 +353,7 @@ fn report<'a>(plan: &'a RestorePlan, target: &Target, is_dry: bool) -> Report<'a
 
 /// Returns the advice on how to start the restored nodes.
 fn next_step(
-    options: &Options,
+    asked: &Request<'_>,
     url: &str,
     target: &Target,
     plan: &RestorePlan,
@@ -353,7 +370,7 @@ fn next_step(
         let flag = bucket
             .map(|url| format!(", this one with --remote {}", shell_word(url)))
             .unwrap_or_default();
-        if !options.has("cluster-id") && bucket.is_none() {
+        if asked.cluster_id.is_none() && bucket.is_none() {
             return Ok(format!(
                 "this node is restored; all controllers and the brokers {brokers} need the same \
                  restore before the cluster {id} is complete"
@@ -366,8 +383,12 @@ fn next_step(
     }
 
     let mut line = "start it with: ottla serve".to_owned();
-    for flag in ["data", "nodes", "config"] {
-        if let Some(value) = options.value(flag)? {
+    for (flag, value) in [
+        ("data", asked.data_dir),
+        ("nodes", asked.node_count),
+        ("config", asked.config_file),
+    ] {
+        if let Some(value) = value {
             line.push_str(&format!(" --{flag} {}", shell_word(value)));
         }
     }
@@ -376,11 +397,11 @@ fn next_step(
         line.push_str(&format!(" --remote {}", shell_word(url)));
     }
 
-    if options.has("read-only") {
+    if asked.is_read_only {
         line.push_str(" --override remote.backup.enable=false");
     }
 
-    if !options.has("config") {
+    if asked.config_file.is_none() {
         let unlimited = || vec!["log.retention.ms=-1".to_owned()];
         for setting in plan.retention.as_ref().map_or_else(unlimited, |retention| {
             retention.unmet_settings(&target.properties)
@@ -389,11 +410,11 @@ fn next_step(
         }
     }
 
-    if plan.was_secured() && !options.has("config") {
+    if plan.was_secured() && asked.config_file.is_none() {
         line.push_str(" --secure");
     }
 
-    if options.has("remote-config") {
+    if asked.has_remote_config {
         line.push_str(", and an --override for each rsm.config.* setting");
     }
 

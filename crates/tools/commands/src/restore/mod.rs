@@ -166,19 +166,42 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
 
     let remote_config = options.value("remote-config")?.or(options.value("config")?);
     let remote = RemoteOptions::from_url(session, options.value("from")?, remote_config)?;
+    let keeps_expired = options.has("keep-expired");
+    let is_dry_run = options.has("dry-run");
+
     if let Some(name) = options.value("topic")? {
+        let request = topic::Request {
+            name,
+            id: options.value("topic-id")?,
+            keeps_expired,
+            is_dry_run,
+        };
         let config = connect::admin_config(session, options.connection(), None)?;
         return connect::with_client(session, &config, async |session, admin| {
             let store = Store::new(remote.open(session).await?);
-            topic::run(session, &options, admin, &store, name).await
+            topic::run(session, admin, &store, &request).await
         });
     }
 
     ottla_log::storage::privacy::protect_new_files();
 
     let target = nodes::Target::read(&options, properties)?;
+    let request = cluster::Request {
+        cluster_id: options.value("cluster-id")?,
+        of_cluster: options.value("of-cluster")?,
+        added_users: options.values("add-scram"),
+        added_topics: options.values("add-topic"),
+        data_dir: options.value("data")?,
+        node_count: options.value("nodes")?,
+        config_file: options.value("config")?,
+        has_remote_config: options.has("remote-config"),
+        keeps_expired,
+        is_read_only: options.has("read-only"),
+        is_dry_run,
+    };
+
     runtime()?.block_on(async {
         let store = Store::new(remote.open(session).await?);
-        cluster::run(session, &options, &store, remote.url(), &target).await
+        cluster::run(session, &request, &store, remote.url(), &target).await
     })
 }

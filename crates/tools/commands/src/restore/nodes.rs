@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use ottla_admin_tools::storage::config::NodeConfig;
-use ottla_admin_tools::storage::format::voters;
+use ottla_admin_tools::storage::format::{InitialVoters, voters};
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Failure, Usage};
 use ottla_log::raft::voters::{KRAFT_VERSIONS, ReplicaKey, Voter, VoterEndpoint, VoterSet};
@@ -56,7 +56,11 @@ impl Target {
         if data.is_none() && properties.contains_key("process.roles") {
             let config = NodeConfig::from_properties(&properties)?;
             return Ok(Target {
-                nodes: vec![node_from_config(options, config)?],
+                nodes: vec![node_from_config(
+                    config,
+                    InitialVoters::read(options),
+                    options.has("dry-run"),
+                )?],
                 brokers,
                 is_part: true,
                 properties,
@@ -152,12 +156,16 @@ fn broker_ids(text: &str) -> Result<BTreeSet<i32>, Usage> {
     })
 }
 
-fn node_from_config(options: &Options, config: NodeConfig) -> Result<Node, Failure> {
-    let is_undecided = options.has("dry-run") && !QUORUM_FLAGS.iter().any(|name| options.has(name));
+fn node_from_config(
+    config: NodeConfig,
+    choice: InitialVoters<'_>,
+    is_dry_run: bool,
+) -> Result<Node, Failure> {
+    let is_undecided = is_dry_run && choice == InitialVoters::Configured;
     let voters = if is_undecided {
         None
     } else {
-        voters(options, &config, &mut Random::from_entropy())?
+        voters(choice, &config, &mut Random::from_entropy())?
     };
     let quorum = match voters {
         _ if !config.is_controller => QuorumRole::Observer,

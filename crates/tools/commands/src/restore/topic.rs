@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::Context;
-use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::propagation::{CommittedChanges, ExpectedTopic};
 use ottla_cli::session::Session;
@@ -26,13 +25,21 @@ use super::report::Report;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
+pub(super) struct Request<'a> {
+    pub(super) name: &'a str,
+    /// Selects one of several deleted topics with this name.
+    pub(super) id: Option<&'a str>,
+    pub(super) keeps_expired: bool,
+    pub(super) is_dry_run: bool,
+}
+
 pub(super) async fn run(
     session: &mut Session,
-    options: &Options,
     admin: &Admin,
     store: &Store,
-    name: &str,
+    request: &Request<'_>,
 ) -> anyhow::Result<Exit> {
+    let name = request.name;
     if admin
         .list_topics()
         .await?
@@ -58,7 +65,7 @@ pub(super) async fn run(
     )
     .await?;
 
-    let topic = find_deleted_topic(&backup, name, options.value("topic-id")?)?;
+    let topic = find_deleted_topic(&backup, name, request.id)?;
     let plan = session
         .with_progress(
             "Reading the bucket",
@@ -66,7 +73,7 @@ pub(super) async fn run(
         )
         .await?;
 
-    if options.has("dry-run") {
+    if request.is_dry_run {
         session
             .with_progress(
                 "Reading the backups",
@@ -112,9 +119,9 @@ pub(super) async fn run(
         configs: topic.configs.iter().cloned().collect(),
     };
 
-    let mut report = Report::from_topic_plan(&backup, &plan, options.has("dry-run"));
+    let mut report = Report::from_topic_plan(&backup, &plan, request.is_dry_run);
     let now_ms = SystemClock::shared().now_ms();
-    if options.has("keep-expired") {
+    if request.keeps_expired {
         new.configs
             .insert("retention.ms".to_owned(), "-1".to_owned());
     } else if let Some((changes, warning)) = suspend_retention(&backup, topic, now_ms)? {
@@ -130,7 +137,7 @@ pub(super) async fn run(
 
     // Only validate for now: the topic is created once its logs are built.
     create(admin, &new, true).await?;
-    if options.has("dry-run") {
+    if request.is_dry_run {
         return report.print(session);
     }
 
