@@ -406,7 +406,7 @@ fn read_service_options(
     }
 
     let Some(address) = options.value(url)? else {
-        let Some(service) = profile::service(session, options, url)? else {
+        let Some(service) = profile::service(session, options.connection(), url)? else {
             return Ok(None);
         };
         let login = if options.has("login") {

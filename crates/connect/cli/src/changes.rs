@@ -6,7 +6,7 @@ use std::io::Write;
 
 use anyhow::Context;
 use hyper::Method;
-use ottla_cli::args::{Options, join_names};
+use ottla_cli::args::join_names;
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::profile;
@@ -65,13 +65,14 @@ pub(crate) async fn show_connector(
 /// Creates connectors from config files. With `may_replace`, existing connectors are updated.
 pub(crate) async fn store_connectors(
     session: &mut Session,
-    options: &Options,
+
     client: &Client,
     paths: &[String],
     may_replace: bool,
+    is_dry: bool,
 ) -> anyhow::Result<Exit> {
     let connectors = read_connector_files(session, paths)?;
-    let is_dry = options.has("dry-run");
+
     let mut plan = Vec::new();
     for (path, connector) in paths.iter().zip(&connectors) {
         let name = &connector.name;
@@ -242,49 +243,58 @@ async fn validate(
     Err(Failure::new(format!("{path}: {last}")).into())
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Lifecycle {
+    Pause,
+    Stop,
+    Resume,
+    Restart { only_failed: bool },
+    RestartTask(u32),
+    Delete,
+}
+
 /// Pauses, stops, resumes, restarts or deletes the named connectors.
 pub(crate) async fn run_lifecycle_action(
     session: &mut Session,
-    options: &Options,
     client: &Client,
-    action: &str,
+    change: Lifecycle,
     names: &[String],
 ) -> anyhow::Result<Exit> {
-    options.conflict("task", &["only-failed"])?;
-    let task = options.parsed::<u32>("task")?;
-    let (restart_suffix, restart_verb) = match (task, options.has("only-failed")) {
-        (Some(task), _) => (
-            format!("/tasks/{task}/restart"),
-            format!("Restarting task {task} of"),
-        ),
-        (None, true) => (
-            "/restart?includeTasks=true&onlyFailed=true".to_owned(),
-            "Restarting the failed parts of".to_owned(),
-        ),
-        (None, false) => (
-            "/restart?includeTasks=true&onlyFailed=false".to_owned(),
-            "Restarting".to_owned(),
-        ),
-    };
-
     // Check that all the connectors exist before changing any.
     for name in names {
         client.connector_summary(name).await?;
     }
 
-    let (method, path_suffix, verb) = match action {
-        "pause" => (Method::PUT, "/pause", "Pausing"),
-        "stop" => (Method::PUT, "/stop", "Stopping"),
-        "resume" => (Method::PUT, "/resume", "Resuming"),
-        "restart" => (Method::POST, restart_suffix.as_str(), restart_verb.as_str()),
-        _ => (Method::DELETE, "", "Deleted"),
+    let (action, method, path_suffix, verb) = match change {
+        Lifecycle::Pause => ("pause", Method::PUT, "/pause", "Pausing"),
+        Lifecycle::Stop => ("stop", Method::PUT, "/stop", "Stopping"),
+        Lifecycle::Resume => ("resume", Method::PUT, "/resume", "Resuming"),
+        Lifecycle::Restart { only_failed: true } => (
+            "restart",
+            Method::POST,
+            "/restart?includeTasks=true&onlyFailed=true",
+            "Restarting the failed parts of",
+        ),
+        Lifecycle::Restart { only_failed: false } => (
+            "restart",
+            Method::POST,
+            "/restart?includeTasks=true&onlyFailed=false",
+            "Restarting",
+        ),
+        Lifecycle::RestartTask(task) => (
+            "restart",
+            Method::POST,
+            &*format!("/tasks/{task}/restart"),
+            &*format!("Restarting task {task} of"),
+        ),
+        Lifecycle::Delete => ("delete", Method::DELETE, "", "Deleted"),
     };
 
     let question = format!(
         "Delete {}? The config is lost; the offsets stay.",
         join_names(names, "and")
     );
-    if method == Method::DELETE && !session.confirm(&question, true)? {
+    if change == Lifecycle::Delete && !session.confirm(&question, true)? {
         return Ok(Exit::FAILURE);
     }
 
@@ -295,9 +305,9 @@ pub(crate) async fn run_lifecycle_action(
             .ask(method.clone(), &connector_path(name, path_suffix), None)
             .await?;
         print_message(session, &format!("{verb} connector {name}."))?;
-        results.push(match task {
-            Some(task) => json!({"name": name, "action": action, "task": task}),
-            None => json!({"name": name, "action": action}),
+        results.push(match change {
+            Lifecycle::RestartTask(task) => json!({"name": name, "action": action, "task": task}),
+            _ => json!({"name": name, "action": action}),
         });
     }
 

@@ -8,8 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
 use hyper::{Method, Request, StatusCode};
-use ottla_cli::args::Options;
-use ottla_cli::connect::properties_file;
+use ottla_cli::connect::{Connection, properties_file};
 use ottla_cli::exit::{Failure, Usage};
 use ottla_cli::session::Session;
 use ottla_cli::{profile, secret};
@@ -46,28 +45,33 @@ pub(crate) fn json_array(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
 }
 
+/// How to reach a worker, as far as the command line says.
+pub(crate) struct WorkerAccess<'a> {
+    pub(crate) url: Option<&'a str>,
+    /// The user, and the file with the password.
+    pub(crate) login: Option<(&'a str, &'a str)>,
+    pub(crate) ca_file: Option<&'a str>,
+    pub(crate) tls_file: Option<&'a str>,
+    /// The flags with which a suggested command names the same client file.
+    pub(crate) client_file_flags: String,
+    /// The flags with which a suggested command presents the same credentials.
+    pub(crate) credential_flags: String,
+}
+
 impl Client {
-    /// `operand` is a URL given as a positional argument instead of with `--url`.
     pub(crate) fn new(
         session: &mut Session,
-        options: &Options,
-        operand: Option<&String>,
+        connection: &Connection,
+        access: &WorkerAccess<'_>,
     ) -> anyhow::Result<Client> {
-        if operand.is_some() && options.has("url") {
-            return Err(Usage::new("give the URL once, with or without --url").into());
-        }
-
-        let given = operand
-            .map(String::as_str)
-            .or(options.value("url")?)
-            .or(session.variable("KAFKA_CONNECT_URL"));
+        let given = access.url.or(session.variable("KAFKA_CONNECT_URL"));
         let profile_service = match given {
             // A named worker does not depend on a usable profile.
-            Some(url) => profile::service(session, options, "connect")
+            Some(url) => profile::service(session, connection, "connect")
                 .ok()
                 .flatten()
                 .filter(|service| service.is_at(url)),
-            None => profile::service(session, options, "connect")?,
+            None => profile::service(session, connection, "connect")?,
         };
 
         let given = given
@@ -78,11 +82,11 @@ impl Client {
             .map(|service| service.tls())
             .transpose()?
             .unwrap_or_default();
-        if let Some(path) = options.value("tls-config")? {
+        if let Some(path) = access.tls_file {
             tls = properties_file(session, path)?;
         }
 
-        if let Some(path) = options.value("ca")? {
+        if let Some(path) = access.ca_file {
             tls.retain(|key, _| !key.starts_with("ssl.truststore."));
             tls.extend(
                 [("location", path), ("type", "PEM")]
@@ -114,24 +118,17 @@ impl Client {
             .as_ref()
             .is_some_and(|service| service.profile.is_none())
         {
-            address += &ottla_cli::suggestion::repeat(options, &["command-config"]);
+            address += &access.client_file_flags;
         }
 
-        let credentials = ["user", "password-file", "ca", "tls-config"];
-        session.suggestions.lock().connect =
-            address + &ottla_cli::suggestion::repeat(options, &credentials);
+        session.suggestions.lock().connect = address + &access.credential_flags;
 
-        let login = match (options.value("user")?, options.value("password-file")?) {
-            (None, None) => profile_service
+        let login = match access.login {
+            None => profile_service
                 .map(|service| service.login())
                 .transpose()?
                 .flatten(),
-            (Some(user), Some(path)) => Some((user.to_owned(), secret::from_file(path)?)),
-            _ => {
-                return Err(
-                    Usage::new("give --user USER together with --password-file FILE").into(),
-                );
-            }
+            Some((user, path)) => Some((user.to_owned(), secret::from_file(path)?)),
         };
 
         let authorization = login.map(|(user, password)| {

@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::anyhow;
-use ottla_cli::args::Options;
-use ottla_cli::connect::admin_config;
+use ottla_cli::connect::{Connection, admin_config};
 use ottla_cli::session::Session;
 use ottla_client_core::admin::{IsolationLevel, OffsetSpec};
 use ottla_client_core::cluster::AutoCreate;
@@ -28,12 +27,12 @@ pub(crate) struct SinkLag {
 /// Fills `lags` incrementally. `sinks` holds the responses to `GET /connectors/NAME`.
 pub(crate) async fn measure_sink_lags(
     session: &mut Session,
-    options: &Options,
+    connection: &Connection,
     client: &Client,
     sinks: &[&Value],
     lags: &mut BTreeMap<String, SinkLag>,
 ) -> anyhow::Result<()> {
-    let config = admin_config(session, options.connection(), None)?;
+    let config = admin_config(session, connection, None)?;
     let limit = session.wait_limit().unwrap_or(TIMEOUT);
     let timed_out = |_| {
         anyhow!(

@@ -1,7 +1,7 @@
 //! `ottla connect ledger`: lists data that a connector altered or missed, and how to fix it.
 
 use hyper::Method;
-use ottla_cli::args::{Options, join_names};
+use ottla_cli::args::join_names;
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::output::{self, Elide, Format, or_dash, print_json};
 use ottla_cli::session::Session;
@@ -64,10 +64,11 @@ pub(crate) fn table<'a>(
 
 pub(crate) async fn run(
     session: &mut Session,
-    options: &Options,
+
     client: &Client,
     name: &str,
     tables: &[String],
+    clears: bool,
 ) -> anyhow::Result<Exit> {
     client.connector_summary(name).await?;
     let status = client.get(&connector_path(name, "/status")).await?;
@@ -92,7 +93,7 @@ pub(crate) async fn run(
         format!(" for {}", join_names(tables, "or"))
     };
 
-    if options.has("clear") {
+    if clears {
         let question = format!("Clear the ledger of {name}{for_tables}? That repairs no data.");
         if !session.confirm(&question, true)? {
             return Ok(Exit::FAILURE);

@@ -33,6 +33,7 @@ pub use self::changes::read_connector_files;
 pub use self::check::CompatCheck;
 use self::client::Client;
 pub use self::options::command;
+use self::options::{ClientAction, Request};
 
 pub use ottla_connect_rest::encode_segment;
 pub use ottla_connect_rest::secrets::{
@@ -87,7 +88,7 @@ fn run(
         session.warn(notice);
     }
 
-    let Some((action, operands)) = options::parse_action(&options)? else {
+    let Some(request) = options::parse(&options)? else {
         return worker(session, &options, like_kafka);
     };
 
@@ -95,43 +96,51 @@ fn run(
     session.set_wait_limit(options.wait_limit()?);
     session.report_retries();
     session.log_to_stderr();
-    let client = Client::new(
-        session,
-        &options,
-        operands.first().filter(|_| action == "check"),
-    )?;
+    let client = Client::new(session, request.connection, &request.worker)?;
     let runtime = runtime()?;
-    let result = match action {
-        "check" => runtime.block_on(check::run(session, &client, check_compat)),
-        _ => runtime.block_on(run_action(session, &options, &client, action, operands)),
-    };
+    let result = runtime.block_on(run_action(session, &client, &request, check_compat));
     runtime.shutdown_background();
     result
 }
 
-/// Runs an action. Its required operands have already been checked.
 async fn run_action(
     session: &mut Session,
-    options: &Options,
     client: &Client,
-    action: &str,
-    operands: &[String],
+    request: &Request<'_>,
+    check_compat: CompatCheck,
 ) -> anyhow::Result<Exit> {
-    match action {
-        "status" => status::run(session, options, client, operands).await,
-        "show" => changes::show_connector(session, client, &operands[0]).await,
-        "plugins" => plugins::run(session, client, operands.first()).await,
-        "create" | "apply" => {
-            changes::store_connectors(session, options, client, operands, action == "apply").await
+    let connection = request.connection;
+    match request.action {
+        ClientAction::Status(names) => status::run(session, connection, client, names).await,
+        ClientAction::Show(name) => changes::show_connector(session, client, name).await,
+        ClientAction::Plugins(name) => plugins::run(session, client, name).await,
+        ClientAction::Check => check::run(session, client, check_compat).await,
+        ClientAction::Store {
+            paths,
+            replaces,
+            is_dry_run,
+        } => changes::store_connectors(session, client, paths, replaces, is_dry_run).await,
+        ClientAction::Lifecycle(change, names) => {
+            changes::run_lifecycle_action(session, client, change, names).await
         }
-        "move" => moving::run(session, options, client, operands).await,
-        "ledger" => ledger::run(session, options, client, &operands[0], &operands[1..]).await,
-        "snapshot" if options.has("cancel") => {
-            snapshots::cancel(session, client, &operands[0], &operands[1..]).await
+        ClientAction::Move { names, to_java } => moving::run(session, client, names, to_java).await,
+        ClientAction::Ledger {
+            name,
+            tables,
+            clears,
+        } => ledger::run(session, client, name, tables, clears).await,
+        ClientAction::Snapshot { name, tables } => {
+            snapshots::run(session, client, name, tables).await
         }
-        "snapshot" => snapshots::run(session, client, &operands[0], &operands[1..]).await,
-        "dead-letters" => dead_letters::list(session, options, client, &operands[0]).await,
-        "resend" => dead_letters::resend(session, options, client, &operands[0]).await,
-        _ => changes::run_lifecycle_action(session, options, client, action, operands).await,
+        ClientAction::CancelSnapshot { name, tables } => {
+            snapshots::cancel(session, client, name, tables).await
+        }
+        ClientAction::DeadLetters {
+            name,
+            includes_resent,
+        } => dead_letters::list(session, connection, client, name, includes_resent).await,
+        ClientAction::Resend(resend) => {
+            dead_letters::resend(session, connection, client, resend).await
+        }
     }
 }

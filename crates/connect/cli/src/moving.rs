@@ -1,7 +1,6 @@
 //! `ottla connect move`: migrates connectors between Java workers and ottla workers.
 
 use hyper::Method;
-use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::session::Session;
 use serde_json::json;
@@ -11,9 +10,9 @@ use crate::client::{Client, connector_path, json_str};
 
 pub(crate) async fn run(
     session: &mut Session,
-    options: &Options,
     client: &Client,
     names: &[String],
+    to_java: bool,
 ) -> anyhow::Result<Exit> {
     // Check that all the connectors exist before moving any.
     for name in names {
@@ -33,7 +32,7 @@ pub(crate) async fn run(
         );
     }
 
-    let (runtime, place) = if options.has("java") {
+    let (runtime, place) = if to_java {
         ("java", "Java's workers")
     } else {
         ("native", "ottla's workers")

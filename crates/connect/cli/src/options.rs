@@ -2,8 +2,14 @@
 
 use clap::{Arg, Command, ValueHint};
 use ottla_cli::args::{self, Options, file, flag, value};
+use ottla_cli::connect::Connection;
 use ottla_cli::exit::Usage;
+use ottla_cli::suggestion;
 use ottla_wire::common::suggest::closest;
+
+use crate::changes::Lifecycle;
+use crate::client::WorkerAccess;
+use crate::dead_letters::ResendRequest;
 
 struct Action {
     name: &'static str,
@@ -268,8 +274,145 @@ pub fn command() -> Command {
     args::with_general_args(command)
 }
 
+/// A request to a worker's REST API.
+pub(crate) struct Request<'a> {
+    /// The brokers, for the actions that read topics, and the client file.
+    pub(crate) connection: &'a Connection,
+    pub(crate) worker: WorkerAccess<'a>,
+    pub(crate) action: ClientAction<'a>,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) enum ClientAction<'a> {
+    Status(&'a [String]),
+    Show(&'a str),
+    Plugins(Option<&'a String>),
+    Check,
+    Store {
+        paths: &'a [String],
+        replaces: bool,
+        is_dry_run: bool,
+    },
+    Lifecycle(Lifecycle, &'a [String]),
+    Move {
+        names: &'a [String],
+        to_java: bool,
+    },
+    Ledger {
+        name: &'a str,
+        tables: &'a [String],
+        clears: bool,
+    },
+    Snapshot {
+        name: &'a str,
+        tables: &'a [String],
+    },
+    CancelSnapshot {
+        name: &'a str,
+        tables: &'a [String],
+    },
+    DeadLetters {
+        name: &'a str,
+        includes_resent: bool,
+    },
+    Resend(ResendRequest<'a>),
+}
+
+/// Returns `None` if the command is to run a worker.
+pub(crate) fn parse(options: &Options) -> Result<Option<Request<'_>>, Usage> {
+    let Some((word, operands)) = parse_action(options)? else {
+        return Ok(None);
+    };
+
+    let url = match (
+        operands.first().filter(|_| word == "check"),
+        options.value("url")?,
+    ) {
+        (Some(_), Some(_)) => return Err(Usage::new("give the URL once, with or without --url")),
+        (operand, url) => operand.map(String::as_str).or(url),
+    };
+    let login = match (options.value("user")?, options.value("password-file")?) {
+        (None, None) => None,
+        (Some(user), Some(path)) => Some((user, path)),
+        _ => {
+            return Err(Usage::new(
+                "give --user USER together with --password-file FILE",
+            ));
+        }
+    };
+    let worker = WorkerAccess {
+        url,
+        login,
+        ca_file: options.value("ca")?,
+        tls_file: options.value("tls-config")?,
+        client_file_flags: suggestion::repeat(options, &["command-config"]),
+        credential_flags: suggestion::repeat(
+            options,
+            &["user", "password-file", "ca", "tls-config"],
+        ),
+    };
+
+    // `parse_action` has checked that the required operands are there.
+    let name = operands.first().map_or("", String::as_str);
+    let tables = operands.get(1..).unwrap_or_default();
+    let is_dry_run = options.has("dry-run");
+    let lifecycle = |change| ClientAction::Lifecycle(change, operands);
+
+    let action = match word {
+        "status" => ClientAction::Status(operands),
+        "show" => ClientAction::Show(name),
+        "plugins" => ClientAction::Plugins(operands.first()),
+        "check" => ClientAction::Check,
+        "create" | "apply" => ClientAction::Store {
+            paths: operands,
+            replaces: word == "apply",
+            is_dry_run,
+        },
+        "pause" => lifecycle(Lifecycle::Pause),
+        "stop" => lifecycle(Lifecycle::Stop),
+        "resume" => lifecycle(Lifecycle::Resume),
+        "delete" => lifecycle(Lifecycle::Delete),
+        "restart" => {
+            options.conflict("task", &["only-failed"])?;
+            lifecycle(match options.parsed("task")? {
+                Some(task) => Lifecycle::RestartTask(task),
+                None => Lifecycle::Restart {
+                    only_failed: options.has("only-failed"),
+                },
+            })
+        }
+        "move" => ClientAction::Move {
+            names: operands,
+            to_java: options.has("java"),
+        },
+        "ledger" => ClientAction::Ledger {
+            name,
+            tables,
+            clears: options.has("clear"),
+        },
+        "snapshot" if options.has("cancel") => ClientAction::CancelSnapshot { name, tables },
+        "snapshot" => ClientAction::Snapshot { name, tables },
+        "dead-letters" => ClientAction::DeadLetters {
+            name,
+            includes_resent: options.has("all"),
+        },
+        _ => ClientAction::Resend(ResendRequest {
+            connector: name,
+            to_topic: options.value("to-topic")?,
+            allows_duplicates: options.has("allow-duplicates"),
+            is_dry_run,
+        }),
+    };
+
+    Ok(Some(Request {
+        connection: options.connection(),
+        worker,
+        action,
+    }))
+}
+
 /// Returns the action and its operands, or `None` for a worker. Rejects the flags of other actions.
-pub(crate) fn parse_action(options: &Options) -> Result<Option<(&'static str, &[String])>, Usage> {
+fn parse_action(options: &Options) -> Result<Option<(&'static str, &[String])>, Usage> {
     let words = options.stray();
     let Some(action) = ACTIONS
         .iter()

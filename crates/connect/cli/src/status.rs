@@ -4,7 +4,8 @@
 use std::collections::BTreeMap;
 use std::io::Write;
 
-use ottla_cli::args::{Options, join_names};
+use ottla_cli::args::join_names;
+use ottla_cli::connect::Connection;
 use ottla_cli::exit::{Exit, one_line};
 use ottla_cli::output::{
     self, Elide, Format, MISSING, Table, TableCell, Tone, or_dash, print_json,
@@ -172,7 +173,7 @@ async fn fetch(client: &Client, names: &[String]) -> anyhow::Result<Vec<Connecto
 
 pub(crate) async fn run(
     session: &mut Session,
-    options: &Options,
+    connection: &Connection,
     client: &Client,
     names: &[String],
 ) -> anyhow::Result<Exit> {
@@ -186,7 +187,7 @@ pub(crate) async fn run(
 
     if !sinks.is_empty()
         && let Err(error) =
-            lag::measure_sink_lags(session, options, client, &sinks, &mut lags).await
+            lag::measure_sink_lags(session, connection, client, &sinks, &mut lags).await
         && !session.quiet()
     {
         session.warn(format_args!("the lag is unknown: {}", one_line(&error)));

@@ -1,20 +1,16 @@
 //! Selects the backend that runs statements: a SQL server, or direct reads from topics.
 
-use ottla_cli::args::Options;
-use ottla_cli::exit::Usage;
 use ottla_cli::session::Session;
 use ottla_sql::Properties;
 use ottla_sql_language::{Grammar, SqlError, SqlResult, split};
-use ottla_sql_server::DEFAULT_PORT;
 use ottla_sql_topics::{
     AnyType, Route, ServerCatalog, as_ksql_filter, ensure_semicolon, is_ad_hoc, is_standard,
     normalize_for_direct, parse_standard, sources_in,
 };
 
 use crate::diagnostic;
-use crate::direct::DirectBackend;
-use crate::options::{DIRECT_FLAGS, REMOTE_FLAGS};
-use crate::remote::RemoteBackend;
+use crate::direct::{DirectBackend, DirectSettings};
+use crate::remote::{RemoteBackend, ServerAccess};
 use crate::screen::{Format, Screen};
 use crate::script::begins_with;
 
@@ -26,63 +22,40 @@ pub(crate) enum Backend {
     Direct(Box<DirectBackend>),
 }
 
+/// Where the user wants statements to run.
+pub(crate) enum BackendChoice {
+    /// On the server at this URL.
+    Server(String),
+    /// On the server at this URL if it runs, and otherwise on the topics.
+    ServerIfRunning(String),
+    Direct,
+}
+
 impl Backend {
-    /// Picks a backend from flags, then the environment, then local auto-detection. `names_brokers`
-    /// is true if a flag, variable or profile specifies a cluster.
-    pub(crate) async fn choose(
+    /// With `may_bypass`, a statement may read the topics although an unnamed server runs.
+    pub(crate) async fn open(
         session: &mut Session,
-        options: &Options,
-        url: Option<&str>,
-        names_brokers: bool,
+        choice: &BackendChoice,
+        access: &ServerAccess<'_>,
+        direct: &DirectSettings,
+        may_bypass: bool,
     ) -> anyhow::Result<Backend> {
-        // A profile's server counts as auto-detected, like the local one. A client file selects its
-        // brokers, but has the credentials for a server that is named beside it.
-        let service = ottla_cli::profile::service(session, options, "sql")
-            .ok()
-            .flatten();
-        let is_of_file = service
-            .as_ref()
-            .is_some_and(|service| service.profile.is_none());
-        let profile_url = service.map(|service| service.url);
-        let is_given = |flag: &str| match flag {
-            "profile" if profile_url.is_some() => false,
-            "command-config" if is_of_file && url.is_some() => false,
-            _ => options.has(flag),
-        };
-        let [remote_flag, direct_flag] =
-            [REMOTE_FLAGS, DIRECT_FLAGS].map(|flags| flags.iter().find(|flag| is_given(flag)));
-        let wants_server = url.is_some() || remote_flag.is_some();
-
-        if let Some(flag) = direct_flag.filter(|_| wants_server) {
-            return Err(Usage(format!(
-                "--{flag} is for queries without a server; a server has its own brokers and \
-                 registry"
-            ))
-            .into());
-        }
-
-        let url = url
-            .or(session
-                .variable("KSQL_URL")
-                .filter(|url| !url.is_empty() && !options.has("profile")))
-            .map(str::to_owned);
-
-        if direct_flag.is_none()
-            && (url.is_some() || wants_server || profile_url.is_some() || !names_brokers)
-        {
-            let default_url = profile_url.unwrap_or_else(|| format!("localhost:{DEFAULT_PORT}"));
-            let mut server =
-                RemoteBackend::new(session, options, url.as_deref().unwrap_or(&default_url))?;
-            let is_named = url.is_some() || wants_server;
-            if is_named || server.is_reachable().await {
-                server.found_with =
-                    (!is_named && !options.has("as-ksql")).then(|| Box::new(options.clone()));
-                return Ok(Backend::Remote(server));
+        match choice {
+            BackendChoice::Server(url) => {
+                return Ok(Backend::Remote(RemoteBackend::new(session, access, url)?));
             }
+            BackendChoice::ServerIfRunning(url) => {
+                let mut server = RemoteBackend::new(session, access, url)?;
+                if server.is_reachable().await {
+                    server.bypass = may_bypass.then(|| Box::new(direct.clone()));
+                    return Ok(Backend::Remote(server));
+                }
+            }
+            BackendChoice::Direct => {}
         }
 
         Ok(Backend::Direct(Box::new(
-            DirectBackend::connect(session, options).await?,
+            DirectBackend::connect(session, direct).await?,
         )))
     }
 
@@ -96,8 +69,8 @@ impl Backend {
         let Backend::Remote(server) = self else {
             return Ok(None);
         };
-        let Some(options) = server
-            .found_with
+        let Some(settings) = server
+            .bypass
             .as_ref()
             .filter(|_| ServerCatalog::may_bypass_server(statement))
         else {
@@ -105,7 +78,7 @@ impl Backend {
         };
 
         let catalog = server.catalog().await?;
-        let mut direct = DirectBackend::connect(screen.session, options).await.ok();
+        let mut direct = DirectBackend::connect(screen.session, settings).await.ok();
         match (
             catalog
                 .route(direct.as_mut().map(|direct| &mut direct.topics), statement)
@@ -169,7 +142,7 @@ impl Backend {
 
     /// Returns whether the choice between server and direct mode is made per query.
     pub(crate) fn is_undecided(&self) -> bool {
-        matches!(self, Backend::Remote(server) if server.found_with.is_some())
+        matches!(self, Backend::Remote(server) if server.bypass.is_some())
     }
 
     pub(crate) fn text_to_send(&self, statement: &str) -> String {

@@ -3,60 +3,66 @@
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use ottla_cli::args::Options;
-use ottla_cli::exit::{Exit, Failure, Usage};
+use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::output::Format;
 use ottla_cli::session::Session;
 use ottla_sql_cases::{CaseStatus, Outcome};
 use ottla_wire::common::escape;
 
-pub(crate) fn run(
-    session: &mut Session,
-    options: &Options,
-    paths: &[String],
-) -> anyhow::Result<Exit> {
-    options.require_used_with("inputs", &["outputs"])?;
-    options.conflict("outputs", &["filter"])?;
+pub(crate) enum Tests<'a> {
+    /// One SQL file, with the files of its records.
+    WithRecords {
+        statements: &'a str,
+        inputs: Option<&'a str>,
+        outputs: &'a str,
+    },
+    Cases {
+        paths: &'a [String],
+        filter: Option<&'a str>,
+    },
+}
 
-    let is_ksql = options.has("as-ksql");
+pub(crate) fn run(session: &mut Session, tests: Tests<'_>, is_ksql: bool) -> anyhow::Result<Exit> {
     // The first error in writing to stdout. Nothing more is printed after it.
     let mut written = Ok(());
-    let has_failed = if let Some(outputs) = options.value("outputs")? {
-        let [statements] = paths else {
-            return Err(Usage::new("--outputs requires exactly one SQL file").into());
-        };
-        ottla_sql_cases::run_files(
+    let has_failed = match tests {
+        Tests::WithRecords {
+            statements,
+            inputs,
+            outputs,
+        } => ottla_sql_cases::run_files(
             Path::new(statements),
-            options.value("inputs")?.map(Path::new),
+            inputs.map(Path::new),
             Path::new(outputs),
         )
         .map(|outcome| {
             written = print(session, &outcome, is_ksql, true);
             matches!(outcome.verdict, CaseStatus::Failed(_))
-        })
-    } else {
-        let paths: Vec<PathBuf> = paths.iter().map(PathBuf::from).collect();
-        let filter = options.value("filter")?.map(str::to_owned);
-        let settings = ottla_sql_cases::Options {
-            filter,
-            program: ottla_sys::process::executable_path().ok(),
-            only_sql: is_ksql,
-        };
-        let mut report = |outcome: &Outcome| {
-            written = std::mem::replace(&mut written, Ok(()))
-                .and_then(|()| print(session, outcome, is_ksql, false))
-        };
-
-        ottla_sql_cases::run(&paths, &settings, &mut report).map(|summary| {
-            let line = if session.format() == Format::Json {
-                summary.to_json().to_string()
-            } else {
-                summary.to_string()
+        }),
+        Tests::Cases { paths, filter } => {
+            let paths: Vec<PathBuf> = paths.iter().map(PathBuf::from).collect();
+            let filter = filter.map(str::to_owned);
+            let settings = ottla_sql_cases::Options {
+                filter,
+                program: ottla_sys::process::executable_path().ok(),
+                only_sql: is_ksql,
             };
-            written = std::mem::replace(&mut written, Ok(()))
-                .and_then(|()| writeln!(session.out, "{line}"));
-            summary.failed > 0
-        })
+            let mut report = |outcome: &Outcome| {
+                written = std::mem::replace(&mut written, Ok(()))
+                    .and_then(|()| print(session, outcome, is_ksql, false))
+            };
+
+            ottla_sql_cases::run(&paths, &settings, &mut report).map(|summary| {
+                let line = if session.format() == Format::Json {
+                    summary.to_json().to_string()
+                } else {
+                    summary.to_string()
+                };
+                written = std::mem::replace(&mut written, Ok(()))
+                    .and_then(|()| writeln!(session.out, "{line}"));
+                summary.failed > 0
+            })
+        }
     };
 
     match has_failed {

@@ -33,13 +33,13 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use ottla_cli::args::{self, Options};
-use ottla_cli::exit::{Exit, Usage};
+use ottla_cli::exit::Exit;
 use ottla_cli::help::{help, version};
 use ottla_cli::session::{Session, runtime};
 
 use self::backend::Backend;
-use self::options::Action;
 pub use self::options::command;
+use self::options::{Action, Input, ShellRequest};
 use self::shell::Shell;
 
 /// Runs `ottla sql`. `words` are the arguments after the command name.
@@ -75,7 +75,7 @@ fn run(session: &mut Session, words: Vec<OsString>) -> anyhow::Result<Exit> {
         session.warn(notice);
     }
 
-    let action = options::parse_action(&options)?;
+    let action = options::parse(session, &options, names_brokers)?;
 
     // A server accepts client properties from untrusted users.
     if !matches!(action, Action::Server(_)) {
@@ -84,35 +84,26 @@ fn run(session: &mut Session, words: Vec<OsString>) -> anyhow::Result<Exit> {
 
     session.set_wait_limit(options.wait_limit()?);
     match action {
-        Action::Server(file) => server::run(session, &options, file),
-        Action::Test(paths) => cases::run(session, &options, paths),
-        Action::Shell { url, statements } => {
-            run_shell(session, &options, url, statements, names_brokers)
-        }
+        Action::Server(request) => server::run(session, &request),
+        Action::Test { tests, is_ksql } => cases::run(session, tests, is_ksql),
+        Action::Shell(request) => run_shell(session, &request),
     }
 }
 
 /// Runs the given statements, a file or piped input, or else the interactive prompt.
-/// `names_brokers` says whether the user has configured brokers.
-fn run_shell(
-    session: &mut Session,
-    options: &Options,
-    url: Option<&str>,
-    statements: Option<&str>,
-    names_brokers: bool,
-) -> anyhow::Result<Exit> {
+fn run_shell(session: &mut Session, request: &ShellRequest<'_>) -> anyhow::Result<Exit> {
     session.log_to_stderr();
     session.report_retries();
 
-    let file = options.value("file")?.filter(|path| *path != "-");
-    let script = match (statements, file) {
-        (Some(_), _) if options.has("file") => {
-            return Err(Usage::new("give either statements or --file").into());
-        }
-        (Some(statements), _) => Some(statements.to_owned()),
-        (None, Some(path)) => Some(script::read(path, session.encoding())?),
-        (None, None) if session.terminals.stdin && !options.has("file") => None,
-        (None, None) => {
+    let file = match request.input {
+        Input::File(path) => Some(path),
+        _ => None,
+    };
+    let script = match request.input {
+        Input::Statements(statements) => Some(statements.to_owned()),
+        Input::File(path) => Some(script::read(path, session.encoding())?),
+        Input::Prompt => None,
+        Input::Stdin => {
             let mut bytes = Vec::new();
             std::io::stdin()
                 .read_to_end(&mut bytes)
@@ -123,8 +114,14 @@ fn run_shell(
 
     ottla_service::open_files::raise_limit();
     let runtime = runtime()?;
-    let mut backend = runtime.block_on(Backend::choose(session, options, url, names_brokers))?;
-    let mut shell = Shell::new(session, options)?;
+    let mut backend = runtime.block_on(Backend::open(
+        session,
+        &request.backend,
+        &request.server,
+        &request.direct,
+        !request.shell.screen.is_ksql,
+    ))?;
+    let mut shell = Shell::new(session, &request.shell)?;
     match script {
         Some(script) => {
             let result = runtime.block_on(shell.run(&mut backend, &script, file));

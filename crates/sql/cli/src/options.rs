@@ -1,10 +1,24 @@
 //! The command line of `ottla sql`.
 
+use std::num::{NonZeroU32, NonZeroU64};
+use std::time::Duration;
+
 use clap::{Arg, Command, ValueHint};
 use ottla_cli::args::{self, Options, file, flag, value};
 use ottla_cli::exit::Usage;
 use ottla_cli::schema_registry;
+use ottla_cli::session::Session;
 use ottla_record_tools::formats::PartFormat;
+use ottla_service::loggers::LogFormat;
+use ottla_sql_server::DEFAULT_PORT;
+
+use crate::backend::BackendChoice;
+use crate::cases::Tests;
+use crate::direct::DirectSettings;
+use crate::remote::ServerAccess;
+use crate::screen::ScreenSettings;
+use crate::server;
+use crate::shell::ShellSettings;
 
 const STATEMENT_FLAGS: &[&str] = &[
     "execute",
@@ -17,8 +31,8 @@ const STATEMENT_FLAGS: &[&str] = &[
     "config-file",
     "wait-limit",
 ];
-pub(crate) const REMOTE_FLAGS: &[&str] = &["url", "user", "password-file", "ca"];
-pub(crate) const DIRECT_FLAGS: &[&str] = &[
+const REMOTE_FLAGS: &[&str] = &["url", "user", "password-file", "ca"];
+const DIRECT_FLAGS: &[&str] = &[
     "bootstrap-server",
     "command-config",
     args::CLIENT_PROPERTY,
@@ -52,14 +66,28 @@ const SERVER_FLAGS: &[&str] = &[
 ];
 const TEST_FLAGS: &[&str] = &["filter", "inputs", "outputs"];
 
+/// The default of `--max-memory`.
+const MAX_MEMORY_MB: u32 = 1024;
+
 pub(crate) enum Action<'a> {
-    Shell {
-        url: Option<&'a str>,
-        statements: Option<&'a str>,
-    },
-    /// Runs a server, with an optional properties file.
-    Server(Option<&'a str>),
-    Test(&'a [String]),
+    Shell(Box<ShellRequest<'a>>),
+    Server(server::Request<'a>),
+    Test { tests: Tests<'a>, is_ksql: bool },
+}
+
+pub(crate) struct ShellRequest<'a> {
+    pub(crate) input: Input<'a>,
+    pub(crate) backend: BackendChoice,
+    pub(crate) server: ServerAccess<'a>,
+    pub(crate) direct: DirectSettings,
+    pub(crate) shell: ShellSettings<'a>,
+}
+
+pub(crate) enum Input<'a> {
+    Statements(&'a str),
+    File(&'a str),
+    Stdin,
+    Prompt,
 }
 
 pub fn command() -> Command {
@@ -187,79 +215,242 @@ pub fn command() -> Command {
         })
 }
 
-/// Returns the requested action. Rejects flags that belong to another action.
-pub(crate) fn parse_action(options: &Options) -> Result<Action<'_>, Usage> {
+/// Returns the requested action. `names_brokers` says whether a flag, a variable or a profile
+/// specifies a cluster.
+pub(crate) fn parse<'a>(
+    session: &Session,
+    options: &'a Options,
+    names_brokers: bool,
+) -> anyhow::Result<Action<'a>> {
     let words = options.stray();
-    let (action, what, allowed_flags) = match (
-        words.first().map(String::as_str),
-        words.get(1..).unwrap_or_default(),
-    ) {
-        (Some("test"), []) => return Err(Usage::new("PATH is missing: ottla sql test PATH...")),
-        (Some("test"), paths) => (Action::Test(paths), "test", TEST_FLAGS.to_vec()),
-        (Some("server"), [_, extra, ..]) => {
-            return Err(Usage(format!(
-                "unexpected argument '{extra}': ottla sql server [FILE]"
-            )));
-        }
-        (Some("server"), file) => (
-            Action::Server(file.first().map(String::as_str)),
-            "a server",
-            SERVER_FLAGS.to_vec(),
-        ),
-        _ => (
-            parse_shell_action(options)?,
-            "a statement",
-            [STATEMENT_FLAGS, REMOTE_FLAGS, DIRECT_FLAGS].concat(),
-        ),
+    let first = words.first().map(String::as_str);
+    let operands = words.get(1..).unwrap_or_default();
+
+    let shell_flags = [STATEMENT_FLAGS, REMOTE_FLAGS, DIRECT_FLAGS].concat();
+    let (what, allowed_flags) = match first {
+        Some("test") => ("test", TEST_FLAGS),
+        Some("server") => ("a server", SERVER_FLAGS),
+        _ => ("a statement", &shell_flags[..]),
     };
-
-    let all = [
-        STATEMENT_FLAGS,
-        REMOTE_FLAGS,
-        DIRECT_FLAGS,
-        SERVER_FLAGS,
-        TEST_FLAGS,
-    ]
-    .concat();
-
-    match all
-        .into_iter()
-        .find(|flag| !allowed_flags.contains(flag) && options.has(flag))
-    {
-        Some(flag) => Err(Usage(format!(
+    let mut all_flags = shell_flags.iter().chain(SERVER_FLAGS).chain(TEST_FLAGS);
+    if let Some(flag) = all_flags.find(|flag| !allowed_flags.contains(flag) && options.has(flag)) {
+        return Err(Usage(format!(
             "{what} does not take --{}",
             options.long_name(flag)
-        ))),
-        None if !matches!(action, Action::Shell { .. })
-            && options.has("output")
-            && options.last("output") == Some("csv") =>
-        {
-            Err(Usage(format!("{what} does not take --output csv")))
-        }
-        None => Ok(action),
+        ))
+        .into());
     }
+
+    if !matches!(first, Some("test" | "server")) {
+        return Ok(Action::Shell(Box::new(parse_shell(
+            session,
+            options,
+            names_brokers,
+        )?)));
+    }
+    if options.has("output") && options.last("output") == Some("csv") {
+        return Err(Usage(format!("{what} does not take --output csv")).into());
+    }
+    if first == Some("server") {
+        return Ok(Action::Server(parse_server(options, operands)?));
+    }
+
+    if operands.is_empty() {
+        return Err(Usage::new("PATH is missing: ottla sql test PATH...").into());
+    }
+    options.require_used_with("inputs", &["outputs"])?;
+    options.conflict("outputs", &["filter"])?;
+
+    let tests = match (options.value("outputs")?, operands) {
+        (None, paths) => Tests::Cases {
+            paths,
+            filter: options.value("filter")?,
+        },
+        (Some(outputs), [statements]) => Tests::WithRecords {
+            statements,
+            inputs: options.value("inputs")?,
+            outputs,
+        },
+        (Some(_), _) => return Err(Usage::new("--outputs requires exactly one SQL file").into()),
+    };
+    Ok(Action::Test {
+        tests,
+        is_ksql: options.has("as-ksql"),
+    })
 }
 
-fn parse_shell_action(options: &Options) -> Result<Action<'_>, Usage> {
+fn parse_server<'a>(
+    options: &'a Options,
+    operands: &'a [String],
+) -> Result<server::Request<'a>, Usage> {
+    if let [_, extra, ..] = operands {
+        return Err(Usage(format!(
+            "unexpected argument '{extra}': ottla sql server [FILE]"
+        )));
+    }
+    options.conflict("port", &["listeners"])?;
+
+    let mut settings = Vec::new();
+    for (flag, key) in [
+        ("listeners", "listeners"),
+        ("bootstrap-server", "bootstrap.servers"),
+        ("schema-registry", "ksql.schema.registry.url"),
+        ("queries-file", "ksql.queries.file"),
+    ] {
+        settings.extend(options.value(flag)?.map(|value| (key, value)));
+    }
+
+    let overrides = options.values("override").into_iter().map(|text| {
+        text.split_once('=')
+            .filter(|(key, _)| !key.trim().is_empty())
+            .ok_or_else(|| Usage::new("--override takes KEY=VALUE"))
+    });
+
+    Ok(server::Request {
+        file: operands.first().map(String::as_str),
+        reads_environment: options.has("from-environment"),
+        connection: options.connection(),
+        port: options.parsed("port")?,
+        settings,
+        overrides: overrides.collect::<Result<_, _>>()?,
+        log_format: match options.last("log-format") {
+            Some("json") => LogFormat::Json,
+            _ => LogFormat::Text,
+        },
+        stops_with_stdin: options.has("until-stdin-ends"),
+    })
+}
+
+fn parse_shell<'a>(
+    session: &Session,
+    options: &'a Options,
+    names_brokers: bool,
+) -> anyhow::Result<ShellRequest<'a>> {
     let is_url = |word: &&str| word.starts_with("http://") || word.starts_with("https://");
     let (mut urls, mut statements): (Vec<&str>, Vec<&str>) =
         options.stray().iter().map(String::as_str).partition(is_url);
     urls.extend(options.values("url"));
     statements.extend(options.values("execute"));
     if urls.len() > 1 {
-        return Err(Usage::new("specify only one server URL"));
+        return Err(Usage::new("specify only one server URL").into());
     }
 
-    match statements[..] {
-        [_, _, ..] => Err(Usage::new(
+    let input = choose_input(&statements, options.value("file")?, session.terminals.stdin)?;
+    let backend = choose_backend(session, options, urls.pop(), names_brokers)?;
+    options.require_used_with("password-file", &["user"])?;
+
+    let config_file = options.value("config-file")?;
+    let variables = options.values("define").into_iter().map(|definition| {
+        definition
+            .split_once('=')
+            .ok_or_else(|| Usage::new("--define takes NAME=VALUE"))
+    });
+    let positive = |flag| {
+        options
+            .parsed::<NonZeroU64>(flag)
+            .map(|number| number.map(u64::from))
+    };
+
+    Ok(ShellRequest {
+        input,
+        backend,
+        server: ServerAccess {
+            connection: options.connection(),
+            config_file,
+            ca_file: options.value("ca")?,
+            user: options.value("user")?,
+            password_file: options.value("password-file")?,
+        },
+        direct: DirectSettings {
+            connection: options.connection().clone(),
+            max_memory_mb: options
+                .parsed::<NonZeroU32>("max-memory")?
+                .map_or(MAX_MEMORY_MB, u32::from),
+            formats: PartFormat::from_options(options)?,
+        },
+        shell: ShellSettings {
+            config_file,
+            variables: variables.collect::<Result<_, _>>()?,
+            screen: ScreenSettings {
+                is_csv: options.last("output") == Some("csv"),
+                is_ksql: options.has("as-ksql"),
+                keeps_case: options.has("keep-case"),
+                row_limit: positive("query-row-limit")?,
+            },
+            query_timeout: positive("query-timeout")?.map(Duration::from_millis),
+        },
+    })
+}
+
+fn choose_input<'a>(
+    statements: &[&'a str],
+    file: Option<&'a str>,
+    has_terminal: bool,
+) -> Result<Input<'a>, Usage> {
+    match (statements, file) {
+        ([_, _, ..], _) => Err(Usage::new(
             "put all statements into one pair of quotes, as in: ottla sql 'SELECT * FROM orders'",
         )),
-        [word] if word.ends_with(".sql") && !word.contains(' ') => Err(Usage(format!(
+        ([word], _) if word.ends_with(".sql") && !word.contains(' ') => Err(Usage(format!(
             "use --file to run a SQL file: --file {word}"
         ))),
-        _ => Ok(Action::Shell {
-            url: urls.pop(),
-            statements: statements.pop(),
-        }),
+        ([_], Some(_)) => Err(Usage::new("give either statements or --file")),
+        ([statements], None) => Ok(Input::Statements(statements)),
+        ([], None) if has_terminal => Ok(Input::Prompt),
+        ([], None | Some("-")) => Ok(Input::Stdin),
+        ([], Some(path)) => Ok(Input::File(path)),
     }
+}
+
+/// Picks a backend from the flags, then the environment, then a profile or the local server.
+fn choose_backend(
+    session: &Session,
+    options: &Options,
+    url: Option<&str>,
+    names_brokers: bool,
+) -> Result<BackendChoice, Usage> {
+    // A profile's server counts as auto-detected, like the local one. A client file selects its
+    // brokers, but has the credentials for a server that is named beside it.
+    let service = ottla_cli::profile::service(session, options.connection(), "sql")
+        .ok()
+        .flatten();
+    let is_of_file = service
+        .as_ref()
+        .is_some_and(|service| service.profile.is_none());
+    let profile_url = service.map(|service| service.url);
+    let is_given = |flag: &str| match flag {
+        "profile" if profile_url.is_some() => false,
+        "command-config" if is_of_file && url.is_some() => false,
+        _ => options.has(flag),
+    };
+    let [remote_flag, direct_flag] =
+        [REMOTE_FLAGS, DIRECT_FLAGS].map(|flags| flags.iter().find(|flag| is_given(flag)));
+    let wants_server = url.is_some() || remote_flag.is_some();
+
+    if let Some(flag) = direct_flag.filter(|_| wants_server) {
+        return Err(Usage(format!(
+            "--{flag} is for queries without a server; a server has its own brokers and \
+                 registry"
+        )));
+    }
+
+    let url = url
+        .or(session
+            .variable("KSQL_URL")
+            .filter(|url| !url.is_empty() && !options.has("profile")))
+        .map(str::to_owned);
+
+    let is_named = url.is_some() || wants_server;
+    if direct_flag.is_some() || (!is_named && profile_url.is_none() && names_brokers) {
+        return Ok(BackendChoice::Direct);
+    }
+
+    let url = url
+        .or(profile_url)
+        .unwrap_or_else(|| format!("localhost:{DEFAULT_PORT}"));
+    Ok(if is_named {
+        BackendChoice::Server(url)
+    } else {
+        BackendChoice::ServerIfRunning(url)
+    })
 }

@@ -10,8 +10,7 @@ use bytes::Bytes;
 use http_body_util::{BodyExt, Limited};
 use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderValue};
 use hyper::{Method, Request, StatusCode};
-use ottla_cli::args::Options;
-use ottla_cli::connect::properties_file;
+use ottla_cli::connect::{Connection, properties_file};
 use ottla_cli::exit::{Failure, Usage};
 use ottla_cli::session::Session;
 use ottla_cli::{profile, secret};
@@ -25,6 +24,7 @@ use serde_json::{Value, json};
 
 use crate::cell::{self, Cell, member};
 use crate::diagnostic;
+use crate::direct::DirectSettings;
 use crate::entities::{self, items, text};
 use crate::screen::{Format, Screen};
 use crate::script::begins_with;
@@ -43,24 +43,34 @@ pub(crate) struct RemoteBackend {
     is_of_profile: bool,
     /// The sequence number of the session's last command, which another server must wait for.
     sequence: Option<i64>,
-    /// The command-line options. Set only if the server was auto-detected on the default port.
-    pub(crate) found_with: Option<Box<Options>>,
+    /// How to read topics without the server. Set only if the server was auto-detected.
+    pub(crate) bypass: Option<Box<DirectSettings>>,
+}
+
+/// The credentials for a server, as far as the command line says.
+pub(crate) struct ServerAccess<'a> {
+    /// Its client file or profile may have credentials too.
+    pub(crate) connection: &'a Connection,
+    pub(crate) config_file: Option<&'a str>,
+    pub(crate) ca_file: Option<&'a str>,
+    pub(crate) user: Option<&'a str>,
+    pub(crate) password_file: Option<&'a str>,
 }
 
 impl RemoteBackend {
     pub(crate) fn new(
         session: &mut Session,
-        options: &Options,
+        access: &ServerAccess<'_>,
         url: &str,
     ) -> anyhow::Result<RemoteBackend> {
-        let mut tls = options
-            .value("config-file")?
+        let mut tls = access
+            .config_file
             .map(|path| properties_file(session, path))
             .transpose()?
             .unwrap_or_default();
         tls.retain(|key, _| key.starts_with("ssl."));
 
-        let of_profile = profile::service(session, options, "sql")
+        let of_profile = profile::service(session, access.connection, "sql")
             .ok()
             .flatten()
             .filter(|service| service.is_at(url));
@@ -68,7 +78,7 @@ impl RemoteBackend {
             tls = service.tls()?;
         }
 
-        if let Some(path) = options.value("ca")? {
+        if let Some(path) = access.ca_file {
             tls.retain(|key, _| !key.starts_with("ssl.truststore."));
             tls.extend(
                 [("location", path), ("type", "PEM")]
@@ -78,7 +88,7 @@ impl RemoteBackend {
 
         let scheme = if tls.is_empty() { "http" } else { "https" };
         let url = profile::service_urls(url, scheme, "server", "a password")?;
-        if options.has("ca")
+        if access.ca_file.is_some()
             && !split_urls(&url)
                 .iter()
                 .all(|url| url.starts_with("https://"))
@@ -92,19 +102,12 @@ impl RemoteBackend {
                 .filter(|value| !value.is_empty())
                 .map(str::to_owned)
         };
-        let password = options
-            .value("password-file")?
-            .map(secret::from_file)
-            .transpose()?;
-        options.require_used_with("password-file", &["user"])?;
+        let password = access.password_file.map(secret::from_file).transpose()?;
 
         let basic = |user: &str, password: &str| {
             format!("Basic {}", STANDARD.encode(format!("{user}:{password}")))
         };
-        let authorization = match (
-            options.value("user")?,
-            password.or_else(|| variable("KSQL_PASSWORD")),
-        ) {
+        let authorization = match (access.user, password.or_else(|| variable("KSQL_PASSWORD"))) {
             (Some(user), Some(password)) => Some(basic(user, &password)),
             (Some(_), None) => return Err(Usage::new("--user needs a password").into()),
             (None, _) => match (variable("KSQL_TOKEN"), &of_profile) {
@@ -131,7 +134,7 @@ impl RemoteBackend {
             authorization,
             is_of_profile: of_profile.is_some(),
             sequence: None,
-            found_with: None,
+            bypass: None,
         })
     }
 
@@ -348,7 +351,7 @@ impl RemoteBackend {
         // Without a server a declaration lasts for the session, so scripts repeat it at each run.
         let declared = match parse_statement(statement, &NoTypes) {
             Ok(Statement::CreateSource(create))
-                if self.found_with.is_some() && !create.if_not_exists && !create.or_replace =>
+                if self.bypass.is_some() && !create.if_not_exists && !create.or_replace =>
             {
                 Some(create)
             }

@@ -3,7 +3,6 @@
 use std::fs::File;
 use std::io::{self, Write};
 
-use ottla_cli::args::Options;
 use ottla_cli::output;
 use ottla_cli::session::Session;
 use ottla_sql_language::LogicalSchema;
@@ -66,14 +65,25 @@ struct CurrentResult {
     count: u64,
 }
 
+#[derive(Clone, Copy)]
+pub(crate) struct ScreenSettings {
+    pub(crate) is_csv: bool,
+    /// Whether the program runs as ksqlDB's `ksql`.
+    pub(crate) is_ksql: bool,
+    pub(crate) keeps_case: bool,
+    pub(crate) row_limit: Option<u64>,
+}
+
 impl<'a> Screen<'a> {
-    pub(crate) fn new(
-        session: &'a mut Session,
-        options: &Options,
-        row_limit: Option<u64>,
-    ) -> Screen<'a> {
+    pub(crate) fn new(session: &'a mut Session, settings: ScreenSettings) -> Screen<'a> {
+        let ScreenSettings {
+            is_csv,
+            is_ksql,
+            keeps_case,
+            row_limit,
+        } = settings;
         let format = match session.format() {
-            _ if options.last("output") == Some("csv") => Format::Csv,
+            _ if is_csv => Format::Csv,
             output::Format::Plain => Format::Plain,
             output::Format::Table => Format::Table,
             output::Format::Json => Format::Json,
@@ -83,8 +93,6 @@ impl<'a> Screen<'a> {
         } else {
             Overflow::Extend
         };
-        let is_ksql = options.has("as-ksql");
-        let keeps_case = options.has("keep-case");
 
         Screen {
             session,

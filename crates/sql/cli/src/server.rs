@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 use std::io::Write;
 
 use anyhow::{Context, anyhow};
-use ottla_cli::args::Options;
-use ottla_cli::connect::{env_servers_unless_compat, properties_file};
-use ottla_cli::exit::{Exit, Failure, Usage};
+use ottla_cli::connect::{Connection, env_servers_unless_compat, properties_file};
+use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::session::Session;
 use ottla_service::loggers::{self, LogFormat};
 use ottla_service::rest_config::{listeners, securing};
@@ -14,25 +13,31 @@ use ottla_service::signals::StopSignals;
 use ottla_service::{open_files, variables};
 use ottla_sql_server::{DEFAULT_PORT, ENV_PREFIX, JAVA_OPTIONS, Server, java_properties, overlay};
 
-pub(crate) fn run(
-    session: &mut Session,
-    options: &Options,
-    file: Option<&str>,
-) -> anyhow::Result<Exit> {
+pub(crate) struct Request<'a> {
+    pub(crate) file: Option<&'a str>,
+    pub(crate) reads_environment: bool,
+    /// Its client file and properties take precedence over `file`.
+    pub(crate) connection: &'a Connection,
+    pub(crate) port: Option<u16>,
+    /// The properties that have their own flags.
+    pub(crate) settings: Vec<(&'static str, &'a str)>,
+    /// The properties that take precedence over all others.
+    pub(crate) overrides: Vec<(&'a str, &'a str)>,
+    pub(crate) log_format: LogFormat,
+    pub(crate) stops_with_stdin: bool,
+}
+
+pub(crate) fn run(session: &mut Session, request: &Request<'_>) -> anyhow::Result<Exit> {
     ottla_wire::common::java_options::add_service_variable(JAVA_OPTIONS);
-    let format = if options.last("log-format") == Some("json") {
-        LogFormat::Json
-    } else {
-        LogFormat::Text
-    };
-    loggers::start(format, std::io::stderr).map_err(anyhow::Error::msg)?;
-    let properties = properties(session, options, file)?;
+
+    loggers::start(request.log_format, std::io::stderr).map_err(anyhow::Error::msg)?;
+    let properties = properties(session, request)?;
     open_files::raise_limit();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
         .context("cannot start the runtime")?;
-    let result = runtime.block_on(serve(properties, options.has("until-stdin-ends")));
+    let result = runtime.block_on(serve(properties, request.stops_with_stdin));
     runtime.shutdown_background();
     result.map(|()| Exit::SUCCESS)
 }
@@ -40,14 +45,14 @@ pub(crate) fn run(
 /// Merges the server's properties from the file, the environment and the command line.
 fn properties(
     session: &mut Session,
-    options: &Options,
-    file: Option<&str>,
+    request: &Request<'_>,
 ) -> anyhow::Result<BTreeMap<String, String>> {
-    let mut all = file
+    let mut all = request
+        .file
         .map(|path| properties_file(session, path))
         .transpose()?
         .unwrap_or_default();
-    if options.has("from-environment") {
+    if request.reads_environment {
         overlay(&mut all, variables::properties(ENV_PREFIX))?;
         // Listen on all interfaces: loopback is unreachable from outside a container.
         all.entry("listeners".to_owned())
@@ -55,47 +60,32 @@ fn properties(
     }
 
     overlay(&mut all, java_properties()?)?;
-    if let Some(path) = options.value("command-config")? {
+    if let Some(path) = request.connection.config_file()? {
         overlay(&mut all, properties_file(session, path)?)?;
     }
 
-    overlay(&mut all, options.connection().properties()?)?;
-    options.conflict("port", &["listeners"])?;
+    overlay(&mut all, request.connection.properties()?)?;
 
-    if let Some(port) = options.parsed::<u16>("port")? {
+    if let Some(port) = request.port {
         all.insert(
             "listeners".to_owned(),
             listeners::localhost_listener(&all, port),
         );
     }
 
-    for (flag, key) in [
-        ("listeners", "listeners"),
-        ("bootstrap-server", "bootstrap.servers"),
-        ("schema-registry", "ksql.schema.registry.url"),
-        ("queries-file", "ksql.queries.file"),
-    ] {
-        overlay(
-            &mut all,
-            options
-                .value(flag)?
-                .map(|value| (key.to_owned(), value.to_owned())),
-        )?;
+    for &(key, value) in &request.settings {
+        overlay(&mut all, [(key.to_owned(), value.to_owned())])?;
     }
 
     if let Some(servers) = env_servers_unless_compat(session) {
         all.entry("bootstrap.servers".to_owned()).or_insert(servers);
     }
 
-    for text in options.values("override") {
-        let pair = text
-            .split_once('=')
-            .filter(|(key, _)| !key.trim().is_empty());
-        let (key, value) = pair.ok_or_else(|| Usage::new("--override takes KEY=VALUE"))?;
+    for &(key, value) in &request.overrides {
         overlay(&mut all, [(key.trim().to_owned(), value.to_owned())])?;
     }
 
-    if !options.has("from-environment") {
+    if !request.reads_environment {
         securing::check_unread_variables(ENV_PREFIX, &all, "add --from-environment")?;
     }
 

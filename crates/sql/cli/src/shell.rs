@@ -4,7 +4,6 @@ use std::io::Write;
 use std::time::Duration;
 
 use anyhow::Context;
-use ottla_cli::args::Options;
 use ottla_cli::connect::properties_file;
 use ottla_cli::exit::{Exit, Failure, Usage, is_broken_pipe};
 use ottla_cli::session::Session;
@@ -23,7 +22,7 @@ use serde_json::json;
 use crate::backend::Backend;
 use crate::grid::Overflow;
 use crate::history::History;
-use crate::screen::{Format, Screen};
+use crate::screen::{Format, Screen, ScreenSettings};
 use crate::script::{self, COMMANDS, Step, begins_with};
 use crate::{diagnostic, entities};
 
@@ -38,37 +37,38 @@ pub(crate) struct Shell<'a> {
     nesting: usize,
 }
 
+pub(crate) struct ShellSettings<'a> {
+    /// A file with the initial properties.
+    pub(crate) config_file: Option<&'a str>,
+    /// The names and values of the initial variables.
+    pub(crate) variables: Vec<(&'a str, &'a str)>,
+    pub(crate) query_timeout: Option<Duration>,
+    pub(crate) screen: ScreenSettings,
+}
+
 impl<'a> Shell<'a> {
-    pub(crate) fn new(session: &'a mut Session, options: &Options) -> anyhow::Result<Shell<'a>> {
-        let mut properties = options
-            .value("config-file")?
+    pub(crate) fn new(
+        session: &'a mut Session,
+        settings: &ShellSettings<'_>,
+    ) -> anyhow::Result<Shell<'a>> {
+        let mut properties = settings
+            .config_file
             .map(|path| properties_file(session, path))
             .transpose()?
             .unwrap_or_default();
         properties.retain(|key, _| !key.starts_with("ssl."));
 
         let mut variables = Variables::new();
-        for definition in options.values("define") {
-            let (name, value) = definition
-                .split_once('=')
-                .ok_or_else(|| Usage::new("--define takes NAME=VALUE"))?;
+        for (name, value) in &settings.variables {
             variables.define(name.trim(), value);
         }
 
-        let positive = |flag| {
-            options
-                .parsed::<std::num::NonZeroU64>(flag)
-                .map(|number| number.map(u64::from))
-        };
-        let screen = Screen::new(session, options, positive("query-row-limit")?);
-        let query_timeout = positive("query-timeout")?.map(Duration::from_millis);
-
         Ok(Shell {
-            screen,
+            screen: Screen::new(session, settings.screen),
             has_ended: false,
             properties,
             variables,
-            query_timeout,
+            query_timeout: settings.query_timeout,
             nesting: 0,
         })
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_cli::args::Options;
+use ottla_cli::connect::Connection;
 use ottla_cli::exit::{Exit, excerpt};
 use ottla_cli::output::{self, Format, MISSING, print_json};
 use ottla_cli::session::Session;
@@ -64,12 +64,13 @@ fn error_message(record: &ConsumerRecord) -> String {
 
 pub(crate) async fn list(
     session: &mut Session,
-    options: &Options,
+    connection: &Connection,
     client: &Client,
     connector: &str,
+    includes_resent: bool,
 ) -> anyhow::Result<Exit> {
-    let mut queue = Queue::open(session, options, client, connector).await?;
-    let causes = count_by_cause(&mut queue, !options.has("all")).await?;
+    let mut queue = Queue::open(session, connection, client, connector).await?;
+    let causes = count_by_cause(&mut queue, !includes_resent).await?;
     print(session, &queue, &causes)?;
     Ok(Exit::SUCCESS)
 }

@@ -10,4 +10,4 @@ pub(crate) use causes::list;
 pub use causes::{Cause, count_by_cause};
 pub use queue::{CONSUMER_PROPERTIES, Queue, dead_letter_topic};
 pub use resend::ResendJob;
-pub(crate) use resend::resend;
+pub(crate) use resend::{ResendRequest, resend};

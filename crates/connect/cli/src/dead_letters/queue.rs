@@ -6,8 +6,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ottla_cli::args::Options;
-use ottla_cli::connect::{admin_config, client_builder, connect_with_retry};
+use ottla_cli::connect::{Connection, admin_config, client_builder, connect_with_retry};
 use ottla_cli::exit::Failure;
 use ottla_cli::session::Session;
 use ottla_client_core::admin::{OffsetAndMetadata, OffsetSpec};
@@ -89,19 +88,19 @@ pub struct Queue {
 impl Queue {
     pub(super) async fn open(
         session: &mut Session,
-        options: &Options,
+        connection: &Connection,
         client: &Client,
         connector: &str,
     ) -> anyhow::Result<Queue> {
         let info = client.connector(connector).await?;
         // Fail before connecting if the connector has no dead letter queue.
         dead_letter_topic(&info)?;
-        let config = admin_config(session, options.connection(), None)?;
+        let config = admin_config(session, connection, None)?;
         let admin: Admin = connect_with_retry(session, &config).await?;
         client
             .check_cluster(admin.cluster().metadata().cluster_id.as_deref())
             .await?;
-        let mut config = client_builder(session, options.connection(), ClientKind::Consumer)?;
+        let mut config = client_builder(session, connection, ClientKind::Consumer)?;
         for (key, value) in CONSUMER_PROPERTIES {
             config = config.flag(key, value);
         }

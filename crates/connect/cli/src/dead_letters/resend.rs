@@ -10,8 +10,8 @@ use std::hash::BuildHasher;
 use std::io::Write;
 
 use anyhow::Context;
-use ottla_cli::args::{Options, join_names};
-use ottla_cli::connect::{client_builder, connect_with_retry};
+use ottla_cli::args::join_names;
+use ottla_cli::connect::{Connection, client_builder, connect_with_retry};
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
@@ -215,20 +215,33 @@ async fn plan_resend(
     Ok((plan, omitted))
 }
 
+#[derive(Clone, Copy)]
+pub(crate) struct ResendRequest<'a> {
+    pub(crate) connector: &'a str,
+    /// `None` sends each record to its original topic.
+    pub(crate) to_topic: Option<&'a str>,
+    pub(crate) allows_duplicates: bool,
+    pub(crate) is_dry_run: bool,
+}
+
 pub(crate) async fn resend(
     session: &mut Session,
-    options: &Options,
+    connection: &Connection,
     client: &Client,
-    connector: &str,
+    request: ResendRequest<'_>,
 ) -> anyhow::Result<Exit> {
-    let to_topic = options.value("to-topic")?;
-    let is_dry = options.has("dry-run");
-    let mut queue = Queue::open(session, options, client, connector).await?;
+    let ResendRequest {
+        connector,
+        to_topic,
+        allows_duplicates,
+        is_dry_run: is_dry,
+    } = request;
+    let mut queue = Queue::open(session, connection, client, connector).await?;
     let (mut plan, omitted) = plan_resend(&mut queue, to_topic).await?;
     omitted.warnings().for_each(|message| session.warn(message));
 
     if let Some(message) = reread_warning(&queue, &plan) {
-        if !options.has("allow-duplicates") {
+        if !allows_duplicates {
             return Err(Failure::new(message)
                 .advise("if it has skipped these records, send them with --allow-duplicates")
                 .into());
@@ -238,7 +251,7 @@ pub(crate) async fn resend(
 
     for (topic, target) in &plan {
         if let Some(message) = target.duplicate_warning(topic) {
-            if !options.has("allow-duplicates") {
+            if !allows_duplicates {
                 return Err(Failure::new(message)
                     .advise(format!(
                         "accept that with --allow-duplicates, or {OWN_TOPIC_HINT}"
@@ -266,7 +279,7 @@ pub(crate) async fn resend(
             return Ok(Exit::FAILURE);
         }
 
-        let config = client_builder(session, options.connection(), ClientKind::Producer)?
+        let config = client_builder(session, connection, ClientKind::Producer)?
             .flag("transactional.id", &queue.group);
         let config = config
             .build()?

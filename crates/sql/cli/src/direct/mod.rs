@@ -7,4 +7,4 @@ mod listings;
 mod printer;
 mod statements;
 
-pub(crate) use self::statements::DirectBackend;
+pub(crate) use self::statements::{DirectBackend, DirectSettings};

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use ottla_cli::args::Options;
-use ottla_cli::connect::{admin_config, client_builder, connect_with_retry, describe_servers};
+use ottla_cli::connect::{
+    Connection, admin_config, client_builder, connect_with_retry, describe_servers,
+};
 use ottla_cli::session::Session;
 use ottla_cli::{local_registry, schema_registry};
 use ottla_client_core::ClientKind;
@@ -26,8 +27,13 @@ use super::printer::Printer;
 use crate::entities;
 use crate::screen::{Format, Screen};
 
-/// The default of `--max-memory`.
-const MAX_MEMORY_MB: u32 = 1024;
+#[derive(Clone)]
+pub(crate) struct DirectSettings {
+    pub(crate) connection: Connection,
+    pub(crate) max_memory_mb: u32,
+    /// The formats of keys and of values.
+    pub(crate) formats: [PartFormat; 2],
+}
 
 pub(crate) struct DirectBackend {
     pub(crate) topics: Topics,
@@ -45,28 +51,25 @@ pub(crate) struct DirectBackend {
 impl DirectBackend {
     pub(crate) async fn connect(
         session: &mut Session,
-        options: &Options,
+        settings: &DirectSettings,
     ) -> anyhow::Result<DirectBackend> {
-        let megabytes = options
-            .parsed::<std::num::NonZeroU32>("max-memory")?
-            .map_or(MAX_MEMORY_MB, u32::from);
-        let formats = PartFormat::from_options(options)?;
-        let config = admin_config(session, options.connection(), None)?;
-        let registry =
-            match schema_registry::find(session, options.connection(), &Default::default())? {
-                // Auto-detect the registry even when piped: topics with schemas need it.
-                None => local_registry::find(session, options.connection()).await,
-                named => named,
-            };
+        let connection = &settings.connection;
+        let config = admin_config(session, connection, None)?;
+        let registry = match schema_registry::find(session, connection, &Default::default())? {
+            // Auto-detect the registry even when piped: topics with schemas need it.
+            None => local_registry::find(session, connection).await,
+            named => named,
+        };
         let format_notices = Notices::default();
-        let converter = json_converter(&formats, registry.is_some(), format_notices.clone());
+        let converter = json_converter(
+            &settings.formats,
+            registry.is_some(),
+            format_notices.clone(),
+        );
         let registry = registry
             .map(|registry| Arc::new(HttpRegistry::from(registry)) as Arc<dyn SchemaRegistry>);
-        let reader_config = consumer_config(client_builder(
-            session,
-            options.connection(),
-            ClientKind::Consumer,
-        )?)?;
+        let reader_config =
+            consumer_config(client_builder(session, connection, ClientKind::Consumer)?)?;
 
         let admin: ottla_client_core::Admin = connect_with_retry(session, &config).await?;
         let consumer = connect_with_retry(session, &reader_config).await?;
@@ -75,7 +78,7 @@ impl DirectBackend {
             admin,
             consumer,
             registry,
-            (megabytes as usize).saturating_mul(1 << 20),
+            (settings.max_memory_mb as usize).saturating_mul(1 << 20),
         )?;
         if let Some(converter) = converter {
             topics.convert_records(converter);

@@ -16,7 +16,7 @@ mod store;
 use ottla_client_core::ProfileChooser;
 use ottla_security::http::split_urls;
 
-use crate::args::Options;
+use crate::args::Connection;
 use crate::client_properties::{BOOTSTRAP_PROPERTIES, read_properties};
 use crate::exit::Usage;
 use crate::session::Session;
@@ -53,15 +53,15 @@ pub fn allows_service_change(
 /// unless the command is for another cluster.
 pub fn service(
     session: &Session,
-    options: &Options,
+    connection: &Connection,
     name: &str,
 ) -> anyhow::Result<Option<ProfileService>> {
-    let mut file = options
-        .value_if_defined("command-config")?
+    let mut file = connection
+        .config_file()?
         .map(read_properties)
         .transpose()?
         .unwrap_or_default();
-    file.extend(options.connection().properties()?);
+    file.extend(connection.properties()?);
     if let Some(service) = ProfileService::from_properties(&file, name) {
         return Ok(Some(service));
     }
@@ -72,10 +72,7 @@ pub fn service(
     let variable = session
         .variable("KAFKA_BOOTSTRAP_SERVERS")
         .filter(|servers| !servers.trim().is_empty());
-    let brokers = options
-        .value_if_defined("bootstrap-server")?
-        .or(in_file)
-        .or(variable);
+    let brokers = connection.servers()?.or(in_file).or(variable);
     let selection = ProfileSelection::read(session, session.requested_profile())?;
     Ok(selection
         .for_registry(brokers)
