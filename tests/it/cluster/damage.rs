@@ -122,6 +122,7 @@ async fn a_read_repairs_a_corrupt_leader_and_a_scrub_repairs_the_followers() {
         (Some(0), &1.into(), &1.into()),
         "{outcome:#}"
     );
+    assert_eq!(outcome[2]["nodeId"], 3, "{outcome:#}");
     cluster.stop_and_compare(&["t"]);
 }
 

@@ -15,6 +15,7 @@ fn entries(cluster: &Cluster) -> Vec<String> {
             .expect("JSON");
     all.iter()
         .map(|entry| {
+            assert!(entry["nodeId"].is_i64(), "{entry}");
             format!("{} {}: {}", entry["topic"], entry["kind"], entry["note"]).replace('"', "")
         })
         .collect()

@@ -28,7 +28,8 @@ use ottla_cli::args::{
 use ottla_cli::connect;
 use ottla_cli::exit::{Exit, Failure, Usage};
 use ottla_cli::java_exception::CausedBy;
-use ottla_cli::output::{Elide, Format, Table, TableCell, Tone, number, print_json, text};
+use ottla_cli::output::{Elide, Format, TableCell, Tone, number, print_json, text};
+use ottla_cli::report::Report;
 use ottla_cli::session::Session;
 use ottla_cli::tool::{Parser, Tool};
 use ottla_client_core::ClientError;
@@ -36,7 +37,6 @@ use ottla_client_core::admin::{Admin, DescribedBroker};
 use ottla_operations::reassignment::guard;
 use ottla_wire::protocol::api_key::ApiKey;
 use ottla_wire::protocol::error_code::ErrorCode;
-use serde::Serialize;
 use serde_json::json;
 
 use super::broker_api_versions;
@@ -602,15 +602,12 @@ fn preview_unregister(
     Ok(Exit::SUCCESS)
 }
 
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
 struct Endpoint<'a> {
     node_id: i32,
     host: &'a str,
     port: i32,
     rack: Option<&'a str>,
     /// `None` for controllers.
-    #[serde(skip_serializing_if = "Option::is_none")]
     state: Option<&'static str>,
     endpoint_type: &'static str,
 }
@@ -674,8 +671,9 @@ async fn list_endpoints(
     let endpoints: Vec<Endpoint<'_>> = endpoints.collect();
     match session.format() {
         Format::Plain => session.out.write_all(format_plain(&endpoints).as_bytes())?,
-        Format::Json => print_json(session, &endpoints)?,
-        Format::Table => table(&endpoints, of_controllers).print(session)?,
+        Format::Json | Format::Table => {
+            endpoint_report(&endpoints, of_controllers).print(session)?
+        }
     }
 
     Ok(Exit::SUCCESS)
@@ -731,45 +729,32 @@ fn format_plain(endpoints: &[Endpoint<'_>]) -> String {
     text
 }
 
-fn table(endpoints: &[Endpoint<'_>], of_controllers: bool) -> Table {
+fn endpoint_report<'a>(
+    endpoints: &'a [Endpoint<'a>],
+    of_controllers: bool,
+) -> Report<'a, Endpoint<'a>> {
     let node = if of_controllers {
         "CONTROLLER"
     } else {
         "BROKER"
     };
-    let mut columns = vec![
-        number(node),
-        text("HOST").cut(Elide::Middle),
-        number("PORT"),
-        text("RACK"),
-    ];
+    let mut report = Report::new(endpoints)
+        .column("nodeId", number(node), |endpoint| endpoint.node_id)
+        .column("host", text("HOST").cut(Elide::Middle), |endpoint| {
+            endpoint.host
+        })
+        .column("port", number("PORT"), |endpoint| endpoint.port)
+        .column("rack", text("RACK"), |endpoint| endpoint.rack);
+
     if !of_controllers {
-        columns.push(text("STATE"));
+        report = report
+            .column("state", text("STATE"), |endpoint| endpoint.state)
+            .shown_as(|endpoint| match endpoint.state.unwrap_or_default() {
+                state @ "fenced" => TableCell::with_tone(state, Tone::Warning),
+                state => TableCell::with_tone(state, Tone::Good),
+            });
     }
-
-    let mut table = Table::new(columns);
-    for endpoint in endpoints {
-        let mut row = vec![
-            endpoint.node_id.into(),
-            endpoint.host.into(),
-            endpoint.port.into(),
-            endpoint.rack.unwrap_or("-").into(),
-        ];
-
-        if let Some(state) = endpoint.state {
-            row.push(TableCell::with_tone(
-                state,
-                if state == "fenced" {
-                    Tone::Warning
-                } else {
-                    Tone::Good
-                },
-            ));
-        }
-        table.row(row);
-    }
-
-    table
+    report.json_only("endpointType", |endpoint| endpoint.endpoint_type)
 }
 
 #[cfg(test)]

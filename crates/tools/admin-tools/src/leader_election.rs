@@ -17,7 +17,7 @@ use ottla_cli::session::Session;
 use ottla_cli::tool::{Parser, Tool};
 use ottla_cli::{connect, java_exception};
 use ottla_client_core::ClientError;
-use ottla_client_core::admin::{Admin, ElectionType, TopicPartitionInfo};
+use ottla_client_core::admin::{Admin, ElectionType};
 use ottla_operations::election::predict_outcome;
 use ottla_wire::common::suggest;
 use ottla_wire::common::text::Encoding;

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ottla_cli::exit::{Exit, Failure};
-use ottla_cli::output::{Format, Table, TableCell, number, print_json, printable};
+use ottla_cli::output::{Format, number, printable};
+use ottla_cli::report::Report;
 use ottla_cli::session::Session;
 use ottla_client_core::admin::Admin;
 use ottla_log::storage::damage::report;
@@ -163,44 +164,34 @@ async fn wait_for_scrub(
 }
 
 fn print(session: &mut Session, outcomes: &[(i32, DamageReport)]) -> anyhow::Result<()> {
-    if session.format() == Format::Json {
-        let broker = |(id, report): &(i32, DamageReport)| {
-            let damaged = report.damaged.iter().map(|damage| {
-                json!({
-                    "partition": damage.partition,
-                    "description": damage.description,
-                    "advice": damage.advice,
-                })
-            });
+    let damage_json = |outcome: &DamageReport| {
+        let entries = outcome.damaged.iter().map(|damage| {
             json!({
-                "nodeId": id,
-                "bytes": report.scrubbed_bytes,
-                "found": report.found,
-                "repaired": report.repaired,
-                "damaged": damaged.collect::<Value>(),
+                "partition": damage.partition,
+                "description": damage.description,
+                "advice": damage.advice,
             })
-        };
-        return print_json(session, &outcomes.iter().map(broker).collect::<Value>());
+        });
+        entries.collect::<Value>()
+    };
+    Report::new(outcomes)
+        .column("nodeId", number("BROKER"), |(id, _)| id)
+        .column("bytes", number("BYTES"), |(_, outcome)| {
+            outcome.scrubbed_bytes
+        })
+        .column("found", number("FOUND"), |(_, outcome)| outcome.found)
+        .column("repaired", number("REPAIRED"), |(_, outcome)| {
+            outcome.repaired
+        })
+        .column("damaged", number("DAMAGED"), |(_, outcome)| {
+            damage_json(outcome)
+        })
+        .shown_as(|(_, outcome)| outcome.damaged.len().to_string())
+        .print(session)?;
+    if session.format() == Format::Json {
+        return Ok(());
     }
 
-    let mut table = Table::new(["BROKER", "BYTES", "FOUND", "REPAIRED", "DAMAGED"].map(number));
-    for (id, report) in outcomes {
-        let counts = [
-            report.scrubbed_bytes,
-            report.found,
-            report.repaired,
-            report.damaged.len() as u64,
-        ];
-        table.row(
-            [id.to_string()]
-                .into_iter()
-                .chain(counts.map(|count| count.to_string()))
-                .map(TableCell::from)
-                .collect::<Vec<_>>(),
-        );
-    }
-
-    table.print(session)?;
     for (id, outcome) in outcomes {
         for damaged in &outcome.damaged {
             let text = format!(

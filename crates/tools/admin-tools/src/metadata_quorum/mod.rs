@@ -16,7 +16,7 @@ use ottla_cli::args::{
     self, Commands, Options, ToolCommand, bootstrap_controller, connection_args, flag, value,
 };
 use ottla_cli::connect;
-use ottla_cli::exit::{Exit, Failure, Usage};
+use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::session::Session;
 use ottla_cli::tool::{Parser, Tool};
 

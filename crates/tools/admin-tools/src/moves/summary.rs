@@ -29,6 +29,19 @@ pub(crate) struct Move {
 }
 
 impl Move {
+    pub(crate) fn with_unknown_size(
+        partition: TopicPartition,
+        from: Vec<i32>,
+        to: Vec<i32>,
+    ) -> Move {
+        Move {
+            partition,
+            from,
+            to,
+            size: 0,
+        }
+    }
+
     pub(crate) fn replica_change(&self) -> ReplicaChange<'_> {
         (&self.partition, &self.from, &self.to)
     }
