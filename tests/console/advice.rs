@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
 
-use ottla_tools::complete_advice;
+use ottla_cli::suggestion::complete_advice;
 use serde_json::{Value, json};
 use test_support::programs::{directory, ottla, output_of};
 use test_support::wait::eventually;

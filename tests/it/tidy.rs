@@ -53,7 +53,7 @@ const LAYERS: &[(&str, &[&str], &[&str])] = &[
 
 /// Dependencies between layers that only one crate may have.
 const EXCEPTIONS: &[(&str, &str)] = &[
-    ("console", "tools"),
+    ("console", "operations"),
     ("console", "record-tools"),
     ("sql-cli", "record-tools"),
     ("connect-start", "connector-mirror"),

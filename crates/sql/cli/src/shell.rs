@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use ottla_cli::connect::properties_file;
-use ottla_cli::exit::{Exit, Failure, Usage, is_broken_pipe};
+use ottla_cli::exit::{Exit, Failure, is_broken_pipe};
 use ottla_cli::session::Session;
 use ottla_cli::terminal::mark_trusted;
 use ottla_sql::{Properties, session_property};
@@ -59,7 +59,7 @@ impl<'a> Shell<'a> {
         properties.retain(|key, _| !key.starts_with("ssl."));
 
         let mut variables = Variables::new();
-        for (name, value) in &settings.variables {
+        for &(name, value) in &settings.variables {
             variables.define(name.trim(), value);
         }
 

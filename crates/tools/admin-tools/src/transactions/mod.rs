@@ -5,7 +5,7 @@
 //! `find-hanging` can search the whole cluster. Commands that change something ask on a terminal
 //! and have `--dry-run`. Source: `org.apache.kafka.tools.TransactionsCommand`; KIP-664.
 
-pub mod hanging;
+mod hanging;
 mod report;
 
 use std::fmt::Display;

@@ -426,3 +426,30 @@ fn parse_configs(pairs: &[&str]) -> anyhow::Result<BTreeMap<String, String>> {
     }
     Ok(configs)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn request(line: &str) -> anyhow::Result<CopyRequest> {
+        let words = Vec::from_iter(line.split(' ').map(str::to_owned));
+        parse(&Options::parse(command(), &words, false)?)
+    }
+
+    #[test]
+    fn the_settings_of_a_new_topic_are_checked_before_any_connection() {
+        let parsed = request("a b --config retention.ms=1s --replication-factor 2").unwrap();
+        assert_eq!(parsed.configs["retention.ms"], "1000");
+        assert_eq!(parsed.replication_factor, Some(2));
+
+        let error = |line| request(line).err().unwrap().to_string();
+        assert_eq!(
+            error("a b --config x"),
+            "--config takes NAME=VALUE, not 'x'"
+        );
+        assert_eq!(
+            error("a b --replication-factor x"),
+            "--replication-factor takes a number, not 'x'"
+        );
+    }
+}

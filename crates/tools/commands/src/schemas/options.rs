@@ -569,9 +569,7 @@ pub(super) fn misplaced_setting(words: &[String]) -> Option<Usage> {
             Some((pair[0], level.or(mode)?))
         })?;
 
-    // The flag may be abbreviated, but `--` alone does not count.
-    let follows_its_flag =
-        typed_action == action && previous_word.len() > 2 && flag.starts_with(previous_word);
+    let follows_its_flag = typed_action == action && previous_word == flag;
     let target = if words.contains(&"--global") {
         "--global"
     } else {
@@ -603,7 +601,7 @@ fn reference(text: &str) -> Result<(String, String, Version), Usage> {
     })?;
     let versioned = target
         .rsplit_once('@')
-        .and_then(|(target, version)| Some((target, version(version).ok()?)));
+        .and_then(|(target, version)| Some((target, self::version(version).ok()?)));
     let (target, version) = versioned.unwrap_or((target, Version::Latest));
     Ok((name.to_owned(), target.to_owned(), version))
 }

@@ -6,7 +6,7 @@
 //! | Every plan that a tool makes | [`too_few_brokers`] |
 //! | `kafka-reassign-partitions --execute` | [`check_targets`] |
 //! | `kafka-reassign-partitions --cancel` | [`check_cancel`] |
-//! | Every plan for which the user names no target brokers | `check_brokers_listed` in `admin-tools/moves/mod.rs` |
+//! | Every plan without named target brokers | `check_brokers_listed`, in the tools |
 //! | `kafka-cluster drain`, `decommission` | [`check_has_leader`] |
 //! | `kafka-cluster decommission` | [`check_empty`] |
 //! | `kafka-cluster unregister` | [`Placement::is_last_in_sync`] |
