@@ -3,8 +3,6 @@
 use std::borrow::Cow;
 use std::fmt;
 
-use crate::protocol::error_code::ErrorCode;
-
 /// Formats an error and its non-redundant causes on one line, with control characters escaped.
 pub fn one_line(error: &anyhow::Error) -> String {
     let mut line = String::new();
@@ -41,11 +39,6 @@ impl Failure {
     pub fn with_java_exception(mut self, exception: impl Into<Option<String>>) -> Failure {
         self.exception = exception.into();
         self
-    }
-
-    /// Attaches the Java exception of an error code, for an error that the tool detects itself.
-    pub fn with_code(self, code: ErrorCode) -> Failure {
-        self.with_java_exception(code.exception_class())
     }
 
     /// Attaches `IllegalArgumentException`, which Kafka's tools throw from their own checks.

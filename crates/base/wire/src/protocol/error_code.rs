@@ -3,6 +3,8 @@
 
 use std::fmt;
 
+use crate::common::errors::Failure;
+
 /// Each code has a line with its variant, number, name, Java exception, kind and text.
 macro_rules! error_codes {
     ($($variant:ident $code:literal $name:literal $exception:literal $kind:ident $message:literal,)*) => {
@@ -106,6 +108,13 @@ impl ErrorCode {
     /// Returns `Ok` for `None`, and otherwise the error.
     pub fn into_result(self) -> Result<(), ErrorCode> {
         if self.is_error() { Err(self) } else { Ok(()) }
+    }
+}
+
+impl Failure {
+    /// Attaches the Java exception of an error code, for an error that the tool detects itself.
+    pub fn with_code(self, code: ErrorCode) -> Failure {
+        self.with_java_exception(code.exception_class())
     }
 }
 
