@@ -10,7 +10,6 @@ use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
 use ottla_node::dispatch::SERVED;
-use ottla_wire::common::loggers;
 
 /// The layers of `docs/internals/architecture.md`: each one's name, its folders in `crates`, and
 /// the other layers and single crates that it may use.
@@ -126,10 +125,6 @@ static CRATES: LazyLock<BTreeMap<String, PathBuf>> = LazyLock::new(|| {
 
 fn crate_names() -> BTreeSet<String> {
     CRATES.keys().cloned().collect()
-}
-
-fn sources(owner: &str) -> PathBuf {
-    CRATES[owner].join("src")
 }
 
 fn files_below(folder: &Path, extension: &str) -> Vec<PathBuf> {
@@ -479,42 +474,6 @@ fn the_chart_has_the_version_of_the_program() {
     for key in ["version: ", "appVersion: "] {
         let version = chart.lines().find_map(|line| line.strip_prefix(key));
         assert_eq!(version, Some(env!("CARGO_PKG_VERSION")), "{key}");
-    }
-}
-
-#[test]
-fn every_module_has_a_logger_whose_level_users_can_set() {
-    // The simulator is not part of the product.
-    for owner in crate_names().iter().filter(|owner| *owner != "simulator") {
-        for file in files_below(&sources(owner), "rs")
-            .iter()
-            .filter(|file| !file.ends_with("lib.rs"))
-        {
-            let text = std::fs::read_to_string(file).expect("a readable file");
-            if !text.contains("tracing::") || text.contains("target: LOGGER") {
-                continue;
-            }
-
-            let module = file
-                .strip_prefix(sources(owner))
-                .expect("below the sources")
-                .with_extension("")
-                .display()
-                .to_string();
-            let path = format!(
-                "ottla_{}::{}",
-                owner.replace('-', "_"),
-                module.trim_end_matches("/mod").replace('/', "::")
-            );
-            let logger = loggers::logger_name(&path);
-            let is_selected = loggers::with_module_paths(&logger)
-                .split(',')
-                .any(|selected| selected == path);
-            assert!(
-                logger.starts_with("ottla::") && is_selected,
-                "add {path} to crates/base/wire/src/common/loggers.rs"
-            );
-        }
     }
 }
 

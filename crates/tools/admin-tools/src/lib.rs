@@ -39,4 +39,3 @@ pub mod topics;
 pub mod transactions;
 pub mod verifiable;
 
-pub use ottla_operations::counts;

@@ -89,8 +89,7 @@ pub struct Session {
     local_broker: Option<Arc<LocalBroker>>,
     /// Secret parts of the command line with their redacted forms, longest first.
     secrets: Vec<(String, String)>,
-    /// Phrase replacements applied to messages, as (old, new) pairs.
-    wording: &'static [(&'static str, &'static str)],
+    is_short: bool,
     pub(crate) typed_flags: TypedFlags,
     /// The connection flags for suggested commands. Resolving a connection sets them.
     pub suggestions: Arc<Mutex<Suggestions>>,
@@ -175,7 +174,7 @@ impl Session {
             consent: Arc::new(Consent::new(terminals.stdin && terminals.stderr)),
             local_broker: None,
             secrets: Vec::new(),
-            wording: &[],
+            is_short: false,
             typed_flags: TypedFlags::default(),
             suggestions: Arc::default(),
             named_resources: Vec::new(),
@@ -380,21 +379,17 @@ impl Session {
         format!("{clear_line}{}: ", self.program)
     }
 
-    /// Adapts messages to the command the user typed: replaces these phrases, and the program name.
-    pub fn reword(
-        &mut self,
-        program: Option<String>,
-        wording: &'static [(&'static str, &'static str)],
-    ) {
+    /// Notes that the user has typed a short command, and sets its name for messages.
+    pub fn enter_short_command(&mut self, program: Option<String>) {
         if let Some(program) = program {
             self.program = program;
         }
-        self.wording = wording;
+        self.is_short = true;
     }
 
     /// Returns whether the user has typed a short command, such as `ottla consume orders`.
     pub fn is_short(&self) -> bool {
-        !self.wording.is_empty()
+        self.is_short
     }
 
     pub fn program(&self) -> &str {
@@ -548,10 +543,7 @@ impl Session {
 
     /// Returns a message on one line, without secrets. The first authorization error gets advice.
     fn user_error(&mut self, message: String) -> Failure {
-        let mut message = self.without_secrets(message);
-        for (phrase, replacement) in self.wording {
-            message = message.replace(phrase, replacement);
-        }
+        let message = self.without_secrets(message);
 
         let Suggestions { address, user, .. } = self.unambiguous_suggestions();
         let advice = denied::advice(&message, &address, user.as_deref(), &self.named_resources)

@@ -9,7 +9,8 @@
 //!    returns an [`Exit`].
 //!
 //! Arguments, sessions, connections and output are in `ottla-cli`. Kafka's tools are in
-//! `ottla-admin-tools` and `ottla-record-tools`.
+//! `ottla-admin-tools` and `ottla-record-tools`, and what they do with a cluster is in
+//! `ottla-operations`.
 //!
 //! Invariant: flags, plain results and their order are Kafka's. Beyond Kafka, errors are one line
 //! on standard error with a non-zero exit code, a dry run changes nothing, names take precedence
@@ -43,6 +44,7 @@ mod schemas;
 mod short;
 mod users;
 
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::Path;
 use std::process::ExitCode;
@@ -61,6 +63,8 @@ use ottla_record_tools::{
     consumer_perf_test, dump_log, e2e_latency, producer_perf_test, share_consumer_perf_test,
 };
 
+pub use dispatch::dispatch;
+pub use ottla_admin_tools::topics::declarative::startup::read_topics_file;
 pub use ottla_cli::exit::Exit;
 pub use ottla_cli::help::KAFKA_VERSION;
 
@@ -173,11 +177,6 @@ fn other_tools(name: &str) -> Vec<Command> {
         .map(|tool| (tool.command)())
         .collect()
 }
-
-use std::collections::BTreeMap;
-
-pub use crate::dispatch::dispatch;
-pub use ottla_admin_tools::topics::declarative::startup::read_topics_file;
 
 /// Splits a partial command line as bash, zsh, fish and PowerShell do, for tests and fuzzers.
 pub fn words_in_each_shell(line: &str, variables: &BTreeMap<String, String>) -> Vec<Vec<String>> {

@@ -36,9 +36,9 @@ use ottla_wire::common::pattern::Pattern;
 
 use super::resize::RESUME_HINT;
 use super::throttles::Throttles;
-use crate::counts::pluralize;
 use crate::moves;
 use collector::StateCollector;
+use ottla_operations::counts::pluralize;
 use rounds::BalancerLoop;
 
 const DEFAULT_THROTTLE: u64 = 50 << 20;

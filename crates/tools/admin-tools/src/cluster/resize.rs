@@ -16,8 +16,7 @@ use ottla_cli::signals::Signals;
 use ottla_client_core::ClientError;
 use ottla_client_core::admin::{Admin, AlterConfigOp, AlterConfigOpType, ElectionType};
 use ottla_operations::brokers::RegisteredBrokers;
-use ottla_operations::reassignment::format_ids;
-use ottla_operations::reassignment::guard;
+use ottla_operations::reassignment::{format_ids, guard};
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::json;
@@ -25,10 +24,10 @@ use tokio::time::{Instant, sleep};
 
 use super::plan::{CORDON_CONFIG, Plan, ResizeKind, ResizeRequest, plan};
 use super::throttles;
-use crate::counts::pluralize;
 use crate::moves::start::{PROPAGATION_TIMEOUT, RETRY_DELAY, start};
 use crate::moves::summary::Move;
 use crate::reassign_partitions;
+use ottla_operations::counts::pluralize;
 
 /// The maximum number of concurrent partition moves. It limits the extra disk space needed, and
 /// keeps the lists of throttled replicas below the size limit of a config value.

@@ -16,9 +16,9 @@ use ottla_operations::groups::lag_check::{
 use ottla_operations::groups::status::{GroupStatus, duration_text};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use crate::counts::pluralize;
 use crate::group_tools::connection::Connected;
 use crate::group_tools::errors::worded;
+use ottla_operations::counts::pluralize;
 
 /// The exit code if the lag cannot be determined, as in `ottla health`.
 pub(super) const EXIT_UNKNOWN: Exit = Exit(3);

@@ -4,10 +4,10 @@ use std::io::Write;
 
 use anyhow::Context;
 use indicatif::HumanBytes;
-use ottla_admin_tools::counts::{pluralize, pluralize_with_commas};
 use ottla_cli::exit::{Exit, one_line};
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
+use ottla_operations::counts::{pluralize, pluralize_with_commas};
 use ottla_record_tools::relay::{CopyProgress, FileSink};
 use serde_json::{Value, json};
 

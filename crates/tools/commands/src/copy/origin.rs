@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use ottla_admin_tools::counts::{pluralize, pluralize_with_commas};
 use ottla_admin_tools::group_tools::behavior::Behavior;
 use ottla_admin_tools::group_tools::partitions::no_such_topic;
 use ottla_cli::exit::{Failure, one_line};
 use ottla_cli::session::Session;
 use ottla_client_core::admin::{IsolationLevel, OffsetSpec};
+use ottla_operations::counts::{pluralize, pluralize_with_commas};
 use ottla_record_tools::relay::archive::Archive;
 use ottla_record_tools::relay::{
     Description, PartitionRange, Period, Source, Topic, deleted_offsets_error,

@@ -4,12 +4,12 @@ use std::io::Write;
 use std::ops::Range;
 
 use indicatif::{HumanBytes, HumanCount};
-use ottla_admin_tools::counts::{pluralize, pluralize_with_commas};
 use ottla_cli::args::join_names;
 use ottla_cli::output::{Format, Tone, paint, printable, wrap_words};
 use ottla_cli::session::Session;
 use ottla_cli::time::utc_text;
 use ottla_operations::configs::values::Configs;
+use ottla_operations::counts::{pluralize, pluralize_with_commas};
 use ottla_record_tools::relay::{CopyProgress, GroupOffsets, Period};
 use serde_json::{Value, json};
 

@@ -2,7 +2,6 @@
 
 use std::io::Write;
 
-use ottla_admin_tools::counts::pluralize;
 use ottla_admin_tools::group_tools::behavior::Behavior;
 use ottla_admin_tools::group_tools::errors::worded;
 use ottla_admin_tools::topic_partitions::parse_topics;
@@ -10,6 +9,7 @@ use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::output::{Elide, Format, number, print_json, printable, text};
 use ottla_cli::report::Report;
 use ottla_cli::session::Session;
+use ottla_operations::counts::pluralize;
 use ottla_operations::groups::offsets::{all_offsets, offsets_to_copy};
 use serde_json::json;
 

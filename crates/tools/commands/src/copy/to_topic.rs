@@ -4,13 +4,13 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
-use ottla_admin_tools::counts::pluralize;
 use ottla_cli::args::join_names;
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::propagation::{CommittedChanges, ExpectedTopic};
 use ottla_cli::session::Session;
 use ottla_client_core::admin::IsolationLevel;
 use ottla_operations::configs::values::Configs;
+use ottla_operations::counts::pluralize;
 use ottla_record_tools::relay::{
     Description, Journal, JournalMeta, RetryBackoff, Sink, Topic, TopicSink, WriteOptions,
 };

@@ -2,13 +2,13 @@
 
 use std::path::PathBuf;
 
-use ottla_admin_tools::counts::pluralize;
 use ottla_admin_tools::storage::scram;
 use ottla_cli::exit::{Exit, Failure, Usage};
 use ottla_cli::session::Session;
 use ottla_cli::time::utc_text;
 use ottla_log::metadata::config::formatting;
 use ottla_log::metadata::record::VersionedRecord;
+use ottla_operations::counts::pluralize;
 use ottla_tiered_storage::backup::Store;
 use ottla_tiered_storage::backup::install::{self, RestoreLock, RestoreState};
 use ottla_tiered_storage::backup::partition::check_backups;

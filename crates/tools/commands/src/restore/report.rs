@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::io::{self, Write};
 
-use ottla_admin_tools::counts::pluralize;
 use ottla_cli::exit::Exit;
 use ottla_cli::output::{Format, Table, TableCell, number, print_json, printable, text};
 use ottla_cli::session::Session;
 use ottla_cli::time::utc_text;
+use ottla_operations::counts::pluralize;
 use ottla_tiered_storage::backup::cluster::Backup;
 use ottla_tiered_storage::backup::groups::RewoundOffset;
 use ottla_tiered_storage::backup::partial_txns::PartialTxn;

@@ -3,7 +3,7 @@
 //! Each entry of [`SHORT_COMMANDS`] translates its operands into flags and runs a Kafka tool.
 //!
 //! Invariant: nothing here talks to a cluster. Tools behave differently for short commands only
-//! where they check `Options::is_short`.
+//! where their parser or their printer asks `is_short`.
 //!
 //! Invariant: an operand is a name and never a pattern.
 //!
@@ -21,7 +21,6 @@ mod table;
 mod tests;
 mod topics;
 mod vocabulary;
-mod wording;
 
 use std::ffi::OsString;
 use std::io::{self, Write};
@@ -94,7 +93,7 @@ fn run_short(
 ) -> anyhow::Result<Exit> {
     session.default_to_local_broker();
     let program = has_verb.then(|| format!("ottla {}", short.name()));
-    session.reword(program, wording::MESSAGE_REPLACEMENTS);
+    session.enter_short_command(program);
 
     let command = short.command();
     let typed = Options::parse(command.clone(), words, false)?;

@@ -9,7 +9,6 @@ use std::path::Path;
 
 use anyhow::{Context, bail};
 use clap::{Arg, Command};
-use ottla_admin_tools::counts::pluralize;
 use ottla_cli::args::{self, Options, file, flag, value};
 use ottla_cli::connect::{self, Connection};
 use ottla_cli::exit::{Exit, Failure, Usage};
@@ -24,6 +23,7 @@ use ottla_client_core::admin::{
 };
 use ottla_operations::acls::{exact_filter, remove as remove_acls};
 use ottla_operations::configs::{credentials, quotas};
+use ottla_operations::counts::pluralize;
 use ottla_security::command::PASSWORD_COMMAND;
 use ottla_security::os_random::random_password;
 use ottla_security::sasl::user_and_password;

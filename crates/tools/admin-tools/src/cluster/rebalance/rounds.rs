@@ -26,10 +26,10 @@ use super::collector::{StateCollector, topic_partition};
 use super::show;
 use crate::cluster::resize::RESUME_HINT;
 use crate::cluster::throttles::Throttles;
-use crate::counts::pluralize;
 use crate::moves::progress::{CopyProgress, Progress};
 use crate::moves::start::{RETRY_DELAY, start};
 use crate::moves::summary;
+use ottla_operations::counts::pluralize;
 
 const BUSY_INTERVAL: Duration = ActionDelays::BUSY_ROUND_INTERVAL;
 

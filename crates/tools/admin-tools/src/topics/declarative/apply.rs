@@ -21,9 +21,9 @@ use serde_json::json;
 use super::file::{self, TopicSpec};
 use super::plan::{self, Action, TopicChange};
 use super::{cluster, requests};
-use crate::counts::pluralize;
 use crate::data_loss;
 use crate::topics::report::similar_config;
+use ottla_operations::counts::pluralize;
 
 pub const TOOL: Tool = Tool {
     command,
