@@ -14,9 +14,13 @@ use ottla_node::dispatch::SERVED;
 /// The layers of `docs/internals/architecture.md`: each one's name, its folders in `crates`, and
 /// the other layers and single crates that it may use.
 const LAYERS: &[(&str, &[&str], &[&str])] = &[
-    ("Base", &["base", "client"], &[]),
+    ("Base", &["base", "core/client"], &[]),
     ("Broker", &["server"], &["Base"]),
-    ("Formats", &["formats"], &["wire", "security"]),
+    (
+        "Formats",
+        &["formats", "core/serdes"],
+        &["wire", "security"],
+    ),
     (
         "Tools",
         &["tools"],
@@ -24,7 +28,7 @@ const LAYERS: &[(&str, &[&str], &[&str])] = &[
     ),
     (
         "Services",
-        &["registry", "connect", "streams", "sql", "console"],
+        &["registry", "connect", "core/streams", "sql", "console"],
         &["Base", "Formats", "cli", "operations"],
     ),
     (
@@ -40,7 +44,7 @@ const LAYERS: &[(&str, &[&str], &[&str])] = &[
     ),
     (
         "API",
-        &["api"],
+        &["broker", "client", "streams"],
         &["Base", "Formats", "node", "streams-core"],
     ),
     (

@@ -1,94 +1,30 @@
-//! Kafka Streams. `ottla-streams` exports the part of it that programs use.
+//! Kafka Streams as a Rust library. Depend on this crate directly or use it as `ottla::streams`;
+//! its public paths are stable across releases. The manual is `docs/rust/streams.md`.
 //!
-//! The operators in `dsl/` are closures that `topology` gathers into a `plan`, which all tasks
-//! share. A `task` has the state of one partition: its `context`, with the write `buffer` over a
-//! `byte_store`. The runtime and the test `driver` both drive tasks.
+//! The features `schema-registry` (`Format::registry` and `serdes`) and `metrics` are on by
+//! default.
 //!
-//! Invariant: a task is synchronous, and gets the clock from its owner. Invariant: a record that
-//! fails leaves nothing behind. Invariant: an operator's state is in a store with a changelog, or
-//! in a register that is committed with the offsets.
+//! | To | Use |
+//! |---|---|
+//! | name a topic, and serialize its types | [`Topic`], [`Json`], [`AsJson`], [`Codec`], [`Format`] |
+//! | read topics | [`Topology`] |
+//! | filter, map, join | [`Stream`], [`Table`], [`GlobalTable`] |
+//! | count and add up | [`GroupedStream`], [`GroupedTable`], [`Tumbling`], [`Sessions`] |
+//! | write an operator with stores and timers | [`Stream::process`] |
+//! | run, and query stores | [`Streams`], [`RunningStreams`] |
+//! | test | [`TestDriver`] |
 
-#![warn(missing_docs)]
-
-// The public API.
-mod batch;
-mod codec;
-mod composite;
-mod driver;
-mod dsl;
-mod error;
-mod format;
-mod partitioner;
-mod query;
+pub use ottla_client as client;
 #[cfg(feature = "schema-registry")]
-mod registry;
-mod time;
-mod topic;
-mod topology;
-
-// The implementation.
-mod background;
-mod barriers;
-mod buffer;
-mod byte_store;
-mod context;
-mod description;
-mod extent;
-mod host;
-mod key_range;
-mod layout;
-mod naming;
-mod offset_metadata;
-mod order;
-mod plan;
-mod queue;
-mod record;
-mod runtime;
-mod settings;
-mod stores;
-mod task;
-
-pub use bytes::Bytes;
-pub use ottla_wire::protocol::batch::RecordHeader;
-
-pub use self::batch::Batch;
-pub use self::codec::{AsJson, Codec, Data, Json};
-pub use self::driver::{RawRecord, TestDriver};
-pub use self::dsl::aggregate::{Either, GroupedStream, GroupedTable};
-pub use self::dsl::lookup_join::GlobalTable;
-pub use self::dsl::process::{KeyValueStore, Processed, ProcessorContext, Stores, WindowStore};
-pub use self::dsl::stream::Stream;
-pub use self::dsl::suppress::Buffer;
-pub use self::dsl::table::Table;
-pub use self::dsl::windowed::{
-    Hopping, SessionStream, Sessions, Sliding, TimeWindows, Tumbling, WindowedStream, WindowedTable,
+pub use ottla_serdes as serdes;
+#[doc(inline)]
+pub use ottla_streams_core::{
+    AsJson, Batch, BoxError, Buffer, Bytes, Codec, Counters, Data, Either, Endpoint, Entries,
+    Entry, Failure, Format, GlobalTable, GroupedStream, GroupedTable, Hopping, InputStatus, Json,
+    KeyValueStore, OffsetReset, Owner, Partitioner, Processed, ProcessorContext, RawRecord,
+    RecordContext, RecordHeader, Response, RunningStreams, SessionStream, Sessions, Sliding, Stage,
+    Store, StoreReader, Stores, Stream, Streams, StreamsError, StreamsPool, StreamsState, Table,
+    TaskId, TaskRole, TaskStatus, TestDriver, TimeUnits, TimeWindows, Topic, Topology,
+    TopologyDescription, Tumbling, Unavailable, WindowStore, Windowed, WindowedStream,
+    WindowedTable, Within, prelude,
 };
-pub use self::dsl::within::Within;
-pub use self::error::{BoxError, Stage, StreamsError, Unavailable};
-pub use self::format::{Format, Windowed};
-pub use self::partitioner::Partitioner;
-pub use self::query::{Entries, Entry, StoreReader};
-pub use self::record::RecordContext;
-pub use self::runtime::{
-    Endpoint, InputStatus, OffsetReset, Owner, RunningStreams, Streams, StreamsPool, StreamsState,
-    TaskId, TaskRole, TaskStatus,
-};
-pub use self::settings::{Counters, Failure, Response};
-pub use self::time::TimeUnits;
-pub use self::topic::{Store, Topic};
-pub use self::topology::{Topology, TopologyDescription};
-
-// For the SQL server. `ottla-streams` does not export these.
-pub use crate::dsl::shortcut::{FastPathContext, shortcut};
-pub use crate::host::Host;
-pub use crate::runtime::{hosted, recent_drops_of, stall_of};
-pub use crate::settings::dropped_by_reason;
-
-/// What most applications need: `use crate::prelude::*`.
-pub mod prelude {
-    pub use crate::{
-        AsJson, BoxError, Buffer, Codec, Either, Format, Hopping, Json, Partitioner, Response,
-        Sessions, Sliding, Stage, Store, Stream, Streams, StreamsError, Table, TestDriver,
-        TimeUnits, Topic, Topology, Tumbling, Windowed, Within,
-    };
-}

@@ -1,4 +1,4 @@
-// Runs the cases of crates/streams/examples/streams_oracle on Java's TopologyTestDriver. For each line of standard input it prints
+// Runs the cases of crates/core/streams/examples/streams_oracle on Java's TopologyTestDriver. For each line of standard input it prints
 // `same`, or a line of JSON with the first input after which a topic differs. The argument is a folder for RocksDB.
 import com.fasterxml.jackson.databind.JsonNode;
 import com.fasterxml.jackson.databind.ObjectMapper;

@@ -1,6 +1,6 @@
 """Random topologies on our test driver and on Java's: every topic gets the same bytes and timestamps.
 
-crates/streams/examples/streams_oracle turns each seed into a topology, 50 records and our output. One JVM runs
+crates/core/streams/examples/streams_oracle turns each seed into a topology, 50 records and our output. One JVM runs
 them on TopologyTestDriver and names the differences. `SEED=N` chooses the first seed."""
 
 import json

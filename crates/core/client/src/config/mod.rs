@@ -958,9 +958,10 @@ mod tests {
         let mut text = String::new();
         for folder in [
             "src",
-            "../tools/cli/src",
-            "../tools/admin-tools/src",
-            "../tools/commands/src",
+            "../../tools/cli/src",
+            "../../tools/admin-tools/src",
+            "../../tools/commands/src",
+            "../../tools/operations/src",
         ] {
             read(
                 &std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join(folder),

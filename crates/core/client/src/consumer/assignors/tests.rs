@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::*;
 
-const CASES: &str = include_str!("../../../../../tests/golden/assignors/cases.jsonl");
+const CASES: &str = include_str!("../../../../../../tests/golden/assignors/cases.jsonl");
 
 fn strings(value: &Value) -> Vec<String> {
     value
