@@ -34,10 +34,8 @@ pub struct MetadataDelta {
     pub(super) configs: BTreeSet<ConfigResource>,
     pub(super) features: bool,
     pub(super) client_quotas: bool,
-    pub(super) producer_ids: bool,
     pub(super) acls: bool,
     pub(super) scram: bool,
-    pub(super) delegation_tokens: bool,
     pub(crate) possibly_unclean_elections: BTreeMap<(Uuid, i32), i32>,
     /// The snapshot that the delta begins with, if any.
     pub(crate) snapshot: Option<Arc<MetadataImage>>,
@@ -56,10 +54,8 @@ impl MetadataDelta {
             configs: BTreeSet::new(),
             features: false,
             client_quotas: false,
-            producer_ids: false,
             acls: false,
             scram: false,
-            delegation_tokens: false,
             possibly_unclean_elections: BTreeMap::new(),
             snapshot: None,
         }
@@ -116,10 +112,8 @@ impl MetadataDelta {
 
         delta.features = image.features != next.features;
         delta.client_quotas = image.client_quotas != next.client_quotas;
-        delta.producer_ids = image.producer_ids != next.producer_ids;
         delta.acls = image.acls != next.acls;
         delta.scram = image.scram != next.scram;
-        delta.delegation_tokens = image.delegation_tokens != next.delegation_tokens;
         delta.next = next;
         delta
     }
@@ -189,20 +183,12 @@ impl MetadataDelta {
         self.client_quotas
     }
 
-    pub fn producer_ids_changed(&self) -> bool {
-        self.producer_ids
-    }
-
     pub fn acls_changed(&self) -> bool {
         self.acls
     }
 
     pub fn scram_changed(&self) -> bool {
         self.scram
-    }
-
-    pub fn delegation_tokens_changed(&self) -> bool {
-        self.delegation_tokens
     }
 }
 

@@ -17,9 +17,6 @@ pub const NO_LEADER: i32 = -1;
 /// The value of `leader` in a PartitionChangeRecord that keeps the leader.
 pub const NO_LEADER_CHANGE: i32 = -2;
 
-/// The leader epoch if there never was a leader.
-pub const NO_LEADER_EPOCH: i32 = -1;
-
 /// Directory ids with a special meaning.
 pub mod directory {
     use ottla_wire::common::uuid::Uuid;

@@ -108,7 +108,6 @@ impl MetadataDelta {
                     .remove(&(record.mechanism, record.name.clone()));
             }
             MetadataRecord::RemoveDelegationToken(record) => {
-                self.delegation_tokens = true;
                 self.next.delegation_tokens.tokens.remove(&record.token_id);
             }
             MetadataRecord::RegisterController(record) => self.register_controller(record),
@@ -507,7 +506,6 @@ impl MetadataDelta {
             return Err(ReplayError::ProducerIdsGoBack { next, current });
         }
         self.next.producer_ids.next_producer_id = Some(next);
-        self.producer_ids = true;
         Ok(())
     }
 
@@ -553,7 +551,6 @@ impl MetadataDelta {
             max_timestamp_ms: record.max_timestamp,
             expiration_timestamp_ms: record.expiration_timestamp,
         };
-        self.delegation_tokens = true;
         self.next
             .delegation_tokens
             .tokens
