@@ -447,7 +447,7 @@ async fn the_cluster_id_check_costs_one_request_per_connection() {
         let seen: Vec<_> = broker
             .seen()
             .iter()
-            .map(|seen| (seen.connection, seen.api))
+            .map(|seen| (seen.connection, seen.key))
             .collect();
         assert_eq!(
             seen,

@@ -311,9 +311,9 @@ async fn a_saved_offsets_file_is_parsed_correctly_or_rejected() {
 
     std::fs::write(path, &utf16[2..]).expect("written");
     let unmarked = |flags: &str| call(&format!("{reset} {flags}")).argument(path);
-    super::assert_fails(unmarked("--from-file"), "name its encoding with --encoding").await;
+    assert_fails(unmarked("--from-file"), "name its encoding with --encoding").await;
     assert_eq!(
-        super::run_ok(unmarked("--encoding utf-16le --from-file")).await,
+        run_ok(unmarked("--encoding utf-16le --from-file")).await,
         "t,0,0\nt,1,0\n\n"
     );
 

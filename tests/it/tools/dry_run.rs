@@ -197,7 +197,7 @@ async fn broker() -> FakeBroker {
 }
 
 fn was_requested(broker: &FakeBroker, key: ApiKey) -> bool {
-    broker.seen().iter().any(|seen| seen.api == key)
+    broker.seen().iter().any(|seen| seen.key == key)
 }
 
 /// Returns the transcript without its first line, which has the port.

@@ -244,8 +244,12 @@ impl<L: ReplicaLog> Partition<L> {
         append: impl Into<LeaderAppend>,
         required_acks: i16,
     ) -> Result<AppendInfo, PartitionAppendError> {
+        let append = LeaderAppend {
+            is_awaited: required_acks == -1,
+            ..append.into()
+        };
         self.append(required_acks, i32::MAX, |log, leader_epoch| {
-            log.append_as_leader(records, leader_epoch, append.into())
+            log.append_as_leader(records, leader_epoch, append)
         })
     }
 

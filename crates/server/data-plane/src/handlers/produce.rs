@@ -547,10 +547,9 @@ impl ProduceContext<'_> {
         self.check_full_disk(partition)?;
 
         let append = LeaderAppend {
-            origin: AppendOrigin::Client,
             transaction,
             inspection: content,
-            is_awaited: self.acks == -1,
+            ..LeaderAppend::from(AppendOrigin::Client)
         };
         let info = partition
             .check_disk_reserve()

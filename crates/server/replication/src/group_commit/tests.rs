@@ -5,7 +5,6 @@ use std::task::{Context, Waker};
 use ottla_log::metadata::delta::MetadataDelta;
 use ottla_log::metadata::image::{PartitionRegistration, Provenance};
 use ottla_log::storage::config::LogConfig;
-use ottla_log::storage::inflate::BatchInspection;
 use ottla_log::storage::log::{AppendOrigin, FetchIsolation, LogOptions};
 use ottla_wire::common::clock::{ManualClock, SystemClock};
 use ottla_wire::common::topic_partition::TopicPartition;
@@ -215,10 +214,8 @@ fn neither_a_batch_nor_its_duplicate_is_acknowledged_before_the_sync() {
 fn the_only_replica_syncs_for_acks_all_and_hides_the_record_until_then() {
     let fixture = Fixture::new(LogConfig::default(), BROKER, &[BROKER]);
     let append_with_acks_1 = |sequence| {
-        let append = AppendOrigin::Client.into();
         let partition = &fixture.partition;
-        let appended =
-            partition.append_inspected(&batch(sequence), BatchInspection::Unknown, append, 1);
+        let appended = partition.append_as_leader(&batch(sequence), AppendOrigin::Client, 1);
         appended.expect("appended");
     };
 

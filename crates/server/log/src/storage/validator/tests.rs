@@ -44,7 +44,11 @@ fn validate<'a>(
         .ok()
         .filter(|view| view.header().compression() != Ok(Compression::None))
     {
-        let inspected = validate_as(records, config, InflaterPool::default().inspect(&view));
+        let inspected = validate_as(
+            records,
+            config,
+            InflaterPool::default().inspect(&view, None),
+        );
         let outcome = |result: &Result<ValidatedBatches<'_>, AppendError>| {
             result
                 .as_ref()
