@@ -139,7 +139,7 @@ async fn token_requests_go_only_through_the_proxy_that_applies() {
             "KAFKA_OPTS",
             &format!("{options} -Dhttp.proxyPassword=wrong -Dhttp.nonProxyHosts="),
         ),
-        "407 Proxy Authentication Required",
+        "Authentication Required; to connect directly, add 127.0.0.1 to -Dhttp.nonProxyHosts",
     )
     .await;
 }

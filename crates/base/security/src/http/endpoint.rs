@@ -13,7 +13,8 @@ use tokio::time::{Instant, sleep};
 
 use super::client::{HttpClient, Limits};
 use super::connector::{Connector, ProxyMode, proxy_from_env};
-use super::url::authority;
+use super::error::HttpErrorKind;
+use super::url::{authority, host_and_port, is_secure};
 use crate::quote::quote;
 use crate::renewal::FetchFuture;
 use crate::tls::ClientTls;
@@ -173,8 +174,21 @@ impl Endpoint {
                 .is_redirection()
                 .then(|| "use the URL that it redirects to".to_owned()),
         );
+
+        // Without a tunnel, these statuses may be the proxy's own.
+        let mut problem = parts.join(": ");
+        if matches!(status.as_u16(), 403 | 407 | 502..=504)
+            && !is_secure(&self.url)
+            && let Ok(Some(proxy)) = proxy_from_env(&self.url)
+        {
+            let (host, _) = host_and_port(&self.url).unwrap_or_default();
+            problem = proxy
+                .explain(&HttpErrorKind::Proxy.with_message(problem), host)
+                .message;
+        }
+
         Failure {
-            problem: parts.join(": "),
+            problem,
             may_pass: status.is_server_error() || [408, 429].contains(&status.as_u16()),
         }
     }
