@@ -7,7 +7,6 @@ use ottla_security::tls::ClientTls;
 use ottla_security::transport::{TlsStream, Transport, tls_error};
 use redis::aio::MultiplexedConnection;
 use redis::{AsyncConnectionConfig, Pipeline, RedisConnectionInfo, ServerError, Value};
-use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 
 use crate::config::Server;
@@ -111,7 +110,7 @@ impl Drop for Connection {
 
 async fn connect(server: &Server) -> Result<Transport> {
     let unreachable = |error| ConnectError::retriable(format!("cannot connect: {error}"));
-    let socket = TcpStream::connect((server.host.as_str(), server.port))
+    let socket = ottla_sys::connect::to_host(server.host.as_str(), server.port)
         .await
         .map_err(unreachable)?;
     socket.set_nodelay(true).map_err(unreachable)?;

@@ -97,7 +97,7 @@ impl Options {
     }
 
     pub(crate) async fn dial(&self) -> Result<TcpStream> {
-        let socket = TcpStream::connect((self.host.as_str(), self.port))
+        let socket = ottla_sys::connect::to_host(self.host.as_str(), self.port)
             .await
             .map_err(ConnectError::retriable)?;
         socket.set_nodelay(true).map_err(ConnectError::retriable)?;
