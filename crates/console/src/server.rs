@@ -9,9 +9,9 @@ use ottla_client_core::ClientKind;
 use ottla_security::secret::Secret;
 use ottla_service::browsers::{AllowedHosts, Pages};
 use ottla_service::colocated::{ReadyInfo, RunningService};
-use ottla_service::endpoint::{self, Failure, MonitoredServer, Pending};
+use ottla_service::endpoint::{self, MonitoredServer, Pending};
 use ottla_service::exposition::{Exposition, Format};
-use ottla_service::http_server::{self, Api, Limits, Listener, Options};
+use ottla_service::http_server::{self, Api, Limits, Options};
 use ottla_service::routes::{NoRoute, READS, Rules};
 use tokio::sync::oneshot;
 
@@ -34,13 +34,7 @@ pub(crate) async fn start(
     others: Vec<Settings>,
     token: Option<Secret>,
 ) -> anyhow::Result<RunningService> {
-    let sockets = http_server::bind(
-        &settings.endpoint.host,
-        settings.endpoint.port,
-        &settings.endpoint.url(),
-    )
-    .await?;
-    settings.endpoint.port = sockets.local_addr()?.port();
+    let listener = settings.endpoint.bind().await?;
 
     let settings = Arc::new(settings);
     let work = ThreadSpawner::default();
@@ -53,10 +47,6 @@ pub(crate) async fn start(
         Login::Token => format!("ui ready on {url}/#token={}", token.expose()),
         Login::Password => format!("ui ready on {url} (log in as a user of the cluster)"),
         Login::None => format!("ui ready on {url} (no login)"),
-    };
-    let listener = Listener {
-        sockets,
-        tls: settings.endpoint.tls.clone(),
     };
 
     let options = options(&settings);
@@ -288,15 +278,5 @@ impl MonitoredServer for Console {
 
     fn unready(&self) -> Option<String> {
         None
-    }
-
-    fn report(&self, failure: Failure) {
-        match failure {
-            Failure::Accept(error) => tracing::warn!("cannot accept a connection: {error}"),
-            Failure::Handshake(address, error) => {
-                tracing::debug!("the handshake with {address} failed: {error}")
-            }
-            _ => {}
-        }
     }
 }

@@ -15,13 +15,13 @@ use ottla_service::colocated::child::report_bound;
 use ottla_service::colocated::{ReadyInfo, RunningService};
 use ottla_service::endpoint::{Failure, MonitoredServer, Pending};
 use ottla_service::exposition::{Exposition, Format, Labels};
-use ottla_service::http_server::{self, Api, Listener};
+use ottla_service::http_server::{self, Api};
 use ottla_service::rest_config::listeners::Endpoint;
 use ottla_service::routes::Rules;
 use serde_json::json;
 use tokio::sync::{Mutex, oneshot, watch};
 use tokio::time::{Instant, sleep};
-use tracing::{debug, warn};
+use tracing::warn;
 
 use crate::config::{BOOTSTRAP_SERVERS, Config};
 use crate::election::{Candidate, ELECTION_PENDING_REASON, Identity, Leader};
@@ -42,12 +42,10 @@ pub(crate) async fn start(mut config: Config) -> anyhow::Result<RunningService> 
     // Bind the ports first, so that a failed start creates no topic.
     let mut listeners = Vec::new();
     for endpoint in &mut config.listeners {
-        let sockets = http_server::bind(&endpoint.host, endpoint.port, &endpoint.url()).await?;
-        endpoint.port = sockets.local_addr()?.port();
-
+        let listener = endpoint.bind().await?;
         if config.http.logins.is_none()
             && !endpoint.requires_certificates()
-            && !sockets.local_addr()?.ip().is_loopback()
+            && !listener.is_loopback()
         {
             warn!(
                 "{} has no login, so all who reach it can change and delete schemas; set \
@@ -56,10 +54,7 @@ pub(crate) async fn start(mut config: Config) -> anyhow::Result<RunningService> 
             );
         }
 
-        listeners.push(Listener {
-            sockets,
-            tls: endpoint.tls.clone(),
-        });
+        listeners.push(listener);
     }
 
     let urls: Vec<String> = config.listeners.iter().map(Endpoint::url).collect();
@@ -295,16 +290,8 @@ impl MonitoredServer for Registry {
 
     fn report(&self, failure: Failure) {
         match failure {
-            Failure::Accept(error) => warn!("cannot accept a connection: {error}"),
-            Failure::Handshake(address, error) => {
-                tracing::info!("the TLS handshake with {address} failed: {error}")
-            }
-            Failure::Connection(address, error) => {
-                debug!("the connection from {address} has ended: {error}")
-            }
-            Failure::TooLong(address) | Failure::Evicted(address) => {
-                debug!("closed the stalled connection from {address}")
-            }
+            Failure::Handshake(..) => tracing::info!("{failure}"),
+            _ => failure.log(),
         }
     }
 }

@@ -44,19 +44,34 @@ pub trait MonitoredServer: Send + Sync {
     }
 
     /// Logs a non-fatal endpoint failure.
-    fn report(&self, failure: Failure);
+    fn report(&self, failure: Failure) {
+        failure.log();
+    }
 }
 
 /// What went wrong with a connection to the endpoint.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum Failure {
+    #[error("cannot accept an HTTP connection: {0}")]
     Accept(io::Error),
+    #[error("the handshake with {0} failed: {1}")]
     Handshake(SocketAddr, io::Error),
+    #[error("the connection from {0} has ended: {1}")]
     Connection(SocketAddr, hyper::Error),
-    /// The connection exceeded its time limit and was closed.
+    #[error("closed the stalled connection from {0}")]
     TooLong(SocketAddr),
-    /// The connection was idle, and was evicted for a new one.
+    #[error("closed the idle connection from {0} to admit a new one")]
     Evicted(SocketAddr),
+}
+
+impl Failure {
+    /// Warns only of the server's own failure, since any client can cause the others.
+    pub fn log(&self) {
+        match self {
+            Failure::Accept(_) => tracing::warn!("{self}"),
+            _ => tracing::debug!("{self}"),
+        }
+    }
 }
 
 pub fn is_probe(path: &str) -> bool {

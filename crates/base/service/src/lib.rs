@@ -11,8 +11,8 @@
 //!
 //! Invariant: this crate talks to brokers only as a client, and never uses `ottla-log` or
 //! `ottla-node`.
-//! Invariant: only `audit` logs requests directly. Other modules report them to their caller, so
-//! that log lines use the caller's logger name and level.
+//! Invariant: only `audit` logs requests directly. Other modules report them to their caller, which
+//! chooses the level.
 //!
 //! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.
 

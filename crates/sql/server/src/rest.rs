@@ -7,13 +7,12 @@ use bytes::Bytes;
 use hyper::header::{ALLOW, HeaderValue, LOCATION};
 use hyper::{Method, Request, Response, StatusCode};
 use ottla_service::caller::{AclOperation, Caller};
-use ottla_service::endpoint::{Failure, MonitoredServer, Pending};
+use ottla_service::endpoint::{MonitoredServer, Pending};
 use ottla_service::exposition::Format;
 use ottla_service::http_server::Api;
 use ottla_service::routes::{self, CHANGES, MAY_CHANGE, NoRoute, READS, Route, Rules, route};
 use percent_encoding::percent_decode_str;
 use serde::Deserialize;
-use tracing::{debug, warn};
 
 use crate::api_error::{ApiError, BAD_REQUEST, NOT_FOUND, Result, SHUTTING_DOWN, json_response};
 use crate::node::Node;
@@ -262,12 +261,5 @@ impl MonitoredServer for Rest {
         };
         let problem = self.node.commands.progress.borrow().problem.clone();
         problem.or_else(idle)
-    }
-
-    fn report(&self, failure: Failure) {
-        match failure {
-            Failure::Accept(error) => warn!("Cannot accept a connection: {error}"),
-            failure => debug!("A connection has ended: {failure:?}"),
-        }
     }
 }

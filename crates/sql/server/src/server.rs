@@ -177,11 +177,8 @@ struct BoundPorts {
 async fn bind(ports: &mut ListenerConfig, config: &Config) -> anyhow::Result<BoundPorts> {
     let mut listeners = Vec::new();
     for endpoint in &mut ports.listeners {
-        let sockets = http_server::bind(&endpoint.host, endpoint.port, &endpoint.url()).await?;
-        let bound = sockets.local_addr()?;
-        endpoint.port = bound.port();
-
-        if ports.options.logins.is_none() && !bound.ip().is_loopback() {
+        let listener = endpoint.bind().await?;
+        if ports.options.logins.is_none() && !listener.is_loopback() {
             warn!(
                 "{} has no login, so all who reach it can read, write and delete topics; set \
                  authentication.password.file",
@@ -189,10 +186,7 @@ async fn bind(ports: &mut ListenerConfig, config: &Config) -> anyhow::Result<Bou
             );
         }
 
-        listeners.push(Listener {
-            sockets,
-            tls: endpoint.tls.clone(),
-        });
+        listeners.push(listener);
     }
 
     let advertised_scheme = ports.advertised.as_ref().and_then(|url| url.scheme_str());

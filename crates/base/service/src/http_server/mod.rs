@@ -143,6 +143,14 @@ pub struct Listener {
     pub tls: Option<Arc<ServerTls>>,
 }
 
+impl Listener {
+    pub fn is_loopback(&self) -> bool {
+        self.sockets
+            .local_addr()
+            .is_ok_and(|bound| bound.ip().is_loopback())
+    }
+}
+
 /// The listening sockets of one port: one for each address of its host.
 #[derive(Debug)]
 pub struct Sockets(Vec<TcpListener>);
@@ -221,13 +229,7 @@ pub fn serve(
     listeners: Vec<Listener>,
     stop: Pending<'static, ()>,
 ) -> Pending<'static, ()> {
-    let is_loopback = |listener: &Listener| {
-        listener
-            .sockets
-            .local_addr()
-            .is_ok_and(|bound| bound.ip().is_loopback())
-    };
-    let is_local = options.logins.is_none() && listeners.iter().all(is_loopback);
+    let is_local = options.logins.is_none() && listeners.iter().all(Listener::is_loopback);
     let origins = options
         .cors
         .iter()

@@ -11,6 +11,7 @@ use ottla_security::tls::{ClientTls, ServerTls};
 use ottla_wire::common::address::{BracketMode, split_host_port};
 
 use super::keys::Keys;
+use crate::http_server::{self, Listener};
 
 /// A listener's TLS config keys, without the `ssl.` prefix.
 const TLS_KEYS: [&str; 21] = [
@@ -58,6 +59,16 @@ impl Endpoint {
             host if host.contains(':') => format!("{}://[{host}]:{}", self.scheme(), self.port),
             host => format!("{}://{host}:{}", self.scheme(), self.port),
         }
+    }
+
+    /// Binds the port, and replaces port 0 by the one that was chosen.
+    pub async fn bind(&mut self) -> anyhow::Result<Listener> {
+        let sockets = http_server::bind(&self.host, self.port, &self.url()).await?;
+        self.port = sockets.local_addr()?.port();
+        Ok(Listener {
+            sockets,
+            tls: self.tls.clone(),
+        })
     }
 
     pub fn is_on_all_addresses(&self) -> bool {

@@ -16,7 +16,7 @@ use ottla_service::routes::{NoRoute, Rules, list_methods};
 use serde_json::json;
 use tokio::sync::watch;
 use tokio::time::timeout;
-use tracing::{debug, info, warn};
+use tracing::debug;
 
 use super::call::{Call, decoded_segments};
 use super::connectors::{self, Connectors};
@@ -336,16 +336,8 @@ impl MonitoredServer for Rest {
 
     fn report(&self, failure: Failure) {
         match failure {
-            Failure::Accept(error) => warn!("cannot accept a connection: {error}"),
-            Failure::Handshake(address, error) => {
-                info!("TLS handshake with {address} failed: {error}")
-            }
-            Failure::Connection(address, error) => {
-                debug!("the connection from {address} has ended: {error}")
-            }
-            Failure::TooLong(address) | Failure::Evicted(address) => {
-                debug!("closed the stalled connection from {address}")
-            }
+            Failure::Handshake(..) => tracing::info!("{failure}"),
+            _ => failure.log(),
         }
     }
 }

@@ -64,7 +64,6 @@ pub(super) struct Endpoint {
     /// Without brackets. It is empty for all addresses.
     pub(super) host: String,
     pub(super) port: u16,
-    pub(super) is_loopback: bool,
     pub(super) requires_certificates: bool,
     pub(super) listener: Listener,
 }
@@ -72,7 +71,7 @@ pub(super) struct Endpoint {
 impl Endpoint {
     /// Returns whether the listener is reachable remotely and requires no client certificate.
     pub(super) fn needs_login(&self) -> bool {
-        !self.is_loopback && !self.requires_certificates
+        !self.listener.is_loopback() && !self.requires_certificates
     }
 
     fn scheme(&self) -> &'static str {
@@ -296,11 +295,9 @@ impl RestConfig<'_> {
                 .for_each(|warning| warn!("{warning}"));
 
             let sockets = http_server::bind(&host, port, given).await?;
-            let bound = sockets.local_addr()?;
             endpoints.push(Endpoint {
                 host,
-                port: bound.port(),
-                is_loopback: bound.ip().is_loopback(),
+                port: sockets.local_addr()?.port(),
                 requires_certificates,
                 listener: Listener { sockets, tls },
             });

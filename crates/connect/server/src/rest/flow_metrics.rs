@@ -8,12 +8,12 @@ use std::sync::Arc;
 
 use anyhow::Context;
 use ottla_connect_core::storage::{Job, State};
-use ottla_service::endpoint::{Failure, MonitoredServer, Pending};
+use ottla_service::endpoint::{MonitoredServer, Pending};
 use ottla_service::exposition::{Exposition, Format, Labels};
 use ottla_service::http_server::{self, Sockets};
 use ottla_service::metrics_port::{self, MetricsSecurity};
 use ottla_wire::common::address::{BracketMode, split_host_port};
-use tracing::{debug, info, warn};
+use tracing::info;
 
 use super::metrics::Samples;
 use crate::herder::{Health, Herder};
@@ -129,12 +129,5 @@ impl MonitoredServer for FlowProbes {
 
     fn unready(&self) -> Option<String> {
         not_ready_reason(&self.0)
-    }
-
-    fn report(&self, failure: Failure) {
-        match failure {
-            Failure::Accept(error) => warn!("cannot accept a connection for metrics: {error}"),
-            other => debug!("metrics connection closed: {other:?}"),
-        }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_service::endpoint::{Failure, MonitoredServer, Pending};
+use ottla_service::endpoint::{MonitoredServer, Pending};
 use ottla_service::exposition::{Exposition, Format, Labels};
 use ottla_service::http_server::{self, BindError, Sockets};
 use ottla_service::metrics_port::{self, MetricsSecurity};
@@ -181,18 +181,5 @@ impl MonitoredServer for Application {
             StreamsState::Restoring => Some("a task is being restored".to_owned()),
             _ => Some("a thread waits for its tasks".to_owned()),
         })
-    }
-
-    fn report(&self, failure: Failure) {
-        match failure {
-            Failure::Accept(error) => tracing::warn!(
-                application = self.id,
-                "cannot accept a connection for metrics: {error}"
-            ),
-            failure => tracing::debug!(
-                application = self.id,
-                "metrics connection closed: {failure:?}"
-            ),
-        }
     }
 }

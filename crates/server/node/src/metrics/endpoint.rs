@@ -10,14 +10,14 @@ use ottla_data_plane::context::{Broker, Node};
 use ottla_log::workers::with_stall_protection;
 use ottla_security::tls::ServerTls;
 use ottla_server_common::tasks::boxed;
-use ottla_service::endpoint::{self, Failure, Pending};
+use ottla_service::endpoint::{self, Pending};
 use ottla_service::exposition::Format;
 use ottla_service::metrics_port::{self, MetricsSecurity};
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
-use tracing::{debug, warn};
+use tracing::warn;
 
 use super::readiness;
 use super::scrape::{self, ScrapeTarget};
@@ -168,21 +168,5 @@ impl endpoint::MonitoredServer for MetricsSources {
 
     fn wait_until_can_stop(&self) -> Option<Pending<'_, Option<&'static str>>> {
         can_stop::wait(self.node.get(), self.broker.get().is_some(), &self.requests)
-    }
-
-    fn report(&self, failure: Failure) {
-        match failure {
-            Failure::Accept(failure) => warn!("accepting a metrics connection failed: {failure}"),
-            Failure::Connection(address, failure) => {
-                debug!(%address, "a metrics connection failed: {failure}")
-            }
-            Failure::Handshake(address, failure) => {
-                debug!(%address, "the TLS handshake of a metrics connection failed: {failure}")
-            }
-            Failure::TooLong(address) => debug!(%address, "a metrics connection took too long"),
-            Failure::Evicted(address) => {
-                debug!(%address, "closed an idle metrics connection to admit a new one")
-            }
-        }
     }
 }
