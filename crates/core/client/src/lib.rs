@@ -65,7 +65,7 @@ pub use cluster::identity::ADVERTISED_LISTENERS_ADVICE;
 pub use cluster::probes::{connect_to_node, prefer_broker, reachability, with_latency_allowance};
 pub use committed::offset_commit_topics_by_id;
 pub use compacted::{CompactedTopic, ReadError, ReadPosition};
-pub use config::bootstrap::with_default_port;
+pub use config::bootstrap::{host_and_port, with_default_port};
 pub use config::choices::properties;
 pub use config::connect_to::{CONNECT_TO, CONNECT_TO_OVERRIDES};
 pub use config::is_property_of;

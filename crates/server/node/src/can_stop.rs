@@ -7,6 +7,7 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use ottla_client_core::host_and_port;
 use ottla_client_core::{ClientConfig, ClientKind};
 use ottla_data_plane::context::Node;
 use ottla_service::endpoint::Pending;
@@ -15,8 +16,6 @@ use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
-
-use crate::net::ports::host_and_port;
 
 /// Waits until the node with this id can stop, and reports each obstacle to the function. Returns
 /// the reason if stopping is not safe, and waiting does not help.

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::Request;
+use ottla_client_core::host_and_port;
 use ottla_service::colocated::child::QUERY_FINDINGS;
 use ottla_service::exposition::{Exposition, Format, Labels};
 use ottla_streams_core::dropped_by_reason;
@@ -91,15 +92,6 @@ pub(crate) fn status(node: &Node, id: &str) -> Result<Value> {
     Ok(json!({ "status": "SUCCESS", "message": status.message, "queryId": status.query_id }))
 }
 
-/// Formats a group member's endpoint like [`Node::address`].
-pub(crate) fn address_of(host: &str, port: impl std::fmt::Display) -> String {
-    if host.contains(':') {
-        format!("[{host}]:{port}")
-    } else {
-        format!("{host}:{port}")
-    }
-}
-
 /// Lists the servers in the queries' groups, and the partitions assigned to each.
 pub(crate) async fn cluster_status(node: &Node) -> Value {
     let queries: BTreeMap<_, _> = node
@@ -135,7 +127,7 @@ pub(crate) async fn cluster_status(node: &Node) -> Value {
             let Some((host, port)) = member.user_endpoint else {
                 continue;
             };
-            let address = address_of(&host, port);
+            let address = host_and_port(&host, port);
             let held = servers.entry(address).or_default().entry(id).or_default();
 
             for (held, tasks) in held

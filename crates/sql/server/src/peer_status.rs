@@ -9,11 +9,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use hyper::Request;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE};
+use ottla_client_core::host_and_port;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use crate::health::address_of;
 use crate::node::Node;
 use crate::session::{LOCAL_PROPERTY, Session};
 
@@ -103,7 +103,7 @@ async fn find_peers(node: &Node) -> BTreeMap<String, BTreeSet<String>> {
         for member in group.flat_map(|group| &group.members) {
             if let Some((host, port)) = &member.user_endpoint {
                 peers
-                    .entry(address_of(host, port))
+                    .entry(host_and_port(host, port))
                     .or_default()
                     .insert(query.id.clone());
             }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use anyhow::{Context, bail};
+use ottla_client_core::host_and_port;
 use ottla_security::http as http_client;
 use ottla_security::http::HttpClient;
 use ottla_service::advertised::advertised_host;
@@ -247,11 +248,7 @@ async fn bind(ports: &mut ListenerConfig, config: &Config) -> anyhow::Result<Bou
         } else {
             "http"
         },
-        address: if host.contains(':') {
-            format!("[{host}]:{port}")
-        } else {
-            format!("{host}:{port}")
-        },
+        address: host_and_port(&host, port),
         peers: HttpClient::new(main_listener.client_tls()?, limits),
     })
 }

@@ -5,6 +5,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use anyhow::{Context, bail};
+use ottla_client_core::host_and_port;
 use ottla_security::security_protocol::SecurityProtocol;
 use ottla_security::settings::Settings;
 use ottla_security::tls::{ClientTls, ServerTls};
@@ -54,11 +55,12 @@ impl Endpoint {
     }
 
     pub fn url(&self) -> String {
-        match self.host.as_str() {
-            "" => format!("{}://0.0.0.0:{}", self.scheme(), self.port),
-            host if host.contains(':') => format!("{}://[{host}]:{}", self.scheme(), self.port),
-            host => format!("{}://{host}:{}", self.scheme(), self.port),
-        }
+        let host = if self.host.is_empty() {
+            "0.0.0.0"
+        } else {
+            &self.host
+        };
+        format!("{}://{}", self.scheme(), host_and_port(host, self.port))
     }
 
     /// Binds the port, and replaces port 0 by the one that was chosen.

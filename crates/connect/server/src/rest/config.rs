@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, anyhow, bail};
 use hyper::header::HeaderValue;
-use ottla_client_core::ClientKind;
+use ottla_client_core::{ClientKind, host_and_port};
 use ottla_connect_api::Properties;
 use ottla_connect_rest::DEFAULT_PORT;
 use ottla_security::jaas::read_section as jaas_section;
@@ -96,11 +96,7 @@ impl Endpoint {
 }
 
 fn url(scheme: &str, host: &str, port: u16) -> String {
-    if host.contains(':') {
-        format!("{scheme}://[{host}]:{port}")
-    } else {
-        format!("{scheme}://{host}:{port}")
-    }
+    format!("{scheme}://{}", host_and_port(host, port))
 }
 
 /// The properties of a worker, with their references resolved.

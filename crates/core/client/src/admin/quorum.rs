@@ -14,6 +14,7 @@ use ottla_wire::protocol::messages::{
 };
 
 use super::Admin;
+use crate::config::bootstrap::host_and_port;
 use crate::error::{ApiError, ClientError};
 
 const METADATA_TOPIC: &str = "__cluster_metadata";
@@ -55,11 +56,7 @@ impl fmt::Display for QuorumListener {
     /// Writes the form `CONTROLLER://host:9093`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let QuorumListener { name, host, port } = self;
-        if host.contains(':') {
-            write!(f, "{name}://[{host}]:{port}")
-        } else {
-            write!(f, "{name}://{host}:{port}")
-        }
+        write!(f, "{name}://{}", host_and_port(host, port))
     }
 }
 

@@ -65,11 +65,16 @@ impl BootstrapServer {
 
 impl fmt::Display for BootstrapServer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.host.contains(':') {
-            write!(f, "[{}]:{}", self.host, self.port)
-        } else {
-            write!(f, "{}:{}", self.host, self.port)
-        }
+        f.write_str(&host_and_port(&self.host, self.port))
+    }
+}
+
+/// Returns `HOST:PORT`, with an IPv6 address in brackets.
+pub fn host_and_port(host: &str, port: impl fmt::Display) -> String {
+    if host.contains(':') {
+        format!("[{host}]:{port}")
+    } else {
+        format!("{host}:{port}")
     }
 }
 
@@ -143,6 +148,14 @@ mod tests {
         assert_eq!(
             error.to_string(),
             "Invalid port in bootstrap.servers: h:70000"
+        );
+    }
+
+    #[test]
+    fn an_ipv6_address_is_written_in_brackets() {
+        assert_eq!(
+            (host_and_port("::1", 1), host_and_port("a.b", 1)),
+            ("[::1]:1".to_owned(), "a.b:1".to_owned())
         );
     }
 }

@@ -5,6 +5,7 @@ use std::io::{self, ErrorKind};
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use ottla_client_core::host_and_port;
 use ottla_control_plane::authentication::{Authentication, ListenerSecurity};
 use ottla_control_plane::config::{
     BrokerConfig, DynamicConfig, Endpoint, METRICS_LISTENER, split_scheme,
@@ -18,7 +19,7 @@ use tokio::net::TcpListener;
 use tracing::{info, warn};
 
 use super::host_name;
-use super::ports::{host_and_port, socket_options};
+use super::ports::socket_options;
 use crate::node::start_error::StartError;
 
 /// A listener bound to its port, with sockets that are listening or still [`ReservedSocket`]s.

@@ -1,4 +1,4 @@
-//! The socket options and addresses of a node's listeners, which `service/ports.rs` binds.
+//! The socket options of a node's listeners, which `service/ports.rs` binds.
 
 use ottla_control_plane::config::BrokerConfig;
 use ottla_service::ports::SocketOptions;
@@ -21,27 +21,5 @@ pub(crate) fn socket_options(config: &BrokerConfig) -> SocketOptions {
             "socket.receive.buffer.bytes",
             config.socket_receive_buffer_bytes,
         ),
-    }
-}
-
-/// Returns `HOST:PORT` in the form of bootstrap.servers, with an IPv6 address in brackets.
-pub(crate) fn host_and_port(host: &str, port: u16) -> String {
-    if host.contains(':') {
-        format!("[{host}]:{port}")
-    } else {
-        format!("{host}:{port}")
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_ipv6_address_is_written_in_brackets() {
-        assert_eq!(
-            (host_and_port("::1", 1), host_and_port("a.b", 1)),
-            ("[::1]:1".to_owned(), "a.b:1".to_owned())
-        );
     }
 }

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use ottla_client_core::host_and_port;
 use ottla_tiered_storage::backup::install::IN_PROGRESS_MARKER;
 use tokio::runtime::Handle;
 use tokio::task::{JoinHandle, JoinSet};
@@ -55,7 +56,6 @@ use crate::delegation_tokens;
 use crate::metrics::endpoint::MetricsSources;
 use crate::net::acceptors;
 use crate::net::endpoints::{self, AdvertisedAddresses, BoundListener, Ports};
-use crate::net::ports::host_and_port;
 
 /// How often the node checks that it still has a working log directory.
 const LOG_DIRS_CHECK_INTERVAL: Duration = Duration::from_secs(1);

@@ -11,6 +11,7 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 
 use anyhow::{Context, anyhow, bail};
+use ottla_client_core::host_and_port;
 use ottla_control_plane::config::{BrokerConfig, DynamicConfig, METRICS_LISTENER, SERVICES};
 use ottla_control_plane::quorum::refusal::Refusal;
 use ottla_control_plane::quorum::{Quorum, StoredMetadata};
@@ -36,7 +37,6 @@ use super::command_line::{EarlyExit, Options};
 use super::{advice, check_properties, jmx, parse_config, secure_properties, stays_secure};
 use crate::metrics::endpoint::MetricsSources;
 use crate::net::endpoints;
-use crate::net::ports::host_and_port;
 use crate::node::parts::{NodeParts, format_options, log_dirs_options, metadata_only_dir};
 use crate::node::server::{check_config, open_listeners, tiering_config};
 use crate::node::start_error::StartError;

@@ -5,6 +5,7 @@ use std::path::Path;
 use anyhow::Context;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use ottla_client_core::host_and_port;
 use ottla_log::metadata::config::formatting::{CLUSTER_ID, INITIAL_CONTROLLERS, SCRAM_CREDENTIALS};
 use ottla_security::certificates::{
     ADMIN, Directory, escape_property, node_security_properties, service_line,
@@ -99,7 +100,9 @@ impl Folders<'_> {
     }
 
     fn client_properties(&self, user: &str, brokers: &[(String, u16)]) -> anyhow::Result<String> {
-        let servers = brokers.iter().map(|(host, port)| address(host, *port));
+        let servers = brokers
+            .iter()
+            .map(|(host, port)| host_and_port(host, *port));
         let login = self.certificates.client_properties(user);
         let mut text = format!(
             "# Connects as {user}, who may do everything.\nbootstrap.servers={}\n{}",
@@ -108,7 +111,7 @@ impl Folders<'_> {
         );
 
         for (name, port) in &self.plan.services {
-            let url = |(host, _): &(String, u16)| format!("https://{}", address(host, *port));
+            let url = |(host, _): &(String, u16)| format!("https://{}", host_and_port(host, *port));
             let mut urls = Vec::from_iter(brokers.iter().map(url));
             urls.dedup();
             let urls = Vec::from_iter(urls.iter().map(String::as_str));
@@ -136,13 +139,14 @@ impl Folders<'_> {
         let mut advertised = format!("SASL_SSL://{own}:9092");
         if let Some((name, port)) = self.plan.external.get(host) {
             listeners += &format!(",EXTERNAL://{bound}:{EXTERNAL_PORT}");
-            advertised += &format!(",EXTERNAL://{}", address(name, *port));
+            advertised += &format!(",EXTERNAL://{}", host_and_port(name, *port));
             security = security.replace(",CONTROLLER:SSL", ",CONTROLLER:SSL,EXTERNAL:SASL_SSL");
             security += EXTERNAL_LOGINS;
         }
 
         let controllers = self.plan.hosts[..VOTERS].iter();
-        let controllers = Vec::from_iter(controllers.map(|host| address(host, 9093))).join(",");
+        let controllers =
+            Vec::from_iter(controllers.map(|host| host_and_port(host, 9093))).join(",");
 
         let role = if id <= VOTERS {
             format!(
@@ -356,10 +360,6 @@ fn in_brackets(host: &str) -> String {
     } else {
         host.to_owned()
     }
-}
-
-fn address(host: &str, port: u16) -> String {
-    format!("{}:{port}", in_brackets(host))
 }
 
 /// Removes the comments of `ottla certificates`, which describe its own directory.
