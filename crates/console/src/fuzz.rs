@@ -34,9 +34,9 @@ pub fn filter_matches(filter: &Value, key: &[u8], value: &[u8]) -> Result<bool, 
     let searches =
         filter::parse_searches(filter, Format::AUTO).map_err(|problem| problem.message)?;
     let record = record("t", key, value);
-    Ok(searches
-        .iter()
-        .all(|search| RecordInspector::new(None, Some(search)).matches_search(&record)))
+    Ok(searches.iter().all(|search| {
+        RecordInspector::new(None, Some(search), &Default::default()).matches_search(&record)
+    }))
 }
 
 pub fn redact_record(topic: &str, key: &[u8], value: &[u8]) -> [Vec<u8>; 2] {

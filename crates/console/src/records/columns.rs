@@ -8,7 +8,6 @@ use ottla_record_tools::query::Query;
 use serde_json::Value;
 
 use super::filter::{MAX_TIME_FOR_FETCH, searched_fields};
-use super::formats::decode;
 use crate::call::ApiCall;
 use crate::fields::Fields;
 use crate::problem::{Cause, Problem, Result, to_sentence};
@@ -87,7 +86,7 @@ impl Columns {
 
     /// Returns a record's cells. Some are missing if [`Columns::check`] is going to fail.
     pub(crate) async fn cells(&mut self, record: &ConsumerRecord) -> Vec<Cell> {
-        decode(&mut self.lens, record).await;
+        self.lens.decode(record).await;
 
         let mut cells = Vec::new();
         for Column { name, query } in &mut self.columns {

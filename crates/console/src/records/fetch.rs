@@ -30,8 +30,6 @@ use crate::problem::{Cause, Problem, Result, single_result};
 
 /// The fetch wait time. Only tiered storage reads need it, since local reads return immediately.
 const MAX_WAIT_MS: i32 = 2000;
-/// The maximum number of fetches to find one record. Each is four times as large as the last.
-const MAX_FETCHES_PER_RECORD: usize = 6;
 const DECOMPRESSION_LIMITS: DecompressionLimits = DecompressionLimits {
     max_record_bytes: 32 << 20,
     max_batch_bytes: 256 << 20,
@@ -455,43 +453,19 @@ pub(crate) async fn first_record(
     topic: &str,
     wanted: FetchSpec,
 ) -> Result<(Option<(ConsumerRecord, TxnOutcome)>, usize)> {
-    first_record_before(cluster, topic, wanted, wanted.offset).await
-}
+    let fetched = single_result(fetch(cluster, topic, &[wanted]).await.into_iter().collect())?;
+    let bytes = fetched.bytes.len();
 
-/// Returns the first record at or after `wanted.offset`, if one is found, and the bytes fetched.
-///
-/// Control batches and empty batches have no record to return, so this fetches again until it
-/// reaches `end` or `MAX_FETCHES_PER_RECORD`. `end` limits the fetches, not the record's offset.
-pub(crate) async fn first_record_before(
-    cluster: &Cluster,
-    topic: &str,
-    mut wanted: FetchSpec,
-    end: i64,
-) -> Result<(Option<(ConsumerRecord, TxnOutcome)>, usize)> {
-    let mut bytes = 0;
-    for _ in 0..MAX_FETCHES_PER_RECORD {
-        let fetched = single_result(fetch(cluster, topic, &[wanted]).await.into_iter().collect())?;
-        bytes += fetched.bytes.len();
-
-        for batch in fetched.batches() {
-            for record in batch.records() {
-                let record = record.map_err(|error| {
-                    Cause::Failed.because(format!("the batch cannot be read: {error}"))
-                })?;
-                if record.offset >= wanted.offset {
-                    return Ok((Some((record, batch.txn_outcome)), bytes));
-                }
+    for batch in fetched.batches() {
+        for record in batch.records() {
+            let record = record.map_err(|error| {
+                Cause::Failed.because(format!("the batch cannot be read: {error}"))
+            })?;
+            if record.offset >= wanted.offset {
+                return Ok((Some((record, batch.txn_outcome)), bytes));
             }
-            wanted.offset = wanted.offset.max(batch.next_offset);
         }
-
-        if wanted.offset >= end {
-            break;
-        }
-        // Grow the fetch, to get past a long run of batches without records in few requests.
-        wanted.max_bytes *= 4;
     }
-
     Ok((None, bytes))
 }
 

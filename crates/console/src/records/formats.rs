@@ -1,9 +1,7 @@
 //! The key and value formats of a request, named like the CLI's deserializers.
 
-use ottla_client_core::ConsumerRecord;
 use ottla_record_tools::console_consumer::deserializer::Deserializer;
 use ottla_record_tools::formats::{ChosenSchema, PartFormat};
-use ottla_record_tools::lens::RecordInspector;
 use serde_json::Value;
 
 use super::schema_file::read_schema_file;
@@ -95,12 +93,5 @@ impl Formats {
             headers: all,
             guesses: *fields.value("guesses") == true,
         })
-    }
-}
-
-/// Decodes a record, and fetches its schemas if they are not known yet.
-pub(super) async fn decode(lens: &mut RecordInspector, record: &ConsumerRecord) {
-    if !lens.decode(record) {
-        lens.fetch_and_decode(record).await;
     }
 }

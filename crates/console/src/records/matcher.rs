@@ -13,7 +13,7 @@ use serde_json::Value;
 use super::columns::{Columns, as_object};
 use super::fetch::TxnOutcome;
 use super::filter::{MAX_TIME_FOR_FETCH, parse_searches};
-use super::formats::{Format, Formats, decode};
+use super::formats::{Format, Formats};
 use super::secrets::{copy_denied, hidden};
 use super::{csv, show};
 use crate::call::ApiCall;
@@ -66,7 +66,7 @@ impl Matcher {
             formats.parts[1].with_file(call.value("valueProto"))?,
         ];
         let lens = |search: Option<&Search>| {
-            RecordInspector::with_formats(call.clients().registry().ok(), search, &parts)
+            RecordInspector::new(call.clients().registry().ok(), search, &parts)
         };
 
         Ok(Matcher {
@@ -99,7 +99,7 @@ impl Matcher {
         let redacted = self.filters().then(|| hidden(self.owner, record)).flatten();
         let record = redacted.as_ref().unwrap_or(record);
         for lens in &mut self.lenses {
-            decode(lens, record).await;
+            lens.decode(record).await;
             let is_found = match &mut self.spent {
                 None => lens.matches_search(record),
                 // `check` reports the exceeded time limit.
@@ -130,7 +130,7 @@ impl Matcher {
         let redacted = hidden(self.owner, record);
         let record = redacted.as_ref().unwrap_or(record);
         if self.export != Some(ExportFormat::Stored) {
-            decode(&mut self.viewer, record).await;
+            self.viewer.decode(record).await;
         }
 
         let cells = match &mut self.columns {
@@ -196,7 +196,7 @@ impl Matcher {
     ) -> Value {
         let shown = hidden(self.owner, record);
         let record = shown.as_ref().unwrap_or(record);
-        decode(&mut self.viewer, record).await;
+        self.viewer.decode(record).await;
         let mut detail = show::detail(record, txn_outcome, &self.viewer, self.formats);
         detail["record"]["hidesSecrets"] = shown.is_some().into();
         detail

@@ -100,11 +100,7 @@ pub struct RecordInspector {
 }
 
 impl RecordInspector {
-    pub fn new(registry: Option<&Registry>, search: Option<&Search>) -> RecordInspector {
-        RecordInspector::with_formats(registry, search, &Default::default())
-    }
-
-    pub fn with_formats(
+    pub fn new(
         registry: Option<&Registry>,
         search: Option<&Search>,
         formats: &[PartFormat; 2],
@@ -128,18 +124,13 @@ impl RecordInspector {
         }
     }
 
-    /// Decodes a record. Returns false if [`RecordInspector::fetch_and_decode`] must fetch its
-    /// schemas.
-    pub fn decode(&mut self, record: &ConsumerRecord) -> bool {
-        self.parts.read(record)
-            || self
-                .outage
-                .as_ref()
-                .is_some_and(|(at, _)| at.elapsed() < REGISTRY_RETRY_BACKOFF)
-    }
+    /// Decodes a record, and fetches its schemas if needed. On failure it stays as raw bytes.
+    pub async fn decode(&mut self, record: &ConsumerRecord) {
+        let is_backing_off = |(at, _): &(Instant, String)| at.elapsed() < REGISTRY_RETRY_BACKOFF;
+        if self.parts.read(record) || self.outage.as_ref().is_some_and(is_backing_off) {
+            return;
+        }
 
-    /// Fetches the record's schemas and decodes it. On failure it stays as raw bytes.
-    pub async fn fetch_and_decode(&mut self, record: &ConsumerRecord) {
         let Some(decoding) = &mut self.parts.decoding else {
             return;
         };

@@ -48,3 +48,48 @@ impl Newest {
         self.records.into_values().collect()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use ottla_client_core::consumer::TimestampType;
+
+    use super::*;
+
+    fn record(partition: i32, offset: i64, timestamp: i64) -> ConsumerRecord {
+        ConsumerRecord {
+            topic: "t".into(),
+            partition,
+            offset,
+            leader_epoch: None,
+            timestamp,
+            timestamp_type: TimestampType::CreateTime,
+            key: None,
+            value: None,
+            headers: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn the_newest_records_are_kept_in_partition_order() {
+        let mut newest = Newest::new(4);
+
+        // Partition 0's third record has an old timestamp, but must still sort in offset order.
+        for (partition, offset, timestamp) in [
+            (0, 0, 100),
+            (0, 1, 500),
+            (0, 2, 3),
+            (1, 0, 200),
+            (1, 1, 400),
+            (1, 2, 600),
+            (1, 3, 700),
+        ] {
+            newest.add(record(partition, offset, timestamp), timestamp != 700);
+        }
+
+        let kept = newest
+            .into_records()
+            .into_iter()
+            .map(|record| (record.partition, record.offset));
+        assert_eq!(kept.collect::<Vec<_>>(), [(1, 1), (0, 1), (0, 2), (1, 2)]);
+    }
+}

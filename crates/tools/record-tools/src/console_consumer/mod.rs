@@ -15,6 +15,7 @@
 //! group reads all other records again. Source: `ConsoleConsumer`.
 
 mod assignment;
+pub(crate) mod client_properties;
 mod coordinator_records;
 pub mod decoding;
 pub mod deserializer;
@@ -25,9 +26,9 @@ mod in_pipe;
 pub(crate) mod key;
 mod latest;
 pub(crate) mod mode;
-pub(crate) mod options;
+mod options;
 mod outcome;
-mod partitions;
+pub(crate) mod partitions;
 mod printer;
 pub(crate) mod printing;
 pub(crate) mod progress;
@@ -150,11 +151,12 @@ async fn consume(session: &mut Session, mut request: ConsumerRequest) -> anyhow:
         &request.source,
         request.partitions.clone(),
         exclude_internal,
+        request.mode.may_auto_create_topic(config),
     );
     let names_a_topic =
         matches!(&request.source, Source::Topics(topics) if !topics[0].trim().is_empty());
     let finder = match finder {
-        Ok(finder) => finder.with_auto_create(request.mode.may_auto_create_topic(config)),
+        Ok(finder) => finder,
         // Kafka's tool detects an invalid topic name only once it starts consuming.
         Err(error) if request.mode.kafka_errors && names_a_topic => {
             return end_early(session, EndReason::Failed(error));

@@ -2,13 +2,13 @@
 //!
 //! Source: `ConsoleConsumerOptions`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use clap::{Arg, Command};
 use ottla_cli::args::{self, Options, connection_args, file, flag, value};
-use ottla_cli::connect::{self, ConnectError};
+use ottla_cli::connect;
 use ottla_cli::exit::{Failure, Usage};
 use ottla_cli::session::Session;
 use ottla_cli::{select, time};
@@ -18,11 +18,12 @@ use ottla_schema::SchemaType;
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::uuid::Uuid;
 
+use super::client_properties::ClientProperties;
 use super::filter::{self, Filter};
 use super::formatter;
 use super::mode::Mode;
 use super::partitions::{PartitionChoice, Source};
-use super::printing::{parse_output_options, parse_properties, resolve_renamed_option};
+use super::printing::parse_output_options;
 use super::ranges::{self, OffsetRange};
 use super::request::{ConsumerRequest, GroupRole, Latest, Remote, StartPosition};
 use super::schemas;
@@ -616,45 +617,6 @@ fn announce_time_range(
     Ok(())
 }
 
-/// Resolves the group id from `--group`, the config file and properties, which must agree.
-/// `file_option` is the config file flag to mention in the error.
-pub(crate) fn resolve_group_id(
-    from_flag: Option<&str>,
-    from_file: &BTreeMap<String, String>,
-    properties: &BTreeMap<String, String>,
-    file_option: &str,
-    uses_kafka_errors: bool,
-) -> Result<Option<String>, Usage> {
-    let groups: BTreeSet<&str> = [
-        from_flag,
-        from_file.get("group.id").map(String::as_str),
-        properties.get("group.id").map(String::as_str),
-    ]
-    .into_iter()
-    .flatten()
-    .collect::<BTreeSet<_>>();
-
-    if groups.len() > 1 {
-        let found: Vec<String> = groups.iter().map(|group| format!("'{group}'")).collect();
-        let found = found.join(", ");
-        let kafka_text = format!(
-            "The group ids provided in different places (directly using '--group', via \
-             '--consumer-property', or via '--{file_option}') do not match. Detected group ids: \
-             {found}"
-        );
-        let our_text = format!(
-            "--group, --command-property and --command-config name different groups: {found}"
-        );
-        return Err(Usage(if uses_kafka_errors {
-            kafka_text
-        } else {
-            our_text
-        }));
-    }
-
-    Ok(groups.first().map(|group| (*group).to_owned()))
-}
-
 /// Returns the client's configuration, and whether it names a group.
 fn parse_client_config(
     session: &mut Session,
@@ -662,39 +624,20 @@ fn parse_client_config(
     mode: Mode,
     has_partitions: bool,
 ) -> anyhow::Result<(ClientConfig, bool)> {
-    let property_option =
-        resolve_renamed_option(session, options, "consumer-property", "command-property")?;
-    let config_option =
-        resolve_renamed_option(session, options, "consumer.config", "command-config")?;
-
-    let mut from_file: BTreeMap<String, String> = match options.value(config_option)? {
-        Some(path) => connect::properties_file(session, path)?,
-        None => BTreeMap::new(),
-    };
-    if options.is_short() {
-        // Ignore the file's group: it is often an application's, whose offsets must not change.
-        from_file.remove("group.id");
-    }
-
-    let mut properties = parse_properties(&options.values(property_option));
-    let group = resolve_group_id(
-        options.value("group")?,
-        &from_file,
-        &properties,
-        "consumer.config",
-        options.uses_kafka_errors(),
-    )?;
+    let mut client = ClientProperties::parse(session, options, "consumer.config")?;
+    let has_group = client.group.is_some();
     let peeks = options.has("peek");
-    if peeks && group.is_none() {
+    if peeks && !has_group {
         return Err(Usage::new("--peek needs the group to read from; add --group GROUP").into());
     }
-    if group.is_some() && has_partitions && !peeks {
+    if has_group && has_partitions && !peeks {
         return Err(Usage::new("Options group and partition cannot be specified together.").into());
     }
 
-    let reset = properties
+    let reset = client
+        .typed
         .get("auto.offset.reset")
-        .or_else(|| from_file.get("auto.offset.reset"));
+        .or_else(|| client.from_file.get("auto.offset.reset"));
     match reset {
         Some(reset) if options.has("from-beginning") && reset != "earliest" => {
             let kafka_text = format!(
@@ -712,15 +655,17 @@ fn parse_client_config(
             return Err(Failure::new(text).into());
         }
         None if options.has("from-beginning") => {
-            properties.insert("auto.offset.reset".to_owned(), "earliest".to_owned());
+            client
+                .typed
+                .insert("auto.offset.reset".to_owned(), "earliest".to_owned());
         }
         Some(_) | None => {}
     }
 
-    if group.is_none() {
+    if !has_group {
         // Without a group there is nowhere to commit offsets.
-        from_file.remove("enable.auto.commit");
-        properties.remove("enable.auto.commit");
+        client.from_file.remove("enable.auto.commit");
+        client.typed.remove("enable.auto.commit");
     }
 
     let servers = session
@@ -730,8 +675,10 @@ fn parse_client_config(
     if options.has("remote") {
         // The config requires an address, but `--remote` never connects to a broker.
         builder = builder.flag("bootstrap.servers", "unused.invalid:1");
-        from_file.retain(|name, _| name == "isolation.level");
-        from_file.insert("auto.offset.reset".to_owned(), "earliest".to_owned());
+        client.from_file.retain(|name, _| name == "isolation.level");
+        client
+            .from_file
+            .insert("auto.offset.reset".to_owned(), "earliest".to_owned());
     } else {
         builder = builder
             .profile_from(connect::profile(session)?)
@@ -739,31 +686,17 @@ fn parse_client_config(
     }
 
     // A file that is shared with a librdkafka program must not stop this tool's commits.
-    builder = builder
-        .file(from_file)
-        .flag("enable.auto.offset.store", "true");
-    for (key, value) in properties {
-        builder = builder.property(key, value);
-    }
-    if let Some(group) = &group {
-        builder = builder.flag("group.id", group);
-    }
+    builder = builder.flag("enable.auto.offset.store", "true");
     if peeks {
         builder = builder.flag("enable.auto.commit", "false");
     }
     if let Some(level) = options.value("isolation-level")? {
         builder = builder.flag("isolation.level", level);
     }
-    if let Some(servers) = options.value("bootstrap-server")? {
-        builder = builder.flag("bootstrap.servers", servers);
-    }
-    let mut config = builder.build().map_err(ConnectError::from)?;
 
     // This tool's defaults apply to the properties that the user has not set.
-    let creates_topics = mode.may_auto_create_topic(&config).to_string();
     let mut defaults = vec![
         ("client.id", "console-consumer"),
-        ("allow.auto.create.topics", &creates_topics),
         // Larger polls make formatting faster.
         ("max.poll.records", "2000"),
     ];
@@ -772,12 +705,10 @@ fn parse_client_config(
         defaults.push(("isolation.level", "read_committed"));
         defaults.push(("auto.offset.reset", "earliest"));
     }
-    for (key, value) in defaults {
-        config = config.or_default(key, value).map_err(ConnectError::from)?;
-    }
+    let config = client.build(builder, mode, &defaults)?;
 
     session.print_config_warnings(config.warnings());
-    Ok((config, group.is_some()))
+    Ok((config, has_group))
 }
 
 /// Returns the start position for `--remote`. Defaults to earliest, since it cannot tail.
@@ -825,6 +756,8 @@ fn start_at_offset(text: &str, listed: Option<&[RangeInclusive<i32>]>) -> Option
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use super::*;
 
     fn request(line: &str, is_short: bool) -> Result<ConsumerRequest, String> {

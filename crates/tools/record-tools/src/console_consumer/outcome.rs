@@ -1,6 +1,6 @@
 //! Why reading ended, and the closing messages and the exit code that follow from it.
 
-use std::io::{self, Write};
+use std::io::Write;
 
 use ottla_cli::connect;
 use ottla_cli::exit::{Exit, Failure};
@@ -21,18 +21,6 @@ pub(crate) enum EndReason {
     Idle,
     Stopped(StopReason),
     Failed(anyhow::Error),
-}
-
-impl EndReason {
-    fn into_exit(self) -> anyhow::Result<Exit> {
-        match self {
-            EndReason::Done
-            | EndReason::Idle
-            | EndReason::Stopped(StopReason::HangUp | StopReason::No) => Ok(Exit::SUCCESS),
-            EndReason::Stopped(_) => Ok(Exit::INTERRUPTED),
-            EndReason::Failed(error) => Err(error),
-        }
-    }
 }
 
 impl From<anyhow::Error> for EndReason {
@@ -85,68 +73,41 @@ pub(crate) fn report_outcome(
     count: u64,
     end: EndReason,
 ) -> anyhow::Result<Exit> {
-    let outcome = Outcome {
-        count,
+    let like_kafka = Mode::of(session).kafka_errors;
+    if like_kafka && matches!(end, EndReason::Idle) {
+        // Scripts detect the expiry of --timeout-ms by this exception in the output.
+        let timeout = Failure::new("Error processing message, terminating consumer process")
+            .with_code(ErrorCode::RequestTimedOut);
+        session.report(&timeout.into());
+    }
+
+    // If nothing was read, the error message is enough.
+    let failed_at_once = matches!(end, EndReason::Failed(_)) && count == 0;
+    if (like_kafka || !failed_at_once) && !session.has_quiet_flag() {
+        // Standard error may be closed, so an error here is ignored.
+        let _ = writeln!(session.err, "Processed a total of {count} messages");
+    }
+
+    // This line tells Kafka's system tests that the tool has shut down cleanly.
+    let was_cut_short = matches!(
         end,
-        systest_events,
-    };
-
-    if Mode::of(session).kafka_errors {
-        outcome.report_like_kafka(session)
-    } else {
-        outcome.report(session)
-    }
-}
-
-struct Outcome {
-    count: u64,
-    end: EndReason,
-    systest_events: bool,
-}
-
-impl Outcome {
-    fn report(self, session: &mut Session) -> anyhow::Result<Exit> {
-        // If nothing was read, the error message is enough.
-        let failed_at_once = matches!(self.end, EndReason::Failed(_)) && self.count == 0;
-        self.print_closing_lines(session, !failed_at_once)?;
-
-        self.end.into_exit()
+        EndReason::Stopped(StopReason::HangUp | StopReason::SecondSignal)
+    );
+    if systest_events && !was_cut_short {
+        writeln!(session.out, "shutdown_complete")?;
     }
 
-    fn report_like_kafka(self, session: &mut Session) -> anyhow::Result<Exit> {
-        if matches!(self.end, EndReason::Idle) {
-            // Scripts detect the expiry of --timeout-ms by this exception in the output.
-            let timeout = Failure::new("Error processing message, terminating consumer process")
-                .with_code(ErrorCode::RequestTimedOut);
-            session.report(&timeout.into());
+    match end {
+        EndReason::Done
+        | EndReason::Idle
+        | EndReason::Stopped(StopReason::HangUp | StopReason::No) => Ok(Exit::SUCCESS),
+        EndReason::Stopped(StopReason::Signal(code)) if like_kafka => Ok(Exit(code)),
+        EndReason::Stopped(_) => Ok(Exit::INTERRUPTED),
+        // Kafka's tool treats any consumer error as a normal end of input.
+        EndReason::Failed(error) if like_kafka && !error.is::<FormatError>() => {
+            session.report(&error);
+            Ok(Exit::SUCCESS)
         }
-        self.print_closing_lines(session, true)?;
-
-        match self.end {
-            EndReason::Stopped(StopReason::Signal(code)) => Ok(Exit(code)),
-            // Kafka's tool treats any consumer error as a normal end of input.
-            EndReason::Failed(error) if !error.is::<FormatError>() => {
-                session.report(&error);
-                Ok(Exit::SUCCESS)
-            }
-            end => end.into_exit(),
-        }
-    }
-
-    fn print_closing_lines(&self, session: &mut Session, with_count: bool) -> io::Result<()> {
-        if with_count && !session.has_quiet_flag() {
-            // Standard error may be closed, so an error here is ignored.
-            let _ = writeln!(session.err, "Processed a total of {} messages", self.count);
-        }
-
-        // This line tells Kafka's system tests that the tool has shut down cleanly.
-        let was_cut_short = matches!(
-            self.end,
-            EndReason::Stopped(StopReason::HangUp | StopReason::SecondSignal)
-        );
-        if self.systest_events && !was_cut_short {
-            writeln!(session.out, "shutdown_complete")?;
-        }
-        Ok(())
+        EndReason::Failed(error) => Err(error),
     }
 }

@@ -91,6 +91,7 @@ impl PartitionFinder {
         source: &Source,
         choice: PartitionChoice,
         exclude_internal: bool,
+        creates_topics: bool,
     ) -> anyhow::Result<PartitionFinder> {
         let (topics, pattern) = match source {
             Source::Topics(topics) => {
@@ -118,19 +119,12 @@ impl PartitionFinder {
             pattern,
             choice,
             exclude_internal,
-            auto_create: AutoCreate::Never,
-        })
-    }
-
-    pub(super) fn with_auto_create(self, creates: bool) -> PartitionFinder {
-        PartitionFinder {
-            auto_create: if creates {
+            auto_create: if creates_topics {
                 AutoCreate::Allowed
             } else {
                 AutoCreate::Never
             },
-            ..self
-        }
+        })
     }
 
     /// Returns whether a topic matches the pattern, if there is one.
@@ -197,8 +191,8 @@ impl PartitionFinder {
         Ok(Some(found))
     }
 
-    /// Returns the first topic that is missing, and the existing one whose name is most similar.
-    pub(super) async fn missing(&self, consumer: &Consumer) -> (&str, Option<String>) {
+    /// Returns the first topic that is missing.
+    pub(super) async fn missing(&self, consumer: &Consumer) -> MissingTopic {
         let known = consumer.list_topics().await.unwrap_or_default();
         let topic = self
             .topics
@@ -207,17 +201,40 @@ impl PartitionFinder {
             .or(self.topics.first())
             .map_or("", String::as_str);
 
-        let near = suggest::closest(topic, known.iter().map(String::as_str));
-        (topic, near.map(str::to_owned))
+        MissingTopic::new(topic, known.iter().map(String::as_str))
+    }
+}
+
+/// A topic that does not exist.
+pub(crate) struct MissingTopic {
+    name: String,
+    /// Names the existing topic that is most similar.
+    advice: Option<String>,
+}
+
+impl MissingTopic {
+    pub(crate) fn new<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> MissingTopic {
+        let near = suggest::closest(name, known);
+        MissingTopic {
+            name: name.to_owned(),
+            advice: near.map(|near| format!("did you mean '{near}'?")),
+        }
     }
 
-    pub(super) async fn missing_topic_error(&self, consumer: &Consumer) -> anyhow::Error {
-        let (topic, near) = self.missing(consumer).await;
-        let failure = Failure::new(format!("topic '{topic}' does not exist"))
+    pub(crate) fn error(self) -> Failure {
+        let failure = Failure::new(format!("topic '{}' does not exist", self.name))
             .with_code(ErrorCode::UnknownTopicOrPartition);
-        match near {
-            Some(near) => failure.advise(format!("did you mean '{near}'?")).into(),
-            None => failure.into(),
+        match self.advice {
+            Some(advice) => failure.advise(advice),
+            None => failure,
+        }
+    }
+
+    pub(crate) fn waiting_notice(self) -> String {
+        let notice = format!("topic '{}' does not exist yet, waiting for it", self.name);
+        match self.advice {
+            Some(advice) => format!("{notice}; {advice}"),
+            None => notice,
         }
     }
 }

@@ -1,7 +1,6 @@
 //! Parses the output options shared by the console consumer and the console share consumer.
 
 use std::collections::BTreeMap;
-use std::io::Write;
 
 use ottla_cli::args::Options;
 use ottla_cli::connect;
@@ -11,6 +10,7 @@ use ottla_cli::session::Session;
 use ottla_schema::SchemaType;
 use ottla_serdes_core::URL;
 
+use super::client_properties::{parse_properties, resolve_renamed_option};
 use super::decoding::RecordDecoder;
 use super::formatter::{self, Formatter};
 use super::mode::Mode;
@@ -18,43 +18,6 @@ use super::schemas::{Decode, DecodingRequest, Settings};
 use super::search::Search;
 use crate::formats::SchemaFiles;
 use crate::schema_options;
-
-/// Picks a renamed option's old or new name. Warns about the old one, and fails if both are set.
-pub(crate) fn resolve_renamed_option<'a>(
-    session: &mut Session,
-    options: &Options,
-    old: &'a str,
-    new: &'a str,
-) -> anyhow::Result<&'a str> {
-    if options.has(old) && options.has(new) {
-        return Err(Usage::new(format!(
-            "Options --{old} and --{new} cannot be specified together."
-        ))
-        .into());
-    }
-    if !options.has(old) {
-        return Ok(new);
-    }
-
-    let notice = format!(
-        "Option --{old} is deprecated and will be removed in a future version. Use --{new} instead."
-    );
-    if Mode::of(session).kafka_syntax {
-        writeln!(session.out, "{notice}")?;
-    } else if !session.quiet() {
-        session.warn(notice);
-    }
-    Ok(old)
-}
-
-/// Parses `name=value` pairs. The last duplicate wins, and a missing value is empty.
-pub(crate) fn parse_properties(texts: &[&str]) -> BTreeMap<String, String> {
-    texts
-        .iter()
-        .map(|text| text.split_once('=').unwrap_or((text, "")))
-        .map(|(key, value)| (key.to_owned(), value.to_owned()))
-        .collect()
-}
 
 /// Returns the formatter and decoder that the options select, and configures the search to match.
 /// `confluent_format` is the schema type if the default formatter is Confluent's.

@@ -5,6 +5,7 @@
 //! records for this reason, reading starts again from an earlier offset.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 use ottla_client_core::consumer::{Consumer, ConsumerRecord};
@@ -24,13 +25,6 @@ use crate::to_print::PrintableRecord;
 pub(super) const GROWTH_FACTOR: i64 = 8;
 /// How often to check for the end, since the last offset may not be a data record.
 const END_CHECK_INTERVAL: Duration = Duration::from_millis(50);
-
-/// The first offset of a partition, and the offset after its last record.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct OffsetBounds {
-    pub(super) beginning: i64,
-    pub(super) end: i64,
-}
 
 /// The filters that a record must pass to count towards `--tail`.
 pub(super) struct TailFilter<'a> {
@@ -62,39 +56,69 @@ impl TailFilter<'_> {
     }
 }
 
+/// The last offsets of a partition, which one pass reads.
+struct Window {
+    end: i64,
+    /// Whether the partition has offsets before these.
+    has_earlier: bool,
+    matches: usize,
+    is_read: bool,
+}
+
 /// Returns the last `count` records of these partitions that pass the filter. Afterwards the
 /// consumer is still assigned to the partitions, at unspecified positions.
 pub(super) async fn last_records(
     consumer: &Consumer,
-    partitions: &BTreeMap<TopicPartition, OffsetBounds>,
+    partitions: &BTreeMap<TopicPartition, Range<i64>>,
     count: usize,
     mut filter: TailFilter<'_>,
 ) -> Result<Vec<ConsumerRecord>, EndReason> {
-    let mut window = i64::try_from(count).unwrap_or(i64::MAX);
+    let mut size = i64::try_from(count).unwrap_or(i64::MAX);
     loop {
-        let ranges = partitions.iter().map(|(partition, bounds)| {
-            let start = bounds.end.saturating_sub(window).max(bounds.beginning);
-            (partition.clone(), ScanRange::new(start, bounds.end))
-        });
-        let mut pass = ScanPass {
-            ranges: ranges.collect(),
-            newest: Newest::new(count),
-        };
-        filter.search.restart();
-        pass.read(consumer, &mut filter).await?;
-
-        // A partition needs a larger window if it gave too few records and has earlier ones.
-        let may_have_more = |(partition, range): (&TopicPartition, &ScanRange)| {
-            let beginning = partitions
-                .get(partition)
-                .map_or(0, |bounds| bounds.beginning);
-            range.records < count && range.start > beginning
-        };
-        if !pass.ranges.iter().any(may_have_more) {
-            return Ok(pass.newest.into_records());
+        consumer.assign(partitions.keys().cloned());
+        let mut windows = BTreeMap::new();
+        for (partition, offsets) in partitions {
+            let start = offsets.end.saturating_sub(size).max(offsets.start);
+            consumer.seek(partition, start)?;
+            let window = Window {
+                end: offsets.end,
+                has_earlier: start > offsets.start,
+                matches: 0,
+                is_read: start >= offsets.end,
+            };
+            windows.insert(partition.clone(), window);
         }
 
-        window = window.saturating_mul(GROWTH_FACTOR);
+        filter.search.restart();
+        let mut newest = Newest::new(count);
+        while windows.values().any(|window| !window.is_read) {
+            for record in consumer.poll(END_CHECK_INTERVAL).await? {
+                let partition = TopicPartition::new(&*record.topic, record.partition);
+                if let Some(window) = windows.get_mut(&partition)
+                    && record.offset < window.end
+                {
+                    let is_wanted = filter.passes(&PrintableRecord::from(&record)).await?;
+                    window.matches += usize::from(is_wanted);
+                    newest.add(record, is_wanted);
+                }
+            }
+            filter.progress.add(0, 0);
+
+            for (partition, window) in windows.iter_mut().filter(|(_, window)| !window.is_read) {
+                // A position that is not known yet is checked again next time.
+                if let Ok(position) =
+                    tokio::time::timeout(Duration::ZERO, consumer.position(partition)).await
+                {
+                    window.is_read = position? >= window.end;
+                }
+            }
+        }
+
+        let is_too_small = |window: &Window| window.matches < count && window.has_earlier;
+        if !windows.values().any(is_too_small) {
+            return Ok(newest.into_records());
+        }
+        size = size.saturating_mul(GROWTH_FACTOR);
     }
 }
 
@@ -130,133 +154,4 @@ pub(super) async fn clamp_ends_to_time(
         consumer.assign(unsure.keys().cloned());
     }
     Ok(())
-}
-
-/// The range of offsets that one pass reads from a partition.
-struct ScanRange {
-    start: i64,
-    end: i64,
-    records: usize,
-    is_read: bool,
-}
-
-impl ScanRange {
-    fn new(start: i64, end: i64) -> ScanRange {
-        ScanRange {
-            start,
-            end,
-            records: 0,
-            is_read: start >= end,
-        }
-    }
-}
-
-/// Reads each range once and keeps the newest records.
-struct ScanPass {
-    ranges: BTreeMap<TopicPartition, ScanRange>,
-    newest: Newest,
-}
-
-impl ScanPass {
-    /// Reads every range to its end, and collects the newest records that pass the filter.
-    async fn read(
-        &mut self,
-        consumer: &Consumer,
-        filter: &mut TailFilter<'_>,
-    ) -> Result<(), EndReason> {
-        consumer.assign(self.ranges.keys().cloned());
-        for (partition, range) in &self.ranges {
-            consumer.seek(partition, range.start)?;
-        }
-
-        while self.ranges.values().any(|range| !range.is_read) {
-            for record in consumer.poll(END_CHECK_INTERVAL).await? {
-                let partition = TopicPartition::new(&*record.topic, record.partition);
-                let is_within = self
-                    .ranges
-                    .get(&partition)
-                    .is_some_and(|range| record.offset < range.end);
-                let is_wanted = is_within && filter.passes(&PrintableRecord::from(&record)).await?;
-                self.add(record, is_wanted);
-            }
-            filter.progress.add(0, 0);
-
-            let unread = self.ranges.iter_mut().filter(|(_, range)| !range.is_read);
-            for (partition, range) in unread {
-                // A position that is not known yet is checked again next time.
-                if let Ok(position) =
-                    tokio::time::timeout(Duration::ZERO, consumer.position(partition)).await
-                {
-                    range.is_read = position? >= range.end;
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// Keeps a wanted record if it is among the newest `count` so far.
-    fn add(&mut self, record: ConsumerRecord, is_wanted: bool) {
-        let partition = TopicPartition::new(&*record.topic, record.partition);
-        let Some(range) = self
-            .ranges
-            .get_mut(&partition)
-            .filter(|range| record.offset < range.end)
-        else {
-            return;
-        };
-
-        range.records += usize::from(is_wanted);
-        self.newest.add(record, is_wanted);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use ottla_client_core::consumer::TimestampType;
-
-    fn record(partition: i32, offset: i64, timestamp: i64) -> ConsumerRecord {
-        ConsumerRecord {
-            topic: "t".into(),
-            partition,
-            offset,
-            leader_epoch: None,
-            timestamp,
-            timestamp_type: TimestampType::CreateTime,
-            key: None,
-            value: None,
-            headers: Vec::new(),
-        }
-    }
-
-    #[test]
-    fn tail_keeps_the_newest_records_in_partition_order() {
-        let ranges =
-            [0, 1].map(|partition| (TopicPartition::new("t", partition), ScanRange::new(0, 10)));
-        let mut pass = ScanPass {
-            ranges: BTreeMap::from(ranges),
-            newest: Newest::new(4),
-        };
-
-        // Partition 0's third record has an old timestamp, but must still sort in offset order.
-        for (partition, offset, timestamp) in [
-            (0, 0, 100),
-            (0, 1, 500),
-            (0, 2, 3),
-            (1, 0, 200),
-            (1, 1, 400),
-            (1, 2, 600),
-            (1, 3, 700),
-            (1, 10, 900),
-        ] {
-            pass.add(record(partition, offset, timestamp), timestamp != 700);
-        }
-
-        let kept = pass
-            .newest
-            .into_records()
-            .into_iter()
-            .map(|record| (record.partition, record.offset));
-        assert_eq!(kept.collect::<Vec<_>>(), [(1, 1), (0, 1), (0, 2), (1, 2)]);
-    }
 }

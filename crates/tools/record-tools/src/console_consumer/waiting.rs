@@ -48,16 +48,11 @@ pub(super) async fn wait_for_topic(
                 return Err(EndReason::Idle);
             }
         } else if has_timed_out || request.has_fixed_end() || topics.len() > 1 {
-            return Err(finder.missing_topic_error(consumer).await.into());
+            return Err(finder.missing(consumer).await.error().into());
         } else if !has_warned && is_notice_due {
             has_warned = true;
-            let (topic, near) = finder.missing(consumer).await;
-            let near = near
-                .map(|near| format!("; did you mean '{near}'?"))
-                .unwrap_or_default();
-            session.warn(format_args!(
-                "topic '{topic}' does not exist yet, waiting for it{near}"
-            ));
+            let missing = finder.missing(consumer).await;
+            session.warn(missing.waiting_notice());
         }
 
         tokio::time::sleep(TOPIC_POLL_INTERVAL).await;

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use ottla_cli::args::Options;
 use ottla_cli::connect;
-use ottla_cli::exit::{Exit, Failure, one_line};
+use ottla_cli::exit::{Exit, one_line};
 use ottla_cli::session::Session;
 use ottla_cli::tool::{Parser, Tool};
 use ottla_client_core::admin::Admin;
@@ -25,12 +25,12 @@ use ottla_client_core::share_consumer::{
 };
 use ottla_client_core::with_latency_allowance;
 use ottla_wire::common::escape::shell_word;
-use ottla_wire::common::suggest;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::MetadataResponse;
 use tokio::time::Instant;
 
 use super::console_consumer::decoding::RecordDecoder;
+use super::console_consumer::partitions::MissingTopic;
 use super::console_consumer::progress::Progress;
 use super::console_consumer::reading::{EndReason, LOOKUP_TIMEOUT, with_record_position};
 use super::console_consumer::stop::{StopReason, StopSignal};
@@ -279,22 +279,12 @@ impl ReadLoop<'_> {
             .list_topics()
             .await
             .unwrap_or_default();
-        let near = suggest::closest(topic, known.iter().map(|listing| listing.name.as_str()));
-        let near = near.map(|near| format!("did you mean '{near}'?"));
-
+        let missing = MissingTopic::new(topic, known.iter().map(|listing| listing.name.as_str()));
         if self.request.timeout.is_some() {
-            let failure = Failure::new(format!("topic '{topic}' does not exist"))
-                .with_code(ErrorCode::UnknownTopicOrPartition);
-            return Err(EndReason::Failed(
-                near.map_or(failure.clone(), |near| failure.advise(near))
-                    .into(),
-            ));
+            return Err(missing.error().into());
         }
 
-        let near = near.map(|near| format!("; {near}")).unwrap_or_default();
-        session.warn(format_args!(
-            "topic '{topic}' does not exist yet, waiting for it{near}"
-        ));
+        session.warn(missing.waiting_notice());
         Ok(true)
     }
 

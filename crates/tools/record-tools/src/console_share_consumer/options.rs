@@ -2,7 +2,6 @@
 //!
 //! Source: `ConsoleShareConsumerOptions`.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::Command;
@@ -13,13 +12,11 @@ use ottla_cli::session::Session;
 use ottla_client_core::share_consumer::AcknowledgeType;
 use ottla_client_core::{ClientConfig, ClientKind};
 
+use crate::console_consumer::client_properties::ClientProperties;
 use crate::console_consumer::decoding::RecordDecoder;
 use crate::console_consumer::formatter::{self, Formatter};
 use crate::console_consumer::mode::Mode;
-use crate::console_consumer::options::resolve_group_id;
-use crate::console_consumer::printing::{
-    parse_output_options, parse_properties, resolve_renamed_option,
-};
+use crate::console_consumer::printing::parse_output_options;
 use crate::console_consumer::search::{self, Search};
 use crate::console_consumer::{deserializer, filter, schemas};
 
@@ -225,50 +222,18 @@ impl ShareConsumerArgs {
             }
         }
 
-        let property_option =
-            resolve_renamed_option(session, options, "consumer-property", "command-property")?;
-        let config_option =
-            resolve_renamed_option(session, options, "consumer-config", "command-config")?;
-
-        let from_file: BTreeMap<String, String> = match options.value(config_option)? {
-            Some(path) => connect::properties_file(session, path)?,
-            None => BTreeMap::new(),
-        };
-        let properties = parse_properties(&options.values(property_option));
-        let group = resolve_group_id(
-            options.value("group")?,
-            &from_file,
-            &properties,
-            "consumer-config",
-            options.uses_kafka_errors(),
-        )?
-        .unwrap_or_else(|| DEFAULT_GROUP.to_owned());
-
-        let mut builder = ClientConfig::builder(ClientKind::Consumer)
+        let mut client = ClientProperties::parse(session, options, "consumer-config")?;
+        let group = client
+            .group
+            .get_or_insert_with(|| DEFAULT_GROUP.to_owned())
+            .clone();
+        let builder = ClientConfig::builder(ClientKind::Consumer)
             .of_share_group()
             .profile_from(connect::profile(session)?)
             .environment(connect::env_servers_unless_compat(session))
-            .file(from_file)
-            .flag("group.id", &group)
             // Acknowledge explicitly, so that records are accepted only after they are printed.
             .flag("share.acknowledgement.mode", "explicit");
-
-        for (key, value) in properties {
-            builder = builder.property(key, value);
-        }
-
-        if let Some(servers) = options.value("bootstrap-server")? {
-            builder = builder.flag("bootstrap.servers", servers);
-        }
-
-        let mut config = builder.build().map_err(ConnectError::from)?;
-        let creates_topics = mode.may_auto_create_topic(&config).to_string();
-        for (key, value) in [
-            ("client.id", "console-share-consumer"),
-            ("allow.auto.create.topics", &creates_topics),
-        ] {
-            config = config.or_default(key, value).map_err(ConnectError::from)?;
-        }
+        let mut config = client.build(builder, mode, &[("client.id", "console-share-consumer")])?;
 
         let releases = options.has("release");
         let max_messages: Option<i32> = options.parsed("max-messages")?;
@@ -339,6 +304,8 @@ fn acquire_at_most(
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use super::*;
 
     fn read(line: &str) -> Result<ShareConsumerArgs, String> {

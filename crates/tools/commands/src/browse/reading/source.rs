@@ -39,7 +39,7 @@ pub(super) struct Source {
 
 impl Source {
     pub(super) fn new(context: Context, scope: Scope) -> Source {
-        let lens = RecordInspector::with_formats(
+        let lens = RecordInspector::new(
             context.registry.as_ref(),
             scope.search.as_ref(),
             &context.formats,
@@ -200,9 +200,7 @@ impl Source {
     pub(super) async fn matches_search(&mut self, record: &ConsumerRecord) -> bool {
         // Yield periodically, so that a job with a slow filter can be cancelled mid-response.
         tokio::task::coop::consume_budget().await;
-        if !self.lens.decode(record) {
-            self.lens.fetch_and_decode(record).await;
-        }
+        self.lens.decode(record).await;
         self.lens.matches_search(record)
     }
 }

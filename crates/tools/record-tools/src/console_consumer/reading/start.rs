@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use super::{EndReason, ReadLoop, leaderless_error, now_ms};
 use crate::console_consumer::partitions::{self, FoundPartitions, PartitionChoice, Source};
 use crate::console_consumer::request::{GroupRole, StartPosition};
-use crate::console_consumer::tail::{self, OffsetBounds};
+use crate::console_consumer::tail;
 use crate::console_consumer::waiting::TOPIC_POLL_INTERVAL;
 
 impl ReadLoop<'_> {
@@ -239,7 +239,7 @@ impl ReadLoop<'_> {
                 Ok(())
             }
             Source::Topics(_) if found.is_none() => {
-                Err(self.finder.missing_topic_error(self.consumer).await.into())
+                Err(self.finder.missing(self.consumer).await.error().into())
             }
             _ => Ok(()),
         }
@@ -315,7 +315,7 @@ impl ReadLoop<'_> {
                 .await?;
         let with_end = |(partition, beginning): (TopicPartition, i64)| {
             let end = ends.known.get(&partition).copied().unwrap_or(beginning);
-            (partition, OffsetBounds { beginning, end })
+            (partition, beginning..end)
         };
         let bounds = beginnings
             .known
@@ -355,8 +355,8 @@ impl ReadLoop<'_> {
         }
 
         self.consumer.assign(all.iter().cloned());
-        for (partition, OffsetBounds { end, .. }) in &bounds {
-            self.consumer.seek(partition, *end)?;
+        for (partition, offsets) in &bounds {
+            self.consumer.seek(partition, offsets.end)?;
         }
         for partition in missing {
             self.consumer.seek_to_end(&[partition])?;
