@@ -11,10 +11,10 @@ use ottla_cli::connect::{self, ConnectError, Connection};
 use ottla_cli::exit::{Exit, Usage, is_broken_pipe, one_line};
 use ottla_cli::output::{Elide, Format, max_width, pad, text};
 use ottla_cli::report::Report;
-use ottla_cli::session::{Session, runtime};
+use ottla_cli::session::Session;
 use ottla_cli::tool::{Parser, Tool};
 use ottla_client_core::ClientError;
-use ottla_client_core::admin::{Admin, GroupListing, GroupState, GroupType, ListGroupsFilter};
+use ottla_client_core::admin::{GroupListing, GroupState, GroupType, ListGroupsFilter};
 use ottla_operations::groups::select::{self, Listing, NameFilter};
 
 use super::group_tools::arguments::TIMEOUT_MS;
@@ -178,7 +178,7 @@ impl From<GroupListing> for Row {
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let request = Request::parse(session, options)?;
-    match list(session, &request).and_then(|listing| print(session, &request, listing)) {
+    match execute(session, &request) {
         // File read errors are excluded, because Kafka's tool reads the file outside its try block.
         Err(error)
             if session.compat()
@@ -213,21 +213,16 @@ fn kafka_message(error: &anyhow::Error) -> String {
     }
 }
 
-fn list(session: &mut Session, request: &Request) -> anyhow::Result<Listing> {
+fn execute(session: &mut Session, request: &Request) -> anyhow::Result<Exit> {
     let config = connect::admin_config(session, &request.connection, Some(TIMEOUT_MS))?;
-    let runtime = runtime()?;
-    let listing = runtime.block_on(async {
-        let admin = connect::connect_with_retry::<Admin>(session, &config).await?;
+    connect::with_client(session, &config, async |session, admin| {
         // Filter on the client, because brokers before Kafka 3.8 do not support group types.
         let all = ListGroupsFilter::default();
-        session
-            .with_progress("Listing groups", select::list(&admin, &all))
-            .await
-    });
-
-    // Do not wait for pending DNS lookups, so that Ctrl-C exits immediately.
-    runtime.shutdown_background();
-    Ok(listing?)
+        let listing = session
+            .with_progress("Listing groups", select::list(admin, &all))
+            .await?;
+        print(session, request, listing)
+    })
 }
 
 /// Prints the selected groups. A broker that cannot be queried is reported and sets the exit code.

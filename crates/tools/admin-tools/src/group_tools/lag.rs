@@ -1,6 +1,6 @@
 //! Shows a lag in its color, and formats the heading of a group's table.
 
-use ottla_cli::output::{TableCell, Tone, paint, printable, split_by_width, wrap_words};
+use ottla_cli::output::{Table, TableCell, Tone, paint, printable, split_by_width, wrap_words};
 use ottla_operations::groups::status::{GroupStatus, Lag, Status};
 use unicode_width::UnicodeWidthStr;
 
@@ -58,6 +58,38 @@ pub(crate) fn heading(group: &str, summary: &str, width: Option<usize>, color: b
         .collect();
     let summary = wrap_words(summary, width.saturating_sub(2)).join("\n  ");
     format!("{}:{gap}{summary}", name.join("\n"))
+}
+
+/// Formats a share or streams group as a heading with its lag, and `table`, which has a row for
+/// each of the `lags` and ends with their column. `columns` is the number of its columns.
+pub(crate) fn with_total(
+    group: &str,
+    state: &str,
+    lags: Vec<Option<i64>>,
+    mut table: Table,
+    columns: usize,
+    width: Option<usize>,
+    color: bool,
+) -> String {
+    let partitions = lags.len();
+    let lag = Lag::sum(lags);
+    let summary = match lag.total {
+        _ if partitions == 0 => format!("{state}, nothing read yet"),
+        None => format!("{state}, lag unknown"),
+        Some(_) => format!("{state}, lag {}", lag.text()),
+    };
+    let heading = heading(group, &summary, width, color) + "\n";
+    if partitions == 0 {
+        return heading;
+    }
+
+    if partitions > 1 {
+        let mut total = vec![TableCell::with_tone("TOTAL", Tone::Quiet)];
+        total.resize_with(columns - 1, TableCell::default);
+        total.push(TableCell::with_tone(lag.text(), lag_tone(lag.total)));
+        table.row(total);
+    }
+    heading + &table.render(width, color)
 }
 
 #[cfg(test)]

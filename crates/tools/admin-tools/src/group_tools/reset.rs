@@ -2,7 +2,6 @@
 //!
 //! Invariant: a dry run sends no request that changes anything.
 
-use std::io::Write;
 use std::slice;
 
 use ottla_cli::exit::{Exit, Failure};
@@ -135,14 +134,7 @@ fn confirm_streams(
 
     session.announce(ANNOUNCEMENT, plan.new.keys())?;
     if !topics.is_empty() {
-        writeln!(
-            session.err,
-            "These topics will be deleted ({}):",
-            topics.len()
-        )?;
-        for topic in topics {
-            writeln!(session.err, "  {topic}")?;
-        }
+        session.announce("These topics will be deleted", topics)?;
     }
     session.confirm("Continue?", is_for_all)
 }

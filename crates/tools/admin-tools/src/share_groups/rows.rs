@@ -2,14 +2,13 @@
 //!
 //! Source: `ShareGroupService.printOffsets`, `printStates`, `printMembers`.
 
-use ottla_cli::output::{Elide, Table, TableCell, Tone, max_width, number, or_dash, text};
-use ottla_operations::groups::status::Lag;
+use ottla_cli::output::{Elide, Table, TableCell, max_width, number, or_dash, text};
 use ottla_wire::common::topic_partition::TopicPartition;
 use serde::Serialize;
 
 use crate::group_tools::assignment::{as_names, assignment_text};
 use crate::group_tools::columns::{member_columns, pad_columns};
-use crate::group_tools::lag::{heading, lag_tone};
+use crate::group_tools::lag::{lag_tone, with_total};
 use crate::group_tools::list::state_cell;
 
 #[derive(Clone, Debug, Serialize)]
@@ -95,22 +94,6 @@ pub(super) fn offsets_plain(group: &GroupOffsets, verbose: bool) -> String {
 
 /// Formats one group as a heading with totals and a table.
 pub(super) fn offsets_table(group: &GroupOffsets, width: Option<usize>, color: bool) -> String {
-    let lag = Lag::sum(group.partitions.iter().map(|row| row.lag));
-    let lag_summary = match lag.total {
-        _ if group.partitions.is_empty() => "nothing read yet".to_owned(),
-        None => "lag unknown".to_owned(),
-        Some(_) => format!("lag {}", lag.text()),
-    };
-    let heading = heading(
-        &group.group,
-        &format!("{}, {lag_summary}", group.state),
-        width,
-        color,
-    );
-    if group.partitions.is_empty() {
-        return format!("{heading}\n");
-    }
-
     let mut table = Table::new([
         text("TOPIC").cut(Elide::Middle),
         number("PARTITION").or("PART"),
@@ -128,17 +111,8 @@ pub(super) fn offsets_table(group: &GroupOffsets, width: Option<usize>, color: b
         ]);
     }
 
-    if group.partitions.len() > 1 {
-        let total = TableCell::with_tone(lag.text(), lag_tone(lag.total));
-        table.row([
-            TableCell::with_tone("TOTAL", Tone::Quiet),
-            "".into(),
-            "".into(),
-            total,
-        ]);
-    }
-
-    format!("{heading}\n{}", table.render(width, color))
+    let lags = group.partitions.iter().map(|row| row.lag).collect();
+    with_total(&group.group, &group.state, lags, table, 4, width, color)
 }
 
 pub(super) fn state_plain(group: &Group, verbose: bool) -> String {

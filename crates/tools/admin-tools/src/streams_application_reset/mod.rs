@@ -11,7 +11,7 @@
 mod offsets;
 mod options;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::io::Write;
 use std::slice;
 
@@ -23,12 +23,13 @@ use ottla_cli::output::{Elide, Format, Table, TableCell, print_json, text};
 use ottla_cli::session::{Session, runtime};
 use ottla_cli::tool::{Parser, Tool};
 use ottla_cli::{connect, java_exception, propagation};
-use ottla_client_core::admin::{Admin, ListGroupsFilter, MemberToRemove, OffsetAndMetadata};
+use ottla_client_core::admin::{Admin, ListGroupsFilter, MemberToRemove};
 use ottla_client_core::{ClientConfig, ClientKind};
 use ottla_operations::groups::internal_topics::is_internal_topic;
-use ottla_operations::groups::offsets::{NewOffsets, OffsetsByGroup};
+use ottla_operations::groups::offsets::{NewOffsets, OffsetsByGroup, commit};
+use ottla_operations::groups::partitions::Topics;
 use ottla_operations::groups::target::ResetTarget;
-use ottla_operations::groups::{offsets_file, stop_members_hint};
+use ottla_operations::groups::{Kind, offsets_file, stop_members_hint, streams};
 use ottla_wire::common::suggest;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -135,6 +136,14 @@ struct Plan {
     internal_topics: Vec<String>,
 }
 
+impl Plan {
+    fn offsets(&self) -> NewOffsets {
+        let mut all = self.inputs.clone();
+        all.extend(self.intermediates.clone());
+        all
+    }
+}
+
 /// Resets the offsets and then deletes the internal topics. An error in `target` is returned only
 /// if there are input partitions to reset.
 async fn reset(
@@ -184,7 +193,9 @@ async fn reset(
 
     if has_offsets {
         if !request.dry_run {
-            commit(admin, request, &plan).await?;
+            let all = plan.offsets();
+            let outcomes = commit(admin, Kind::Consumer, &request.application, &all).await;
+            java_exception::check_offsets_altered(outcomes)?;
         }
         if is_plain(session) {
             writeln!(session.out, "Done.")?;
@@ -282,13 +293,8 @@ async fn ensure_inactive(
         Err(_) if session.compat() => return Ok(()),
         Err(_) => {
             // The application may use the KIP-1071 protocol, whose members cannot be removed.
-            let described = admin
-                .describe_streams_groups(slice::from_ref(group))
-                .await
-                .remove(group);
-            let members = described
-                .and_then(Result::ok)
-                .map_or(0, |group| group.members.len());
+            let described = streams::describe(admin, group).await;
+            let members = described.map_or(0, |group| group.members.len());
 
             if members > 0 {
                 return Err(Failure::new(format!("application '{group}' is running"))
@@ -548,21 +554,17 @@ async fn partitions(
     named: &[String],
     topics: &BTreeSet<String>,
 ) -> anyhow::Result<BTreeSet<TopicPartition>> {
-    let existing: Vec<String> = named
-        .iter()
-        .filter(|topic| topics.contains(*topic))
-        .cloned()
-        .collect();
-    let mut partitions = BTreeSet::new();
-    for (topic, description) in admin.describe_topics(&existing).await {
-        partitions.extend(
-            description?
-                .partitions
-                .iter()
-                .map(|info| TopicPartition::new(topic.clone(), info.partition)),
-        );
+    let existing = named.iter().filter(|topic| topics.contains(*topic));
+    let existing = Topics {
+        whole: existing.cloned().collect(),
+        ..Topics::default()
+    };
+
+    let (partitions, errors) = existing.look_up(admin).await;
+    match errors.into_iter().next() {
+        Some((_, error)) => Err(error.into()),
+        None => Ok(partitions),
     }
-    Ok(partitions)
 }
 
 /// Prompts for confirmation before deleting topics. Returns whether to proceed.
@@ -576,14 +578,7 @@ fn confirm(
         return Ok(true);
     }
     if session.terminals.stderr {
-        writeln!(
-            session.err,
-            "These topics will be deleted ({}):",
-            topics.len()
-        )?;
-        for topic in topics {
-            writeln!(session.err, "  {topic}")?;
-        }
+        session.announce("These topics will be deleted", topics)?;
     }
     session.confirm(
         &format!("Reset application '{}' at {servers}?", request.application),
@@ -591,27 +586,8 @@ fn confirm(
     )
 }
 
-async fn commit(admin: &Admin, request: &Request, plan: &Plan) -> anyhow::Result<()> {
-    let offsets: BTreeMap<TopicPartition, OffsetAndMetadata> = plan
-        .inputs
-        .iter()
-        .chain(&plan.intermediates)
-        .map(|(partition, offset)| (partition.clone(), (*offset).into()))
-        .collect();
-    java_exception::check_offsets_altered(
-        admin
-            .alter_group_offsets(&request.application, &offsets)
-            .await,
-    )
-}
-
 fn print_table(session: &mut Session, request: &Request, plan: &Plan) -> anyhow::Result<()> {
-    let offsets: NewOffsets = plan
-        .inputs
-        .iter()
-        .chain(&plan.intermediates)
-        .map(|(partition, offset)| (partition.clone(), *offset))
-        .collect::<BTreeMap<_, _>>();
+    let offsets = plan.offsets();
     if !offsets.is_empty() {
         let new = OffsetsByGroup::from([(request.application.clone(), offsets)]);
         let rows = resets::reset_rows(&new, &OffsetsByGroup::new());

@@ -7,8 +7,8 @@ use std::io::Write;
 
 use ottla_cli::exit::Failure;
 use ottla_cli::session::Session;
-use ottla_client_core::admin::{Admin, IsolationLevel, OffsetSpec};
-use ottla_operations::groups::offsets::{NewOffsets, fetch_committed};
+use ottla_client_core::admin::{Admin, OffsetSpec};
+use ottla_operations::groups::offsets::{NewOffsets, fetch_committed, log_offsets};
 use ottla_operations::groups::target::ResetTarget;
 use ottla_wire::common::topic_partition::TopicPartition;
 
@@ -20,17 +20,8 @@ async fn list(
     partitions: &BTreeSet<TopicPartition>,
     spec: OffsetSpec,
 ) -> anyhow::Result<NewOffsets> {
-    let specs = partitions
-        .iter()
-        .map(|partition| (partition.clone(), spec))
-        .collect::<BTreeMap<_, _>>();
-    let listed = admin
-        .list_offsets(&specs, IsolationLevel::ReadUncommitted)
-        .await;
-    listed
-        .into_iter()
-        .map(|(partition, listed)| Ok((partition, listed?.offset)))
-        .collect()
+    let listed = log_offsets(admin, partitions, spec).await;
+    Ok(listed.map_err(|(_, error)| error)?)
 }
 
 pub(super) async fn end_offsets(

@@ -57,10 +57,10 @@ pub(super) async fn run(
         0 => "all committed offsets".to_owned(),
         count => {
             if behavior.confirms_changes {
-                writeln!(session.err, "These topics will be deleted too ({count}):")?;
-                for topic in topics.values().flatten() {
-                    writeln!(session.err, "  {topic}")?;
-                }
+                session.announce(
+                    "These topics will be deleted too",
+                    topics.values().flatten(),
+                )?;
             }
             format!("all committed offsets, and {count} topics,")
         }

@@ -4,14 +4,13 @@
 
 use std::collections::BTreeMap;
 
-use ottla_cli::output::{Elide, Table, TableCell, Tone, max_width, number, or_dash, pad, text};
+use ottla_cli::output::{Elide, Table, TableCell, max_width, number, or_dash, pad, text};
 use ottla_client_core::admin::{StreamsMemberDescription, StreamsTasks};
-use ottla_operations::groups::status::Lag;
 use ottla_operations::groups::streams::PartitionOffset;
 use serde::Serialize;
 
-use crate::group_tools::columns::member_columns;
-use crate::group_tools::lag::{heading, lag_tone};
+use crate::group_tools::columns::{member_columns, pad_columns};
+use crate::group_tools::lag::{lag_tone, with_total};
 use crate::group_tools::list::state_cell;
 
 #[derive(Clone, Debug, Serialize)]
@@ -119,15 +118,17 @@ pub(super) struct Group {
 pub(super) fn offsets_plain(group: &GroupOffsets, verbose: bool) -> String {
     let group_width = max_width([group.group.as_str()], 15);
     let topic_width = max_width(group.partitions.iter().map(|row| row.topic.as_str()), 15);
-    let line = |[group, topic, partition, current, epoch, end, lag]: [&str; 7]| {
-        let start = [(group, group_width), (topic, topic_width), (partition, 10)];
-        let rest: &[(&str, usize)] = if verbose {
-            &[(current, 15), (epoch, 15), (end, 15), (lag, 15)]
-        } else {
-            &[(lag, 0)]
-        };
-        pad(&[&start[..], rest].concat()) + "\n"
-    };
+    let detail = verbose.then_some(15);
+    let widths = [
+        Some(group_width),
+        Some(topic_width),
+        Some(10),
+        detail,
+        detail,
+        detail,
+        detail.or(Some(0)),
+    ];
+    let line = |cells: [&str; 7]| pad_columns(&cells, &widths) + "\n";
 
     let mut lines = line([
         "GROUP",
@@ -156,22 +157,6 @@ pub(super) fn offsets_plain(group: &GroupOffsets, verbose: bool) -> String {
 
 /// Formats one group as a heading with totals and a table.
 pub(super) fn offsets_table(group: &GroupOffsets, width: Option<usize>, color: bool) -> String {
-    let lag = Lag::sum(group.partitions.iter().map(|row| Some(row.lag)));
-    let lag_summary = if group.partitions.is_empty() {
-        "nothing read yet".to_owned()
-    } else {
-        format!("lag {}", lag.text())
-    };
-    let heading = heading(
-        &group.group,
-        &format!("{}, {lag_summary}", group.state),
-        width,
-        color,
-    );
-    if group.partitions.is_empty() {
-        return format!("{heading}\n");
-    }
-
     let mut table = Table::new([
         text("TOPIC").cut(Elide::Middle),
         number("PARTITION").or("PART"),
@@ -190,46 +175,23 @@ pub(super) fn offsets_table(group: &GroupOffsets, width: Option<usize>, color: b
         ]);
     }
 
-    if group.partitions.len() > 1 {
-        let total = TableCell::with_tone(lag.text(), lag_tone(lag.total));
-        table.row([
-            TableCell::with_tone("TOTAL", Tone::Quiet),
-            "".into(),
-            "".into(),
-            "".into(),
-            total,
-        ]);
-    }
-
-    format!("{heading}\n{}", table.render(width, color))
+    let lags = group.partitions.iter().map(|row| Some(row.lag)).collect();
+    with_total(&group.group, &group.state, lags, table, 5, width, color)
 }
 
 pub(super) fn state_plain(group: &Group, verbose: bool, with_assignor: bool) -> String {
     let coordinator = format!("{} ({})", group.coordinator, group.coordinator_id);
-    let group_width = max_width([group.group.as_str()], 15);
-    let coordinator_width = max_width([coordinator.as_str()], 25);
     let assignor = group.assignor.as_deref().unwrap_or_default();
-    let assignor_width = max_width([assignor], 15);
-
-    let line = |[
-        id,
-        coordinator,
-        assignor,
-        state,
-        epoch,
-        target_epoch,
-        members,
-    ]: [&str; 7]| {
-        let mut start = vec![(id, group_width), (coordinator, coordinator_width)];
-        start.extend(with_assignor.then_some((assignor, assignor_width)));
-        start.push((state, 25));
-        let epochs: &[(&str, usize)] = if verbose {
-            &[(epoch, 15), (target_epoch, 25)]
-        } else {
-            &[]
-        };
-        pad(&[&start[..], epochs, &[(members, 0)]].concat()) + "\n"
-    };
+    let widths = [
+        Some(max_width([group.group.as_str()], 15)),
+        Some(max_width([coordinator.as_str()], 25)),
+        with_assignor.then_some(max_width([assignor], 15)),
+        Some(25),
+        verbose.then_some(15),
+        verbose.then_some(25),
+        Some(0),
+    ];
+    let line = |cells: [&str; 7]| pad_columns(&cells, &widths) + "\n";
 
     let heading = line([
         "GROUP",

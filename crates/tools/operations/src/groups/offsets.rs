@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use anyhow::Context;
 use ottla_client_core::ClientError;
-use ottla_client_core::admin::{Admin, OffsetAndMetadata, Results, SharePartitionOffset};
+use ottla_client_core::admin::{
+    Admin, IsolationLevel, OffsetAndMetadata, OffsetSpec, Results, SharePartitionOffset,
+};
 use ottla_wire::common::errors::Failure;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -27,6 +29,29 @@ pub async fn fetch_committed(admin: &Admin, group: &str) -> Result<CommittedOffs
         .into_iter()
         .filter_map(|(partition, result)| Some((partition, result.ok()?)));
     Ok(readable.collect())
+}
+
+/// Returns the offset that `spec` names in each partition, or the first partition that fails.
+pub async fn log_offsets(
+    admin: &Admin,
+    partitions: impl IntoIterator<Item = &TopicPartition>,
+    spec: OffsetSpec,
+) -> Result<NewOffsets, (TopicPartition, ClientError)> {
+    let specs: BTreeMap<TopicPartition, OffsetSpec> = partitions
+        .into_iter()
+        .map(|partition| (partition.clone(), spec))
+        .collect();
+    let listed = admin
+        .list_offsets(&specs, IsolationLevel::ReadUncommitted)
+        .await;
+
+    listed
+        .into_iter()
+        .map(|(partition, listed)| match listed {
+            Ok(listed) => Ok((partition, listed.offset)),
+            Err(error) => Err((partition, error)),
+        })
+        .collect()
 }
 
 /// Returns the start offset of a share group in each partition that it knows.

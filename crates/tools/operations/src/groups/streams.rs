@@ -3,12 +3,11 @@
 //! Source: `StreamsGroupService.getOffsets`, `getCommittedOffsets`, `getInputTopicOffsets`,
 //! `retrieveInternalTopics`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use ottla_client_core::ClientError;
 use ottla_client_core::admin::{
-    Admin, IsolationLevel, OffsetSpec, StreamsGroupDescription, StreamsMemberDescription,
-    StreamsSubtopology,
+    Admin, OffsetSpec, StreamsGroupDescription, StreamsMemberDescription, StreamsSubtopology,
 };
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -16,7 +15,7 @@ use serde::Serialize;
 
 use super::error::GroupError;
 use super::internal_topics::is_internal_topic;
-use super::offsets::{CommittedOffsets, fetch_committed};
+use super::offsets::{CommittedOffsets, fetch_committed, log_offsets};
 
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -158,8 +157,13 @@ pub async fn offsets(
         partitions.extend(committed.keys().cloned());
     }
 
-    let starts = list_offsets(admin, &partitions, OffsetSpec::Earliest).await?;
-    let ends = list_offsets(admin, &partitions, OffsetSpec::Latest).await?;
+    let failed = |(_, error): (TopicPartition, ClientError)| GroupError::Describe(error);
+    let starts = log_offsets(admin, &partitions, OffsetSpec::Earliest)
+        .await
+        .map_err(failed)?;
+    let ends = log_offsets(admin, &partitions, OffsetSpec::Latest)
+        .await
+        .map_err(failed)?;
     let row = |partition: TopicPartition| {
         let offset = committed.get(&partition).and_then(Option::as_ref);
         let end = ends.get(&partition).copied().unwrap_or_default();
@@ -181,22 +185,4 @@ pub async fn offsets(
     };
 
     Ok(partitions.into_iter().map(row).collect())
-}
-
-async fn list_offsets(
-    admin: &Admin,
-    partitions: &BTreeSet<TopicPartition>,
-    spec: OffsetSpec,
-) -> Result<BTreeMap<TopicPartition, i64>, GroupError> {
-    let specs = partitions
-        .iter()
-        .map(|partition| (partition.clone(), spec))
-        .collect::<BTreeMap<_, _>>();
-    let listed = admin
-        .list_offsets(&specs, IsolationLevel::ReadUncommitted)
-        .await;
-    listed
-        .into_iter()
-        .map(|(partition, listed)| Ok((partition, listed.map_err(GroupError::Describe)?.offset)))
-        .collect()
 }

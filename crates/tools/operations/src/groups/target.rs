@@ -2,16 +2,16 @@
 //!
 //! Source: `OffsetsUtils`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt;
 
 use ottla_client_core::ApiError;
-use ottla_client_core::admin::{Admin, IsolationLevel, OffsetSpec};
+use ottla_client_core::admin::{Admin, OffsetSpec};
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::error::GroupError;
-use super::offsets::{CommittedOffsets, NewOffsets, OffsetsByGroup};
+use super::offsets::{CommittedOffsets, NewOffsets, OffsetsByGroup, log_offsets};
 
 /// The position to which offsets are reset.
 #[derive(Clone, Debug)]
@@ -128,34 +128,20 @@ async fn list_offsets(
     partitions: impl IntoIterator<Item = &TopicPartition>,
     spec: OffsetSpec,
 ) -> Result<NewOffsets, GroupError> {
-    let specs: BTreeMap<TopicPartition, OffsetSpec> = partitions
-        .into_iter()
-        .map(|partition| (partition.clone(), spec))
-        .collect();
-
-    let results = admin
-        .list_offsets(&specs, IsolationLevel::ReadUncommitted)
-        .await;
-
-    let mut offsets = BTreeMap::new();
-    for (partition, listed) in results {
-        match listed {
-            Ok(listed) => {
-                offsets.insert(partition, listed.offset);
-            }
-            Err(error) if error.is(ErrorCode::InvalidTopicException) => {
-                let topic = &partition.topic;
-                let text = format!(
-                    "Failed to fetch metadata for partition {partition} due to invalid topic \
-                     `{topic}`"
-                );
-                let error = ApiError::new(ErrorCode::InvalidTopicException, Some(text));
-                return Err(GroupError::Request(error.into()));
-            }
-            Err(error) => return Err(GroupError::LogOffset(partition, error)),
-        }
+    let (partition, error) = match log_offsets(admin, partitions, spec).await {
+        Ok(offsets) => return Ok(offsets),
+        Err(failed) => failed,
+    };
+    if !error.is(ErrorCode::InvalidTopicException) {
+        return Err(GroupError::LogOffset(partition, error));
     }
-    Ok(offsets)
+
+    let topic = &partition.topic;
+    let text = format!(
+        "Failed to fetch metadata for partition {partition} due to invalid topic `{topic}`"
+    );
+    let error = ApiError::new(ErrorCode::InvalidTopicException, Some(text));
+    Err(GroupError::Request(error.into()))
 }
 
 /// Returns the offset of the first record at or after a time, or else the log end offset.
