@@ -14,11 +14,13 @@ use ottla_cli::report::Report;
 use ottla_cli::session::Session;
 use ottla_cli::tool::{Parser, Tool};
 use ottla_client_core::ClientError;
-use ottla_client_core::admin::{GroupListing, GroupState, GroupType, ListGroupsFilter};
-use ottla_operations::groups::select::{self, Listing, NameFilter};
+use ottla_client_core::admin::{
+    GroupListing, GroupState, GroupType, ListGroupsFilter, ListedGroups,
+};
+use ottla_operations::groups::select::NameFilter;
 
 use super::group_tools::arguments::TIMEOUT_MS;
-use super::group_tools::list::{report_failed_broker, state_cell};
+use super::group_tools::list::{report_failed_brokers, state_cell};
 
 pub const TOOL: Tool = Tool {
     name: "kafka-groups",
@@ -154,26 +156,14 @@ impl Filter {
     }
 }
 
-struct Row {
-    group: String,
-    /// Empty if the broker is too old to return the type.
-    group_type: String,
-    protocol: String,
-    state: Option<String>,
+/// Returns the group's type, which is empty if the broker is too old to report it.
+fn type_name(group: &GroupListing) -> String {
+    group.type_.map_or(String::new(), |type_| type_.to_string())
 }
 
-impl From<GroupListing> for Row {
-    fn from(group: GroupListing) -> Row {
-        Row {
-            group: group.group_id,
-            group_type: group.type_.map_or(String::new(), |type_| type_.to_string()),
-            protocol: group.protocol,
-            state: group
-                .state
-                .filter(|state| *state != GroupState::Unknown)
-                .map(|state| state.to_string()),
-        }
-    }
+fn state_name(group: &GroupListing) -> Option<&'static str> {
+    let known = group.state.filter(|state| *state != GroupState::Unknown);
+    known.map(|state| state.name())
 }
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
@@ -219,37 +209,32 @@ fn execute(session: &mut Session, request: &Request) -> anyhow::Result<Exit> {
         // Filter on the client, because brokers before Kafka 3.8 do not support group types.
         let all = ListGroupsFilter::default();
         let listing = session
-            .with_progress("Listing groups", select::list(admin, &all))
+            .with_progress("Listing groups", admin.list_groups(&all))
             .await?;
         print(session, request, listing)
     })
 }
 
 /// Prints the selected groups. A broker that cannot be queried is reported and sets the exit code.
-fn print(session: &mut Session, request: &Request, listing: Listing) -> anyhow::Result<Exit> {
-    let mut exit = Exit::SUCCESS;
-    for (broker, error) in listing.failed_brokers {
-        if request.stops_at_first_error {
-            return Err(error.into());
-        }
-        exit = report_failed_broker(session, broker, &error);
-    }
+fn print(session: &mut Session, request: &Request, listing: ListedGroups) -> anyhow::Result<Exit> {
+    let exit = report_failed_brokers(session, listing.errors, request.stops_at_first_error)?;
 
     let mut groups = request
         .names
         .apply(listing.groups, |group| &group.group_id)?;
     groups.retain(|group| request.filter.passes(group));
-    let rows: Vec<Row> = groups.into_iter().map(Row::from).collect();
 
     if session.format() == Format::Plain {
-        session.out.write_all(format_plain(&rows).as_bytes())?;
+        session.out.write_all(format_plain(&groups).as_bytes())?;
     } else {
-        Report::new(&rows)
-            .column("group", text("GROUP").cut(Elide::Middle), |row| &row.group)
-            .column("type", text("TYPE"), |row| &row.group_type)
+        Report::new(&groups)
+            .column("group", text("GROUP").cut(Elide::Middle), |row| {
+                &row.group_id
+            })
+            .column("type", text("TYPE"), type_name)
             .column("protocol", text("PROTOCOL").optional(), |row| &row.protocol)
-            .column("state", text("STATE").optional(), |row| &row.state)
-            .shown_as(|row| state_cell(row.state.as_deref().unwrap_or_default()))
+            .column("state", text("STATE").optional(), state_name)
+            .shown_as(|row| state_cell(state_name(row).unwrap_or_default()))
             .print(session)?;
     }
     Ok(exit)
@@ -257,19 +242,17 @@ fn print(session: &mut Session, request: &Request, listing: Listing) -> anyhow::
 
 /// Formats the list as Kafka's tool does. All columns are as wide as the widest cell of any column,
 /// and a row has one more space than the heading.
-fn format_plain(rows: &[Row]) -> String {
-    let width = max_width(
-        rows.iter()
-            .flat_map(|row| [row.group.as_str(), &row.group_type, &row.protocol]),
-        20,
-    );
-    let mut lines = pad(&["GROUP", "TYPE", "PROTOCOL"].map(|heading| (heading, width))) + "\n";
-    for row in rows {
-        lines += &pad(&[
-            (&row.group, width),
-            (&row.group_type, width),
-            (&row.protocol, width),
-        ]);
+fn format_plain(groups: &[GroupListing]) -> String {
+    // No type's name is longer than the minimum width.
+    let cells = groups
+        .iter()
+        .flat_map(|group| [group.group_id.as_str(), &group.protocol]);
+    let width = max_width(cells, 20);
+    let line = |cells: [&str; 3]| pad(&cells.map(|cell| (cell, width)));
+
+    let mut lines = line(["GROUP", "TYPE", "PROTOCOL"]) + "\n";
+    for group in groups {
+        lines += &line([&group.group_id, &type_name(group), &group.protocol]);
         lines += " \n";
     }
     lines
@@ -315,7 +298,7 @@ mod tests {
 
     #[test]
     fn columns_match_kafka() {
-        let rows = [Row::from(group(Some(GroupType::Share), "share"))];
+        let rows = [group(Some(GroupType::Share), "share")];
         assert_eq!(
             format_plain(&rows),
             "GROUP                TYPE                 PROTOCOL            \n\

@@ -19,6 +19,7 @@ use ottla_cli::{connect, java_exception};
 use ottla_client_core::ClientError;
 use ottla_client_core::admin::{Admin, ElectionType};
 use ottla_operations::election::predict_outcome;
+use ottla_operations::groups::partitions::{self, Require};
 use ottla_wire::common::suggest;
 use ottla_wire::common::text::Encoding;
 use ottla_wire::common::topic_partition::TopicPartition;
@@ -26,7 +27,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::json;
 
 use super::group_tools::behavior::Behavior;
-use super::group_tools::partitions::check_existence;
+use super::group_tools::errors::worded;
 use super::json_file::{self, Node};
 
 pub const TOOL: Tool = Tool {
@@ -116,12 +117,9 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             .as_ref()
             .filter(|_| options.has("path-to-json-file") && !session.compat())
         {
-            check_existence(
-                Behavior::of(session),
-                admin,
-                &named.iter().cloned().collect(),
-            )
-            .await?;
+            partitions::check(admin, &named.iter().cloned().collect(), Require::Existence)
+                .await
+                .map_err(|error| worded(Behavior::of(session), error))?;
         }
 
         if election_type == ElectionType::Unclean {

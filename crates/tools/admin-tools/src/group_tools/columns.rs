@@ -39,3 +39,8 @@ pub(crate) fn member_columns(count: Column) -> Table {
         text("ASSIGNMENT"),
     ])
 }
+
+/// Returns the row of a group without members, for [`member_columns`].
+pub(crate) fn no_members_row(group: &str) -> [TableCell; 6] {
+    [group, "-", "-", "-", "0", "-"].map(TableCell::from)
+}

@@ -9,7 +9,7 @@ use ottla_cli::report::Report;
 use ottla_cli::session::Session;
 use ottla_client_core::ClientError;
 use ottla_client_core::admin::{GroupListing, GroupState, GroupType};
-use ottla_operations::groups::{GroupError, Kind, select};
+use ottla_operations::groups::{GroupError, Kind};
 
 use super::columns::pad_columns;
 use super::connection::Connected;
@@ -21,19 +21,14 @@ pub(crate) async fn run(
     tool: Connected<'_>,
     request: &List,
 ) -> anyhow::Result<Exit> {
-    let listing = select::list(tool.admin, &request.filter);
+    let listing = tool.admin.list_groups(&request.filter);
     let listing = session
         .with_progress("Listing groups", listing)
         .await
         .map_err(GroupError::Request)?;
 
-    let mut exit = Exit::SUCCESS;
-    for (broker, error) in listing.failed_brokers {
-        if tool.behavior.stops_at_first_error {
-            return Err(GroupError::Request(error).into());
-        }
-        exit = report_failed_broker(session, broker, &error);
-    }
+    let exit = report_failed_brokers(session, listing.errors, tool.behavior.stops_at_first_error)
+        .map_err(GroupError::Request)?;
 
     if session.format() == Format::Plain {
         let text = list_plain(tool.kind, request, &listing.groups);
@@ -51,13 +46,21 @@ pub(crate) async fn run(
     Ok(exit)
 }
 
-pub(crate) fn report_failed_broker(
+/// Reports the brokers whose groups are missing from a list, or returns the first error.
+pub(crate) fn report_failed_brokers(
     session: &mut Session,
-    broker: i32,
-    error: &ClientError,
-) -> Exit {
-    let failure = Failure::new(format!("cannot query broker {broker}: {error}"));
-    session.report(&failure.caused_by(error).into())
+    errors: Vec<(i32, ClientError)>,
+    stops_at_first_error: bool,
+) -> Result<Exit, ClientError> {
+    let mut exit = Exit::SUCCESS;
+    for (broker, error) in errors {
+        if stops_at_first_error {
+            return Err(error);
+        }
+        let failure = Failure::new(format!("cannot query broker {broker}: {error}"));
+        exit = session.report(&failure.caused_by(&error).into());
+    }
+    Ok(exit)
 }
 
 fn type_name(group: &GroupListing) -> String {

@@ -12,7 +12,6 @@ pub(crate) mod deletion;
 pub mod errors;
 pub mod lag;
 pub(crate) mod list;
-pub mod partitions;
 mod plan_file;
 pub(crate) mod request;
 pub(crate) mod reset;

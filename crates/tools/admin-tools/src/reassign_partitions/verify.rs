@@ -12,6 +12,7 @@ use ottla_cli::output::{Elide, Format, Table, TableCell, Tone, number, print_jso
 use ottla_cli::session::Session;
 use ottla_client_core::admin::{Admin, TopicPartitionReplica};
 use ottla_operations::brokers::{RegisteredBrokers, down};
+use ottla_operations::groups::partitions::{Require, check};
 use ottla_operations::reassignment::format_ids;
 use ottla_operations::reassignment::guard;
 use ottla_wire::common::topic_partition::TopicPartition;
@@ -21,7 +22,7 @@ use serde_json::{Value, json};
 use super::plan::{LogDirs, Plan};
 use super::{TerseError, print_status, throttles};
 use crate::group_tools::behavior::Behavior;
-use crate::group_tools::partitions::check_existence;
+use crate::group_tools::errors::worded;
 
 /// The current and the planned replicas of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -353,12 +354,13 @@ pub(super) async fn run(
         let missing = partitions
             .into_iter()
             .filter(|(_, state)| state.current.is_empty());
-        check_existence(
-            Behavior::of(session),
+        check(
             admin,
             &missing.map(|(partition, _)| partition).collect(),
+            Require::Existence,
         )
-        .await?;
+        .await
+        .map_err(|error| worded(Behavior::of(session), error))?;
     }
 
     cleared?;

@@ -9,7 +9,7 @@ use ottla_cli::exit::Failure;
 use ottla_cli::session::Session;
 use ottla_client_core::admin::{Admin, OffsetSpec};
 use ottla_operations::groups::offsets::{NewOffsets, fetch_committed, log_offsets};
-use ottla_operations::groups::target::ResetTarget;
+use ottla_operations::groups::target::{Adjustment, ResetTarget, since};
 use ottla_wire::common::topic_partition::TopicPartition;
 
 use crate::group_tools::behavior::Behavior;
@@ -106,21 +106,18 @@ async fn offsets_for_time(
     partitions: &BTreeSet<TopicPartition>,
     timestamp_ms: i64,
 ) -> anyhow::Result<NewOffsets> {
-    let mut offsets = list(admin, partitions, OffsetSpec::Timestamp(timestamp_ms)).await?;
-    let without_record: BTreeSet<TopicPartition> = offsets
-        .iter()
-        .filter(|(_, offset)| **offset < 0)
-        .map(|(partition, _)| partition.clone())
-        .collect();
-    for TopicPartition { topic, partition } in &without_record {
-        let text = format!(
-            "Partition {partition} from topic {topic} is empty, without a committed record. \
-             Falling back to latest known offset."
-        );
-        print_line(session, &text)?;
-    }
-    if !without_record.is_empty() {
-        offsets.extend(end_offsets(admin, &without_record).await?);
+    let (offsets, adjustments) = since(admin, partitions, timestamp_ms)
+        .await
+        .map_err(|error| worded(Behavior::of(session), error))?;
+
+    for adjustment in adjustments {
+        if let Adjustment::NoRecordSince(TopicPartition { topic, partition }) = adjustment {
+            let text = format!(
+                "Partition {partition} from topic {topic} is empty, without a committed record. \
+                 Falling back to latest known offset."
+            );
+            print_line(session, &text)?;
+        }
     }
     Ok(offsets)
 }

@@ -9,7 +9,7 @@ use ottla_client_core::admin::{StreamsMemberDescription, StreamsTasks};
 use ottla_operations::groups::streams::PartitionOffset;
 use serde::Serialize;
 
-use crate::group_tools::columns::{member_columns, pad_columns};
+use crate::group_tools::columns::{member_columns, no_members_row, pad_columns};
 use crate::group_tools::lag::{lag_tone, with_total};
 use crate::group_tools::list::state_cell;
 
@@ -317,7 +317,7 @@ pub(super) fn members_table(groups: &[Group]) -> Table {
     let mut table = member_columns(number("TASKS"));
     for group in groups {
         if group.members.is_empty() {
-            table.row([group.group.as_str(), "-", "-", "-", "0", "-"].map(TableCell::from));
+            table.row(no_members_row(&group.group));
         }
         for member in &group.members {
             table.row([

@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use ottla_admin_tools::group_tools::behavior::Behavior;
-use ottla_admin_tools::group_tools::partitions::no_such_topic;
+use ottla_admin_tools::group_tools::errors::worded;
 use ottla_cli::exit::{Failure, one_line};
 use ottla_cli::session::Session;
 use ottla_client_core::admin::{IsolationLevel, OffsetSpec};
 use ottla_operations::counts::{pluralize, pluralize_with_commas};
+use ottla_operations::groups::{GroupError, partitions};
 use ottla_record_tools::relay::archive::Archive;
 use ottla_record_tools::relay::{
     Description, PartitionRange, Period, Source, Topic, deleted_offsets_error,
@@ -53,13 +54,9 @@ impl CopySource {
         groups: &mut SourceGroups,
     ) -> anyhow::Result<CopySource> {
         let Some((topic, mut description)) = side.find(name).await? else {
-            return Err(no_such_topic(
-                Behavior::of(session),
-                &side.admin,
-                name,
-                ErrorCode::UnknownTopicOrPartition.into(),
-            )
-            .await);
+            let unknown = ErrorCode::UnknownTopicOrPartition.into();
+            let error = partitions::diagnose(&side.admin, name, unknown).await;
+            return Err(worded(Behavior::of(session), GroupError::Topic(error)));
         };
 
         if request.copies_configs {

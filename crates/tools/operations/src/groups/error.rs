@@ -46,7 +46,7 @@ pub enum GroupError {
     /// A topic that was named without partitions cannot be described.
     #[error("{0}")]
     Topic(TopicError),
-    /// The topic of a partition to reset cannot be described.
+    /// The topic of a named partition cannot be described.
     #[error("{0}")]
     TopicOfPartition(TopicError),
     /// `count` is the number of partitions in the topic of `first`.

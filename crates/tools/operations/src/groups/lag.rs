@@ -10,7 +10,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use super::describe::{describe_existing, diagnose};
 use super::error::GroupError;
 use super::kind::Kind;
-use super::partitions::{Topics, check_existence};
+use super::partitions::{Require, Topics, check};
 use super::select::Groups;
 use super::status::{DetailLevel, GroupSampler, GroupStatus, load};
 
@@ -44,7 +44,12 @@ impl<'a> LagSampler<'a> {
         query: &'a LagQuery,
     ) -> Result<LagSampler<'a>, GroupError> {
         if !query.topics.is_empty() {
-            check_existence(admin, &query.topics.resolve(admin).await?).await?;
+            check(
+                admin,
+                &query.topics.resolve(admin).await?,
+                Require::Existence,
+            )
+            .await?;
         }
 
         Ok(LagSampler {

@@ -84,40 +84,20 @@ fn topic_names(partitions: &BTreeSet<TopicPartition>) -> Vec<String> {
     topics.into_iter().map(str::to_owned).collect()
 }
 
-/// Returns an error if one of the partitions does not exist. Topics that cannot be described are
-/// skipped, because a user may have permission to change a topic but not to describe it.
-pub async fn check_existence(
-    admin: &Admin,
-    partitions: &BTreeSet<TopicPartition>,
-) -> Result<(), GroupError> {
-    let described = admin.describe_topics(&topic_names(partitions)).await;
-
-    for partition in partitions {
-        match described.get(&partition.topic) {
-            Some(Ok(topic)) => {
-                let count = topic.partitions.len();
-                if !usize::try_from(partition.partition).is_ok_and(|number| number < count) {
-                    return Err(GroupError::NoSuchPartitions {
-                        first: partition.clone(),
-                        count,
-                        all: vec![partition.clone()],
-                    });
-                }
-            }
-            Some(Err(error)) if error.is(ErrorCode::UnknownTopicOrPartition) => {
-                let error = diagnose(admin, &partition.topic, error.clone()).await;
-                return Err(GroupError::Topic(error));
-            }
-            _ => {}
-        }
-    }
-    Ok(())
+/// What [`check`] requires of each partition.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Require {
+    /// It is not known to be missing. A user may have permission to change a topic, but not to
+    /// describe it.
+    Existence,
+    Leader,
 }
 
-/// Returns an error unless every partition exists and has a leader.
-pub(super) async fn check_available(
+/// Returns an error for the first partition that does not meet the requirement.
+pub async fn check(
     admin: &Admin,
     partitions: &BTreeSet<TopicPartition>,
+    require: Require,
 ) -> Result<(), GroupError> {
     let mut existing = BTreeSet::new();
     let mut leaderless = BTreeSet::new();
@@ -126,6 +106,13 @@ pub(super) async fn check_available(
     for (topic, description) in admin.describe_topics(&topic_names(partitions)).await {
         let description = match description {
             Ok(description) => description,
+            Err(error)
+                if require == Require::Existence
+                    && !error.is(ErrorCode::UnknownTopicOrPartition) =>
+            {
+                existing.extend(partitions.iter().filter(|it| it.topic == topic).cloned());
+                continue;
+            }
             Err(error) => {
                 let error = diagnose(admin, &topic, error).await;
                 return Err(GroupError::TopicOfPartition(error));
@@ -152,7 +139,7 @@ pub(super) async fn check_available(
     }
 
     let leaderless: Vec<_> = partitions.intersection(&leaderless).cloned().collect();
-    if !leaderless.is_empty() {
+    if require == Require::Leader && !leaderless.is_empty() {
         let error = partitions_error(ErrorCode::LeaderNotAvailable, &leaderless, "have no leader");
         return Err(GroupError::Leaderless(error));
     }

@@ -19,7 +19,7 @@ use super::offsets::{
     CommittedOffsets, NewOffsets, OffsetsByGroup, fetch_committed, offsets_to_copy, share_offsets,
 };
 use super::offsets_file::{self, UnusedRows};
-use super::partitions::{Topics, check_available};
+use super::partitions::{Require, Topics, check};
 use super::select::Groups;
 use super::target::{Adjustment, ResetTarget};
 use super::{status, streams};
@@ -343,7 +343,7 @@ impl Reset {
                 return Ok(inputs.into_keys().collect());
             }
         };
-        check_available(admin, &partitions).await?;
+        check(admin, &partitions, Require::Leader).await?;
         if self.kind != Kind::Streams {
             return Ok(partitions);
         }
@@ -376,7 +376,7 @@ impl Reset {
         {
             return Err(GroupError::OutsideScope(partition.clone()));
         }
-        check_available(admin, &rows.keys().cloned().collect()).await
+        check(admin, &rows.keys().cloned().collect(), Require::Leader).await
     }
 
     /// Returns the offsets that a relative target starts from.

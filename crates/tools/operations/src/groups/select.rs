@@ -1,7 +1,6 @@
-//! Lists groups, and finds those that a request selects.
+//! Finds the groups that a request selects.
 
-use ottla_client_core::ClientError;
-use ottla_client_core::admin::{Admin, GroupListing, ListGroupsFilter};
+use ottla_client_core::admin::Admin;
 use ottla_wire::common::pattern::{Pattern, PatternError};
 
 use super::error::GroupError;
@@ -76,8 +75,8 @@ impl Groups {
         let mut ids = match self {
             Groups::Named(names) => names.clone(),
             Groups::All(filter) => {
-                let listing = list(admin, &kind.filter()).await?;
-                if let Some((_, error)) = listing.failed_brokers.into_iter().next() {
+                let listing = admin.list_groups(&kind.filter()).await?;
+                if let Some((_, error)) = listing.errors.into_iter().next() {
                     return Err(error.into());
                 }
                 let ids = listing.groups.into_iter().map(|group| group.group_id);
@@ -89,22 +88,4 @@ impl Groups {
         ids.dedup();
         Ok(ids)
     }
-}
-
-pub struct Listing {
-    /// Sorted by name.
-    pub groups: Vec<GroupListing>,
-    /// The brokers whose groups are missing from the list, with the reason.
-    pub failed_brokers: Vec<(i32, ClientError)>,
-}
-
-pub async fn list(admin: &Admin, filter: &ListGroupsFilter) -> Result<Listing, ClientError> {
-    let listed = admin.list_groups(filter).await?;
-
-    let mut groups = listed.groups;
-    groups.sort_by(|one, other| one.group_id.cmp(&other.group_id));
-    Ok(Listing {
-        groups,
-        failed_brokers: listed.errors.into_iter().collect(),
-    })
 }

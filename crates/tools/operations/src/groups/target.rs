@@ -145,7 +145,7 @@ async fn list_offsets(
 }
 
 /// Returns the offset of the first record at or after a time, or else the log end offset.
-async fn since(
+pub async fn since(
     admin: &Admin,
     partitions: &BTreeSet<TopicPartition>,
     timestamp_ms: i64,

@@ -2,12 +2,12 @@
 //!
 //! Source: `ConsumerGroupCommand.printMembers`.
 
-use ottla_cli::output::{MISSING, Table, TableCell, max_width, number, or_dash};
+use ottla_cli::output::{Table, TableCell, max_width, number, or_dash};
 use ottla_wire::common::topic_partition::TopicPartition;
 use serde::Serialize;
 
 use crate::group_tools::assignment::{as_names, assignment_text};
-use crate::group_tools::columns::{member_columns, pad_columns};
+use crate::group_tools::columns::{member_columns, no_members_row, pad_columns};
 
 #[derive(Clone, Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -124,14 +124,7 @@ pub(crate) fn members_table(groups: &[GroupMembers], verbose: bool) -> Table {
 
     for group in groups {
         if group.members.is_empty() {
-            table.row([
-                TableCell::from(&group.group),
-                MISSING.into(),
-                MISSING.into(),
-                MISSING.into(),
-                0.into(),
-                MISSING.into(),
-            ]);
+            table.row(no_members_row(&group.group));
         }
         for member in &group.members {
             let name = member

@@ -50,11 +50,7 @@ pub async fn list(admin: &Admin) -> (Vec<GroupStatus>, Option<ClientError>) {
     };
     let first_error = listed.errors.into_iter().next().map(|(_, error)| error);
 
-    let mut listings = listed.groups;
-    listings.sort_by(|one, other| one.group_id.cmp(&other.group_id));
-    listings.dedup_by(|one, other| one.group_id == other.group_id);
-
-    let groups = listings.into_iter().map(|listing| {
+    let groups = listed.groups.into_iter().map(|listing| {
         GroupStatus::new(
             listing.group_id,
             listing.type_.unwrap_or(GroupType::Classic),
