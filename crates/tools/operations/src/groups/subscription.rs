@@ -1,13 +1,23 @@
 //! Checks the regular expression of a subscription (KIP-848) with the parser that ottla's brokers
 //! use. Differs from Kafka, which uses RE2/J: the syntax is that of Rust's `regex`.
 
+use regex::RegexBuilder;
 use regex_syntax::ast::ErrorKind;
 use regex_syntax::{Error, Parser};
+
+/// The limit of ottla's brokers for a compiled pattern.
+const SIZE_LIMIT_BYTES: usize = 1 << 20;
 
 /// Returns why the pattern is invalid. The most common mistakes have RE2/J's words.
 pub fn check(pattern: &str) -> Result<(), String> {
     let reason = match Parser::new().parse(pattern) {
-        Ok(_) => return Ok(()),
+        Ok(_) => match RegexBuilder::new(pattern)
+            .size_limit(SIZE_LIMIT_BYTES)
+            .build()
+        {
+            Ok(_) => return Ok(()),
+            Err(_) => "it is too large; use smaller repeat counts".to_owned(),
+        },
         Err(Error::Parse(error)) => match error.kind() {
             ErrorKind::ClassUnclosed => "missing closing ]".to_owned(),
             ErrorKind::GroupUnclosed => "missing closing )".to_owned(),
@@ -49,6 +59,11 @@ mod tests {
         ] {
             assert_eq!(check(invalid), Err(reason.to_owned()), "{invalid}");
         }
+    }
+
+    #[test]
+    fn a_pattern_that_is_too_large_for_the_broker_is_invalid() {
+        assert!(check(r"\pL{1000}{1000}").unwrap_err().contains("too large"));
     }
 
     #[test]
