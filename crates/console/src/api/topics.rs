@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use ottla_client_core::TopicPartition;
-use ottla_client_core::admin::{NewPartitions, NewTopic};
+use ottla_client_core::admin::NewTopic;
+use ottla_operations::topics::change;
 use ottla_operations::topics::delete_records::{self, END_OFFSET, Selection};
 use ottla_operations::topics::repartitioning::{PartitionIncrease, repartition_warnings};
 use ottla_wire::common::errors::Failure;
@@ -237,17 +238,9 @@ pub(crate) async fn add_partitions(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let admin = call.admin().await?;
     let current_count = call.topic(name).await?.partitions.len();
 
-    let wanted = [(
-        name.to_owned(),
-        NewPartitions {
-            total_count,
-            assignments: None,
-        },
-    )]
-    .into();
-
+    let names = [name.to_owned()];
     let owner = internal_topics::check_action(call, name, TopicAction::Alter).await?;
-    single_result(admin.create_partitions(&wanted, true).await)?;
+    single_result(change::add_partitions(admin, &names, total_count, None, true).await)?;
     let increase = PartitionIncrease {
         topic: name,
         total_count,
@@ -256,7 +249,7 @@ pub(crate) async fn add_partitions(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let moved_keys = repartition_warnings(admin, &[increase]).await.remove(name);
     let command = call.short("topics alter", &[name], &flag("partitions", total_count));
     let apply = async move {
-        single_result(admin.create_partitions(&wanted, false).await)
+        single_result(change::add_partitions(admin, &names, total_count, None, false).await)
             .map(|()| format!("Topic '{name}' has {total_count} partitions."))
     };
     let warnings = [

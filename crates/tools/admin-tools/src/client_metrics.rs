@@ -14,18 +14,22 @@ use ottla_cli::args::{self, Options, connection_args, flag, value};
 use ottla_cli::exit::{Exit, Failure, Usage, is_broken_pipe, one_line};
 use ottla_cli::output::{Elide, Format, number, print_json, text};
 use ottla_cli::report::Report;
+use ottla_cli::select::with_suggestion;
 use ottla_cli::session::Session;
 use ottla_cli::tool::{Parser, Tool};
 use ottla_cli::{connect, time};
 use ottla_client_core::ClientError;
 use ottla_client_core::admin::{Admin, AlterConfigOp, ConfigResource, ConfigResourceType};
 use ottla_operations::configs::changes::set_or_delete;
-use ottla_operations::configs::describe::configs_of;
+use ottla_operations::configs::describe::{configs_of, list_entity_names};
+use ottla_operations::configs::entity::EntityType;
 use ottla_operations::configs::values::{Configs, values};
 use ottla_wire::common::random::Random;
 use ottla_wire::common::suggest;
 use ottla_wire::common::uuid::Uuid;
 use serde_json::{Value, json};
+
+use crate::configs::arg_error;
 
 pub const TOOL: Tool = Tool {
     name: "kafka-client-metrics",
@@ -104,15 +108,6 @@ enum Request {
     },
     Describe(Option<String>),
     List,
-}
-
-/// Returns an argument error, which Kafka's tool reports without its usage text.
-fn arg_error(session: &Session, kafkas: &str, ours: &str) -> anyhow::Error {
-    if session.compat() {
-        Failure::new(kafkas).into()
-    } else {
-        Usage::new(ours).into()
-    }
 }
 
 fn parse(session: &Session, options: &Options) -> anyhow::Result<Request> {
@@ -296,26 +291,20 @@ fn subscription(name: &str) -> ConfigResource {
 }
 
 async fn list_names(session: &Session, admin: &Admin) -> Result<Vec<String>, ClientError> {
-    let listing = admin.list_config_resources(ConfigResourceType::ClientMetrics);
-    let mut names: Vec<String> = session
-        .with_progress("Listing", listing)
-        .await?
-        .into_iter()
-        .map(|resource| resource.name)
-        .collect();
-    names.sort();
-    Ok(names)
+    let listing = list_entity_names(admin, EntityType::ClientMetrics);
+    let names = session.with_progress("Listing", listing).await?;
+    Ok(names.into_iter().flatten().collect())
 }
 
 async fn list(session: &mut Session, admin: &Admin) -> anyhow::Result<Exit> {
-    if session.format() == Format::Plain {
-        // Kafka's tool prints an empty line if there is no subscription.
-        let names = list_names(session, admin).await?;
-        writeln!(session.out, "{}", names.join("\n"))?;
-        return Ok(Exit::SUCCESS);
-    }
     let names = list_names(session, admin).await?;
-    show(session, &names, admin).await
+    if session.format() != Format::Plain {
+        return show(session, &names, admin).await;
+    }
+
+    // Kafka's tool prints an empty line if there is no subscription.
+    writeln!(session.out, "{}", names.join("\n"))?;
+    Ok(Exit::SUCCESS)
 }
 
 async fn describe(
@@ -341,10 +330,7 @@ async fn describe(
 
 fn not_found_error(name: &str, all: &[String]) -> Failure {
     let failure = Failure::new(format!("subscription '{name}' does not exist"));
-    match suggest::closest(name, all.iter().map(String::as_str)) {
-        Some(near) => failure.advise(format!("did you mean '{near}'?")),
-        None => failure,
-    }
+    with_suggestion(failure, name, all)
 }
 
 async fn show(session: &mut Session, names: &[String], admin: &Admin) -> anyhow::Result<Exit> {

@@ -4,7 +4,6 @@
 //! read as a pattern ([`select`]), `--time` also accepts dates and times, and the call fails if the
 //! offset of a partition cannot be read. Source: `org.apache.kafka.tools.GetOffsetShell`.
 
-use std::collections::BTreeMap;
 use std::io::Write;
 
 use clap::Command;
@@ -18,7 +17,8 @@ use ottla_cli::select;
 use ottla_cli::session::{Session, runtime};
 use ottla_cli::tool::{Parser, Tool};
 use ottla_cli::{java_exception, time};
-use ottla_client_core::admin::{Admin, IsolationLevel, ListedOffset, OffsetSpec};
+use ottla_client_core::admin::{Admin, ListedOffset, OffsetSpec};
+use ottla_operations::topics::offset_ranges::list;
 use ottla_operations::topics::partitions::{Partitions, parse_range};
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::topic_partition::TopicPartition;
@@ -148,16 +148,8 @@ fn execute(session: &mut Session, request: &Request) -> anyhow::Result<Exit> {
         let admin = connect::admin(session, &config, "listTopics").await?;
         let _printing = session.report_lost_brokers(admin.cluster());
         let (partitions, mut exit) = select_partitions(session, &admin, request).await?;
-        let specs: BTreeMap<TopicPartition, OffsetSpec> = partitions
-            .into_iter()
-            .map(|partition| (partition, request.spec))
-            .collect();
-        let results = session
-            .with_progress(
-                "Reading offsets",
-                admin.list_offsets(&specs, IsolationLevel::ReadUncommitted),
-            )
-            .await;
+        let listing = list(&admin, &partitions, request.spec);
+        let results = session.with_progress("Reading offsets", listing).await;
         let mut offsets = Vec::new();
 
         for (partition, result) in results {
@@ -254,11 +246,9 @@ fn parse_filters(options: &Options) -> anyhow::Result<Vec<Filter>> {
         None => Partitions::all(),
     };
 
+    // Kafka's tool takes one `--topic`.
     if options.uses_kafka_errors() {
-        return Ok(vec![Filter {
-            topic: options.value("topic")?.map(str::to_owned),
-            partitions,
-        }]);
+        options.value("topic")?;
     }
 
     let topics = options.values("topic");

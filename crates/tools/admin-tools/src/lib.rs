@@ -2,6 +2,7 @@
 //! Each tool's module exports a `TOOL`, which `ottla-tools` runs. That crate's invariants apply.
 
 pub mod acls;
+mod advice;
 pub mod broker_api_versions;
 pub mod client_compatibility;
 pub mod client_metrics;

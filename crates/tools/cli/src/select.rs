@@ -3,7 +3,7 @@
 //! In Kafka the argument is always a regular expression, so `--delete --topic a.b` also deletes
 //! `axb`. Here, if a topic has exactly this name, only that topic is selected; otherwise the text
 //! is a pattern. Mutating commands never treat a valid topic name as a pattern
-//! ([`select_for_change`]). `KAFKA_CLI_COMPAT` restores Kafka's rule. Source:
+//! ([`NameMatching`]). `KAFKA_CLI_COMPAT` restores Kafka's rule. Source:
 //! `TopicFilter.IncludeList`, `Topic.isInternal`.
 
 use ottla_client_core::Admin;
@@ -45,21 +45,6 @@ pub fn select(
     select_by(all, wanted, exclude_internal, rule)
 }
 
-/// Selects topics to delete, alter or move. Dots in a valid topic name are literal, so that naming
-/// a deleted topic cannot match a similar one.
-pub fn select_for_change(
-    all: &[Candidate],
-    wanted: &[String],
-    exclude_internal: bool,
-) -> Result<Selection, Failure> {
-    select_by(
-        all,
-        wanted,
-        exclude_internal,
-        NameMatching::AreNeverPatterns,
-    )
-}
-
 /// Selects the topics whose whole name matches the regular expression of `--include`. No match is
 /// an error, unless `may_be_empty` is set.
 pub fn include(
@@ -90,14 +75,17 @@ pub fn include(
 
 /// How to interpret an argument that is valid both as a topic name and as a pattern.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum NameMatching {
+pub enum NameMatching {
+    /// Kafka's rule.
     ArePatterns,
+    /// It is a pattern, unless a topic has exactly this name.
     First,
+    /// For changes. Its dots are literal, so that a deleted topic cannot match a similar one.
     AreNeverPatterns,
 }
 
 /// Returns the topics that the `wanted` arguments match, sorted, or all topics without arguments.
-fn select_by(
+pub fn select_by(
     all: &[Candidate],
     wanted: &[String],
     exclude_internal: bool,
@@ -248,7 +236,16 @@ fn not_found_error(name: &str, all: &[Candidate], kafkas_words: bool) -> Failure
     }
 
     let failure = Failure::new(format!("topic '{name}' does not exist")).illegal_argument();
-    match suggest::closest(name, all.iter().map(|candidate| candidate.name.as_str())) {
+    with_suggestion(failure, name, all.iter().map(|candidate| &candidate.name))
+}
+
+/// Makes the known name that is most similar to `name` the advice, if any is similar.
+pub fn with_suggestion<'a, S: AsRef<str> + 'a>(
+    failure: Failure,
+    name: &str,
+    known: impl IntoIterator<Item = &'a S>,
+) -> Failure {
+    match suggest::closest(name, known.into_iter().map(S::as_ref)) {
         Some(near) => failure.advise(format!("did you mean '{near}'?")),
         None => failure,
     }

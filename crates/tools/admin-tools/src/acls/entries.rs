@@ -168,12 +168,9 @@ impl Parts<'_> {
                 continue;
             }
 
-            let names = known
-                .iter()
-                .chain([&AclOperation::All])
-                .map(|operation| operation.name())
-                .collect::<Vec<_>>()
-                .join(", ");
+            let supported = known.iter().chain([&AclOperation::All]);
+            let supported: Vec<&str> = supported.map(|operation| operation.name()).collect();
+            let names = supported.join(", ");
             let kafka_message = format!(
                 "ResourceType {} only supports operations [{names}]",
                 resource.resource_type
@@ -184,11 +181,7 @@ impl Parts<'_> {
                 .map(|name| name.trim())
                 .find(|name| self.parse_operation(name).is_none());
 
-            let valid: Vec<String> = known
-                .iter()
-                .chain([&AclOperation::All])
-                .map(|operation| to_pascal_case(operation.name()))
-                .collect();
+            let valid: Vec<String> = supported.into_iter().map(to_pascal_case).collect();
             return Err(Usage(match unknown.filter(|_| !self.uses_kafka_errors) {
                 Some(name) => match suggest::closest(name, valid.iter().map(String::as_str)) {
                     Some(near) => format!("unknown operation '{name}'; did you mean {near}?"),

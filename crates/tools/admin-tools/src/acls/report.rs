@@ -195,7 +195,8 @@ pub(super) fn confirm_removal(
     let count: usize = found.values().map(BTreeSet::len).sum();
     writeln!(session.err, "These ACLs will be removed ({count}):")?;
     for (resource, entries) in found {
-        let (resource, lines) = change_text(resource, entries, printable);
+        let resource = printable(&resource_text(resource));
+        let lines = format_entries(entries, printable);
         writeln!(session.err, "{resource}\n{lines}")?;
     }
 
@@ -217,7 +218,10 @@ pub(super) fn confirm_as_kafka(
     let what = if entries.is_empty() {
         "delete all ACLs for".to_owned()
     } else {
-        format!("remove ACLs: \n {}\n from", format_entries(entries))
+        format!(
+            "remove ACLs: \n {}\n from",
+            format_entries(entries, str::to_owned)
+        )
     };
     writeln!(
         session.out,
@@ -254,7 +258,8 @@ fn print_change(
     resource: &ResourcePattern,
     entries: &Entries,
 ) -> io::Result<()> {
-    let (resource, lines) = change_text(resource, entries, |line| session.shown(line));
+    let resource = session.shown(&resource_text(resource));
+    let lines = format_entries(entries, |line| session.shown(line));
     writeln!(
         session.out,
         "{verb} ACLs for resource `{resource}`: \n {lines}\n"
@@ -267,7 +272,7 @@ fn print_resources(out: &mut dyn Write, entries: &AclsByResource) -> io::Result<
             out,
             "Current ACLs for resource `{}`:\n{}\n",
             resource_text(resource),
-            format_entries(entries)
+            format_entries(entries, str::to_owned)
         )?;
     }
     Ok(())
@@ -299,25 +304,10 @@ fn entry_text(entry: &AccessControlEntry) -> String {
     )
 }
 
-fn format_entries<'a>(entries: impl IntoIterator<Item = &'a AccessControlEntry>) -> String {
-    entries
-        .into_iter()
-        .map(|entry| format!("\t{}", entry_text(entry)))
-        .collect::<Vec<_>>()
-        .join("\n")
-}
-
-/// Formats a resource and the entries to change. `shown` prepares a line for the output stream.
-fn change_text<'a>(
-    resource: &ResourcePattern,
-    entries: impl IntoIterator<Item = &'a AccessControlEntry>,
-    shown: impl Fn(&str) -> String,
-) -> (String, String) {
-    let lines: Vec<String> = entries
-        .into_iter()
-        .map(|entry| format!("\t{}", shown(&entry_text(entry))))
-        .collect();
-    (shown(&resource_text(resource)), lines.join("\n"))
+/// Formats a line for each entry. `shown` prepares a line for the output stream.
+fn format_entries(entries: &Entries, shown: impl Fn(&str) -> String) -> String {
+    let line = |entry: &AccessControlEntry| format!("\t{}", shown(&entry_text(entry)));
+    Vec::from_iter(entries.iter().map(line)).join("\n")
 }
 
 pub(super) fn explanations(

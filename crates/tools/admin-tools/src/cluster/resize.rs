@@ -14,8 +14,9 @@ use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
 use ottla_cli::signals::Signals;
 use ottla_client_core::ClientError;
-use ottla_client_core::admin::{Admin, AlterConfigOp, AlterConfigOpType, ElectionType};
+use ottla_client_core::admin::{Admin, ElectionType};
 use ottla_operations::brokers::RegisteredBrokers;
+use ottla_operations::configs::changes::set_or_delete;
 use ottla_operations::reassignment::{format_ids, guard};
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -247,16 +248,7 @@ async fn cordon(
     goal: ResizeKind,
     brokers: &[i32],
 ) -> Result<(), ClientError> {
-    let (type_, value) = if goal == ResizeKind::Add {
-        (AlterConfigOpType::Delete, None)
-    } else {
-        (AlterConfigOpType::Set, Some("*".to_owned()))
-    };
-    let change = AlterConfigOp {
-        name: CORDON_CONFIG.to_owned(),
-        type_,
-        value,
-    };
+    let change = set_or_delete(CORDON_CONFIG, (goal != ResizeKind::Add).then_some("*"));
     let changes = brokers
         .iter()
         .map(|id| (throttles::broker_resource(*id), vec![change.clone()]))

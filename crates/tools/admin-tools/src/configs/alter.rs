@@ -12,6 +12,7 @@ use ottla_client_core::admin::{
     Admin, ConfigResource, UserScramCredentialAlteration as Alteration,
 };
 use ottla_log::unapplied;
+use ottla_operations::configs::describe::configs_of;
 use ottla_operations::configs::entity::EntityType;
 use ottla_operations::configs::{checks, credentials, quotas};
 
@@ -114,11 +115,10 @@ async fn check_names(
 ) -> anyhow::Result<()> {
     let type_ = request.entities.type_;
     if type_ == EntityType::BrokerLoggers {
-        return match checks::unknown_loggers(admin, resource, &request.changes).await {
-            Ok(None) => Ok(()),
-            Ok(Some(unknown)) => Err(report::unknown_loggers_error(session, unknown).into()),
-            Err(error) => Err(client_error(session, error)),
-        };
+        let loggers = configs_of(admin, resource)
+            .await
+            .map_err(|error| client_error(session, error))?;
+        return Ok(checks::check_loggers(&loggers, &request.changes)?);
     }
     if !request.looks_for_mistakes {
         return Ok(());

@@ -17,7 +17,7 @@ use ottla_wire::common::java::number as java_number;
 use ottla_wire::common::java_hash;
 use serde_json::{Map, Value, json};
 
-use super::description_table::{DescriptionTable, Row};
+use super::description_table::{Row, render};
 use super::request::DescribeConfigs;
 
 /// Prints the configs of one entity after another.
@@ -88,9 +88,8 @@ impl ConfigPrinter {
             text("FROM"),
             text("DEFAULT").whole(),
         ];
-        let mut table = DescriptionTable::new(columns, session.width());
-        table.rows = entries.iter().map(|entry| row(type_, entry)).collect();
-        let table = table.render(session.color());
+        let rows = Vec::from_iter(entries.iter().map(|entry| row(type_, entry)));
+        let table = render(&columns, &rows, session.width(), session.color());
         write!(session.out, "{gap}{title}\n{table}")
     }
 
@@ -285,18 +284,10 @@ pub(super) fn print_quotas(
         Format::Json => print_json(session, &all.iter().map(quotas_json).collect::<Vec<_>>())?,
         Format::Table if all.is_empty() => writeln!(session.out, "Nothing is set.")?,
         Format::Table => {
-            let mut meanings = DescriptionTable::new(
-                [
-                    text("ENTITY").whole(),
-                    text("CONFIG").whole(),
-                    text("VALUE").whole(),
-                ],
-                session.width(),
-            );
-            meanings.rows = all.iter().flat_map(rows).collect();
-            session
-                .out
-                .write_all(meanings.render(session.color()).as_bytes())?;
+            let columns = ["ENTITY", "CONFIG", "VALUE"].map(|title| text(title).whole());
+            let rows = Vec::from_iter(all.iter().flat_map(rows));
+            let table = render(&columns, &rows, session.width(), session.color());
+            session.out.write_all(table.as_bytes())?;
         }
     }
     Ok(())

@@ -12,67 +12,52 @@ pub(super) struct Row {
     pub(super) meaning: String,
 }
 
-pub(super) struct DescriptionTable {
-    columns: Vec<Column>,
-    pub(super) rows: Vec<Row>,
+pub(super) fn render(
+    columns: &[Column],
+    rows: &[Row],
     width: Option<usize>,
-}
+    color: bool,
+) -> String {
+    let widest = |at: usize| {
+        let cells = rows
+            .iter()
+            .map(|row| printable(&row.cells[at].text).width())
+            .max()
+            .unwrap_or(0);
+        cells.max(columns[at].heading(false).width())
+    };
 
-impl DescriptionTable {
-    pub(super) fn new(columns: impl Into<Vec<Column>>, width: Option<usize>) -> DescriptionTable {
-        DescriptionTable {
-            columns: columns.into(),
-            rows: Vec::new(),
-            width,
+    let other_columns_width: usize = (0..columns.len()).map(|at| widest(at) + COLUMN_GAP).sum();
+    let room = width.map_or(MAX_WIDTH, |width| {
+        width.saturating_sub(other_columns_width).min(MAX_WIDTH)
+    });
+    let has_meaning_column = room >= MIN_WIDTH && rows.iter().any(|row| !row.meaning.is_empty());
+    let mut shown = columns.to_vec();
+    if has_meaning_column {
+        shown.push(text("MEANING"));
+    }
+
+    let mut table = Table::new(shown);
+    for row in rows {
+        let mut cells = row.cells.clone();
+        if !has_meaning_column {
+            table.row(cells);
+            if !row.meaning.is_empty() {
+                table.note(&row.meaning);
+            }
+            continue;
+        }
+
+        for line in wrap_words(&row.meaning, room) {
+            cells.push(TableCell::with_tone(line, Tone::Quiet));
+            table.row(std::mem::replace(
+                &mut cells,
+                vec![TableCell::default(); columns.len()],
+            ));
         }
     }
 
-    pub(super) fn render(&self, color: bool) -> String {
-        let widest = |at: usize| {
-            let cells = self
-                .rows
-                .iter()
-                .map(|row| printable(&row.cells[at].text).width())
-                .max()
-                .unwrap_or(0);
-            cells.max(self.columns[at].heading(false).width())
-        };
-
-        let other_columns_width: usize = (0..self.columns.len())
-            .map(|at| widest(at) + COLUMN_GAP)
-            .sum();
-        let room = self.width.map_or(MAX_WIDTH, |width| {
-            width.saturating_sub(other_columns_width).min(MAX_WIDTH)
-        });
-        let has_meaning_column =
-            room >= MIN_WIDTH && self.rows.iter().any(|row| !row.meaning.is_empty());
-        let mut columns = self.columns.clone();
-        if has_meaning_column {
-            columns.push(text("MEANING"));
-        }
-
-        let mut table = Table::new(columns);
-        for row in &self.rows {
-            let mut cells = row.cells.clone();
-            if !has_meaning_column {
-                table.row(cells);
-                if !row.meaning.is_empty() {
-                    table.note(&row.meaning);
-                }
-                continue;
-            }
-
-            for line in wrap_words(&row.meaning, room) {
-                cells.push(TableCell::with_tone(line, Tone::Quiet));
-                table.row(std::mem::replace(
-                    &mut cells,
-                    vec![TableCell::default(); self.columns.len()],
-                ));
-            }
-        }
-
-        table.render(self.width, color)
-    }
+    table.render(width, color)
 }
 
 #[cfg(test)]
@@ -80,8 +65,7 @@ mod tests {
     use super::*;
 
     fn sample(width: Option<usize>) -> String {
-        let mut meanings = DescriptionTable::new([text("CONFIG"), text("VALUE")], width);
-        meanings.rows = vec![
+        let rows = [
             Row {
                 cells: ["a", "1"].map(TableCell::from).into(),
                 meaning: "How long something is kept, in milliseconds.".into(),
@@ -91,7 +75,7 @@ mod tests {
                 meaning: String::new(),
             },
         ];
-        meanings.render(false)
+        render(&[text("CONFIG"), text("VALUE")], &rows, width, false)
     }
 
     #[test]

@@ -32,6 +32,8 @@ use ottla_operations::configs::known;
 
 use request::{Action, Request};
 
+pub(crate) use options::arg_error;
+
 pub const TOOL: Tool = Tool {
     name: "kafka-configs",
     parser: Parser::Jopt,

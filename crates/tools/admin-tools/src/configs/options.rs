@@ -517,7 +517,7 @@ fn quota_entities(
 }
 
 /// Returns an argument error, which Kafka's tool reports without its usage text.
-fn arg_error(
+pub(crate) fn arg_error(
     session: &Session,
     kafkas: impl Into<String>,
     ours: impl Into<String>,

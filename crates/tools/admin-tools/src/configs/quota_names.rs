@@ -1,14 +1,14 @@
 //! Checks the names in a change of quotas or credentials, which needs no cluster.
 
+use ottla_cli::args::join_names;
 use ottla_cli::exit::Failure;
+use ottla_cli::select::with_suggestion;
 use ottla_cli::session::Session;
 use ottla_operations::configs::changes::Changes;
 use ottla_operations::configs::entity::EntityType;
-use ottla_operations::configs::known::{
-    IP_QUOTAS, USER_AND_CLIENT_QUOTAS, is_user_or_client_quota,
-};
+use ottla_operations::configs::known::quota_names;
+use ottla_wire::common::java_hash;
 use ottla_wire::common::scram::Mechanism;
-use ottla_wire::common::{java_hash, suggest};
 
 use super::request::QuotaEntities;
 
@@ -46,7 +46,7 @@ pub(super) fn check(
         .into());
     }
 
-    if changes.names().any(|name| is_user_or_client_quota(name)) {
+    if changes.names().any(|name| !is_scram(name)) {
         return Err(Failure::new(
             "Cannot alter both quota and SCRAM credential configs simultaneously for 'users' using \
              --bootstrap-server.",
@@ -59,91 +59,53 @@ pub(super) fn check(
 
 /// Rejects config names that are invalid for the entity type.
 fn check_names(session: &Session, types: &[EntityType], changes: &Changes) -> Result<(), Failure> {
-    let set = || changes.set.keys().map(String::as_str);
-    let deleted = || changes.deleted.iter().map(String::as_str);
-    if types == [EntityType::Ips] {
-        let is_unknown = |name: &&str| !IP_QUOTAS.iter().any(|(known, _)| known == name);
-        let unknown: Vec<&str> = set().chain(deleted()).filter(is_unknown).collect();
-        return match unknown.first() {
-            None => Ok(()),
-            Some(_) if session.compat() => Err(Failure::new(format!(
-                "Only connection quota configs can be added for 'ips' using --bootstrap-server. \
-                 Unexpected config names: {}",
-                unknown.join(",")
-            ))),
-            Some(first) => Err(unknown_config_error(
-                first,
-                "addresses have",
-                &IP_QUOTAS.map(|(name, _)| name),
-            )),
-        };
-    }
+    let (type_, whose, kinds) = match types {
+        [EntityType::Ips] => (EntityType::Ips, "addresses", "connection quota"),
+        [EntityType::Users] => (EntityType::Users, "users", "quota and SCRAM credential"),
+        _ => (EntityType::Clients, "client ids", "quota"),
+    };
+    let known = quota_names(type_);
+    let is_unknown = |name: &&str| !known.iter().any(|other| other == name);
+    let set: Vec<&str> = changes
+        .set
+        .keys()
+        .map(String::as_str)
+        .filter(is_unknown)
+        .collect();
+    let mut deleted: Vec<&str> = changes
+        .deleted
+        .iter()
+        .map(String::as_str)
+        .filter(is_unknown)
+        .collect();
+    let Some(&first) = set.first().or(deleted.first()) else {
+        return Ok(());
+    };
 
-    let takes_credentials = types == [EntityType::Users];
-    let is_known =
-        |name: &str| is_user_or_client_quota(name) || (takes_credentials && is_scram(name));
-    let is_unknown = |name: &&str| !is_known(name);
     if !session.compat() {
-        let mut known = USER_AND_CLIENT_QUOTAS.map(|(name, _)| name).to_vec();
-        if takes_credentials {
-            known.extend(["SCRAM-SHA-256", "SCRAM-SHA-512"]);
-        }
-
-        let whose = if takes_credentials {
-            "users have"
-        } else {
-            "client ids have"
-        };
-        return set()
-            .chain(deleted())
-            .find(is_unknown)
-            .map_or(Ok(()), |name| {
-                Err(unknown_config_error(name, whose, &known))
-            });
+        let all = join_names(known.iter().copied(), "and");
+        let failure =
+            Failure::new(format!("unknown config {first}")).advise(format!("{whose} have {all}"));
+        return Err(with_suggestion(failure, first, &known));
     }
 
-    let (kinds, type_) = if takes_credentials {
-        ("quota and SCRAM credential", "users")
+    let (verb, names) = if type_ == EntityType::Ips {
+        ("added", [set, deleted].concat().join(","))
+    } else if !set.is_empty() {
+        ("added", scala_set(&set))
     } else {
-        ("quota", "clients")
+        deleted.sort_by_key(|name| is_scram(name));
+        ("deleted", format!("ArrayBuffer({})", deleted.join(", ")))
     };
-    let message = |verb: &str, names: String| {
-        Failure::new(format!(
-            "Only {kinds} configs can be {verb} for '{type_}' using --bootstrap-server. Unexpected \
-             config names: {names}"
-        ))
-    };
-    if set().any(|name| is_unknown(&name)) {
-        return Err(message("added", scala_set(set().filter(is_unknown))));
-    }
-
-    let mut unknown: Vec<&str> = deleted().filter(is_unknown).collect();
-    unknown.sort_by_key(|name| is_scram(name));
-
-    if unknown.is_empty() {
-        Ok(())
-    } else {
-        Err(message(
-            "deleted",
-            format!("ArrayBuffer({})", unknown.join(", ")),
-        ))
-    }
-}
-
-fn unknown_config_error(name: &str, whose: &str, known: &[&str]) -> Failure {
-    let failure = Failure::new(format!("unknown config {name}"));
-    match suggest::closest(name, known.iter().copied()) {
-        Some(near) => failure.advise(format!("did you mean '{near}'?")),
-        None => failure.advise(format!(
-            "{whose} {}",
-            ottla_cli::args::join_names(known.iter().copied(), "and")
-        )),
-    }
+    let type_ = type_.name();
+    Err(Failure::new(format!(
+        "Only {kinds} configs can be {verb} for '{type_}' using --bootstrap-server. Unexpected \
+         config names: {names}"
+    )))
 }
 
 /// Formats names like Scala's `Set.toString`.
-fn scala_set<'a>(names: impl Iterator<Item = &'a str>) -> String {
-    let names: Vec<&str> = names.collect();
+fn scala_set(names: &[&str]) -> String {
     // Reproduce Kafka's order: it stores the names in `Properties`, a hash map with 16 buckets.
     let mut order: Vec<&str> = java_hash::map_order(names.iter().copied(), 16)
         .into_iter()

@@ -10,20 +10,20 @@ use ottla_cli::exit::{Failure, Usage, is_broken_pipe};
 use ottla_cli::java_exception::{self, CausedBy, KafkaFailure};
 use ottla_cli::outcome::Outcome;
 use ottla_cli::secret_text;
+use ottla_cli::select::with_suggestion;
 use ottla_cli::session::Session;
 use ottla_client_core::admin::{ConfigEntry, UserScramCredentialAlteration};
 use ottla_client_core::{ApiError, ClientError};
 use ottla_operations::configs::changes::Changes;
-use ottla_operations::configs::checks::UnknownLoggers;
 use ottla_operations::configs::entity::EntityType;
 use ottla_operations::configs::known;
 use ottla_operations::configs::quotas::{Plan, PlanError};
-use ottla_wire::common::suggest;
 use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::{Map, Value, json};
 
 use super::description::entity_json;
 use super::request::{AlterConfigs, AlterQuotas};
+use crate::advice::with_advice;
 
 const OLD_BROKER_MESSAGE: &str = "The INCREMENTAL_ALTER_CONFIGS API is not supported by the \
                                   cluster. The API is supported starting from version 2.3.0. You \
@@ -295,13 +295,7 @@ pub(super) fn config_error(
         _ => None,
     };
 
-    match advice {
-        Some(advice) => Failure::new(error.to_string())
-            .caused_by(&error)
-            .advise(advice)
-            .into(),
-        None => error.into(),
-    }
+    with_advice(&error, advice)
 }
 
 pub(super) fn misspelt_name_error(type_: EntityType, name: &str, near: &str) -> Failure {
@@ -315,17 +309,6 @@ pub(super) fn misspelt_name_error(type_: EntityType, name: &str, near: &str) -> 
         .advise(format!("did you mean '{near}'?"))
 }
 
-pub(super) fn unknown_loggers_error(session: &Session, unknown: UnknownLoggers) -> Failure {
-    let failure = Failure::new(format!(
-        "Invalid broker logger(s): {}",
-        unknown.names.join(",")
-    ));
-    match unknown.similar {
-        Some(near) if !session.compat() => failure.advise(format!("did you mean '{near}'?")),
-        _ => failure,
-    }
-}
-
 pub(super) fn quota_error(session: &Session, error: PlanError) -> anyhow::Error {
     let failure = match error {
         PlanError::Client(error) => return client_error(session, error),
@@ -336,20 +319,15 @@ pub(super) fn quota_error(session: &Session, error: PlanError) -> anyhow::Error 
         PlanError::Duplicate(name) => {
             Failure::new(format!("{name} cannot be set and deleted at once"))
         }
-        PlanError::NotANumber { name, value } => Failure::new(format!(
-            "Cannot parse quota configuration value for {name}: {value}"
-        )),
+        PlanError::Invalid(failure) => failure,
         PlanError::NotSet(names) => {
             let describe = if session.is_short() {
                 "'ottla configs get'"
             } else {
                 "--describe"
             };
-            Failure {
-                advice: (!session.compat())
-                    .then(|| format!("only what {describe} shows can be deleted")),
-                ..Failure::new(format!("Invalid config(s): {}", names.join(",")))
-            }
+            Failure::new(format!("Invalid config(s): {}", names.join(",")))
+                .advise(format!("only what {describe} shows can be deleted"))
         }
     };
     failure.into()
@@ -410,11 +388,5 @@ pub(super) fn missing_entity(
         _ => Failure::new(format!("no client metrics subscription named '{name}'")),
     };
 
-    Err(
-        match suggest::closest(name, known.iter().map(String::as_str)) {
-            Some(near) => failure.advise(format!("did you mean '{near}'?")),
-            None => failure,
-        }
-        .into(),
-    )
+    Err(with_suggestion(failure, name, known).into())
 }

@@ -14,6 +14,7 @@ use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::topic_partition::TopicPartition;
 
 use crate::data_loss;
+use crate::group_tools::arguments::check_exclusive;
 use crate::json_file::{self, Node};
 
 pub(super) fn command() -> Command {
@@ -162,9 +163,7 @@ fn parse_records(session: &mut Session, options: &Options) -> anyhow::Result<Rec
         return Err(Usage::new("--topic or --offset-json-file is required").into());
     }
 
-    for (at, name) in CUTOFF_FLAGS.iter().enumerate() {
-        options.conflict(name, &CUTOFF_FLAGS[at + 1..])?;
-    }
+    check_exclusive(options, &CUTOFF_FLAGS)?;
 
     let before = if let Some(offset) = options.parsed::<i64>("before-offset")? {
         if offset < 0 {

@@ -9,7 +9,7 @@ use std::io::Write;
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Failure, Usage};
 use ottla_cli::output::{Format, print_json};
-use ottla_cli::select::{self, Candidate};
+use ottla_cli::select::{self, Candidate, NameMatching};
 use ottla_cli::session::Session;
 use ottla_cli::{java_exception, java_json};
 use ottla_client_core::admin::Admin;
@@ -28,6 +28,7 @@ use crate::moves::disks::Disks;
 use crate::moves::spread::{PlacementGoal, spread};
 use crate::moves::summary::Summary;
 use crate::moves::{Assignment, check_brokers_listed};
+use crate::topics::candidates;
 
 /// The partitions to move, and their possible destinations.
 #[derive(Clone, Debug, Default)]
@@ -105,17 +106,9 @@ impl Request {
         session: &Session,
         admin: &Admin,
     ) -> anyhow::Result<(Assignment, Assignment)> {
-        let listings = session
-            .with_progress("Listing topics", admin.list_topics())
+        let all = candidates(session, admin)
             .await
             .map_err(java_exception::wrap_future_error)?;
-        let all: Vec<Candidate> = listings
-            .into_iter()
-            .map(|listing| Candidate {
-                name: listing.name,
-                internal: listing.is_internal,
-            })
-            .collect();
 
         let metadata = admin.cluster().metadata();
         let of_topic = |name: &str| {
@@ -142,7 +135,12 @@ impl Request {
                 internal: false,
             }];
             let known: &[Candidate] = if self.is_by_file { &exact } else { &all };
-            let selection = select::select_for_change(known, std::slice::from_ref(topic), false)?;
+            let selection = select::select_by(
+                known,
+                std::slice::from_ref(topic),
+                false,
+                NameMatching::AreNeverPatterns,
+            )?;
 
             if !selection.missing.is_empty()
                 || selection

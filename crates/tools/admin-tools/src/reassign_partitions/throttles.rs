@@ -9,10 +9,10 @@ use ottla_cli::java_exception;
 use ottla_cli::session::Session;
 use ottla_client_core::ClientError;
 use ottla_client_core::admin::{
-    Admin, AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType,
-    PartitionReassignment,
+    Admin, AlterConfigOp, ConfigResource, ConfigResourceType, PartitionReassignment,
 };
 use ottla_operations::brokers::{RegisteredBrokers, down};
+use ottla_operations::configs::changes::set_or_delete;
 use ottla_wire::common::topic_partition::TopicPartition;
 
 use super::print_status;
@@ -108,19 +108,11 @@ fn throttled_replicas(
 }
 
 fn set(name: &str, value: impl ToString) -> AlterConfigOp {
-    AlterConfigOp {
-        name: name.to_owned(),
-        type_: AlterConfigOpType::Set,
-        value: Some(value.to_string()),
-    }
+    set_or_delete(name, Some(&value.to_string()))
 }
 
 fn delete(name: &str) -> AlterConfigOp {
-    AlterConfigOp {
-        name: name.to_owned(),
-        type_: AlterConfigOpType::Delete,
-        value: None,
-    }
+    set_or_delete(name, None)
 }
 
 fn broker(id: &i32) -> ConfigResource {

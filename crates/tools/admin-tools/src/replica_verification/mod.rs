@@ -19,7 +19,7 @@ use ottla_cli::args::{self, Options, file, flag, value};
 use ottla_cli::exit::{Exit, Failure, Usage, is_broken_pipe};
 use ottla_cli::java_exception::CausedBy;
 use ottla_cli::output::Format;
-use ottla_cli::select::{self, Candidate};
+use ottla_cli::select;
 use ottla_cli::session::{Session, runtime};
 use ottla_cli::signals::Signals;
 use ottla_cli::tool::{Parser, Tool};
@@ -220,16 +220,7 @@ async fn replicas(
     admin: &Admin,
     request: &Request,
 ) -> anyhow::Result<BTreeMap<TopicPartition, Vec<i32>>> {
-    let listings = session
-        .with_progress("Listing topics", admin.list_topics())
-        .await?;
-    let all: Vec<Candidate> = listings
-        .into_iter()
-        .map(|listing| Candidate {
-            name: listing.name,
-            internal: listing.is_internal,
-        })
-        .collect();
+    let all = crate::topics::candidates(session, admin).await?;
 
     let selection = select::select(
         &all,

@@ -14,7 +14,7 @@ use ottla_cli::output::{
 use ottla_cli::report::Report;
 use ottla_cli::session::Session;
 use ottla_cli::units;
-use ottla_client_core::metadata::Metadata;
+use ottla_client_core::metadata::{Metadata, TopicMetadata};
 use ottla_operations::topics::describe::{Filters, PartitionDescription, TopicDescription};
 use ottla_operations::topics::stats::{GroupSummary, TopicStats, Totals};
 use ottla_wire::common::topic_owner::TopicOwner;
@@ -23,14 +23,7 @@ use ottla_operations::counts::pluralize_with_commas;
 
 const MAX_GROUPS: usize = 10;
 
-struct Listing<'a> {
-    name: &'a str,
-    id: Option<String>,
-    partitions: usize,
-    replicas: usize,
-    is_internal: bool,
-    totals: &'a Totals,
-}
+type Listing<'a> = (&'a TopicMetadata, &'a Totals);
 
 /// Prints the names, or the topics with their statistics. A table has the user's topics, and a
 /// second one the internal topics of the brokers and services.
@@ -40,20 +33,9 @@ pub(super) fn print_list(
     stats: &BTreeMap<String, TopicStats>,
     metadata: &Metadata,
 ) -> anyhow::Result<()> {
-    let listings = stats.iter().filter_map(|(name, stats)| {
-        let topic = metadata.topic(name)?;
-        Some(Listing {
-            name,
-            id: (!topic.id.is_zero()).then(|| topic.id.to_string()),
-            partitions: topic.partitions.len(),
-            replicas: topic
-                .partitions
-                .first()
-                .map_or(0, |partition| partition.replicas.len()),
-            is_internal: topic.is_internal,
-            totals: &stats.totals,
-        })
-    });
+    let listings = stats
+        .iter()
+        .filter_map(|(name, stats)| Some((&**metadata.topic(name)?, &stats.totals)));
 
     match session.format() {
         // Kafka's tool prints an empty line if there is no topic.
@@ -61,8 +43,8 @@ pub(super) fn print_list(
         Format::Json => list_report(&Vec::from_iter(listings), false).print(session)?,
         Format::Table => {
             let exists = |name: &str| metadata.topic(name).is_some();
-            let (internal, own): (Vec<_>, Vec<_>) = listings.partition(|topic| {
-                topic.is_internal || TopicOwner::from_name(topic.name, &exists).is_some()
+            let (internal, own): (Vec<_>, Vec<_>) = listings.partition(|(topic, _)| {
+                topic.is_internal || TopicOwner::from_name(&topic.name, &exists).is_some()
             });
 
             // Without any topic, the first table is printed empty.
@@ -88,24 +70,33 @@ fn list_report<'a>(topics: &'a [Listing<'a>], are_internal: bool) -> Report<'a, 
     };
 
     Report::new(topics)
-        .column("topic", text(title).cut(Elide::Middle), |topic| topic.name)
-        .shown_as(move |topic| TableCell::with_tone(topic.name, tone))
-        .json_only("topicId", |topic| &topic.id)
+        .column("topic", text(title).cut(Elide::Middle), |(topic, _)| {
+            &topic.name
+        })
+        .shown_as(move |(topic, _)| TableCell::with_tone(&topic.name, tone))
+        .json_only("topicId", |(topic, _)| {
+            (!topic.id.is_zero()).then(|| topic.id.to_string())
+        })
         .column(
             "partitionCount",
             number("PARTITIONS").or("PARTS"),
-            |topic| topic.partitions,
+            |(topic, _)| topic.partitions.len(),
         )
         .column(
             "replicationFactor",
             number("REPLICAS").or("REPL"),
-            |topic| topic.replicas,
+            |(topic, _)| {
+                topic
+                    .partitions
+                    .first()
+                    .map_or(0, |info| info.replicas.len())
+            },
         )
-        .json_only("internal", |topic| topic.is_internal)
-        .column("records", number("RECORDS"), |topic| topic.totals.records)
-        .shown_as(|topic| or_dash(&topic.totals.records.map(HumanCount)))
-        .column("sizeBytes", number("SIZE"), |topic| topic.totals.size_bytes)
-        .shown_as(|topic| or_dash(&topic.totals.size_bytes.map(format_size)))
+        .json_only("internal", |(topic, _)| topic.is_internal)
+        .column("records", number("RECORDS"), |(_, totals)| totals.records)
+        .shown_as(|(_, totals)| or_dash(&totals.records.map(HumanCount)))
+        .column("sizeBytes", number("SIZE"), |(_, totals)| totals.size_bytes)
+        .shown_as(|(_, totals)| or_dash(&totals.size_bytes.map(format_size)))
 }
 
 pub(super) fn print(

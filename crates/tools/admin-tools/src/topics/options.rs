@@ -10,6 +10,7 @@ use clap::Command;
 use ottla_cli::args::{self, Options, connection_args, flag, value};
 use ottla_cli::exit::{Failure, Usage};
 use ottla_cli::output::Format;
+use ottla_cli::select::NameMatching;
 use ottla_cli::session::Session;
 use ottla_cli::{connect, units};
 use ottla_client_core::admin::NewTopic;
@@ -365,13 +366,16 @@ pub(super) fn parse_request(
     let include = options.value_if_defined("include")?;
     // A pattern such as `.*` must not change or delete the brokers' own topics.
     let spares_internal = include.is_some() && matches!(action, Action::Alter | Action::Delete);
+    let rule = match action {
+        _ if mode == Mode::Compat => NameMatching::ArePatterns,
+        Action::List => NameMatching::First,
+        Action::Describe if !options.is_short() => NameMatching::First,
+        _ => NameMatching::AreNeverPatterns,
+    };
     let topics = Selector {
-        wanted: match (include, action) {
-            (Some(expression), _) => Wanted::Include(expression.to_owned()),
-            _ if mode == Mode::Compat => Wanted::Patterns(names.clone()),
-            (_, Action::List) => Wanted::NamesOrPatterns(names.clone()),
-            (_, Action::Describe) if !options.is_short() => Wanted::NamesOrPatterns(names.clone()),
-            _ => Wanted::Names(names.clone()),
+        wanted: match include {
+            Some(expression) => Wanted::Include(expression.to_owned()),
+            None => Wanted::Topics(names.clone(), rule),
         },
         exclude_internal: options.has("exclude-internal") || spares_internal,
         may_be_missing: options.has("if-exists") || action == Action::List,

@@ -12,12 +12,14 @@ use ottla_cli::session::Session;
 use ottla_cli::{connect, java_exception};
 use ottla_client_core::admin::{Admin, AlterConfigOp, ConfigResource, NewTopic, Results};
 use ottla_client_core::{ApiError, ClientError};
-use ottla_log::metadata::config;
+use ottla_operations::configs::entity::EntityType;
+use ottla_operations::configs::known::suggest_name;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::{Value, json};
 
 use super::request::{Alter, Selector, Wanted};
+use crate::advice::with_advice;
 
 /// Kafka's warning about topic names that may collide in metric names.
 const COLLISION_WARNING: &str = "WARNING: Due to limitations in metric names, topics with a period \
@@ -57,13 +59,8 @@ pub(super) fn announce(session: &mut Session, heading: &str, names: &[String]) -
 
 /// Says that a topic id replaces the names, in the one case in which Kafka's tool does.
 pub(super) fn notice_ignored_names(session: &mut Session, selector: &Selector) -> io::Result<()> {
-    let (Wanted::Patterns(names) | Wanted::NamesOrPatterns(names) | Wanted::Names(names)) =
-        &selector.wanted
-    else {
-        return Ok(());
-    };
-
-    match !names.is_empty() && selector.may_be_missing {
+    let has_names = matches!(&selector.wanted, Wanted::Topics(names, _) if !names.is_empty());
+    match has_names && selector.may_be_missing {
         true if session.compat() => writeln!(session.out, "{TOPIC_ID_NOTICE}")?,
         true => session.warn(TOPIC_ID_NOTICE),
         false => {}
@@ -242,17 +239,6 @@ fn config_advice(error: &ClientError, configs: &BTreeMap<String, String>) -> Opt
     }
 }
 
-/// Appends advice to an error. The broker's message stays first, because scripts may match it.
-fn with_advice(error: &ClientError, advice: Option<String>) -> anyhow::Error {
-    match advice {
-        Some(advice) => Failure::new(error.to_string().trim_end_matches('.'))
-            .caused_by(error)
-            .advise(advice)
-            .into(),
-        None => error.clone().into(),
-    }
-}
-
 /// Says why the cluster rejected a replication factor, if it can be asked for its brokers.
 async fn replication_advice(topic: &NewTopic, admin: &Admin) -> Option<String> {
     let brokers = admin.describe_cluster(false).await.ok()?.brokers.len();
@@ -272,11 +258,7 @@ async fn replication_advice(topic: &NewTopic, admin: &Admin) -> Option<String> {
 
 /// Suggests a similar name for an unknown topic config.
 pub(super) fn similar_config(name: &str) -> Option<String> {
-    if config::topic().get(name).is_some() {
-        return None;
-    }
-
-    config::suggestion(name, config::topic()).map(|near| format!("did you mean '{near}'?"))
+    suggest_name(EntityType::Topics, name).map(|near| format!("did you mean '{near}'?"))
 }
 
 pub(super) fn altered_configs(

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ottla_cli::select::NameMatching;
 use ottla_client_core::admin::{AlterConfigOp, NewTopic};
 use ottla_operations::configs::changes::set_or_delete;
 use ottla_operations::topics::describe::Filters;
@@ -26,12 +27,7 @@ pub(super) struct Selector {
 
 /// The topics as the user wrote them. An empty list selects all topics.
 pub(super) enum Wanted {
-    /// Kafka's rule: each is a pattern.
-    Patterns(Vec<String>),
-    /// Each is a pattern, unless a topic has exactly this name.
-    NamesOrPatterns(Vec<String>),
-    /// A valid topic name is never a pattern.
-    Names(Vec<String>),
+    Topics(Vec<String>, NameMatching),
     /// A regular expression for whole names, which only the short commands have.
     Include(String),
 }

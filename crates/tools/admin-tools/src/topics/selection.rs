@@ -35,9 +35,7 @@ pub(super) async fn select_topics(
 
     let exclude_internal = selector.exclude_internal;
     let mut selection = match &selector.wanted {
-        Wanted::Patterns(texts) => select::select(&all, texts, exclude_internal, false)?,
-        Wanted::NamesOrPatterns(texts) => select::select(&all, texts, exclude_internal, true)?,
-        Wanted::Names(texts) => select::select_for_change(&all, texts, exclude_internal)?,
+        Wanted::Topics(texts, rule) => select::select_by(&all, texts, exclude_internal, *rule)?,
         Wanted::Include(expression) => {
             select::include(&all, expression, exclude_internal, selector.may_be_missing)?
         }

@@ -4,10 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Context;
 use ottla_cli::exit::Failure;
-use ottla_client_core::admin::{
-    AlterConfigOp, AlterConfigOpType, ConfigResource, ConfigResourceType, CreatedTopic, NewTopic,
-};
+use ottla_client_core::admin::{ConfigResource, ConfigResourceType, CreatedTopic, NewTopic};
 use ottla_client_core::{ApiError, ClientError};
+use ottla_operations::configs::changes::set_or_delete;
 use ottla_operations::configs::values::Configs;
 use ottla_record_tools::relay::{Description, JournalMeta, RetryBackoff, Topic, TopicSink};
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -176,19 +175,11 @@ async fn alter(
     topic: &Topic,
     values: impl Iterator<Item = (String, Option<String>)>,
 ) -> anyhow::Result<()> {
-    let operation = |(name, value): (String, Option<String>)| AlterConfigOp {
-        name,
-        type_: if value.is_some() {
-            AlterConfigOpType::Set
-        } else {
-            AlterConfigOpType::Delete
-        },
-        value,
-    };
-
     let changes = BTreeMap::from([(
         ConfigResource::topic(&topic.name),
-        values.map(operation).collect(),
+        values
+            .map(|(name, value)| set_or_delete(&name, value.as_deref()))
+            .collect(),
     )]);
     let mut results = topic
         .admin

@@ -1,7 +1,7 @@
 //! Finds the problems of a config change that the brokers do not report, or not clearly.
 
-use ottla_client_core::ClientError;
 use ottla_client_core::admin::{Admin, ConfigEntry, ConfigResource, ConfigResourceType};
+use ottla_wire::common::errors::Failure;
 use ottla_wire::common::suggest;
 use ottla_wire::protocol::error_code::ErrorCode;
 
@@ -9,6 +9,7 @@ use super::changes::Changes;
 use super::describe::configs_of;
 use super::entity::EntityType;
 use super::known;
+use super::values::values;
 
 const DLQ_TOPIC_CONFIG: &str = "errors.deadletterqueue.topic.name";
 const DLQ_PREFIX_CONFIG: &str = "errors.deadletterqueue.topic.name.prefix";
@@ -39,33 +40,22 @@ pub async fn misspelt_names<'a>(
     typos
 }
 
-pub struct UnknownLoggers {
-    pub names: Vec<String>,
-    /// A logger whose name is similar to the first of `names`.
-    pub similar: Option<String>,
-}
-
-/// Returns the loggers of the changes that the broker does not have, if there are any.
-pub async fn unknown_loggers(
-    admin: &Admin,
-    resource: &ConfigResource,
-    changes: &Changes,
-) -> Result<Option<UnknownLoggers>, ClientError> {
-    let entries = configs_of(admin, resource).await?;
-    let loggers: Vec<&str> = entries.iter().map(|entry| entry.name.as_str()).collect();
-    let names: Vec<String> = changes
-        .deleted
-        .iter()
-        .chain(changes.set.keys())
-        .filter(|name| !loggers.contains(&name.as_str()))
-        .cloned()
+/// Returns an error for the loggers of the changes that a broker with these `loggers` lacks.
+pub fn check_loggers(loggers: &[ConfigEntry], changes: &Changes) -> Result<(), Failure> {
+    let loggers: Vec<&str> = loggers.iter().map(|entry| entry.name.as_str()).collect();
+    let names = changes.deleted.iter().chain(changes.set.keys());
+    let unknown: Vec<&str> = names
+        .map(String::as_str)
+        .filter(|name| !loggers.contains(name))
         .collect();
-
-    let Some(first) = names.first() else {
-        return Ok(None);
+    let Some(first) = unknown.first() else {
+        return Ok(());
     };
-    let similar = suggest::closest(first, loggers.iter().copied()).map(str::to_owned);
-    Ok(Some(UnknownLoggers { names, similar }))
+
+    Err(Failure {
+        advice: suggest::closest(first, loggers).map(|near| format!("did you mean '{near}'?")),
+        ..Failure::new(format!("Invalid broker logger(s): {}", unknown.join(",")))
+    })
 }
 
 /// Returns a warning if a change of `min.insync.replicas` makes the controller forget the eligible
@@ -135,9 +125,10 @@ async fn unusable_reason(admin: &Admin, queue: &str) -> Option<String> {
     )
     .await
     .unwrap_or_default();
+    let broker = values(&broker);
 
-    if let Some(prefix) =
-        value(&broker, DLQ_PREFIX_CONFIG).filter(|prefix| !queue.starts_with(*prefix))
+    if let Some(prefix) = broker.get(DLQ_PREFIX_CONFIG)
+        && !queue.starts_with(prefix.as_str())
     {
         return Some(format!(
             "its name must begin with '{prefix}' ({DLQ_PREFIX_CONFIG})"
@@ -145,18 +136,10 @@ async fn unusable_reason(admin: &Admin, queue: &str) -> Option<String> {
     }
 
     match configs_of(admin, &ConfigResource::topic(queue)).await {
-        Ok(topic) => (value(&topic, GROUP_ENABLE)? == "false")
+        Ok(topic) => (values(&topic).get(GROUP_ENABLE)? == "false")
             .then(|| format!("it lacks {GROUP_ENABLE}=true")),
         Err(error) => (error.is(ErrorCode::UnknownTopicOrPartition)
-            && value(&broker, AUTO_CREATE)? == "false")
+            && broker.get(AUTO_CREATE)? == "false")
             .then(|| format!("it does not exist; create it with {GROUP_ENABLE}=true")),
     }
-}
-
-fn value<'a>(entries: &'a [ConfigEntry], name: &str) -> Option<&'a str> {
-    entries
-        .iter()
-        .find(|entry| entry.name == name)?
-        .value
-        .as_deref()
 }

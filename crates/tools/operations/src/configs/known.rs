@@ -32,7 +32,7 @@ pub const IP_QUOTAS: [(&str, &str); 1] = [(
 )];
 
 /// Returns the valid config names for a user, client id or IP address.
-fn quota_names(type_: EntityType) -> Vec<&'static str> {
+pub fn quota_names(type_: EntityType) -> Vec<&'static str> {
     let mut names: Vec<&str> = if type_ == EntityType::Ips {
         &IP_QUOTAS[..]
     } else {
@@ -45,12 +45,6 @@ fn quota_names(type_: EntityType) -> Vec<&'static str> {
         names.extend(["SCRAM-SHA-256", "SCRAM-SHA-512"]);
     }
     names
-}
-
-pub fn is_user_or_client_quota(name: &str) -> bool {
-    USER_AND_CLIENT_QUOTAS
-        .iter()
-        .any(|(known, _)| *known == name)
 }
 
 fn definitions(type_: EntityType) -> Option<&'static ConfigDef> {

@@ -8,6 +8,7 @@ use ottla_client_core::ClientError;
 use ottla_client_core::admin::{
     Admin, ClientQuotaAlteration, ClientQuotaEntity, ClientQuotaFilter, ClientQuotaMatch,
 };
+use ottla_wire::common::errors::Failure;
 use ottla_wire::common::java::number as java_number;
 
 use super::changes::Changes;
@@ -57,10 +58,7 @@ pub enum PlanError {
     Client(ClientError),
     /// Quotas to delete that the entity does not have.
     NotSet(Vec<String>),
-    NotANumber {
-        name: String,
-        value: String,
-    },
+    Invalid(Failure),
     /// A quota that is changed twice.
     Duplicate(String),
 }
@@ -87,11 +85,10 @@ pub async fn plan(
 
     let mut ops = BTreeMap::new();
     for (name, value) in &changes.set {
-        let number =
-            java_number::parse_double(value.trim()).ok_or_else(|| PlanError::NotANumber {
-                name: name.clone(),
-                value: value.clone(),
-            })?;
+        let Some(number) = java_number::parse_double(value.trim()) else {
+            let message = format!("Cannot parse quota configuration value for {name}: {value}");
+            return Err(PlanError::Invalid(Failure::new(message)));
+        };
         ops.insert(name.clone(), Some(number));
     }
     for name in &changes.deleted {

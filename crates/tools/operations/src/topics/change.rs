@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use ottla_client_core::ClientError;
-use ottla_client_core::admin::{Admin, ConfigResource, ConfigSource, NewPartitions, Results};
+use ottla_client_core::admin::{Admin, ConfigSource, NewPartitions, Results};
+
+use super::describe::fetch_configs;
 
 /// Raises the topics' number of partitions to `total_count`. An `assignment` has the replicas of
 /// every partition, including the existing ones, and needs the topics to have been listed.
@@ -44,8 +46,7 @@ pub async fn find_missing_override<'a>(
         return Ok(None);
     }
 
-    let topics: Vec<ConfigResource> = names.iter().map(ConfigResource::topic).collect();
-    for (topic, entries) in admin.describe_configs(&topics, None, false, false).await {
+    for (topic, entries) in fetch_configs(admin, names).await {
         let entries = entries?;
         let is_set = |name: &String| {
             entries.iter().any(|entry| {

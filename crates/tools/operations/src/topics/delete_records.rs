@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_client_core::ClientError;
-use ottla_client_core::admin::{Admin, ConfigEntry, ConfigResource, IsolationLevel, OffsetSpec};
+use ottla_client_core::admin::{Admin, ConfigEntry, ConfigResource, OffsetSpec};
 use ottla_wire::common::errors::Failure;
 use ottla_wire::common::escape::shell_word;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;
 
+use super::offset_ranges::list;
 use super::partitions::Partitions;
 use crate::configs::values::{topic_overrides, values};
 
@@ -74,24 +75,14 @@ impl PlannedDeletion {
 /// Returns the deletions, and every invalid part of the selection.
 pub async fn plan(admin: &Admin, selection: &Selection) -> Result<Plan, ClientError> {
     let (wanted, mut problems) = partitions(admin, selection).await?;
-    let list_offsets_at = |spec: OffsetSpec| {
-        let specs = wanted
-            .keys()
-            .map(|partition| (partition.clone(), spec))
-            .collect::<BTreeMap<_, _>>();
-        async move {
-            admin
-                .list_offsets(&specs, IsolationLevel::ReadUncommitted)
-                .await
-        }
-    };
+    let selected = Vec::from_iter(wanted.keys().cloned());
 
-    let mut starts = list_offsets_at(OffsetSpec::Earliest).await;
-    let mut ends = list_offsets_at(OffsetSpec::Latest).await;
+    let mut starts = list(admin, &selected, OffsetSpec::Earliest).await;
+    let mut ends = list(admin, &selected, OffsetSpec::Latest).await;
     let mut offsets_at_time = BTreeMap::new();
     // A selection by time gives all partitions the same cutoff.
     if let Some(Cutoff::Time(moment)) = wanted.values().next() {
-        offsets_at_time = list_offsets_at(OffsetSpec::Timestamp(*moment)).await;
+        offsets_at_time = list(admin, &selected, OffsetSpec::Timestamp(*moment)).await;
     }
 
     let mut deletions = Vec::new();

@@ -379,7 +379,7 @@ impl Fetched {
     }
 }
 
-async fn fetch_configs(
+pub async fn fetch_configs(
     admin: &Admin,
     names: &[String],
 ) -> Results<ConfigResource, Vec<ConfigEntry>> {

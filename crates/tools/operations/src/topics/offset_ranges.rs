@@ -1,6 +1,5 @@
 //! The first and end offsets of partitions, from which record counts follow.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 
 use ottla_client_core::TopicPartition;
@@ -13,9 +12,11 @@ pub type Led = (TopicPartition, i32);
 /// Returns each partition's offsets. Their number is an upper bound on its records, because
 /// compaction and transaction markers leave gaps.
 pub async fn offset_ranges(admin: &Admin, led: &[Led]) -> Results<TopicPartition, Range<i64>> {
+    let partitions = without_leaders(led);
+
     // In this order, retention cannot move a start past its end.
-    let starts = list(admin, led, OffsetSpec::Earliest).await;
-    let mut ends = list(admin, led, OffsetSpec::Latest).await;
+    let starts = list(admin, &partitions, OffsetSpec::Earliest).await;
+    let mut ends = list(admin, &partitions, OffsetSpec::Latest).await;
 
     let range = |(partition, start): (TopicPartition, Result<ListedOffset, _>)| {
         let end = ends.remove(&partition)?;
@@ -24,16 +25,21 @@ pub async fn offset_ranges(admin: &Admin, led: &[Led]) -> Results<TopicPartition
     starts.into_iter().filter_map(range).collect()
 }
 
-pub(crate) async fn list(
+/// Returns the same kind of offset for each partition.
+pub async fn list(
     admin: &Admin,
-    led: &[Led],
+    partitions: &[TopicPartition],
     spec: OffsetSpec,
 ) -> Results<TopicPartition, ListedOffset> {
-    let specs: BTreeMap<TopicPartition, OffsetSpec> = led
+    let specs = partitions
         .iter()
-        .map(|(partition, _)| (partition.clone(), spec))
+        .map(|partition| (partition.clone(), spec))
         .collect();
     admin
         .list_offsets(&specs, IsolationLevel::ReadUncommitted)
         .await
+}
+
+pub(super) fn without_leaders(led: &[Led]) -> Vec<TopicPartition> {
+    led.iter().map(|(partition, _)| partition.clone()).collect()
 }

@@ -12,7 +12,7 @@ use ottla_wire::common::clock::{Clock, SystemClock};
 use serde::Serialize;
 use tokio::time::Instant;
 
-use super::offset_ranges::{list, offset_ranges};
+use super::offset_ranges::{list, offset_ranges, without_leaders};
 use super::tiered;
 use crate::groups::status;
 
@@ -88,8 +88,9 @@ pub async fn fetch(
         if !is_detailed {
             return (BTreeMap::new(), None);
         }
+        let partitions = without_leaders(&online);
         let (newest, groups) = tokio::join!(
-            list(admin, &online, OffsetSpec::MaxTimestamp),
+            list(admin, &partitions, OffsetSpec::MaxTimestamp),
             status::load_for_topics(admin, names),
         );
         (newest, groups.ok())

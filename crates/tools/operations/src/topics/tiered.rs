@@ -3,11 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_client_core::TopicPartition;
-use ottla_client_core::admin::{Admin, IsolationLevel, OffsetSpec};
+use ottla_client_core::admin::{Admin, OffsetSpec};
 use ottla_tiered_storage::report::{self, TierReport, TierSizes};
 use ottla_wire::common::topic_partition::by_topic;
 use ottla_wire::protocol::messages::DescribeLogDirsRequest;
 use ottla_wire::protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
+
+use super::offset_ranges::{list, without_leaders};
 
 /// Returns the tiered storage sizes that the leaders report. Apache Kafka reports none.
 pub async fn tier_sizes(
@@ -68,10 +70,7 @@ pub async fn partition_sizes(
     leaders: &[(TopicPartition, i32)],
 ) -> BTreeMap<TopicPartition, i64> {
     let brokers: BTreeSet<i32> = leaders.iter().map(|(_, leader)| *leader).collect();
-    let partitions: Vec<TopicPartition> = leaders
-        .iter()
-        .map(|(partition, _)| partition.clone())
-        .collect();
+    let partitions = without_leaders(leaders);
     let described = admin
         .describe_log_dirs(&Vec::from_iter(brokers), Some(&partitions))
         .await;
@@ -95,26 +94,10 @@ pub async fn partition_sizes(
 
 /// Adds the remote bytes to local sizes, and removes partitions whose total is unknown.
 pub async fn add_remote_bytes(admin: &Admin, sizes: &mut BTreeMap<TopicPartition, i64>) {
-    let specs = |spec| {
-        sizes
-            .keys()
-            .map(|partition| (partition.clone(), spec))
-            .collect::<BTreeMap<_, _>>()
-    };
-
     // Querying in this order ensures that retention cannot make a local partition look tiered.
-    let local_starts = admin
-        .list_offsets(
-            &specs(OffsetSpec::EarliestLocal),
-            IsolationLevel::ReadUncommitted,
-        )
-        .await;
-    let starts = admin
-        .list_offsets(
-            &specs(OffsetSpec::Earliest),
-            IsolationLevel::ReadUncommitted,
-        )
-        .await;
+    let partitions = Vec::from_iter(sizes.keys().cloned());
+    let local_starts = list(admin, &partitions, OffsetSpec::EarliestLocal).await;
+    let starts = list(admin, &partitions, OffsetSpec::Earliest).await;
     let mut partly_remote = Vec::new();
 
     for (partition, start) in starts {
