@@ -284,7 +284,7 @@ async fn errors_use_the_command_syntax_that_was_typed() {
             "given twice: after the mechanism and in --password-file",
         ),
         (
-            "acls allow alice produce group g",
+            "acls allow alice produce transactional-id x",
             "'produce' needs a topic, as in 'topic orders'",
         ),
         (
