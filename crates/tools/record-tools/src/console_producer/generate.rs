@@ -9,7 +9,7 @@ use clap::Arg;
 use ottla_cli::args::{optional_value, value};
 use ottla_cli::exit::{Failure, Usage, excerpt};
 use ottla_cli::session::Session;
-use ottla_generator::quickstarts::{self, Quickstart};
+use ottla_generator::quickstarts;
 use ottla_generator::{Generator, UnionEncoding};
 use ottla_schema::SchemaType;
 use ottla_schema::limits::TEXT_BYTES;
@@ -21,7 +21,7 @@ use super::pacer::Pacer;
 use crate::schema_options;
 
 /// The default records per second, if neither `--rate` nor `--count` is given.
-const DEFAULT_RATE: f64 = 10.0;
+pub(super) const DEFAULT_RATE: f64 = 10.0;
 
 pub(super) fn args() -> [Arg; 5] {
     [
@@ -71,75 +71,40 @@ pub(super) enum GeneratorSource {
     Encoding,
 }
 
-/// The values of the flags that [`args`] defines.
-pub(super) struct GenerateFlags<'a> {
-    /// A quickstart or a schema file. It is empty if `--generate` has no value.
-    pub(super) source: &'a str,
-    pub(super) sample: Option<&'a str>,
-    /// The encoding of a file of samples.
-    pub(super) encoding: text::Encoding,
-    pub(super) key_field: Option<&'a str>,
+/// Which records to generate.
+#[derive(Clone, Debug)]
+pub(super) struct Generation {
+    pub(super) model: GeneratorSource,
+    pub(super) key_field: Option<String>,
+    /// Whether `--key` sets the same key for all records.
     pub(super) has_fixed_key: bool,
     pub(super) count: Option<u64>,
     pub(super) rate: Option<f64>,
     pub(super) seed: Option<i64>,
 }
 
-/// Which records to generate.
-#[derive(Clone, Debug)]
-pub(super) struct Generation {
-    pub(super) model: GeneratorSource,
-    key_field: Option<String>,
-    /// Whether `--key` sets the same key for all records.
-    has_fixed_key: bool,
-    count: Option<u64>,
-    rate: Option<f64>,
-    seed: Option<i64>,
-}
-
-impl Generation {
-    /// Loads the schema or the samples.
-    pub(super) fn new(flags: &GenerateFlags<'_>) -> anyhow::Result<Generation> {
-        let source = flags.source;
-        let quickstart = quickstarts::find(source);
-        let model = match (source, flags.sample) {
-            ("", None) => GeneratorSource::Encoding,
-            ("", Some(sample)) => GeneratorSource::Samples(read_samples(sample, flags.encoding)?),
-            (_, None) => GeneratorSource::Schema(load_schema(source, &quickstart)?),
-            (_, Some(_)) => {
-                return Err(Usage::new(
-                    "--sample takes the place of the source; write --generate --sample FILE",
-                )
-                .into());
-            }
-        };
-        let default_key = quickstart
-            .ok()
-            .map(|quickstart| quickstart.key_field)
-            .filter(|_| !flags.has_fixed_key);
-
-        Ok(Generation {
-            model,
-            key_field: flags.key_field.or(default_key).map(str::to_owned),
-            has_fixed_key: flags.has_fixed_key,
-            count: flags.count,
-            rate: flags.rate.or(flags.count.is_none().then_some(DEFAULT_RATE)),
-            seed: flags.seed,
-        })
-    }
-
-    /// Returns the records per second, if they are generated until the user stops the tool.
-    pub(super) fn endless_rate(&self) -> Option<f64> {
-        self.rate.filter(|_| self.count.is_none())
+impl GeneratorSource {
+    /// `source` is a quickstart or a schema file, or is empty if `--generate` has no value.
+    pub(super) fn load(
+        source: &str,
+        sample: Option<&str>,
+        encoding: text::Encoding,
+    ) -> anyhow::Result<GeneratorSource> {
+        match (source, sample) {
+            ("", None) => Ok(GeneratorSource::Encoding),
+            ("", Some(sample)) => read_samples(sample, encoding).map(GeneratorSource::Samples),
+            (_, None) => load_schema(source).map(GeneratorSource::Schema),
+            (_, Some(_)) => Err(Usage::new(
+                "--sample takes the place of the source; write --generate --sample FILE",
+            )
+            .into()),
+        }
     }
 }
 
 /// Loads the schema that `--generate` names: a quickstart, or else a file.
-fn load_schema(
-    source: &str,
-    quickstart: &Result<&Quickstart, String>,
-) -> anyhow::Result<LocalSchema> {
-    match quickstart {
+fn load_schema(source: &str) -> anyhow::Result<LocalSchema> {
+    match quickstarts::find(source) {
         Ok(quickstart) => Ok(LocalSchema::new(
             SchemaType::Avro,
             quickstart.schema,

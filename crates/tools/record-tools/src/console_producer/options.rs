@@ -6,7 +6,6 @@
 
 use std::io::Write;
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use ottla_cli::args::Options;
@@ -15,14 +14,16 @@ use ottla_cli::exit::{Failure, Usage};
 use ottla_cli::session::Session;
 use ottla_cli::time;
 use ottla_client_core::{ClientConfig, ClientKind, Profile};
+use ottla_generator::quickstarts;
 use ottla_operations::placement::Partitioner;
 use ottla_schema::SchemaType;
 use ottla_serdes_core::{Part, Version};
+use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::suggest;
 use ottla_wire::protocol::batch::RecordHeader;
 
 use super::behavior::Behavior;
-use super::generate::{GenerateFlags, Generation};
+use super::generate::{DEFAULT_RATE, Generation, GeneratorSource};
 use super::pacer;
 use super::reader::LineReader;
 use super::request::{Input, MissingTopic, Request};
@@ -119,16 +120,24 @@ pub(super) fn parse(
     let key = options.value("key")?;
     let rate = options.parsed("rate")?.map(pacer::check_rate).transpose()?;
     let generation = match options.value("generate")? {
-        Some(source) => Some(Generation::new(&GenerateFlags {
-            source,
-            sample: options.value("sample")?,
-            encoding: options.encoding(),
-            key_field: options.value("generate-key")?,
-            has_fixed_key: key.is_some(),
-            count: options.parsed("count")?,
-            rate,
-            seed: options.parsed("seed")?,
-        })?),
+        Some(source) => {
+            let sample = options.value("sample")?;
+            let quickstart = quickstarts::find(source).ok().filter(|_| key.is_none());
+            let default_key = quickstart.map(|quickstart| quickstart.key_field);
+            let count: Option<u64> = options.parsed("count")?;
+
+            Some(Generation {
+                model: GeneratorSource::load(source, sample, options.encoding())?,
+                key_field: options
+                    .value("generate-key")?
+                    .or(default_key)
+                    .map(str::to_owned),
+                has_fixed_key: key.is_some(),
+                count,
+                rate: rate.or(count.is_none().then_some(DEFAULT_RATE)),
+                seed: options.parsed("seed")?,
+            })
+        }
         None => None,
     };
 
@@ -509,9 +518,7 @@ fn parse_timestamp(text: &str) -> Result<i64, Usage> {
         return Ok(i64::from(ms));
     }
 
-    let now = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .map_or(0, |since| since.as_millis() as i64);
+    let now = SystemClock::new().now_ms();
     let moment =
         time::parse_time(text, now).map_err(|reason| Usage(format!("--timestamp: {reason}")))?;
 
@@ -523,16 +530,7 @@ fn parse_timestamp(text: &str) -> Result<i64, Usage> {
     Ok(moment)
 }
 
-/// A flag that sets a property of the producer.
-struct PropertyFlag {
-    flag: &'static str,
-    property: &'static str,
-    /// The value that Kafka's tool uses if the flag is missing.
-    kafka_default: &'static str,
-    /// The type of the value: a number of at most 32 or 64 bits, or text.
-    kind: FlagKind,
-}
-
+/// The type of a flag's value: a number of at most 32 or 64 bits, or text.
 #[derive(Clone, Copy)]
 enum FlagKind {
     Int,
@@ -540,33 +538,20 @@ enum FlagKind {
     Text,
 }
 
-const fn setting(
-    flag: &'static str,
-    property: &'static str,
-    kafka_default: &'static str,
-    kind: FlagKind,
-) -> PropertyFlag {
-    PropertyFlag {
-        flag,
-        property,
-        kafka_default,
-        kind,
-    }
-}
-
-/// If two flags set the same property, the one that is later in this list wins.
-const PROPERTY_FLAGS: &[PropertyFlag] = &[
-    setting("timeout", "linger.ms", "1000", Long),
-    setting("request-required-acks", "acks", "-1", Text),
-    setting("request-timeout-ms", "request.timeout.ms", "1500", Int),
-    setting("message-send-max-retries", "retries", "3", Int),
-    setting("retry-backoff-ms", "retry.backoff.ms", "100", Long),
-    setting("socket-buffer-size", "send.buffer.bytes", "102400", Int),
-    setting("max-memory-bytes", "buffer.memory", "33554432", Long),
-    setting("batch-size", "batch.size", "16384", Int),
-    setting("max-partition-memory-bytes", "batch.size", "16384", Int),
-    setting("metadata-expiry-ms", "metadata.max.age.ms", "300000", Long),
-    setting("max-block-ms", "max.block.ms", "60000", Long),
+/// The flags that set a property of the producer: the flag, the property, the default of Kafka's
+/// tool, and the type. If two flags set the same property, the later one in this list wins.
+const PROPERTY_FLAGS: &[(&str, &str, &str, FlagKind)] = &[
+    ("timeout", "linger.ms", "1000", Long),
+    ("request-required-acks", "acks", "-1", Text),
+    ("request-timeout-ms", "request.timeout.ms", "1500", Int),
+    ("message-send-max-retries", "retries", "3", Int),
+    ("retry-backoff-ms", "retry.backoff.ms", "100", Long),
+    ("socket-buffer-size", "send.buffer.bytes", "102400", Int),
+    ("max-memory-bytes", "buffer.memory", "33554432", Long),
+    ("batch-size", "batch.size", "16384", Int),
+    ("max-partition-memory-bytes", "batch.size", "16384", Int),
+    ("metadata-expiry-ms", "metadata.max.age.ms", "300000", Long),
+    ("max-block-ms", "max.block.ms", "60000", Long),
 ];
 
 /// Returns the producer's configuration from its flags, properties, files and the environment.
@@ -608,41 +593,39 @@ fn producer_config(
         None => {}
     }
 
-    for setting in PROPERTY_FLAGS {
-        let value = match setting.kind {
+    for &(flag, property, _, kind) in PROPERTY_FLAGS {
+        let value = match kind {
             Int => options
-                .parsed::<i32>(setting.flag)?
+                .parsed::<i32>(flag)?
                 .map(|number| number.to_string()),
             Long => options
-                .parsed::<i64>(setting.flag)?
+                .parsed::<i64>(flag)?
                 .map(|number| number.to_string()),
-            Text => options.value(setting.flag)?.map(str::to_owned),
+            Text => options.value(flag)?.map(str::to_owned),
         };
         if let Some(value) = value {
-            builder = builder.flag(setting.property, value);
+            builder = builder.flag(property, value);
         }
     }
 
-    let mut config = builder
-        .build()
-        .map_err(ConnectError::from)?
-        .or_default("client.id", "console-producer")
-        .map_err(ConnectError::from)?;
+    // The first default of a property applies.
+    let mut defaults = vec![("client.id", "console-producer")];
     if behavior.uses_kafka_defaults {
-        for setting in PROPERTY_FLAGS {
-            config = config
-                .or_default(setting.property, setting.kafka_default)
-                .map_err(ConnectError::from)?;
-        }
+        defaults.extend(
+            PROPERTY_FLAGS
+                .iter()
+                .map(|&(_, name, value, _)| (name, value)),
+        );
     }
-
     if options.has("sync") {
         // With `--sync` only one record is in flight, so lingering would only add latency.
-        config = config
-            .or_default("linger.ms", "0")
-            .map_err(ConnectError::from)?;
+        defaults.push(("linger.ms", "0"));
     }
 
+    let mut config = builder.build().map_err(ConnectError::from)?;
+    for (name, value) in defaults {
+        config = config.or_default(name, value).map_err(ConnectError::from)?;
+    }
     session.print_config_warnings(config.warnings());
     Ok(config)
 }
@@ -680,10 +663,7 @@ mod tests {
         let Input::Generated(generation) = &generated.input else {
             panic!("{:?}", generated.input);
         };
-        assert_eq!(
-            (generated.rate, generation.endless_rate()),
-            (None, Some(5.0))
-        );
+        assert_eq!((generated.rate, generation.rate), (None, Some(5.0)));
     }
 
     #[test]

@@ -62,7 +62,10 @@ impl<'a> Presentation<'a> {
     }
 
     pub(super) fn announce_generation(self, session: &mut Session, generation: &Generation) {
-        if let Some(rate) = generation.endless_rate().filter(|_| self.is_watched) {
+        if let Some(rate) = generation
+            .rate
+            .filter(|_| generation.count.is_none() && self.is_watched)
+        {
             session.warn(format_args!(
                 "generating {rate} records per second; press Ctrl-C to stop"
             ));

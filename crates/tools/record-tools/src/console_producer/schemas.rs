@@ -301,7 +301,12 @@ impl Schemas {
                 Some(GeneratorSource::Schema(schema))
                     if part == Part::Value && is_wanted && !has_flags[index] && !is_implicit =>
                 {
-                    Some(SchemaChoice::from_generator_schema(schema, common))
+                    let id_mode = SchemaIdMode::Published(PublishMode::Register);
+                    Some(SchemaChoice::new(
+                        Source::Model(schema.clone()),
+                        id_mode,
+                        common,
+                    ))
                 }
                 _ => choose_schema(
                     &flags.parts[index],
@@ -395,15 +400,17 @@ fn key_subject_choice(
 }
 
 impl SchemaChoice {
-    fn from_generator_schema(schema: &LocalSchema, common: CommonProperties) -> SchemaChoice {
+    /// Returns a choice with the topic's subject and the default settings.
+    fn new(source: Source, id_mode: SchemaIdMode, common: CommonProperties) -> SchemaChoice {
         SchemaChoice {
-            source: Source::Model(schema.clone()),
-            id_mode: SchemaIdMode::Published(PublishMode::Register),
+            source,
+            id_mode,
             subject: None,
             strategy: SubjectNameStrategy::TopicName,
             references: Vec::new(),
             id_location: IdLocation::Prefix,
             codec: CodecOptions {
+                plain_json: common.format.is_none(),
                 validate: common.validates,
                 ..CodecOptions::default()
             },
@@ -421,18 +428,13 @@ impl SchemaChoice {
             .and_then(|values| values.subject.as_deref())
             .unwrap_or_default();
         SchemaChoice {
-            source: Source::Version(Version::Latest),
-            id_mode: SchemaIdMode::AsFound,
             subject: Some(qualify_reference(value_subject, &format!("{topic}-key"))),
-            strategy: SubjectNameStrategy::TopicName,
-            references: Vec::new(),
-            id_location: IdLocation::Prefix,
-            codec: CodecOptions {
-                plain_json: common.format.is_none(),
-                validate: common.validates,
-                ..CodecOptions::default()
-            },
             is_optional: true,
+            ..SchemaChoice::new(
+                Source::Version(Version::Latest),
+                SchemaIdMode::AsFound,
+                common,
+            )
         }
     }
 }
@@ -570,22 +572,15 @@ fn choose_schema(
         _ => (source, id_mode),
     };
 
-    let codec = CodecOptions {
-        plain_json: common.format.is_none(),
-        message,
-        validate: common.validates,
-        ..CodecOptions::default()
-    };
-    Ok(Some(SchemaChoice {
-        source,
-        id_mode,
+    let mut choice = SchemaChoice {
         subject,
         strategy,
         references,
         id_location,
-        codec,
-        is_optional: false,
-    }))
+        ..SchemaChoice::new(source, id_mode, common)
+    };
+    choice.codec.message = message;
+    Ok(Some(choice))
 }
 
 pub(super) fn number(name: &str, text: &str) -> Result<i32, Usage> {

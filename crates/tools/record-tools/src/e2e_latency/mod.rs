@@ -12,7 +12,6 @@ use std::collections::BTreeSet;
 use std::io::Write;
 use std::time::{Duration, Instant};
 
-use anyhow::Context;
 use bytes::Bytes;
 use ottla_cli::args::Options;
 use ottla_cli::connect;
@@ -20,7 +19,6 @@ use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::propagation::{CommittedChanges, ExpectedTopic};
 use ottla_cli::session::Session;
-use ottla_cli::signals::Signals;
 use ottla_cli::tool::{Parser, Tool};
 use ottla_client_core::admin::{Admin, NewTopic};
 use ottla_client_core::consumer::{Consumer, ConsumerError, ConsumerRecord, RecordHeader};
@@ -29,6 +27,7 @@ use ottla_wire::common::java::number::{double, fixed};
 use ottla_wire::common::topic_partition::TopicPartition;
 use serde_json::json;
 
+use super::consumer_perf_test::common;
 use super::latencies::{Latencies, milliseconds};
 use super::payload::JavaRandom;
 use options::LatencyArgs;
@@ -48,20 +47,12 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let request = LatencyArgs::read(session, options)?;
     // Each client's tasks need their own thread, so that they do not wait for each other.
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(2)
-        .enable_all()
-        .build()
-        .context("cannot start the runtime")?;
-    let result = runtime.block_on(async {
-        let mut signals = Signals::listen().context("cannot listen for signals")?;
+    common::run(2, async |signals| {
         tokio::select! {
             result = run_benchmark(session, &request) => result,
             exit = signals.next() => Ok(exit),
         }
-    });
-    runtime.shutdown_background();
-    result
+    })
 }
 
 async fn run_benchmark(session: &mut Session, request: &LatencyArgs) -> anyhow::Result<Exit> {

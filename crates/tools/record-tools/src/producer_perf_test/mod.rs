@@ -17,6 +17,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
+use bytes::Bytes;
 use indicatif::{ProgressBar, ProgressStyle};
 use ottla_cli::args::Options;
 use ottla_cli::connect;
@@ -27,11 +28,12 @@ use ottla_cli::session::Session;
 use ottla_cli::signals::Signals;
 use ottla_cli::tool::{Parser, Tool};
 use ottla_client_core::producer::{Producer, ProducerRecord};
-use ottla_client_core::{ClientConfig, ClientError, TransactionError};
+use ottla_client_core::{ClientError, TransactionError};
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::protocol::error_code::ErrorCode;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
+use super::consumer_perf_test::common;
 use super::metrics::{self, Metric};
 use super::payload::{RandomPayloads, SplittableRandom};
 use super::topic_wait::wait_for_topic;
@@ -56,17 +58,11 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 const INTERRUPT_TIMEOUT: Duration = Duration::from_millis(1500);
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
-    let (request, config) = PerfArgs::read(session, options)?;
+    let request = PerfArgs::read(session, options)?;
     // The main thread creates the records; the runtime's thread compresses and sends the batches.
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(1)
-        .enable_all()
-        .build()
-        .context("cannot start the runtime")?;
-    let result = runtime.block_on(run_benchmark(session, &request, &config));
-    // Do not wait for pending DNS lookups.
-    runtime.shutdown_background();
-    result
+    common::run(1, async |signals| {
+        run_benchmark(session, &request, signals).await
+    })
 }
 
 #[derive(Default)]
@@ -82,16 +78,8 @@ struct Deliveries {
 }
 
 impl Deliveries {
-    fn report(&self) -> MutexGuard<'_, Report> {
-        self.report.lock()
-    }
-
-    fn failures(&self) -> MutexGuard<'_, Failures> {
-        self.failures.lock()
-    }
-
     fn fail(&self, error: ClientError) {
-        let mut failures = self.failures();
+        let mut failures = self.failures.lock();
         failures.count += 1;
         failures.first.get_or_insert(error);
     }
@@ -100,11 +88,10 @@ impl Deliveries {
 async fn run_benchmark(
     session: &mut Session,
     request: &PerfArgs,
-    config: &ClientConfig,
+    signals: &mut Signals,
 ) -> anyhow::Result<Exit> {
-    let mut signals = Signals::listen().context("cannot listen for signals")?;
     let producer = tokio::select! {
-        producer = start(session, request, config) => producer?,
+        producer = start(session, request) => producer?,
         exit = signals.next() => return Ok(exit),
     };
     let _printing = session.report_lost_brokers(producer.cluster());
@@ -115,36 +102,32 @@ async fn run_benchmark(
         session.out.flush()?;
     }
 
-    let mut source = Source::new(request, config);
+    let mut keys = Keys::new(request);
+    let (mut values, sizes) = Values::new(request);
     let started = Instant::now();
     let deliveries = Arc::new(Deliveries {
-        report: Mutex::new(Report::new(started, source.sizes())),
+        report: Mutex::new(Report::new(started, sizes)),
         failures: Mutex::default(),
     });
     let listening = Arc::clone(&deliveries);
     producer.set_delivery_listener(Arc::new(move |tags| {
-        listening.report().delivered(Instant::now(), tags)
+        listening.report.lock().delivered(Instant::now(), tags)
     }));
 
     let listening = Arc::clone(&deliveries);
     producer.set_failure_listener(Arc::new(move |_, error| listening.fail(error)));
 
-    let progress = Progress::new(session, request.records);
+    let progress = progress_bar(session, request.records);
     let mut offered = 0;
     let ended = {
-        let pace = RateLimiter {
-            started,
-            rate: request.rate,
-            from_due: request.measures_from_due,
-        };
-
         let sending = async {
             let outcome = send(
                 &producer,
                 request,
-                &mut source,
+                &mut keys,
+                &mut values,
                 &deliveries,
-                &pace,
+                started,
                 &mut offered,
             )
             .await;
@@ -164,8 +147,12 @@ async fn run_benchmark(
                 outcome = &mut sending => break outcome.map(|()| None),
                 exit = signals.next() => break Ok(Some(exit)),
                 _ = ticks.tick() => {
-                    progress.show(&deliveries);
-                    progress.print_above(|| {
+                    let (records, rate) = deliveries.report.lock().speed(Instant::now());
+                    progress.set_position(records);
+                    progress.set_message(rate);
+                    progress.tick();
+
+                    progress.suspend(|| {
                         print_window_if_due(session, &deliveries, request.reporting_interval)
                     })?;
                 }
@@ -211,16 +198,13 @@ async fn run_benchmark(
         .await;
 
     drop(producer);
-    progress.finish();
-    print_results(session, request, config, &deliveries, (now, offered), ended)
+    progress.finish_and_clear();
+    print_results(session, request, &deliveries, (now, offered), ended)
 }
 
 /// Connects, and checks that the topic exists.
-async fn start(
-    session: &mut Session,
-    request: &PerfArgs,
-    config: &ClientConfig,
-) -> anyhow::Result<Producer> {
+async fn start(session: &mut Session, request: &PerfArgs) -> anyhow::Result<Producer> {
+    let config = &request.config;
     let producer =
         connect::connect_or_defer::<Producer>(session, config, Some(connect::call_timeout(config)))
             .await?;
@@ -239,12 +223,6 @@ async fn start(
     Ok(producer)
 }
 
-/// Generates the records one after the other.
-struct Source<'a> {
-    values: Values<'a>,
-    keys: Keys,
-}
-
 enum Keys {
     None,
     Letters(RandomPayloads),
@@ -257,6 +235,20 @@ enum Keys {
 }
 
 impl Keys {
+    fn new(request: &PerfArgs) -> Keys {
+        // Keys have their own seed, so that they are not correlated with the values.
+        let seed = request.seed.wrapping_add(1);
+        match request.keys {
+            KeyContent::None => Keys::None,
+            KeyContent::Letters(size) => Keys::Letters(random_letters(request, seed, size)),
+            KeyContent::Numbers { range, is_random } => Keys::Numbers {
+                range,
+                random: is_random.then(|| SplittableRandom::new(seed)),
+                text: String::new(),
+            },
+        }
+    }
+
     fn key_for_record(&mut self, number: u64) -> Option<&[u8]> {
         match self {
             Keys::None => None,
@@ -286,33 +278,24 @@ fn decimal(number: u64, text: &mut String) -> &[u8] {
 }
 
 enum Values<'a> {
-    Letters(RandomPayloads, usize),
+    Letters(RandomPayloads),
     Chosen {
-        payloads: &'a [bytes::Bytes],
-        /// The size of each payload, as an index into `sizes`.
+        payloads: &'a [Bytes],
+        /// The size of each payload, as an index into the list of sizes.
         size_of: Vec<u32>,
-        sizes: Vec<u64>,
         random: SplittableRandom,
     },
     Monotonic(String),
 }
 
-struct Payload<'a> {
-    key: Option<&'a [u8]>,
-    value: &'a [u8],
-    /// The index of the record's size in [`Source::sizes`].
-    size: u32,
-}
-
-impl<'a> Source<'a> {
-    fn new(request: &'a PerfArgs, config: &ClientConfig) -> Source<'a> {
-        let fresh = !request.reuses_payloads;
-        let batch_size = config.size("batch.size");
-        let values = match &request.content {
-            PayloadSource::Letters(size) => Values::Letters(
-                RandomPayloads::new(request.seed, *size, batch_size, fresh),
-                *size,
-            ),
+impl<'a> Values<'a> {
+    /// Also returns all sizes that the values may have, in bytes.
+    fn new(request: &'a PerfArgs) -> (Values<'a>, Vec<u64>) {
+        match &request.content {
+            PayloadSource::Letters(size) => {
+                let letters = random_letters(request, request.seed, *size);
+                (Values::Letters(letters), vec![*size as u64])
+            }
             PayloadSource::Chosen(payloads) => {
                 let mut sizes: Vec<u64> = payloads
                     .iter()
@@ -321,116 +304,63 @@ impl<'a> Source<'a> {
                 sizes.sort_unstable();
                 sizes.dedup();
 
-                let size_of = |payload: &bytes::Bytes| {
+                let size_of = |payload: &Bytes| {
                     sizes.partition_point(|size| *size < payload.len() as u64) as u32
                 };
-                Values::Chosen {
+                let values = Values::Chosen {
                     payloads,
                     size_of: payloads.iter().map(size_of).collect(),
-                    sizes,
                     random: SplittableRandom::new(request.seed),
-                }
+                };
+                (values, sizes)
             }
-            PayloadSource::Monotonic => Values::Monotonic(String::new()),
-        };
-
-        // Keys have their own seed, so that they are not correlated with the values.
-        let seed = request.seed.wrapping_add(1);
-        let keys = match request.keys {
-            KeyContent::None => Keys::None,
-            KeyContent::Letters(size) => {
-                Keys::Letters(RandomPayloads::new(seed, size, batch_size, fresh))
-            }
-            KeyContent::Range(range) => Keys::Numbers {
-                range,
-                random: None,
-                text: String::new(),
-            },
-            KeyContent::Random(range) => Keys::Numbers {
-                range,
-                random: Some(SplittableRandom::new(seed)),
-                text: String::new(),
-            },
-        };
-
-        Source { values, keys }
-    }
-
-    /// Returns all sizes that records may have, in bytes.
-    fn sizes(&self) -> Vec<u64> {
-        match &self.values {
-            Values::Letters(_, size) => vec![*size as u64],
-            Values::Chosen { sizes, .. } => sizes.clone(),
             // A number has at most 20 digits.
-            Values::Monotonic(_) => (0..=20).collect(),
+            PayloadSource::Monotonic => (Values::Monotonic(String::new()), (0..=20).collect()),
         }
     }
 
-    fn payload(&mut self, number: u64) -> Payload<'_> {
-        let key = self.keys.key_for_record(number);
-        match &mut self.values {
-            Values::Letters(letters, _) => Payload {
-                key,
-                value: letters.next(),
-                size: 0,
-            },
+    /// Returns a record's value, and the index of its size in the list of sizes.
+    fn value_for_record(&mut self, number: u64) -> (&[u8], u32) {
+        match self {
+            Values::Letters(letters) => (letters.next(), 0),
             Values::Chosen {
                 payloads,
                 size_of,
                 random,
-                ..
             } => {
                 let chosen = random.below(payloads.len() as u32) as usize;
-                Payload {
-                    key,
-                    value: &payloads[chosen],
-                    size: size_of[chosen],
-                }
+                (&payloads[chosen][..], size_of[chosen])
             }
             Values::Monotonic(text) => {
                 let value = decimal(number, text);
-                Payload {
-                    key,
-                    value,
-                    size: value.len() as u32,
-                }
+                (value, value.len() as u32)
             }
         }
     }
 }
 
-/// Decides when each record is due.
-struct RateLimiter {
-    started: Instant,
-    /// The number of records per second.
-    rate: Option<f64>,
-    /// Whether latency is measured from a record's scheduled time rather than its send time.
-    from_due: bool,
+fn random_letters(request: &PerfArgs, seed: u64, size: usize) -> RandomPayloads {
+    let batch_size = request.config.size("batch.size");
+    RandomPayloads::new(seed, size, batch_size, !request.reuses_payloads)
 }
 
-impl RateLimiter {
-    fn now_us(&self) -> u64 {
-        self.started.elapsed().as_micros() as u64
-    }
-
-    /// Waits until a record is due. Returns its latency origin, in microseconds into the test.
-    ///
-    /// Blocks the otherwise idle thread, because tokio timers have only millisecond precision.
-    async fn due(&self, number: u64) -> u64 {
-        let Some(rate) = self.rate else {
-            return self.now_us();
+/// Waits until a record is due. Returns the origin of its latency and the current time, both in
+/// microseconds into the test.
+///
+/// Blocks the otherwise idle thread, because tokio timers have only millisecond precision.
+async fn wait_until_due(request: &PerfArgs, started: Instant, number: u64) -> (u64, u64) {
+    let due_us = request.rate.map(|rate| (number as f64 / rate * 1e6) as u64);
+    loop {
+        let now_us = started.elapsed().as_micros() as u64;
+        let left = match due_us {
+            Some(due_us) if now_us < due_us => Duration::from_micros(due_us - now_us),
+            Some(due_us) if request.measures_from_due => return (due_us, now_us),
+            _ => return (now_us, now_us),
         };
-        let due_us = (number as f64 / rate * 1e6) as u64;
-        loop {
-            let now_us = self.now_us();
-            if now_us >= due_us {
-                return if self.from_due { due_us } else { now_us };
-            }
-            let left = Duration::from_micros(due_us - now_us);
-            std::thread::sleep(left.min(YIELD_INTERVAL));
-            if left > YIELD_INTERVAL {
-                tokio::task::yield_now().await;
-            }
+
+        std::thread::sleep(left.min(YIELD_INTERVAL));
+        if left > YIELD_INTERVAL {
+            tokio::task::yield_now().await;
         }
     }
 }
@@ -439,12 +369,13 @@ impl RateLimiter {
 async fn send(
     producer: &Producer,
     request: &PerfArgs,
-    source: &mut Source<'_>,
+    keys: &mut Keys,
+    values: &mut Values<'_>,
     deliveries: &Deliveries,
-    pace: &RateLimiter,
+    started: Instant,
     offered: &mut u64,
 ) -> anyhow::Result<()> {
-    if pace.rate.is_some() {
+    if request.rate.is_some() {
         // The kernel's default timer slack would add 50 µs to every latency.
         ottla_sys::process::use_precise_timers();
     }
@@ -454,14 +385,9 @@ async fn send(
     let mut turn_us = 0;
 
     // Timestamps are creation times, not scheduled times, and need no extra clock read.
-    let start_ms = SystemClock::new().now_ms() - pace.started.elapsed().as_millis() as i64;
+    let start_ms = SystemClock::new().now_ms() - started.elapsed().as_millis() as i64;
     for number in 0..request.records {
-        let since_us = pace.due(number).await;
-        let now_us = if pace.rate.is_some() {
-            pace.now_us()
-        } else {
-            since_us
-        };
+        let (since_us, now_us) = wait_until_due(request, started, number).await;
 
         if let (Some(_), None) = (request.transaction, transaction) {
             producer.begin_transaction()?;
@@ -470,20 +396,20 @@ async fn send(
 
         let steady = request.warmup > 0 && number >= request.warmup;
         if steady && number == request.warmup {
-            deliveries.report().begin_steady_state(Instant::now());
+            deliveries.report.lock().begin_steady_state(Instant::now());
         }
 
-        let payload = source.payload(number);
+        let (value, size) = values.value_for_record(number);
         let timestamp = Some(start_ms + (now_us / 1000) as i64);
         let record = ProducerRecord {
             topic: &request.topic,
-            key: payload.key,
-            value: Some(payload.value),
+            key: keys.key_for_record(number),
+            value: Some(value),
             timestamp,
             ..Default::default()
         };
 
-        let tag = RecordTag::new(steady, payload.size, since_us);
+        let tag = RecordTag::new(steady, size, since_us);
         *offered += 1;
 
         if let Err(error) = producer.send_tagged(record, tag.0).await {
@@ -526,7 +452,7 @@ fn print_window_if_due(
     deliveries: &Deliveries,
     interval: Duration,
 ) -> anyhow::Result<()> {
-    deliveries.report().end_window(
+    deliveries.report.lock().end_window(
         Instant::now(),
         interval,
         |summary, first_of_steady_state| {
@@ -552,13 +478,12 @@ fn print(session: &mut Session, summary: &Summary<'_>, failed: u64) -> anyhow::R
 fn print_results(
     session: &mut Session,
     request: &PerfArgs,
-    config: &ClientConfig,
     deliveries: &Deliveries,
     (now, offered): (Instant, u64),
     ended: anyhow::Result<Option<Exit>>,
 ) -> anyhow::Result<Exit> {
     let compat = session.compat();
-    let (report, failures) = (deliveries.report(), deliveries.failures());
+    let (report, failures) = (deliveries.report.lock(), deliveries.failures.lock());
 
     // If no record was delivered, only the reason is printed.
     if report.records() > 0 || compat || session.format() == Format::Json {
@@ -568,7 +493,7 @@ fn print_results(
         if request.print_metrics && session.format() != Format::Json {
             metrics::print(
                 &mut session.out,
-                collect_metrics(request, config, report.records(), failures.count),
+                collect_metrics(request, report.records(), failures.count),
             )?;
         }
     }
@@ -590,13 +515,8 @@ fn print_results(
     }
 }
 
-fn collect_metrics(
-    request: &PerfArgs,
-    config: &ClientConfig,
-    sent: u64,
-    failed: u64,
-) -> Vec<Metric> {
-    let client_id = config.client_id(options::CLIENT_ID);
+fn collect_metrics(request: &PerfArgs, sent: u64, failed: u64) -> Vec<Metric> {
+    let client_id = request.config.client_id(options::CLIENT_ID);
     let tags = [
         ("client-id", client_id.as_str()),
         ("topic", request.topic.as_str()),
@@ -624,39 +544,11 @@ fn collect_metrics(
     counted
 }
 
-/// Shows the progress on standard error if a user can see it.
-struct Progress(Option<ProgressBar>);
-
-impl Progress {
-    fn new(session: &Session, records: u64) -> Progress {
-        let wanted = session.terminals.stderr && !session.quiet() && !session.compat();
-        let style = ProgressStyle::with_template("{spinner} {wide_bar} {percent}% {msg}");
-        Progress(
-            style
-                .ok()
-                .filter(|_| wanted)
-                .map(|style| ProgressBar::new(records).with_style(style)),
-        )
-    }
-
-    fn show(&self, deliveries: &Deliveries) {
-        let Some(bar) = &self.0 else { return };
-        let (records, rate) = deliveries.report().speed(Instant::now());
-        bar.set_position(records);
-        bar.set_message(rate);
-        bar.tick();
-    }
-
-    fn print_above<T>(&self, print: impl FnOnce() -> T) -> T {
-        match &self.0 {
-            Some(bar) => bar.suspend(print),
-            None => print(),
-        }
-    }
-
-    fn finish(&self) {
-        if let Some(bar) = &self.0 {
-            bar.finish_and_clear();
-        }
+/// Returns a bar on standard error if a user can see it, and otherwise a hidden one.
+fn progress_bar(session: &Session, records: u64) -> ProgressBar {
+    let is_wanted = session.terminals.stderr && !session.quiet() && !session.compat();
+    match ProgressStyle::with_template("{spinner} {wide_bar} {percent}% {msg}") {
+        Ok(style) if is_wanted => ProgressBar::new(records).with_style(style),
+        _ => ProgressBar::hidden(),
     }
 }

@@ -25,6 +25,11 @@ const TRANSACTIONAL_ID_PREFIX: &str = "performance-producer-";
 const TRANSACTION_DURATION_MS: i64 = 3000;
 const REPORTING_INTERVAL_MS: i64 = 5000;
 
+/// Renamed flags as (new, old) pairs.
+const RENAMED_FLAGS: [(&str, &str); 2] = [
+    ("command-property", "producer-props"),
+    ("command-config", "producer.config"),
+];
 const PAYLOADS: [&str; 3] = ["record-size", "payload-file", "payload-monotonic"];
 
 pub(super) fn command() -> Command {
@@ -145,14 +150,16 @@ pub(super) enum KeyContent {
     None,
     /// A key of this many random letters.
     Letters(usize),
-    /// Sequential numeric keys in `0..n`.
-    Range(u32),
-    /// Random numeric keys in `0..n`.
-    Random(u32),
+    /// Numeric keys below `range`, either random or sequential.
+    Numbers {
+        range: u32,
+        is_random: bool,
+    },
 }
 
 #[derive(Clone, Debug)]
 pub(super) struct PerfArgs {
+    pub(super) config: ClientConfig,
     pub(super) topic: String,
     pub(super) records: u64,
     pub(super) warmup: u64,
@@ -192,10 +199,7 @@ fn parse_positive<T: PartialOrd + Default + Display + FromStr>(
 
 impl PerfArgs {
     /// Reads the arguments and the configuration together, because each influences the other.
-    pub(super) fn read(
-        session: &mut Session,
-        options: &Options,
-    ) -> anyhow::Result<(PerfArgs, ClientConfig)> {
+    pub(super) fn read(session: &mut Session, options: &Options) -> anyhow::Result<PerfArgs> {
         let compat = session.compat();
 
         // In Kafka, some of these messages come from argparse4j and some from the tool.
@@ -274,10 +278,7 @@ impl PerfArgs {
             return Err(Usage(format!("At least one of {all} must be specified.")).into());
         }
 
-        for (new, old) in [
-            ("command-property", "producer-props"),
-            ("command-config", "producer.config"),
-        ] {
+        for (new, old) in RENAMED_FLAGS {
             if options.has(new) && options.has(old) {
                 let kafkas = format!("--{new} and --{old} cannot be specified together.");
                 return mistake(
@@ -313,10 +314,7 @@ impl PerfArgs {
             (None, None) => PayloadSource::Monotonic,
         };
 
-        for (new, old) in [
-            ("command-property", "producer-props"),
-            ("command-config", "producer.config"),
-        ] {
+        for (new, old) in RENAMED_FLAGS {
             if options.has(old) {
                 let notice = format!(
                     "Option --{old} has been deprecated and will be removed in a future version. \
@@ -367,11 +365,14 @@ impl PerfArgs {
                     ),
                 );
             }
-            ("range", Some(range)) => KeyContent::Range(range),
-            (_, Some(range)) => KeyContent::Random(range),
+            (kind, Some(range)) => KeyContent::Numbers {
+                range,
+                is_random: kind == "random",
+            },
         };
 
-        let request = PerfArgs {
+        Ok(PerfArgs {
+            config,
             topic: options.value("topic")?.unwrap_or_default().to_owned(),
             records,
             warmup,
@@ -388,9 +389,7 @@ impl PerfArgs {
             measures_from_due: !compat,
             reuses_payloads: !compat,
             stops_at_fatal_error: !compat,
-        };
-
-        Ok((request, config))
+        })
     }
 }
 
@@ -529,7 +528,7 @@ mod tests {
         Session::for_test(variables)
     }
 
-    fn read_as(compat: bool, line: &str) -> Result<(PerfArgs, ClientConfig), String> {
+    fn read_as(compat: bool, line: &str) -> Result<PerfArgs, String> {
         let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
         let options = Options::parse(command(), &words, false)
             .map_err(|error| error.0)?
@@ -537,7 +536,7 @@ mod tests {
         PerfArgs::read(&mut session(compat), &options).map_err(|error| error.to_string())
     }
 
-    fn read(line: &str) -> Result<(PerfArgs, ClientConfig), String> {
+    fn read(line: &str) -> Result<PerfArgs, String> {
         read_as(false, line)
     }
 
@@ -561,7 +560,7 @@ mod tests {
             "--record-size and --payload-monotonic cannot be used together"
         );
 
-        let (request, config) = read(&format!(
+        let request = read(&format!(
             "{TARGET_ARGS} --num-records 3 --record-size 5 --throughput -1"
         ))
         .unwrap();
@@ -569,7 +568,7 @@ mod tests {
             (request.content, request.records, request.rate),
             (PayloadSource::Letters(5), 3, None)
         );
-        assert_eq!(config.string("client.id"), Some(CLIENT_ID));
+        assert_eq!(request.config.string("client.id"), Some(CLIENT_ID));
         assert_eq!(request.transaction, None);
     }
 
@@ -619,12 +618,12 @@ mod tests {
     fn property_list_ends_at_the_next_flag() {
         let words = "--num-records 1 --payload-monotonic --topic t --producer-props \
                      bootstrap.servers=h:1 acks=1 --throughput 5.5";
-        let (request, config) = read(words).unwrap();
+        let request = read(words).unwrap();
         assert_eq!(
-            (config.string("acks"), request.rate),
+            (request.config.string("acks"), request.rate),
             (Some("1"), Some(5.5))
         );
-        assert_eq!(config.bootstrap_servers()[0].to_string(), "h:1");
+        assert_eq!(request.config.bootstrap_servers()[0].to_string(), "h:1");
         assert_eq!(
             read(&format!(
                 "{TARGET_ARGS} --num-records 1 --payload-monotonic --command-property x"
@@ -644,22 +643,26 @@ mod tests {
     #[test]
     fn transactional_id_or_duration_enables_transactions() {
         let base = format!("{TARGET_ARGS} --num-records 1 --payload-monotonic");
-        let (request, config) = read(&format!("{base} --transaction-duration-ms 7")).unwrap();
+        let request = read(&format!("{base} --transaction-duration-ms 7")).unwrap();
         assert_eq!(request.transaction, Some(Duration::from_millis(7)));
         assert!(
-            config
+            request
+                .config
                 .string("transactional.id")
                 .is_some_and(|id| id.starts_with(TRANSACTIONAL_ID_PREFIX))
         );
-        let (request, config) = read(&format!(
+        let request = read(&format!(
             "{base} --transactional-id a --command-property transactional.id=b"
         ))
         .unwrap();
         assert_eq!(
-            (request.transaction, config.string("transactional.id")),
+            (
+                request.transaction,
+                request.config.string("transactional.id")
+            ),
             (Some(Duration::from_secs(3)), Some("a"))
         );
-        let (request, _) = read(&format!("{base} --command-property transactional.id=b")).unwrap();
+        let request = read(&format!("{base} --command-property transactional.id=b")).unwrap();
         assert!(request.transaction.is_some());
     }
 
