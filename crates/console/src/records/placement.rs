@@ -84,14 +84,10 @@ impl KeySearch {
             time: record.timestamp,
             has_value,
         };
-        places
-            .entry(record.partition)
-            .and_modify(|newest| {
-                if newest.offset < seen.offset {
-                    *newest = seen;
-                }
-            })
-            .or_insert(seen);
+        let newest = places.entry(record.partition).or_insert(seen);
+        if newest.offset < seen.offset {
+            *newest = seen;
+        }
     }
 
     /// Scans the topic backward. Partial results are kept on error or cancellation.
@@ -139,17 +135,12 @@ pub(crate) struct Placement {
 
 /// The keys that a warning applies to, and the partitions of one example key.
 #[derive(Default)]
-struct AffectedKeys<'a>(HashSet<&'a [u8]>, Vec<i32>);
+struct AffectedKeys<'a>(HashSet<&'a [u8]>, BTreeSet<i32>);
 
 impl<'a> AffectedKeys<'a> {
     fn add(&mut self, key: &'a [u8], places: &[i32]) {
         self.0.insert(key);
-        self.1 = places
-            .iter()
-            .copied()
-            .collect::<BTreeSet<_>>()
-            .into_iter()
-            .collect();
+        self.1 = places.iter().copied().collect();
     }
 }
 

@@ -40,6 +40,8 @@ pub(super) struct PendingRecord<'a> {
     pub(super) partition_source: Option<&'a str>,
     /// How many records were sent before this one.
     pub(super) sent: u64,
+    /// How many partitions the whole input needs, if that is known in advance.
+    pub(super) needed: Option<i32>,
 }
 
 pub(super) struct Destination<'a> {
@@ -57,8 +59,6 @@ pub(super) struct Destination<'a> {
     compacted: BTreeMap<String, bool>,
     /// The topics created by this run, to which partitions may be added.
     created: BTreeSet<String>,
-    /// How many partitions the records need, if that is known in advance.
-    needed: Option<i32>,
     /// The round-robin counter for partitioning interactively typed lines.
     round_robin_counter: usize,
     /// How often a topic's metadata was not cached.
@@ -80,15 +80,9 @@ impl<'a> Destination<'a> {
             kept_since: BTreeMap::new(),
             compacted: BTreeMap::new(),
             created: BTreeSet::new(),
-            needed: None,
             round_robin_counter: 0,
             lookups: 0,
         }
-    }
-
-    /// Sets the partition count that the upcoming records require.
-    pub(super) fn expect_partitions(&mut self, needed: Option<i32>) {
-        self.needed = needed;
     }
 
     /// Returns the partition count of the last record's topic, unless a dry run would create it.
@@ -252,7 +246,9 @@ impl<'a> Destination<'a> {
             }
             _ => None,
         };
-        let scanned_count = self.needed.filter(|_| pending.partition_source.is_some());
+        let scanned_count = pending
+            .needed
+            .filter(|_| pending.partition_source.is_some());
         let larger_count = source_count
             .max(scanned_count)
             .filter(|needed| *needed > count);
@@ -356,19 +352,9 @@ impl<'a> Destination<'a> {
 
     /// Returns the existing topic with the most similar name.
     async fn similar_topic(&self, topic: &str) -> Option<String> {
-        let response = self
-            .producer
-            .cluster()
-            .refresh(Topics::All, AutoCreate::Never)
-            .await
-            .ok()?;
-        let names: Vec<String> = response
-            .topics
-            .into_iter()
-            .filter_map(|topic| topic.name)
-            .filter(|name| name != topic)
-            .collect();
-        suggest::closest(topic, names.iter().map(String::as_str)).map(str::to_owned)
+        let known = self.admin().list_topics().await.ok()?;
+        let names = known.iter().map(|listing| listing.name.as_str());
+        suggest::closest(topic, names.filter(|name| *name != topic)).map(str::to_owned)
     }
 
     /// Adds partitions to a topic that was created for these records.

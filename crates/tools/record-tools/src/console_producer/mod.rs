@@ -60,7 +60,6 @@ use ottla_schema::SchemaType;
 use encoding::RecordEncoder;
 use generate::RecordGenerator;
 use offset_printer::OffsetPrinter;
-use outcome::Outcome;
 use report::Presentation;
 use request::{Input, Request};
 use send_loop::SendLoop;
@@ -223,12 +222,8 @@ async fn produce(
         }
     }
 
-    let outcome = Outcome {
-        ending,
-        deliveries: send_loop.deliveries,
-        is_closed: is_producer_closed,
-    };
+    let deliveries = send_loop.deliveries;
     drop(producer);
 
-    presentation.report(session, outcome)
+    presentation.report(session, ending, &deliveries, is_producer_closed)
 }

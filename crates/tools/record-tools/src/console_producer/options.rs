@@ -258,19 +258,27 @@ fn check_flags(session: &mut Session, options: &Options, behavior: Behavior) -> 
         }
     }
 
-    for (new, old) in [RENAMED_FLAGS[1], RENAMED_FLAGS[0], RENAMED_FLAGS[2]] {
-        if options.has(old) {
-            let notice = format!(
-                "--{old} is deprecated and will be removed in a future version. Use --{new} \
-                 instead."
-            );
-            print_deprecation(session, behavior, &notice)?;
+    let deprecated = [
+        (RENAMED_FLAGS[1], "a future version"),
+        (RENAMED_FLAGS[0], "a future version"),
+        (RENAMED_FLAGS[2], "a future version"),
+        (
+            ("batch-size", "max-partition-memory-bytes"),
+            "Apache Kafka 5.0",
+        ),
+    ];
+    for ((new, old), release) in deprecated {
+        if !options.has(old) {
+            continue;
         }
-    }
-    if options.has("max-partition-memory-bytes") {
-        let notice = "--max-partition-memory-bytes is deprecated and will be removed in Apache \
-                      Kafka 5.0. Use --batch-size instead.";
-        print_deprecation(session, behavior, notice)?;
+
+        let notice =
+            format!("--{old} is deprecated and will be removed in {release}. Use --{new} instead.");
+        if behavior.prints_deprecations_to_stdout {
+            writeln!(session.out, "Warning: {notice}")?;
+        } else if !session.quiet() {
+            session.warn(notice);
+        }
     }
 
     connect::check_addresses(session, options.value("bootstrap-server")?)?;
@@ -351,19 +359,6 @@ fn check_flags(session: &mut Session, options: &Options, behavior: Behavior) -> 
         ],
     )?;
     options.conflict("generate-key", &["key"])?;
-    Ok(())
-}
-
-fn print_deprecation(
-    session: &mut Session,
-    behavior: Behavior,
-    notice: &str,
-) -> anyhow::Result<()> {
-    if behavior.prints_deprecations_to_stdout {
-        writeln!(session.out, "Warning: {notice}")?;
-    } else if !session.quiet() {
-        session.warn(notice);
-    }
     Ok(())
 }
 

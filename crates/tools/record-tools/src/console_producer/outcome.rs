@@ -16,13 +16,6 @@ use super::request::Request;
 /// interruption, or an error such as an invalid line.
 pub(super) type Ending = anyhow::Result<Option<Exit>>;
 
-pub(super) struct Outcome {
-    pub(super) ending: Ending,
-    pub(super) deliveries: Deliveries,
-    /// False if a signal arrived while the producer was closing.
-    pub(super) is_closed: bool,
-}
-
 /// Counts the records of a run.
 #[derive(Default)]
 pub(super) struct Deliveries {

@@ -8,7 +8,7 @@ use ottla_cli::session::Session;
 use ottla_client_core::producer::ProducerRecord;
 
 use super::generate::Generation;
-use super::outcome::Outcome;
+use super::outcome::{Deliveries, Ending};
 use super::request::{Input, Request};
 use super::source::STDIN;
 use crate::console_consumer::progress::{Progress, record_count};
@@ -123,13 +123,16 @@ impl<'a> Presentation<'a> {
 
     /// Prints the summary and the delivery failures. Returns the exit code, or the error that
     /// stopped the run.
-    pub(super) fn report(self, session: &mut Session, outcome: Outcome) -> anyhow::Result<Exit> {
-        let deliveries = &outcome.deliveries;
-
+    pub(super) fn report(
+        self,
+        session: &mut Session,
+        ending: Ending,
+        deliveries: &Deliveries,
+        is_producer_closed: bool,
+    ) -> anyhow::Result<Exit> {
         // If a signal cut closing short, records may be in flight, and would be counted as sent.
-        let is_producer_closed = outcome.is_closed;
         if is_producer_closed {
-            self.print_sent_count(session, deliveries.sent(), outcome.ending.is_err());
+            self.print_sent_count(session, deliveries.sent(), ending.is_err());
         }
 
         let undelivered = deliveries.error(self.request);
@@ -148,7 +151,7 @@ impl<'a> Presentation<'a> {
         }
 
         let has_failed = undelivered.is_some() && self.request.behavior.fails_if_undelivered;
-        match outcome.ending? {
+        match ending? {
             Some(interrupted) => Ok(interrupted),
             None if has_failed => Ok(Exit::FAILURE),
             None => Ok(Exit::SUCCESS),

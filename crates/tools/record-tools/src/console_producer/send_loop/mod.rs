@@ -314,6 +314,7 @@ impl<'a> SendLoop<'a> {
                 exported_from,
                 partition_source: exported_from.filter(|_| self.request.partition.is_none()),
                 sent: self.deliveries.accepted,
+                needed: None,
             };
             self.progress.hide();
             // Box this rare call to keep the per-record future small.

@@ -122,14 +122,10 @@ impl SendLoop<'_> {
                 exported_from,
                 partition_source: exported_from.filter(|_| self.request.partition.is_none()),
                 sent: 0,
+                needed: used.highest_partition.and_then(|last| last.checked_add(1)),
             };
-
-            let needed = used.highest_partition.and_then(|last| last.checked_add(1));
-            self.destination.expect_partitions(needed);
             self.destination.check(session, &pending).await?;
         }
-
-        self.destination.expect_partitions(None);
         Ok(())
     }
 }
