@@ -49,8 +49,10 @@ pub(super) fn split(
     let separator = match (named_separator, column_count) {
         (Some(separator), _) => separator,
         (None, Some(1)) => UNIT_SEPARATOR,
-        (None, Some(_)) => csv_separator::of_first_row(stream)?.unwrap_or(b','),
-        (None, None) => csv_separator::of_first_row(stream)?.unwrap_or(UNIT_SEPARATOR),
+        (None, Some(_)) => csv_separator::of_first_row(stream, column_count)?.unwrap_or(b','),
+        (None, None) => {
+            csv_separator::of_first_row(stream, column_count)?.unwrap_or(UNIT_SEPARATOR)
+        }
     };
 
     let mut rows = Rows {
@@ -165,7 +167,8 @@ fn skip_to_table(stream: &mut Stream, header_line: Option<u64>) -> anyhow::Resul
 fn title_error(first_line: u64, line: u64) -> anyhow::Error {
     anyhow::anyhow!(
         "cannot tell whether line {first_line} is a title or the header, because line {line} has \
-         other columns; set the header's line with --header-line"
+         other columns; set the header's line with --header-line, or quote a cell that contains \
+         a separator"
     )
 }
 

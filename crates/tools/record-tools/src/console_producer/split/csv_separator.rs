@@ -29,8 +29,12 @@ pub(super) fn take_declared(stream: &mut Stream) -> io::Result<Option<u8>> {
     Ok(Some(separator))
 }
 
-/// Returns the separator of the next row, or `None` if that has one column.
-pub(super) fn of_first_row(stream: &mut Stream) -> anyhow::Result<Option<u8>> {
+/// Returns the separator of the next row, or `None` if that has one column. `column_count` is the
+/// number of names in `--columns`.
+pub(super) fn of_first_row(
+    stream: &mut Stream,
+    column_count: Option<usize>,
+) -> anyhow::Result<Option<u8>> {
     let (found, end) = in_row(stream, 0)?;
     let candidates: Vec<u8> = SEPARATORS
         .into_iter()
@@ -43,11 +47,12 @@ pub(super) fn of_first_row(stream: &mut Stream) -> anyhow::Result<Option<u8>> {
     // A name such as `price, net` has another separator, but the rows do not repeat it.
     let (next, _) = in_row(stream, end)?;
     let count = |row: &[u8], separator| memchr::memchr_iter(separator, row).count();
-    let mut repeated = candidates
-        .into_iter()
-        .filter(|separator| count(&found, *separator) == count(&next, *separator));
+    let mut fitting = candidates.into_iter().filter(|separator| {
+        let expected = column_count.unwrap_or(count(&next, *separator) + 1);
+        count(&found, *separator) + 1 == expected
+    });
 
-    match (repeated.next(), repeated.next()) {
+    match (fitting.next(), fitting.next()) {
         (Some(separator), None) => Ok(Some(separator)),
         _ => bail!(
             "cannot tell whether '{}' or '{}' separates the columns of line {}; choose one with \
