@@ -157,15 +157,6 @@ pub(crate) fn flag(name: &str, value: impl ToString) -> String {
     )
 }
 
-pub(crate) fn pluralize(count: impl ToString, noun: &str) -> String {
-    let count = count.to_string();
-    match noun {
-        _ if count == "1" => format!("1 {noun}"),
-        "query" => format!("{count} queries"),
-        _ => format!("{count} {noun}s"),
-    }
-}
-
 pub(crate) fn join_with_commas(items: impl IntoIterator<Item = impl ToString>) -> String {
     items
         .into_iter()

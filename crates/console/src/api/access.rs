@@ -21,8 +21,9 @@ use serde_json::{Value, json};
 use crate::call::ApiCall;
 use crate::fields::{Fields, invalid_field};
 use crate::list::{self, SortKey};
-use crate::plan::{ChangePlan, flag, join_with_commas, pluralize};
+use crate::plan::{ChangePlan, flag, join_with_commas};
 use crate::problem::{Cause, Result, require_all_ok, to_sentence};
+use ottla_wire::common::errors::pluralize;
 
 const MAX_ACLS: usize = 100;
 const CLUSTER: &str = "kafka-cluster";

@@ -14,9 +14,10 @@ use serde_json::{Value, json};
 use crate::call::ApiCall;
 use crate::fields::{Fields, invalid_field, long_as_string};
 use crate::list::MAX_ROWS;
-use crate::plan::{ChangePlan, flag, join_with_commas, pluralize};
+use crate::plan::{ChangePlan, flag, join_with_commas};
 use crate::problem::{Cause, Problem, Result, require_all_ok, to_sentence};
 use crate::shell_input;
+use ottla_wire::common::errors::pluralize;
 
 fn quorum_json(info: &QuorumInfo) -> Value {
     let leader = info

@@ -15,8 +15,9 @@ use super::dependents;
 use super::internal_topics::{self, TopicAction};
 use crate::call::ApiCall;
 use crate::fields::{Fields, invalid_field};
-use crate::plan::{ChangePlan, pluralize};
+use crate::plan::ChangePlan;
 use crate::problem::{Cause, Problem, Result, single_result};
+use ottla_wire::common::errors::pluralize;
 
 /// Substrings of broker config names that can load a file or class, or contact a host.
 const UNSAFE_KEY_PARTS: [&str; 11] = [

@@ -23,13 +23,14 @@ use super::internal_topics::{self, TopicAction};
 use crate::call::ApiCall;
 use crate::fields::{Fields, array_or_empty, invalid_field, long_as_string, str_or_empty};
 use crate::list::{self, MAX_ROWS, SortKey};
-use crate::plan::{ChangePlan, flag, pluralize};
+use crate::plan::{ChangePlan, flag};
 use crate::problem::{Cause, Result};
 use crate::records::fetch::{FetchSpec, first_record};
 use crate::rest::RestClient;
 use crate::shell_input;
 use crate::snapshot::{Group, Snapshot};
 use crate::work::now_ms;
+use ottla_wire::common::errors::pluralize;
 
 /// The timeout for fetching lag. If it expires, connector states are shown without lag.
 const LAG_TIMEOUT: Duration = Duration::from_secs(1);

@@ -19,9 +19,10 @@ use super::permissions;
 use crate::call::ApiCall;
 use crate::fields::{Fields, invalid_field, long_as_string};
 use crate::list::{self, SortKey};
-use crate::plan::{ChangePlan, flag, join_with_commas, pluralize};
+use crate::plan::{ChangePlan, flag, join_with_commas};
 use crate::problem::{Cause, Problem, Result, require_all_ok, single_result};
 use crate::snapshot::Group;
+use ottla_wire::common::errors::pluralize;
 
 /// The limits for fetching a group's next unread records, if the snapshot lacks them.
 const LOOKUP_TIMEOUT: Duration = Duration::from_millis(100);

@@ -13,9 +13,9 @@ use super::connect::is_degraded;
 use super::sql::drops_records;
 use crate::call::ApiCall;
 use crate::fields::{Fields, array_or_empty, str_or_empty};
-use crate::plan::pluralize;
 use crate::problem::{Cause, Result, to_sentence};
 use crate::snapshot::{Group, Snapshot, Topic};
+use ottla_wire::common::errors::pluralize;
 
 const MAX_LINKS: usize = 10;
 const MAX_SEARCH_RESULTS: usize = 30;

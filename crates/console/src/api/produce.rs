@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use super::internal_topics::{self, TopicAction};
 use crate::call::ApiCall;
 use crate::fields::{Fields, invalid_field};
-use crate::plan::{ChangePlan, flag, pluralize};
+use crate::plan::{ChangePlan, flag};
 use crate::problem::{Cause, Problem, Result};
 use crate::records::fetch::{self, TxnOutcome};
 use crate::records::formats::Format;
@@ -28,6 +28,7 @@ use crate::records::schema_file::read_schema_file;
 use crate::records::secrets;
 use crate::records::typed::{self, PartSchema, key_or_value, replace};
 use crate::shell_input;
+use ottla_wire::common::errors::pluralize;
 
 const MAX_IMPORTED_RECORDS: usize = 100_000;
 /// The maximum record size to include in the equivalent CLI command.

@@ -15,9 +15,10 @@ use super::{configs, dependents, permissions};
 use crate::call::ApiCall;
 use crate::fields::{Fields, invalid_field, long_as_string};
 use crate::list::{self, MAX_ROWS, SortKey};
-use crate::plan::{ChangePlan, flag, pluralize};
+use crate::plan::{ChangePlan, flag};
 use crate::problem::{Cause, Result, require_all_ok, single_result};
 use crate::snapshot::{Group, Topic};
+use ottla_wire::common::errors::pluralize;
 
 const MAX_PRODUCERS: usize = 1000;
 

@@ -14,9 +14,10 @@ use serde_json::{Value, json};
 use crate::call::ApiCall;
 use crate::fields::{Fields, long_as_string};
 use crate::list::MAX_ROWS;
-use crate::plan::{ChangePlan, flag, pluralize};
+use crate::plan::{ChangePlan, flag};
 use crate::problem::{Cause, Problem, Result, single_result};
 use crate::work::now_ms;
+use ottla_wire::common::errors::pluralize;
 
 const BATCH_SIZE: usize = 5000;
 const OPEN_STATES: [TransactionState; 4] = [

@@ -21,8 +21,9 @@ use super::matcher::Matcher;
 use super::scan::Scan;
 use super::secrets;
 use crate::call::ApiCall;
-use crate::plan::{join_with_commas, pluralize};
+use crate::plan::join_with_commas;
 use crate::problem::{Cause, Result};
+use ottla_wire::common::errors::pluralize;
 
 /// The timeouts of the key search. Tombstones get longer, as a misplaced one does more harm.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(3);

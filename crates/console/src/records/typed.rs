@@ -19,8 +19,8 @@ use super::fetch::{self, FetchSpec, TxnOutcome};
 use super::record_type::{RecordType, messages};
 use crate::call::ApiCall;
 use crate::fields::Fields;
-use crate::plan::pluralize;
 use crate::problem::{Cause, Problem, Result, to_sentence};
+use ottla_wire::common::errors::pluralize;
 
 const REGISTRY_TIMEOUT: Duration = Duration::from_secs(8);
 /// The maximum schema lookups per request. Random bytes can look like many different ids.

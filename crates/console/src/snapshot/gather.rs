@@ -13,9 +13,9 @@ use ottla_wire::common::topic_owner::TopicOwner;
 
 use super::denials::Denials;
 use super::model::{self, Disk, Group, Partition, Series, Snapshot, Topic, sum};
-use crate::plan::pluralize;
 use crate::problem::{Cause, Problem, Result};
 use crate::work::now_ms;
+use ottla_wire::common::errors::pluralize;
 
 /// The maximum number of topics per request, to limit the response size.
 const TOPICS_PER_REQUEST: usize = 1000;

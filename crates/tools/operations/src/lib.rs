@@ -9,7 +9,6 @@
 pub mod acls;
 pub mod brokers;
 pub mod configs;
-pub mod counts;
 pub mod election;
 pub mod groups;
 pub mod health;

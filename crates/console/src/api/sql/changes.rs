@@ -12,8 +12,9 @@ use crate::api::dependents;
 use crate::api::internal_topics::{self, TopicAction};
 use crate::call::ApiCall;
 use crate::fields::{Fields, array_or_empty};
-use crate::plan::{ChangePlan, pluralize};
+use crate::plan::ChangePlan;
 use crate::problem::{Cause, Result};
+use ottla_wire::common::errors::pluralize;
 
 /// Plans running the statements of a script in order. Dropping anything needs a confirmation.
 pub(crate) async fn execute(call: &ApiCall) -> Result<ChangePlan<'_>> {

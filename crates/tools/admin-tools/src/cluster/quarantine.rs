@@ -20,7 +20,7 @@ use ottla_wire::protocol::messages::{AlterReplicaLogDirsRequest, DescribeLogDirs
 use serde_json::{Value, json};
 
 use super::scrub::running_brokers;
-use ottla_operations::counts::pluralize;
+use ottla_wire::common::errors::pluralize;
 
 /// Each deletion syncs a directory, and a request must not time out.
 const ENTRIES_PER_REQUEST: usize = 100;

@@ -38,7 +38,7 @@ use super::resize::RESUME_HINT;
 use super::throttles::Throttles;
 use crate::moves;
 use collector::StateCollector;
-use ottla_operations::counts::pluralize;
+use ottla_wire::common::errors::pluralize;
 use rounds::BalancerLoop;
 
 const DEFAULT_THROTTLE: u64 = 50 << 20;

@@ -28,7 +28,7 @@ use super::throttles;
 use crate::moves::start::{PROPAGATION_TIMEOUT, RETRY_DELAY, start};
 use crate::moves::summary::Move;
 use crate::reassign_partitions;
-use ottla_operations::counts::pluralize;
+use ottla_wire::common::errors::pluralize;
 
 /// The maximum number of concurrent partition moves. It limits the extra disk space needed, and
 /// keeps the lists of throttled replicas below the size limit of a config value.

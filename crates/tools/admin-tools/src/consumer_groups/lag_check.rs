@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::group_tools::connection::Connected;
 use crate::group_tools::errors::worded;
-use ottla_operations::counts::pluralize;
+use ottla_wire::common::errors::pluralize;
 
 /// The exit code if the lag cannot be determined, as in `ottla health`.
 pub(super) const EXIT_UNKNOWN: Exit = Exit(3);

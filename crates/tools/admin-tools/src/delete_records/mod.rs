@@ -18,8 +18,8 @@ use ottla_cli::tool::{Parser, Tool};
 use ottla_cli::{connect, java_exception, select};
 use ottla_client_core::ClientError;
 use ottla_client_core::admin::Admin;
-use ottla_operations::counts::pluralize_with_commas;
 use ottla_operations::topics::delete_records::{self, PlannedDeletion, Selection};
+use ottla_wire::common::errors::pluralize_with_commas;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;
 

@@ -20,7 +20,7 @@ use super::connection::Connected;
 use super::errors::worded;
 use super::request::{Mode, ResetOffsets};
 use super::resets;
-use ottla_operations::counts::{pluralize, pluralize_with_commas};
+use ottla_wire::common::errors::{pluralize, pluralize_with_commas};
 
 /// Prints the notices of a plan. Returns a failure if one of them is an error.
 pub(super) fn print_notices(

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use super::Assignment;
 use super::disks::Disks;
-use ottla_operations::counts::pluralize;
+use ottla_wire::common::errors::pluralize;
 
 /// The assumed rate for the time estimate of an unthrottled plan. The real rate is unknown.
 const ASSUMED_BYTES_PER_SEC: u64 = 100 << 20;

@@ -16,7 +16,7 @@ use super::report;
 use super::request::{Alter, Create, Delete, Selector, Wanted};
 use super::selection::select_topics;
 use crate::data_loss;
-use ottla_operations::counts::pluralize;
+use ottla_wire::common::errors::pluralize;
 
 pub(super) async fn create(
     session: &mut Session,

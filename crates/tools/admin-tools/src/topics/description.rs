@@ -19,7 +19,7 @@ use ottla_operations::topics::describe::{Filters, PartitionDescription, TopicDes
 use ottla_operations::topics::stats::{GroupSummary, TopicStats, Totals};
 use ottla_wire::common::topic_owner::TopicOwner;
 
-use ottla_operations::counts::pluralize_with_commas;
+use ottla_wire::common::errors::pluralize_with_commas;
 
 const MAX_GROUPS: usize = 10;
 

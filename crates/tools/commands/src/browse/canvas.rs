@@ -7,7 +7,7 @@ use std::io;
 
 use crossterm::{cursor, queue, terminal};
 use ottla_cli::output::{COLUMN_GAP, Elide, MISSING, TableCell, Tone, cut, printable};
-use ottla_operations::counts::pluralize_with_commas;
+use ottla_wire::common::errors::pluralize_with_commas;
 use ottla_wire::common::escape;
 use ratatui::backend::{Backend, CrosstermBackend};
 use ratatui::buffer::{Buffer, Cell};

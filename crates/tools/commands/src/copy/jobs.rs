@@ -7,8 +7,8 @@ use indicatif::HumanBytes;
 use ottla_cli::exit::{Exit, one_line};
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
-use ottla_operations::counts::{pluralize, pluralize_with_commas};
 use ottla_record_tools::relay::{CopyProgress, FileSink};
+use ottla_wire::common::errors::{pluralize, pluralize_with_commas};
 use serde_json::{Value, json};
 
 use super::origin::CopySource;

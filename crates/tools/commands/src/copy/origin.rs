@@ -8,12 +8,12 @@ use ottla_admin_tools::group_tools::errors::worded;
 use ottla_cli::exit::{Failure, one_line};
 use ottla_cli::session::Session;
 use ottla_client_core::admin::{IsolationLevel, OffsetSpec};
-use ottla_operations::counts::{pluralize, pluralize_with_commas};
 use ottla_operations::groups::{GroupError, partitions};
 use ottla_record_tools::relay::archive::Archive;
 use ottla_record_tools::relay::{
     Description, PartitionRange, Period, Source, Topic, deleted_offsets_error,
 };
+use ottla_wire::common::errors::{pluralize, pluralize_with_commas};
 use ottla_wire::common::topic_name;
 use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::{Value, json};

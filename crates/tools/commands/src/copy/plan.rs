@@ -9,8 +9,8 @@ use ottla_cli::output::{Format, Tone, paint, printable, wrap_words};
 use ottla_cli::session::Session;
 use ottla_cli::time::utc_text;
 use ottla_operations::configs::values::Configs;
-use ottla_operations::counts::{pluralize, pluralize_with_commas};
 use ottla_record_tools::relay::{CopyProgress, GroupOffsets, Period};
+use ottla_wire::common::errors::{pluralize, pluralize_with_commas};
 use serde_json::{Value, json};
 
 use super::groups::SkippedGroups;

@@ -9,8 +9,8 @@ use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::output::{Elide, Format, number, print_json, printable, text};
 use ottla_cli::report::Report;
 use ottla_cli::session::Session;
-use ottla_operations::counts::pluralize;
 use ottla_operations::groups::offsets::{all_offsets, offsets_to_copy};
+use ottla_wire::common::errors::pluralize;
 use serde_json::json;
 
 use super::groups;

@@ -10,11 +10,11 @@ use ottla_cli::propagation::{CommittedChanges, ExpectedTopic};
 use ottla_cli::session::Session;
 use ottla_client_core::admin::IsolationLevel;
 use ottla_operations::configs::values::Configs;
-use ottla_operations::counts::pluralize;
 use ottla_record_tools::relay::{
     Description, Journal, JournalMeta, RetryBackoff, Sink, Topic, TopicSink, WriteOptions,
 };
 use ottla_wire::common::clock::{Clock, SystemClock};
+use ottla_wire::common::errors::pluralize;
 use serde_json::json;
 
 use super::configs::{self, CleanupKind, TIMESTAMP_TYPE};

@@ -7,7 +7,6 @@ use ottla_cli::exit::Exit;
 use ottla_cli::output::{Format, Table, TableCell, number, print_json, printable, text};
 use ottla_cli::session::Session;
 use ottla_cli::time::utc_text;
-use ottla_operations::counts::pluralize;
 use ottla_tiered_storage::backup::cluster::Backup;
 use ottla_tiered_storage::backup::groups::RewoundOffset;
 use ottla_tiered_storage::backup::partial_txns::PartialTxn;
@@ -16,6 +15,7 @@ use ottla_tiered_storage::backup::plan::RestorePlan;
 use ottla_tiered_storage::backup::sources::{AffectedConnector, SourceOffset};
 use ottla_tiered_storage::backup::topic::TopicPlan;
 use ottla_tiered_storage::backup::unknown::UnknownTopic;
+use ottla_wire::common::errors::pluralize;
 use ottla_wire::common::topic_name;
 use serde_json::{Value, json};
 

@@ -23,10 +23,10 @@ use ottla_client_core::admin::{
 };
 use ottla_operations::acls::{exact_filter, remove as remove_acls};
 use ottla_operations::configs::{credentials, quotas};
-use ottla_operations::counts::pluralize;
 use ottla_security::command::PASSWORD_COMMAND;
 use ottla_security::os_random::random_password;
 use ottla_security::sasl::user_and_password;
+use ottla_wire::common::errors::pluralize;
 use ottla_wire::common::escape::{escaped, shell_word};
 use ottla_wire::common::scram::Mechanism;
 use serde_json::json;

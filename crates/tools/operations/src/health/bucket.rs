@@ -8,7 +8,7 @@ use ottla_wire::protocol::notices::USERS_NOT_BACKED_UP;
 
 use super::facts::{Broker, Snapshot, Upload};
 use super::report::{AffectedItems, Check, Status};
-use crate::counts::{pluralize, pluralize_with_commas};
+use ottla_wire::common::errors::{pluralize, pluralize_with_commas};
 
 /// The delay after which a pending segment upload or a due backup counts as late.
 const MAX_UPLOAD_DELAY_MS: u64 = 300_000;

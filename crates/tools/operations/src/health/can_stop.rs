@@ -6,7 +6,7 @@ use ottla_wire::protocol::messages::metadata_response::MetadataResponsePartition
 
 use super::facts::{Broker, DataGap, Quorum, Snapshot, Topic};
 use super::report::{AffectedItems, Check, Report, Status};
-use crate::counts::pluralize;
+use ottla_wire::common::errors::pluralize;
 
 pub enum Outage {
     Offline,

@@ -15,7 +15,7 @@ use super::facts::{Broker, DAY_MS, DataGap, Quorum, Snapshot, Unreachable};
 use super::report::utc_text;
 use super::report::{AffectedItems, Check, Report, SHARE_GROUPS_CHECK, Status, format_brokers};
 use super::services;
-use crate::counts::pluralize;
+use ottla_wire::common::errors::pluralize;
 
 /// The disk usage threshold for a warning.
 const NEARLY_FULL_PERCENT: i128 = 90;

@@ -10,7 +10,7 @@ use ottla_wire::common::topic_owner::TopicOwner;
 use super::can_stop::outage;
 use super::facts::{Quorum, Snapshot, Topic};
 use super::report::{AffectedItems, Check, Status, format_brokers};
-use crate::counts::pluralize;
+use ottla_wire::common::errors::pluralize;
 
 /// Kafka's default replication factor for internal topics.
 const USUAL_REPLICAS: usize = 3;

@@ -8,7 +8,7 @@ use ottla_wire::common::errors::excerpt;
 use serde_json::{Value, json};
 
 use super::facts::{DataGap, Quorum, Snapshot};
-use crate::counts::pluralize;
+use ottla_wire::common::errors::pluralize;
 
 const MAX_ITEMS: usize = 100;
 

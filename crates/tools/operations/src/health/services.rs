@@ -12,7 +12,7 @@ use ottla_wire::protocol::service_report::{DROPPING, NEXT_ATTEMPT, ServiceReport
 use super::facts::{DAY_MS, DataGap, Snapshot};
 use super::report::utc_text;
 use super::report::{AffectedItems, Check, Status};
-use crate::counts::pluralize;
+use ottla_wire::common::errors::pluralize;
 
 /// For each state of a query that needs attention: the finding's kind, its text and its advice.
 const QUERY_FINDINGS: [[&str; 4]; 4] = [

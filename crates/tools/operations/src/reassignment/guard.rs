@@ -21,7 +21,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::format_ids;
 use crate::brokers::RegisteredBrokers;
-use crate::counts::pluralize;
+use ottla_wire::common::errors::pluralize;
 
 /// A partition's leader, replicas and ISR.
 #[derive(Clone, Debug)]

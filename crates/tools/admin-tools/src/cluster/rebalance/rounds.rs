@@ -29,7 +29,7 @@ use crate::cluster::throttles::Throttles;
 use crate::moves::progress::{CopyProgress, Progress};
 use crate::moves::start::{RETRY_DELAY, start};
 use crate::moves::summary;
-use ottla_operations::counts::pluralize;
+use ottla_wire::common::errors::pluralize;
 
 const BUSY_INTERVAL: Duration = ActionDelays::BUSY_ROUND_INTERVAL;
 

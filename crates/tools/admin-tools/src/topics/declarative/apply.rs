@@ -23,7 +23,7 @@ use super::plan::{self, Action, TopicChange};
 use super::{cluster, requests};
 use crate::data_loss;
 use crate::topics::report::similar_config;
-use ottla_operations::counts::pluralize;
+use ottla_wire::common::errors::pluralize;
 
 pub const TOOL: Tool = Tool {
     command,

@@ -17,7 +17,7 @@ use ottla_wire::common::topic_name;
 use serde::{Deserialize, Deserializer};
 use serde_saphyr::{MessageFormatter, Spanned, UserMessageFormatter};
 
-use ottla_operations::counts::pluralize;
+use ottla_wire::common::errors::pluralize;
 
 /// The maximum size of all files together.
 const MAX_BYTES: usize = 32 << 20;

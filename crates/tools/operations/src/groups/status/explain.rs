@@ -11,7 +11,7 @@ use super::commits::MIN_TIMEOUT_MS;
 use super::group::{GroupStatus, PartitionStatus};
 use super::lag::or_dash;
 use super::rules::Status;
-use crate::counts::{pluralize, pluralize_with_commas};
+use ottla_wire::common::errors::{pluralize, pluralize_with_commas};
 
 /// A diagnostic message about a group that its offsets and lag do not show.
 #[derive(Clone, Debug, Serialize)]
