@@ -983,6 +983,14 @@ fn ksql_runs_scripts_and_prints_ksqldbs_tables() {
             .starts_with("\n Message        \n----------------\n Stream created \n")
     );
 
+    std::fs::write(
+        place.home.path().join("old.sql"),
+        b"-- caf\xe9\nSHOW STREAMS;",
+    )
+    .unwrap();
+    let listed = place.ok("ksql --encoding windows-1252 -f old.sql $SERVER");
+    assert!(listed.contains("Stream Name"), "{listed}");
+
     let printed = place
         .ok("printf 'SPOOL copy.txt\\nSET CLI COLUMN-WIDTH 21\\nSELECT * FROM s;' | ksql $SERVER");
     assert!(

@@ -166,6 +166,15 @@ async fn other_encodings_are_refused_unless_they_are_named() {
         assert_eq!(produce_and_read(&broker, &named, input).await, records);
     }
 
+    let unmarked: Vec<u8> = r#"{"value":"a"}"#.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for flags in ["--input json", "--input values"] {
+        let refused = produce_and_read(&broker, flags, &unmarked).await;
+        assert!(
+            refused.starts_with("line 1 contains a NUL") && refused.contains("--encoding"),
+            "{refused}"
+        );
+    }
+
     for flags in ["--encoding cp1251", "--encoding cp1251 --file -"] {
         assert_eq!(produce_and_read(&broker, flags, b"\xc8\xe2").await, "=Ив|");
     }

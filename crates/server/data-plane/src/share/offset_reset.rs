@@ -15,7 +15,7 @@ impl OffsetReset {
     /// Parses a validated config value. Anything unknown means the default, `latest`.
     pub(super) fn parse(text: &str) -> OffsetReset {
         match text.split_once(':') {
-            // A stored duration fails to parse only if it is too long, and so covers every record.
+            // A stored duration may be too long, or have an inner sign. `Earliest` skips no record.
             Some(("by_duration", length)) => duration::parse_iso(length)
                 .and_then(|length| i64::try_from(length.as_millis()).ok())
                 .map_or(OffsetReset::Earliest, OffsetReset::ByDuration),

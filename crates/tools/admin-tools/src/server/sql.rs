@@ -61,6 +61,7 @@ fn shell_command() -> Command {
                 .help("Server URL [default: http://localhost:8088]"),
             value("execute", "TEXT", "Run these statements and exit").short('e'),
             file("file", "Run the statements in a file and exit").short('f'),
+            args::encoding("scripts"),
             value(
                 "define",
                 "NAME=VALUE",
@@ -112,6 +113,7 @@ fn shell(_: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     for name in [
         "execute",
         "file",
+        "encoding",
         "define",
         "query-row-limit",
         "query-timeout",

@@ -159,6 +159,16 @@ impl LineSplitter {
     }
 }
 
+/// Rejects text with a NUL, which is binary, or UTF-16 without a byte order mark.
+pub(super) fn reject_nul(text: &[u8], line: u64) -> anyhow::Result<()> {
+    anyhow::ensure!(
+        !text.contains(&0),
+        "line {line} contains a NUL byte, so it is not text; save the file as UTF-8, or name its \
+         encoding with --encoding"
+    );
+    Ok(())
+}
+
 /// Returns a notice if the first block suggests that the input is not one record per line.
 pub(super) fn input_format_warning(block: &[u8]) -> Option<&'static str> {
     let mut rest = block.trim_ascii_start();

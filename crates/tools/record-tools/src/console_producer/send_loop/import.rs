@@ -5,6 +5,7 @@ use ottla_cli::session::Session;
 use ottla_client_core::producer::ProducerRecord;
 
 use super::{JsonRecordSplitter, Request, SendLoop};
+use crate::console_producer::input::reject_nul;
 use crate::record_json::{self, ParsedRecord, RecordJsonError};
 
 impl SendLoop<'_> {
@@ -14,6 +15,9 @@ impl SendLoop<'_> {
         session: &mut Session,
         line: &[u8],
     ) -> anyhow::Result<anyhow::Result<()>> {
+        if let Err(error) = reject_nul(line, self.line) {
+            return Ok(Err(error));
+        }
         if let Err(error) = session.encoding().validate(line, self.line) {
             return Ok(Err(error.into()));
         }

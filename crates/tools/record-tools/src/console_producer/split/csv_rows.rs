@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 use super::csv_header::{Header, filled_cells, likely_header, looks_like_data};
 use super::csv_separator::{self, UNIT_SEPARATOR};
 use super::stream::{Item, Stream};
+use crate::console_producer::input::reject_nul;
 
 /// How many rows below the header are searched for better column names.
 const PREAMBLE_ROWS: usize = 20;
@@ -226,12 +227,7 @@ impl Rows<'_> {
                 }
             }
 
-            if self.parsed.as_slice().contains(&0) {
-                bail!(
-                    "line {line} contains a NUL byte, so it is not text; save the file as CSV in \
-                     UTF-8, or name its encoding with --encoding"
-                );
-            }
+            reject_nul(self.parsed.as_slice(), line)?;
             let mut raw = &stream.pending()[..length];
 
             cells.clear();

@@ -13,6 +13,7 @@ use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
 
 use super::stream::{Item, Stream};
+use crate::console_producer::input::reject_nul;
 use crate::json_tokens::Tokens;
 
 pub(super) fn split(stream: &mut Stream, key_field: Option<&str>) -> anyhow::Result<()> {
@@ -104,6 +105,7 @@ fn read_value(stream: &mut Stream, key_field: Option<&str>) -> anyhow::Result<()
                 .take(40)
                 .take_while(|byte| !b"\r\n".contains(byte))
                 .collect();
+            reject_nul(&near, stream.line)?;
 
             // The position in serde_json's message counts from the start of this value, so drop it.
             let message = error.to_string();
