@@ -4,6 +4,7 @@ use ottla_cli::output::printable;
 use ottla_sql_language::lexer::tokens;
 use ottla_sql_language::{Span, SqlError, mask_secrets};
 use ottla_sql_topics::without_links;
+use ottla_wire::common::errors::truncate;
 use unicode_width::UnicodeWidthStr;
 
 /// The number of characters shown on each side of the error position in a long line.
@@ -82,11 +83,7 @@ fn excerpt(statement: &str, place: Span) -> Option<String> {
     let rest = rest.lines().next().unwrap_or_default();
     let (blamed, after) =
         rest.split_at_checked((place.end.saturating_sub(place.start) as usize).min(rest.len()))?;
-    let cut_end = |text: &str| {
-        text.char_indices()
-            .nth(CONTEXT_CHARS)
-            .map_or_else(|| text.to_owned(), |(end, _)| format!("{}…", &text[..end]))
-    };
+    let cut_end = |text: &str| truncate(text, CONTEXT_CHARS).into_owned();
     let cut_before = before.char_indices().nth_back(CONTEXT_CHARS).map_or_else(
         || before.to_owned(),
         |(start, _)| format!("…{}", &before[start..]),

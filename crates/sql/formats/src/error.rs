@@ -3,6 +3,7 @@
 use std::fmt::Display;
 
 use ottla_sql_language::SqlType;
+use ottla_wire::common::errors::truncate;
 
 /// The maximum length of an error message, which may quote a record.
 const MAX_MESSAGE_LEN: usize = 1_000;
@@ -43,10 +44,7 @@ impl RecordError {
 
     #[cold]
     pub fn bad_record(message: impl Display) -> RecordError {
-        let mut message = message.to_string();
-        if let Some((end, _)) = message.char_indices().nth(MAX_MESSAGE_LEN) {
-            message.replace_range(end.., "…");
-        }
+        let message = truncate(&message.to_string(), MAX_MESSAGE_LEN).into_owned();
         RecordError {
             fault: ErrorCause::Record,
             message,

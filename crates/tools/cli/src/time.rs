@@ -12,7 +12,7 @@
 
 use jiff::civil::{Date, DateTime};
 use jiff::tz::{Offset, TimeZone};
-use jiff::{SignedDuration, Timestamp, ZonedDateTime};
+use jiff::{Timestamp, ZonedDateTime};
 use ottla_wire::common::duration;
 
 /// The tolerance for timestamps in the future, to allow for clock skew.
@@ -225,7 +225,7 @@ pub fn kafka_duration_ms(text: &str) -> Result<i64, String> {
 
 /// Parses a non-negative duration, ISO 8601 or short (`90s`, `2h 30m`, `1d`), into milliseconds.
 pub fn duration_ms(text: &str) -> Result<i64, String> {
-    let Some(length) = signed_duration(text) else {
+    let Some(length) = duration::parse(text.trim()) else {
         return Err(format!(
             "'{text}' is not a duration; try 90s, 2h30m, 1d or P1DT2H3M4S"
         ));
@@ -260,11 +260,7 @@ pub fn duration_ms(text: &str) -> Result<i64, String> {
 
 /// Returns whether the text has the form of a duration, even if [`duration_ms`] rejects it.
 pub fn is_duration(text: &str) -> bool {
-    signed_duration(text).is_some()
-}
-
-fn signed_duration(text: &str) -> Option<SignedDuration> {
-    duration::parse(text.trim())
+    duration::parse(text.trim()).is_some()
 }
 
 /// Formats a time in UTC and local time, so that users can check how their input was parsed.

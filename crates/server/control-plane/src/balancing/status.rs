@@ -13,6 +13,7 @@ use ottla_controller::balancer::stored_settings;
 use ottla_log::metadata::config::ConfigError;
 use ottla_log::metadata::image::MetadataImage;
 use ottla_service::exposition::{Exposition, Labels};
+use ottla_wire::common::errors::pluralize;
 use parking_lot::{Mutex, MutexGuard};
 use serde_json::{Value, json};
 
@@ -90,10 +91,6 @@ pub struct BalancerStatus {
 #[derive(Default)]
 pub struct SharedBalancerStatus(Mutex<BalancerStatus>);
 
-pub fn format_move_count(moves: usize) -> String {
-    format!("{moves} move{}", if moves == 1 { "" } else { "s" })
-}
-
 /// Returns whether a problem needs an operator, rather than being transient or just an imbalance.
 pub fn needs_operator(problem: &PlanProblem) -> bool {
     problem.kind.is_serious()
@@ -169,7 +166,7 @@ impl BalancerStatus {
         let sight = self.sight.as_ref().unwrap_or(&empty_summary);
         let planned = format!(
             "{} with {} to copy",
-            format_move_count(sight.planned_moves),
+            pluralize(sight.planned_moves, "move"),
             HumanBytes(sight.planned_bytes)
         );
 
@@ -178,7 +175,7 @@ impl BalancerStatus {
         } else {
             format!(
                 ", and has {} under way",
-                format_move_count(sight.moving.len())
+                pluralize(sight.moving.len(), "move")
             )
         };
 
@@ -219,7 +216,7 @@ impl BalancerStatus {
                 "moving",
                 format!(
                     "has {} under way, and has planned {planned}",
-                    format_move_count(sight.moving.len())
+                    pluralize(sight.moving.len(), "move")
                 ),
                 None,
             )

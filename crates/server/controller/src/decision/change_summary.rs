@@ -11,6 +11,7 @@ use ottla_log::metadata::image::{
 };
 use ottla_log::metadata::record::{MetadataRecord, VersionedRecord};
 use ottla_log::settings;
+use ottla_wire::common::errors::pluralize;
 use ottla_wire::common::scram::Mechanism;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::acls::{AclOperation, AclPermissionType, PatternType, ResourceType};
@@ -170,7 +171,7 @@ impl ChangeSummary {
             if let MetadataRecord::Topic(topic) = &record.record {
                 let new = added.get(&topic.topic_id).copied().unwrap_or_default();
                 let name = &topic.name;
-                let count = format_partition_count(new.count);
+                let count = pluralize(new.count, "partition");
                 let replicas = new.replication_factor;
                 self.add(
                     ChangeKind::CreatedTopic,
@@ -205,7 +206,7 @@ impl ChangeSummary {
                 named = format!("{named} and {} more", count - examples.len());
             }
             clauses.push(if change_kind.concerns_partitions() {
-                format!("{words} {} ({named})", format_partition_count(*count))
+                format!("{words} {} ({named})", pluralize(count, "partition"))
             } else {
                 format!("{words} {named}")
             });
@@ -324,7 +325,7 @@ impl ChangeSummary {
             return;
         };
         self.partitions += topic.partition_count();
-        let count = format_partition_count(topic.partition_count());
+        let count = pluralize(topic.partition_count(), "partition");
         self.add(
             ChangeKind::DeletedTopic,
             format_args!("{} with {count}", topic.name),
@@ -594,8 +595,4 @@ fn classify_reassignment(
         ChangeKind::FinishedMove
     };
     Some((change_kind, target))
-}
-
-fn format_partition_count(count: usize) -> String {
-    format!("{count} partition{}", if count == 1 { "" } else { "s" })
 }

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use indicatif::HumanBytes;
 use ottla_balance::{Balancer, Cause, Event, Move, PartitionName, Reason, Rules};
 use ottla_control_plane::balancing::status::{
-    ENABLE_HINT, MAX_LISTED_MOVES, RoundSummary, StartedMove, format_move_count, millis,
-    needs_operator,
+    ENABLE_HINT, MAX_LISTED_MOVES, RoundSummary, StartedMove, millis, needs_operator,
 };
 use ottla_data_plane::context::Node;
+use ottla_wire::common::errors::pluralize;
 use tracing::{info, warn};
 
 pub(super) struct Journal {
@@ -88,7 +88,7 @@ impl Journal {
         for (cause, moves) in dropped {
             info!(
                 "the balancer has dropped {} from its plan, because {cause}",
-                format_move_count(moves)
+                pluralize(moves, "move")
             );
         }
     }
@@ -194,7 +194,7 @@ impl Journal {
             let text = format!(
                 "the balancer advises {} ({reason}), which 'ottla cluster balancer status' shows; \
                  {advice}",
-                format_move_count(planned.len())
+                pluralize(planned.len(), "move")
             );
 
             // The reasons that sort before `Racks` are a broker down, a failed disk, a full volume.

@@ -3,6 +3,8 @@
 use std::collections::HashMap;
 use std::fmt::Display;
 
+use ottla_wire::common::errors::truncate;
+
 use crate::ast::Identifier;
 use crate::error::{Span, SqlError, SqlResult};
 use crate::lexer::{Token, TokenKind, describe_confusable, is_reserved, tokens_from};
@@ -331,7 +333,7 @@ impl<'a> Parser<'a> {
         if is_secret {
             MASK.to_owned()
         } else {
-            format!("'{}'", truncate_text(self.peek().text, 100))
+            format!("'{}'", truncate(self.peek().text, 100))
         }
     }
 
@@ -391,20 +393,13 @@ impl<'a> Parser<'a> {
             .lines()
             .nth((place.line - self.origin.line) as usize)
             .unwrap_or_default();
-        let line = truncate_text(line, MAX_QUOTED_CHARS);
+        let line = truncate(line, MAX_QUOTED_CHARS);
         SqlError::new(format!(
             "line {}:{}: Syntax Error\n{detail}\nStatement: {line}",
             place.line, place.column
         ))
         .at(place)
     }
-}
-
-fn truncate_text(text: &str, characters: usize) -> String {
-    text.char_indices().nth(characters).map_or_else(
-        || text.to_owned(),
-        |(end, _)| format!("{}...", &text[..end]),
-    )
 }
 
 pub(crate) fn undefined_variable(token: Token<'_>) -> String {

@@ -13,6 +13,7 @@ use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
 use ottla_record_tools::remote_options::{RemoteOptions, no_segments_error, to_user_error};
 use ottla_tiered_storage::{History, ListedSegment, RemoteError, RemoteStorage, SegmentMetadata};
+use ottla_wire::common::errors::pluralize;
 use ottla_wire::common::escape;
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
@@ -194,7 +195,7 @@ async fn check_history(
     }));
 
     if !history.others.is_empty() {
-        let others = count(history.others.len(), "segment");
+        let others = pluralize(history.others.len(), "segment");
         checked.notes.push(format!(
             "the log does not need {others} (uploaded twice, expired, or from before an unclean \
              election)"
@@ -260,13 +261,13 @@ fn print(
     let verdict = if findings == 0 {
         "nothing is wrong".to_owned()
     } else {
-        count(findings, "finding")
+        pluralize(findings, "finding")
     };
     Ok(writeln!(
         session.out,
         "{}, {}: {verdict}",
-        count(partitions.len(), "partition"),
-        count(segments, "segment")
+        pluralize(partitions.len(), "partition"),
+        pluralize(segments, "segment")
     )?)
 }
 
@@ -288,8 +289,4 @@ fn partition_json(checked: &PartitionCheck<'_>) -> Value {
         "findings": checked.findings,
         "notes": checked.notes,
     })
-}
-
-fn count(n: usize, what: &str) -> String {
-    format!("{n} {what}{}", if n == 1 { "" } else { "s" })
 }

@@ -7,6 +7,7 @@ use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
 use ottla_log::storage::check::replicas::Difference;
 use ottla_log::storage::check::{CheckedLog, Counts, Finding, Repair};
+use ottla_wire::common::errors::pluralize;
 use serde_json::{Value, json};
 
 use super::replicas::Comparison;
@@ -218,13 +219,12 @@ pub(super) fn print(
         )?;
     }
 
-    let count = |n: u64, what: &str| format!("{n} {what}{}", if n == 1 { "" } else { "s" });
     let totals = format!(
         "{}, {}, {}, {}",
-        count(logs, "log"),
-        count(segments, "segment"),
-        count(batches, "batch").replace("batchs", "batches"),
-        count(records, "record")
+        pluralize(logs, "log"),
+        pluralize(segments, "segment"),
+        pluralize(batches, "batch").replace("batchs", "batches"),
+        pluralize(records, "record")
     );
 
     match before_repair {
@@ -245,10 +245,7 @@ pub(super) fn print(
         None => writeln!(
             out,
             "{totals}: {}",
-            count(
-                (report.findings.len() + report.faults().count()) as u64,
-                "finding"
-            )
+            pluralize(report.findings.len() + report.faults().count(), "finding")
         )?,
     }
 

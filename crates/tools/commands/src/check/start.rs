@@ -9,6 +9,7 @@ use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
 use ottla_log::start_check::{StartCheck, StartFinding};
+use ottla_wire::common::errors::pluralize;
 use ottla_wire::common::escape;
 use serde_json::{Value, json};
 
@@ -64,14 +65,13 @@ pub(super) fn run(
         }
 
         let node = node_id.map_or_else(|| "the node".to_owned(), |id| format!("node {id}"));
-        let count = |n: usize, what: &str| format!("{n} {what}{}", if n == 1 { "" } else { "s" });
         let can = if problems == 0 { "can" } else { "cannot" };
         let warnings = findings.len() - problems;
         writeln!(
             session.out,
             "{node} {can} change to ottla: {}, {}",
-            count(problems, "problem"),
-            count(warnings, "warning")
+            pluralize(problems, "problem"),
+            pluralize(warnings, "warning")
         )?;
     }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 use indicatif::{HumanBytes, HumanCount, ProgressBar, ProgressDrawTarget, ProgressStyle};
 use ottla_cli::session::Session;
 use ottla_cli::terminal;
+use ottla_wire::common::errors::pluralize_with_commas;
 use tokio::time::Instant;
 
 use super::mode::Mode;
@@ -20,8 +21,7 @@ const LARGE_INPUT_BYTES: u64 = 64 << 10;
 
 /// Returns "1 record" or "1,200 records".
 pub(crate) fn record_count(count: u64) -> String {
-    let s = if count == 1 { "" } else { "s" };
-    format!("{} record{s}", HumanCount(count))
+    pluralize_with_commas(count, "record")
 }
 
 pub(crate) struct Progress {

@@ -1,6 +1,8 @@
 //! Counts record fields that are not in the schema. Protobuf skips them, so with the wrong schema a
 //! record can decode to nothing but defaults.
 
+use ottla_wire::common::errors::pluralize;
+
 use crate::to_print::PrintableRecord;
 
 #[derive(Default)]
@@ -34,10 +36,8 @@ impl UnknownFields {
             return None;
         }
 
-        let counted =
-            |count: u64, noun: &str| format!("{count} {noun}{}", if count == 1 { "" } else { "s" });
-        let fields = counted(self.fields, "field");
-        let records = counted(self.records, "record");
+        let fields = pluralize(self.fields, "field");
+        let records = pluralize(self.records, "record");
         let first = &self.first;
         Some(format!(
             "the schema lacks {fields} of {records}, first at {first}, which {effect}; check that \
