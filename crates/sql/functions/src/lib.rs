@@ -44,7 +44,7 @@ pub use compile::{Aggregate, CompiledExpr, Compiler, TableFunction, resolve_cons
 pub use decimal::{has_decimals, rescale_to_type};
 pub use failure::{Failure, FailureCallback};
 pub use function::{Function, FunctionKind, Parameter, Variant};
-pub use limits::MAX_VALUE_BYTES;
+pub use limits::{ELEMENT_BYTES, MAX_VALUE_BYTES, add_element_size, add_size};
 pub use memory::bytes_of;
 pub use scalar::json::parse_json_path;
 pub use settings::Settings;

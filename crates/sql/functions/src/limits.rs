@@ -10,7 +10,8 @@ use crate::failure::{Failure, Outcome};
 /// entry or field adds 16 bytes.
 pub const MAX_VALUE_BYTES: usize = 16 << 20;
 
-pub(crate) const ELEMENT_BYTES: usize = 16;
+/// The size overhead of each element, entry or field.
+pub const ELEMENT_BYTES: usize = 16;
 
 /// The total bytes that an expression may read and create per row. It bounds nested lambdas.
 pub(crate) const MAX_WORK_BYTES: usize = 16 * MAX_VALUE_BYTES;
@@ -34,10 +35,11 @@ pub(crate) fn check_elements(count: usize) -> Outcome<()> {
 
 /// Adds the size of `value` to `total`, and stops at the limit: elements can share their memory, so
 /// a value that is small in memory may be huge when it is written.
-pub(crate) fn add_size(value: &Value, total: &mut usize) -> Outcome<()> {
+pub fn add_size(value: &Value, total: &mut usize) -> Outcome<()> {
     match value {
         Value::String(text) => *total += text.len(),
         Value::Bytes(bytes) => *total += bytes.len(),
+        // A decimal digit holds a little over three bits.
         Value::Decimal(number) => *total += number.as_bigint_and_scale().0.bits() as usize / 3,
         Value::Array(items) | Value::Struct(items) => items
             .iter()
@@ -50,7 +52,7 @@ pub(crate) fn add_size(value: &Value, total: &mut usize) -> Outcome<()> {
     check_bytes(*total)
 }
 
-pub(crate) fn add_element_size(value: &Value, total: &mut usize) -> Outcome<()> {
+pub fn add_element_size(value: &Value, total: &mut usize) -> Outcome<()> {
     *total += ELEMENT_BYTES;
     add_size(value, total)
 }

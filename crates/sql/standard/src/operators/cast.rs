@@ -19,7 +19,8 @@ use super::interval::{Interval, out_of_range};
 use super::presentation::{display_type, spell_microseconds, to_display_value};
 use super::stream_plan;
 use super::values::{
-    check_value_size, collect_array, double, excerpt, integer, items, milliseconds, no_value, text,
+    check_value_size, collect_array, double, excerpt, fit_integer, integer, items, milliseconds,
+    no_value, text,
 };
 use crate::expression::{Expr, Origin};
 use crate::function::{Failure, Outcome};
@@ -402,19 +403,7 @@ fn rounded_to_integer(value: &Value, is_int: bool) -> Outcome {
         _ => Some(integer(value)),
     };
 
-    let (fitted, name, wider) = if is_int {
-        (
-            number
-                .and_then(|number| i32::try_from(number).ok())
-                .map(Value::Integer),
-            "INT",
-            "BIGINT",
-        )
-    } else {
-        (number.map(Value::BigInt), "BIGINT", "DECIMAL")
-    };
-
-    fitted.ok_or_else(|| {
+    fit_integer(number, is_int).map_err(|[name, wider]| {
         Failure::Fatal(format!(
             "A number is out of the range of {name}. Use {wider}, or TRY_CAST to get NULL."
         ))

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use ottla_java::decimal::double_value;
-use ottla_sql_functions::MAX_VALUE_BYTES;
+use ottla_sql_functions::{ELEMENT_BYTES, MAX_VALUE_BYTES, add_element_size, add_size};
 use ottla_sql_language::Value;
 use ottla_sql_language::times::microseconds;
 use ottla_wire::common::errors::truncate;
@@ -10,9 +10,6 @@ use ottla_wire::common::errors::truncate;
 use crate::expression::Expr;
 use crate::function::{Failure, Outcome};
 use crate::types::Type;
-
-/// The size overhead of each element, entry or field.
-const ELEMENT_BYTES: usize = 16;
 
 pub(crate) fn null_result(operands: Vec<Expr>) -> Expr {
     Expr::strict_call("NULL", Type::Null, operands, |_| Ok(Value::Null))
@@ -96,22 +93,23 @@ pub(crate) fn join_non_null(parts: &[Value], separator: &Value, is_binary: bool)
 
 /// Builds a range-checked INT or BIGINT. `None` means the caller's arithmetic overflowed.
 pub(crate) fn checked_integer(number: Option<i64>, is_int: bool) -> Outcome {
-    let (value, name, wider) = if is_int {
-        (
-            number
-                .and_then(|number| i32::try_from(number).ok())
-                .map(Value::Integer),
-            "INT",
-            "BIGINT",
-        )
-    } else {
-        (number.map(Value::BigInt), "BIGINT", "DECIMAL")
-    };
-    value.ok_or_else(|| {
+    fit_integer(number, is_int).map_err(|[name, wider]| {
         Failure::Fatal(format!(
             "A result is out of the range of {name}. Cast an operand to {wider}."
         ))
     })
+}
+
+/// Builds an INT or BIGINT. The error has the names of that type and of the next wider one.
+pub(super) fn fit_integer(number: Option<i64>, is_int: bool) -> Result<Value, [&'static str; 2]> {
+    if is_int {
+        number
+            .and_then(|number| i32::try_from(number).ok())
+            .map(Value::Integer)
+            .ok_or(["INT", "BIGINT"])
+    } else {
+        number.map(Value::BigInt).ok_or(["BIGINT", "DECIMAL"])
+    }
 }
 
 pub(crate) fn no_value<T>(message: impl Into<String>) -> Outcome<T> {
@@ -145,30 +143,8 @@ pub(crate) fn check_elements(count: usize) -> Outcome<()> {
 
 /// Checks a value's written size, which can far exceed its memory if elements are shared.
 pub(crate) fn check_value_size(value: Value) -> Outcome {
-    add_size(&value, &mut 0).map(|()| value)
-}
-
-/// Adds the approximate bytes of the value's contents to `total`, and fails above the size limit.
-fn add_size(value: &Value, total: &mut usize) -> Outcome<()> {
-    match value {
-        Value::String(text) => *total += text.len(),
-        Value::Bytes(bytes) => *total += bytes.len(),
-        // A decimal digit holds a little over three bits.
-        Value::Decimal(number) => *total += number.as_bigint_and_scale().0.bits() as usize / 3,
-        Value::Array(items) | Value::Struct(items) => items
-            .iter()
-            .try_for_each(|item| add_element_size(item, total))?,
-        Value::Map(entries) => entries.iter().try_for_each(|(key, value)| {
-            add_element_size(key, total).and_then(|()| add_size(value, total))
-        })?,
-        _ => {}
-    }
-    check_bytes(*total)
-}
-
-pub(crate) fn add_element_size(value: &Value, total: &mut usize) -> Outcome<()> {
-    *total += ELEMENT_BYTES;
-    add_size(value, total)
+    add_size(&value, &mut 0).map_err(|_| too_large())?;
+    Ok(value)
 }
 
 /// Collects an array, failing on the first error or when the size limit is exceeded.
@@ -177,7 +153,7 @@ pub(crate) fn collect_array(elements: &mut dyn Iterator<Item = Outcome>) -> Outc
     let mut size = 0;
     for element in elements {
         let element = element?;
-        add_element_size(&element, &mut size)?;
+        add_element_size(&element, &mut size).map_err(|_| too_large())?;
         all.push(element);
     }
     Ok(Value::Array(all.into()))
