@@ -235,6 +235,24 @@ async fn a_removal_of_some_acls_never_takes_all() {
 }
 
 #[tokio::test]
+async fn a_dry_run_removes_nothing_in_compatibility_mode() {
+    let broker = broker().await;
+    let add = "--add --allow-principal User:a --operation Read --topic t";
+    run_commands(&broker, &[add]).await;
+
+    let removal = call(&format!(
+        "kafka-acls --bootstrap-server {} --remove --topic t --dry-run --force",
+        broker.address
+    ))
+    .variable("KAFKA_CLI_COMPAT", "4.3");
+    let printed = removal.transcript().await;
+    assert!(printed.contains("Would remove ACLs"), "{printed}");
+
+    let listed = run_commands(&broker, &["--list"]).await;
+    assert!(listed.contains("principal=User:a"), "{listed}");
+}
+
+#[tokio::test]
 async fn a_broker_without_an_authorizer_says_so() {
     let broker = Broker::start();
     assert_eq!(

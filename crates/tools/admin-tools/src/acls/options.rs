@@ -373,13 +373,13 @@ pub(super) fn parse(session: &mut Session, options: &Options) -> anyhow::Result<
         Verb::Remove => {
             let acls = parts.entries()?;
             let force = options.has("force");
-            let uses_non_kafka_options =
-                dry_run || options.has("yes") || session.format() != Format::Plain;
+            let uses_non_kafka_options = options.has("yes") || session.format() != Format::Plain;
             let asks_as_kafka = session.compat()
                 || (session.is_script_on_terminal()
                     && session.has_console()
                     && !uses_non_kafka_options);
-            if asks_as_kafka {
+            // Kafka's tool has no dry run.
+            if asks_as_kafka && !dry_run {
                 Action::RemoveEach { acls, force }
             } else {
                 Action::Remove {
