@@ -26,7 +26,6 @@ mod to_topic;
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
-use std::slice;
 
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::session::{Session, runtime};
@@ -34,7 +33,7 @@ use ottla_cli::session::{Session, runtime};
 use groups::SourceGroups;
 use jobs::{Destination, Job};
 use origin::CopySource;
-use request::{CopyMode, CopyRequest};
+use request::{CopyMode, CopyRequest, Place, SourceTopics};
 use sides::ClusterConnection;
 
 pub(super) use options::command;
@@ -80,13 +79,6 @@ async fn copy(session: &mut Session, request: &CopyRequest) -> anyhow::Result<Ex
             return to_group::copy(session, request, &side, (source, target), topic.as_deref())
                 .await;
         }
-        CopyMode::ToFile { source, path } => {
-            let side = ClusterConnection::connect_default(session, request).await?;
-            (
-                open_topics(session, request, &side, slice::from_ref(source), true).await?,
-                CopyTarget::File(path.clone()),
-            )
-        }
         CopyMode::FromFile { path, target } => {
             let mut origin = CopySource::from_file(request, path)?;
             let side = connect_target(session, request).await?;
@@ -98,65 +90,8 @@ async fn copy(session: &mut Session, request: &CopyRequest) -> anyhow::Result<Ex
             origin.choose_groups(request, !is_within_cluster);
             (vec![origin], CopyTarget::Cluster(side, target.clone()))
         }
-        CopyMode::Topics { source, target } => {
-            let source_side = ClusterConnection::connect_default(session, request).await?;
-            let side = ClusterConnection::connect_target(session, request)
-                .await?
-                .unwrap_or_else(|| source_side.clone());
-            let is_within_cluster =
-                side.cluster_id() == source_side.cluster_id() && source != target;
-            (
-                open_topics(
-                    session,
-                    request,
-                    &source_side,
-                    slice::from_ref(source),
-                    !is_within_cluster,
-                )
-                .await?,
-                CopyTarget::Cluster(side, Some(target.clone())),
-            )
-        }
-        CopyMode::SeveralToCluster(selection) => {
-            let source_side = ClusterConnection::connect_default(session, request).await?;
-            let side = ClusterConnection::connect_target(session, request)
-                .await?
-                .unwrap_or_else(|| source_side.clone());
-            (
-                open_topics(
-                    session,
-                    request,
-                    &source_side,
-                    &selection
-                        .select_in_cluster(&source_side.admin, &source_side.label)
-                        .await?,
-                    true,
-                )
-                .await?,
-                CopyTarget::Cluster(side, None),
-            )
-        }
-        CopyMode::SeveralToDir(selection, dir) => {
-            if !dir.is_dir() {
-                return Err(Failure::new(format!("'{}' is not a folder", dir.display()))
-                    .advise("create it first")
-                    .into());
-            }
-
-            let side = ClusterConnection::connect_default(session, request).await?;
-            (
-                open_topics(
-                    session,
-                    request,
-                    &side,
-                    &selection
-                        .select_in_cluster(&side.admin, &side.label)
-                        .await?,
-                    true,
-                )
-                .await?,
-                CopyTarget::Dir(dir.clone()),
-            )
+        CopyMode::FromCluster(topics, place) => {
+            open_cluster(session, request, topics, place).await?
         }
         CopyMode::SeveralFromDir(selection, dir) => {
             let origins = open_files(request, dir, &selection.select_in_dir(session, dir)?)?;
@@ -241,22 +176,61 @@ async fn connect_target(
     }
 }
 
-async fn open_topics(
-    session: &Session,
+/// Opens the target, and the source's topics.
+async fn open_cluster(
+    session: &mut Session,
     request: &CopyRequest,
-    side: &ClusterConnection,
-    names: &[String],
-    groups_by_default: bool,
-) -> anyhow::Result<Vec<CopySource>> {
-    let mut groups = SourceGroups::new(names);
+    topics: &SourceTopics,
+    place: &Place,
+) -> anyhow::Result<(Vec<CopySource>, CopyTarget)> {
+    if let Place::Dir(dir) = place
+        && !dir.is_dir()
+    {
+        return Err(Failure::new(format!("'{}' is not a folder", dir.display()))
+            .advise("create it first")
+            .into());
+    }
+
+    let source = ClusterConnection::connect_default(session, request).await?;
+    let target = match place {
+        Place::File(path) => CopyTarget::File(path.clone()),
+        Place::Dir(dir) => CopyTarget::Dir(dir.clone()),
+        Place::Cluster(name) => {
+            let other = ClusterConnection::connect_target(session, request).await?;
+            CopyTarget::Cluster(other.unwrap_or_else(|| source.clone()), name.clone())
+        }
+    };
+
+    let names = match topics {
+        SourceTopics::One(name) => vec![name.clone()],
+        SourceTopics::Several(selection) => {
+            selection
+                .select_in_cluster(&source.admin, &source.label)
+                .await?
+        }
+    };
+    let is_within_cluster = matches!(
+        &target,
+        CopyTarget::Cluster(side, Some(name))
+            if side.cluster_id() == source.cluster_id() && !names.contains(name)
+    );
+
+    let mut groups = SourceGroups::new(&names);
     let mut origins = Vec::new();
-    for name in names {
+    for name in &names {
         origins.push(
-            CopySource::from_topic(session, request, side, name, groups_by_default, &mut groups)
-                .await?,
+            CopySource::from_topic(
+                session,
+                request,
+                &source,
+                name,
+                !is_within_cluster,
+                &mut groups,
+            )
+            .await?,
         );
     }
-    Ok(origins)
+    Ok((origins, target))
 }
 
 fn open_files(

@@ -12,7 +12,7 @@ use ottla_record_tools::relay::Period;
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::topic_name;
 
-use super::request::{CopyMode, CopyRequest, GroupChoice, TargetCluster};
+use super::request::{CopyMode, CopyRequest, GroupChoice, Place, SourceTopics, TargetCluster};
 use super::selection::Selection;
 
 pub(crate) fn command() -> Command {
@@ -319,27 +319,22 @@ fn parse_mode(options: &Options) -> Result<CopyMode, Usage> {
 
     let source = first
         .ok_or_else(|| Usage::new("TOPIC is missing, as in 'ottla copy orders orders-test'"))?;
-    match (options.value("to-file")?, names.get(1)) {
-        (Some("" | "-"), _) => Err(Usage::new(
-            "--to-file needs the name of a file, because a pipe cannot be resumed",
-        )),
-        (Some(path), _) => Ok(CopyMode::ToFile {
-            source,
-            path: path.into(),
-        }),
-        (None, Some(target)) => Ok(CopyMode::Topics {
-            source,
-            target: target.clone(),
-        }),
-        (None, None) if has_other_cluster => Ok(CopyMode::Topics {
-            target: source.clone(),
-            source,
-        }),
-        (None, None) => Err(Usage::new(
-            "the target is missing: NEW_TOPIC, --to-profile, --to-bootstrap-server or \
+    let place = match (options.value("to-file")?, names.get(1)) {
+        (Some("" | "-"), _) => {
+            return Err(Usage::new(
+                "--to-file needs the name of a file, because a pipe cannot be resumed",
+            ));
+        }
+        (Some(path), _) => Place::File(path.into()),
+        (None, None) if !has_other_cluster => {
+            return Err(Usage::new(
+                "the target is missing: NEW_TOPIC, --to-profile, --to-bootstrap-server or \
                  --to-file",
-        )),
-    }
+            ));
+        }
+        (None, target) => Place::Cluster(target.cloned()),
+    };
+    Ok(CopyMode::FromCluster(SourceTopics::One(source), place))
 }
 
 fn parse_multi_topic(options: &Options) -> Result<CopyMode, Usage> {
@@ -382,10 +377,11 @@ fn parse_multi_topic(options: &Options) -> Result<CopyMode, Usage> {
         ));
     }
 
+    let topics = SourceTopics::Several(selection);
     match options.value("to-dir")? {
-        Some(dir) => Ok(CopyMode::SeveralToDir(selection, dir.into())),
+        Some(dir) => Ok(CopyMode::FromCluster(topics, Place::Dir(dir.into()))),
         None if TARGET_CLUSTER_FLAGS.iter().any(|name| options.has(name)) => {
-            Ok(CopyMode::SeveralToCluster(selection))
+            Ok(CopyMode::FromCluster(topics, Place::Cluster(None)))
         }
         None => Err(Usage::new(
             "the target of several topics is missing: --to-profile, --to-bootstrap-server or \

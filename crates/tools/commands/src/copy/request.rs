@@ -40,14 +40,7 @@ pub(super) struct TargetCluster {
 
 /// The kind of source and target of a copy.
 pub(super) enum CopyMode {
-    Topics {
-        source: String,
-        target: String,
-    },
-    ToFile {
-        source: String,
-        path: PathBuf,
-    },
+    FromCluster(SourceTopics, Place),
     FromFile {
         path: PathBuf,
         target: Option<String>,
@@ -57,18 +50,27 @@ pub(super) enum CopyMode {
         target: String,
         topic: Option<String>,
     },
-    SeveralToCluster(Selection),
-    SeveralToDir(Selection, PathBuf),
     SeveralFromDir(Selection, PathBuf),
+}
+
+pub(super) enum SourceTopics {
+    One(String),
+    Several(Selection),
+}
+
+/// Where the topics of a cluster are copied to.
+pub(super) enum Place {
+    File(PathBuf),
+    Dir(PathBuf),
+    /// Holds the name of the target topic, if it is given.
+    Cluster(Option<String>),
 }
 
 impl CopyMode {
     pub(super) fn is_multi_topic(&self) -> bool {
         matches!(
             self,
-            CopyMode::SeveralToCluster(_)
-                | CopyMode::SeveralToDir(..)
-                | CopyMode::SeveralFromDir(..)
+            CopyMode::FromCluster(SourceTopics::Several(_), _) | CopyMode::SeveralFromDir(..)
         )
     }
 }
