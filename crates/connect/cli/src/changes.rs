@@ -65,7 +65,6 @@ pub(crate) async fn show_connector(
 /// Creates connectors from config files. With `may_replace`, existing connectors are updated.
 pub(crate) async fn store_connectors(
     session: &mut Session,
-
     client: &Client,
     paths: &[String],
     may_replace: bool,

@@ -37,6 +37,17 @@ pub(crate) fn connector_path(connector: &str, below: &str) -> String {
     format!("/connectors/{}{below}", encode_segment(connector))
 }
 
+/// Returns the path of a connector's `resource` that selects some tables, or all if there are none.
+pub(crate) fn tables_path(connector: &str, resource: &str, tables: &[String]) -> String {
+    let query = tables
+        .iter()
+        .map(|table| format!("table={}", encode_segment(table)));
+    connector_path(
+        connector,
+        &format!("/{resource}?{}", Vec::from_iter(query).join("&")),
+    )
+}
+
 pub(crate) fn json_str(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }

@@ -6,11 +6,10 @@ use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::output::{self, Elide, Format, or_dash, print_json};
 use ottla_cli::session::Session;
 use ottla_cli::time::local_text;
-use ottla_connect_rest::encode_segment;
 use serde_json::{Value, json};
 
 use crate::changes::{check_profiles, print_message};
-use crate::client::{Client, connector_path, json_array, json_str};
+use crate::client::{Client, connector_path, json_array, json_str, tables_path};
 use crate::detail_table::DetailTable;
 
 pub fn ledger_entries(status: &Value) -> &[Value] {
@@ -64,7 +63,6 @@ pub(crate) fn table<'a>(
 
 pub(crate) async fn run(
     session: &mut Session,
-
     client: &Client,
     name: &str,
     tables: &[String],
@@ -100,16 +98,9 @@ pub(crate) async fn run(
         }
 
         check_profiles(session, client).await?;
-        let query: Vec<String> = tables
-            .iter()
-            .map(|table| format!("table={}", encode_segment(table)))
-            .collect();
+
         let answer = client
-            .ask(
-                Method::DELETE,
-                &connector_path(name, &format!("/ledger?{}", query.join("&"))),
-                None,
-            )
+            .ask(Method::DELETE, &tables_path(name, "ledger", tables), None)
             .await?;
 
         match session.format() {

@@ -6,13 +6,12 @@ use hyper::Method;
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::output::{self, Elide, Format, or_dash, print_json};
 use ottla_cli::session::Session;
-use ottla_connect_rest::encode_segment;
 use ottla_wire::common::escape;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use crate::changes::{check_profiles, print_message};
-use crate::client::{Client, connector_path, json_array, json_str};
+use crate::client::{Client, connector_path, json_array, json_str, tables_path};
 use crate::detail_table::DetailTable;
 
 /// How long the command waits for the task to take up a request, which stays stored regardless.
@@ -81,14 +80,11 @@ pub(crate) async fn cancel(
     tables: &[String],
 ) -> anyhow::Result<Exit> {
     require_snapshot_support(session, client, name, "stop-snapshot").await?;
-    let query: Vec<String> = tables
-        .iter()
-        .map(|table| format!("table={}", encode_segment(table)))
-        .collect();
+
     let answer = client
         .ask(
             Method::DELETE,
-            &connector_path(name, &format!("/snapshots?{}", query.join("&"))),
+            &tables_path(name, "snapshots", tables),
             None,
         )
         .await?;

@@ -22,6 +22,7 @@ use ottla_operations::brokers::RegisteredBrokers;
 use ottla_wire::protocol::api_key::ApiKey;
 use ottla_wire::protocol::codec::VersionRange;
 use serde::Serialize;
+use serde_json::json;
 
 use crate::offline_brokers::warn_offline;
 
@@ -211,11 +212,13 @@ pub(super) async fn show(session: &mut Session, admin: &Admin) -> anyhow::Result
         Format::Json => {
             let brokers: Vec<_> = answers
                 .iter()
-                .map(|(broker, apis)| BrokerJson {
-                    node_id: broker.id,
-                    host: &broker.host,
-                    port: broker.port,
-                    apis,
+                .map(|(broker, apis)| {
+                    json!({
+                        "nodeId": broker.id,
+                        "host": broker.host,
+                        "port": broker.port,
+                        "apis": apis,
+                    })
                 })
                 .collect();
             print_json(session, &brokers)?;
@@ -224,15 +227,6 @@ pub(super) async fn show(session: &mut Session, admin: &Admin) -> anyhow::Result
     }
 
     Ok(exit)
-}
-
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct BrokerJson<'a> {
-    node_id: i32,
-    host: &'a str,
-    port: i32,
-    apis: &'a [ApiSupport],
 }
 
 fn format_node(broker: &Broker) -> String {

@@ -12,7 +12,8 @@ use clap::Command;
 use ottla_cli::args::{self, Options, connection_args, deprecated_config_arg, file, flag, value};
 use ottla_cli::exit::{Exit, Failure, Usage, is_broken_pipe};
 use ottla_cli::java_exception::CausedBy;
-use ottla_cli::output::{Format, Table, TableCell, number, print_json, text};
+use ottla_cli::output::{Format, number, print_json, text};
+use ottla_cli::report::Report;
 use ottla_cli::session::Session;
 use ottla_cli::tool::{Parser, Tool};
 use ottla_cli::{connect, java_exception};
@@ -20,6 +21,7 @@ use ottla_client_core::ClientError;
 use ottla_client_core::admin::{Admin, ElectionType};
 use ottla_operations::election::predict_outcome;
 use ottla_operations::groups::partitions::{self, Require};
+use ottla_operations::reassignment::format_ids;
 use ottla_wire::common::suggest;
 use ottla_wire::common::text::Encoding;
 use ottla_wire::common::topic_partition::TopicPartition;
@@ -552,14 +554,6 @@ async fn preview(
 
     // If the user asks for all partitions, only those that would change are shown.
     candidates.retain(|candidate| partitions.is_some() || candidate.outlook.is_some());
-    let replicas = |candidate: &Candidate| {
-        candidate
-            .replicas
-            .iter()
-            .map(ToString::to_string)
-            .collect::<Vec<_>>()
-            .join(",")
-    };
 
     let leader = |candidate: &Candidate| {
         candidate
@@ -567,44 +561,19 @@ async fn preview(
             .map_or_else(|| "none".to_owned(), |leader| leader.to_string())
     };
     match session.format() {
-        Format::Json => {
-            let shown = candidates.iter().map(|candidate| {
-                json!({
-                    "topic": candidate.partition.topic,
-                    "partition": candidate.partition.partition,
-                    "leader": candidate.leader,
-                    "replicas": candidate.replicas,
-                    "needed": candidate.outlook.is_some(),
-                    "dryRun": true,
+        format if format == Format::Json || (format == Format::Table && !candidates.is_empty()) => {
+            Report::new(&candidates)
+                .column("topic", text("TOPIC"), |row| &row.partition.topic)
+                .column("partition", number("PARTITION"), |row| {
+                    row.partition.partition
                 })
-            });
-            print_json(session, &shown.collect::<Vec<_>>())?;
-        }
-        Format::Table if !candidates.is_empty() => {
-            let mut table = Table::new([
-                text("TOPIC"),
-                number("PARTITION"),
-                text("LEADER"),
-                text("REPLICAS"),
-                text("ELECTION"),
-            ]);
-
-            for candidate in &candidates {
-                let outlook = candidate.outlook.as_deref().unwrap_or("not needed");
-                let cells = [
-                    candidate.partition.topic.as_str().into(),
-                    candidate.partition.partition.into(),
-                    leader(candidate).into(),
-                ];
-                table.row(
-                    cells
-                        .into_iter()
-                        .chain([replicas(candidate).into(), TableCell::from(outlook)])
-                        .collect::<Vec<_>>(),
-                );
-            }
-
-            table.print(session)?;
+                .column("leader", text("LEADER"), |row| row.leader)
+                .shown_as(leader)
+                .column("replicas", text("REPLICAS"), |row| &row.replicas)
+                .column("needed", text("ELECTION"), |row| row.outlook.is_some())
+                .shown_as(|row| row.outlook.as_deref().unwrap_or("not needed"))
+                .json_only("dryRun", |_| true)
+                .print(session)?;
         }
         _ => {
             for candidate in &candidates {
@@ -617,7 +586,7 @@ async fn preview(
                     "{}: leader {}, replicas {}: {outlook}",
                     candidate.partition,
                     leader(candidate),
-                    replicas(candidate)
+                    format_ids(&candidate.replicas)
                 )?;
             }
             if candidates.is_empty() && unknown.is_empty() {

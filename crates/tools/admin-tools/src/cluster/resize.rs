@@ -156,7 +156,10 @@ fn preview(
         return print_plan_json(session, request, plan, steps);
     }
     if !plan.summary.moves.is_empty() {
-        for table in [plan.summary.moves_table(), plan.summary.brokers_table()] {
+        for table in [
+            plan.summary.moves_report().table(),
+            plan.summary.brokers_table(),
+        ] {
             table.print(session)?;
             writeln!(session.out)?;
         }

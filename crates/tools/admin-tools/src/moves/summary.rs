@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use indicatif::{HumanBytes, HumanDuration};
 use ottla_cli::output::{Elide, Table, TableCell, number, text};
+use ottla_cli::report::Report;
 use ottla_cli::session::Session;
-use ottla_operations::reassignment::format_ids;
 use ottla_operations::reassignment::stalls::ReplicaChange;
 use ottla_wire::common::topic_partition::TopicPartition;
 use serde_json::{Value, json};
@@ -210,26 +210,18 @@ impl Summary {
         self.cost().line()
     }
 
-    pub(crate) fn moves_table(&self) -> Table {
-        let mut table = Table::new([
-            text("TOPIC").cut(Elide::Middle),
-            number("PARTITION").or("PART"),
-            text("REPLICAS"),
-            text("NEW-REPLICAS"),
-            number("TO-COPY"),
-        ]);
-        for planned in &self.moves {
-            let topic = TableCell::from(&planned.partition.topic);
-            let bytes = HumanBytes(planned.bytes());
-            table.row([
-                topic,
-                planned.partition.partition.into(),
-                format_ids(&planned.from).into(),
-                format_ids(&planned.to).into(),
-                bytes.into(),
-            ]);
-        }
-        table
+    pub(crate) fn moves_report(&self) -> Report<'_, Move> {
+        Report::new(&self.moves)
+            .column("topic", text("TOPIC").cut(Elide::Middle), |row| {
+                &row.partition.topic
+            })
+            .column("partition", number("PARTITION").or("PART"), |row| {
+                row.partition.partition
+            })
+            .column("replicas", text("REPLICAS"), |row| &row.from)
+            .column("newReplicas", text("NEW-REPLICAS"), |row| &row.to)
+            .column("bytes", number("TO-COPY"), Move::bytes)
+            .shown_as(|row| HumanBytes(row.bytes()))
     }
 
     pub(crate) fn brokers_table(&self) -> Table {
@@ -330,21 +322,12 @@ impl Summary {
                 "after": load_json(&change.after),
             })
         };
-        let move_json = |planned: &Move| {
-            let TopicPartition { topic, partition } = &planned.partition;
-            json!({
-                "topic": topic,
-                "partition": partition,
-                "replicas": planned.from,
-                "newReplicas": planned.to,
-                "bytes": planned.bytes(),
-            })
-        };
+
         json!({
             "bytes": self.bytes(),
             "estimatedSeconds": self.cost().estimated_seconds(),
             "brokers": self.brokers.iter().map(broker_json).collect::<Vec<Value>>(),
-            "moves": self.moves.iter().map(move_json).collect::<Vec<Value>>(),
+            "moves": self.moves_report().json(),
         })
     }
 }

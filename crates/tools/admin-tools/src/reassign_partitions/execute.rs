@@ -354,7 +354,10 @@ async fn summarize(
     );
 
     if !execution.is_dry_run && !session.quiet() {
-        let table = summary.moves_table().render(session.width(), false);
+        let table = summary
+            .moves_report()
+            .table()
+            .render(session.width(), false);
         writeln!(session.err, "{table}")?;
     }
 

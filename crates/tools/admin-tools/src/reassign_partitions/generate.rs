@@ -14,7 +14,7 @@ use ottla_cli::session::Session;
 use ottla_cli::{java_exception, java_json};
 use ottla_client_core::admin::Admin;
 use ottla_operations::brokers::RegisteredBrokers;
-use ottla_operations::reassignment::guard;
+use ottla_operations::reassignment::{format_ids, guard};
 use ottla_operations::topics::partitions::Partitions;
 use ottla_wire::common::placement::{UsableBroker, place};
 use ottla_wire::common::random::Random;
@@ -218,10 +218,9 @@ impl Request {
 
         let (current, others) = self.partitions(session, admin).await?;
         if current.is_empty() && !self.removed.is_empty() {
-            let removed: Vec<String> = self.removed.iter().map(ToString::to_string).collect();
             return Err(Failure::new(format!(
                 "there is nothing to move away from broker {}",
-                removed.join(",")
+                format_ids(&self.removed)
             ))
             .into());
         }

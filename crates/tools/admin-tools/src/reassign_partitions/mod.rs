@@ -20,7 +20,8 @@ use std::time::Duration;
 
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Usage, is_broken_pipe};
-use ottla_cli::output::{Elide, Format, Table, TableCell, number, print_json, text};
+use ottla_cli::output::{Elide, Format, number, text};
+use ottla_cli::report::Report;
 use ottla_cli::session::{Session, runtime};
 use ottla_cli::tool::{Parser, Tool};
 use ottla_cli::{connect, java_exception};
@@ -28,7 +29,6 @@ use ottla_client_core::ClientError;
 use ottla_client_core::admin::{Admin, PartitionReassignment};
 use ottla_operations::reassignment::format_ids;
 use ottla_wire::common::topic_partition::TopicPartition;
-use serde_json::{Value, json};
 
 use crate::moves::{self, Assignment};
 use execute::ExecuteOptions;
@@ -241,47 +241,27 @@ async fn list(session: &mut Session, admin: &Admin) -> anyhow::Result<Exit> {
         .list_partition_reassignments(None)
         .await
         .map_err(java_exception::wrap_future_error)?;
-    match session.format() {
-        Format::Json => {
-            let row = |(partition, reassignment): (&TopicPartition, &PartitionReassignment)| {
-                let topic = &partition.topic;
-                let number = partition.partition;
-                json!({
-                    "topic": topic,
-                    "partition": number,
-                    "replicas": reassignment.replicas,
-                    "adding": reassignment.adding_replicas,
-                    "removing": reassignment.removing_replicas,
-                })
-            };
-            print_json(session, &moving.iter().map(row).collect::<Vec<Value>>())?;
-        }
-        Format::Table if !moving.is_empty() => {
-            let mut table = Table::new([
-                text("TOPIC").cut(Elide::Middle),
-                number("PARTITION").or("PART"),
-                text("REPLICAS"),
-                text("ADDING"),
-                text("REMOVING"),
-            ]);
+    let rows = Vec::from_iter(&moving);
+    let report = Report::new(&rows)
+        .column("topic", text("TOPIC").cut(Elide::Middle), |(key, _)| {
+            &key.topic
+        })
+        .column("partition", number("PARTITION").or("PART"), |(key, _)| {
+            key.partition
+        })
+        .column("replicas", text("REPLICAS"), |(_, state)| &state.replicas)
+        .column("adding", text("ADDING"), |(_, state)| {
+            &state.adding_replicas
+        })
+        .shown_as(|(_, state)| format_ids(&state.adding_replicas))
+        .column("removing", text("REMOVING"), |(_, state)| {
+            &state.removing_replicas
+        })
+        .shown_as(|(_, state)| format_ids(&state.removing_replicas));
 
-            for (partition, reassignment) in &moving {
-                let [replicas, adding, removing] = [
-                    &reassignment.replicas,
-                    &reassignment.adding_replicas,
-                    &reassignment.removing_replicas,
-                ]
-                .map(|ids| TableCell::from(format_ids(ids)));
-                table.row([
-                    TableCell::from(&partition.topic),
-                    partition.partition.into(),
-                    replicas,
-                    adding,
-                    removing,
-                ]);
-            }
-            table.print(session)?;
-        }
+    match session.format() {
+        Format::Json => report.print(session)?,
+        Format::Table if !moving.is_empty() => report.print(session)?,
         _ => writeln!(session.out, "{}", format_reassignments(&moving))?,
     }
 

@@ -8,7 +8,8 @@ use std::io::Write;
 
 use ottla_cli::exit::Exit;
 use ottla_cli::java_exception;
-use ottla_cli::output::{Elide, Format, Table, TableCell, Tone, number, print_json, text};
+use ottla_cli::output::{Elide, Format, TableCell, Tone, number, print_json, text};
+use ottla_cli::report::Report;
 use ottla_cli::session::Session;
 use ottla_client_core::admin::{Admin, TopicPartitionReplica};
 use ottla_operations::brokers::{RegisteredBrokers, down};
@@ -270,6 +271,23 @@ pub(super) async fn run(
         states
     };
 
+    let rows = Vec::from_iter(&partitions);
+    let report = Report::new(&rows)
+        .column("topic", text("TOPIC").cut(Elide::Middle), |(key, _)| {
+            &key.topic
+        })
+        .column("partition", number("PARTITION").or("PART"), |(key, _)| {
+            key.partition
+        })
+        .column("replicas", text("REPLICAS"), |(_, state)| &state.current)
+        .shown_as(|(_, state)| format_ids(&state.current))
+        .column("target", text("TARGET"), |(_, state)| &state.target)
+        .column("state", text("STATE"), |(_, state)| state.word().0)
+        .shown_as(|(_, state)| {
+            let (word, tone) = state.word();
+            TableCell::with_tone(word, tone)
+        });
+
     match session.format() {
         Format::Plain => {
             let texts: Vec<String> = by_broker()
@@ -279,46 +297,12 @@ pub(super) async fn run(
             print_status(session, &texts.join("\n"))?;
         }
         Format::Table => {
-            let mut table = Table::new([
-                text("TOPIC").cut(Elide::Middle),
-                number("PARTITION").or("PART"),
-                text("REPLICAS"),
-                text("TARGET"),
-                text("STATE"),
-            ]);
-
-            for (partition, state) in &partitions {
-                let (word, tone) = state.word();
-                let cells =
-                    [format_ids(&state.current), format_ids(&state.target)].map(TableCell::from);
-                let [current, target] = cells;
-                table.row([
-                    TableCell::from(&partition.topic),
-                    partition.partition.into(),
-                    current,
-                    target,
-                    TableCell::with_tone(word, tone),
-                ]);
-            }
-
-            table.print(session)?;
+            report.print(session)?;
             for (replica, state) in by_broker() {
                 print_status(session, &state.text(replica))?;
             }
         }
         Format::Json => {
-            let row = |(partition, state): (&TopicPartition, &PartitionMoveState)| {
-                let topic = &partition.topic;
-                let number = partition.partition;
-                json!({
-                    "topic": topic,
-                    "partition": number,
-                    "replicas": state.current,
-                    "target": state.target,
-                    "state": state.word().0,
-                })
-            };
-
             let moves = |(replica, state): (&TopicPartitionReplica, &LogDirState)| {
                 let TopicPartitionReplica {
                     topic_partition: partition,
@@ -334,11 +318,10 @@ pub(super) async fn run(
                 })
             };
 
-            let partitions: Vec<Value> = partitions.iter().map(row).collect();
             let log_dirs: Vec<Value> = by_broker().into_iter().map(moves).collect();
             print_json(
                 session,
-                &json!({"partitions": partitions, "logDirs": log_dirs, "done": is_done}),
+                &json!({"partitions": report.json(), "logDirs": log_dirs, "done": is_done}),
             )?;
         }
     }
@@ -352,11 +335,11 @@ pub(super) async fn run(
 
     if !session.compat() {
         let missing = partitions
-            .into_iter()
+            .iter()
             .filter(|(_, state)| state.current.is_empty());
         check(
             admin,
-            &missing.map(|(partition, _)| partition).collect(),
+            &missing.map(|(partition, _)| partition.clone()).collect(),
             Require::Existence,
         )
         .await

@@ -3,15 +3,15 @@
 //! Source: the scripts of these names in Kafka's `bin`.
 
 use anyhow::Context;
-use clap::{Arg, Command, ValueHint};
-use ottla_cli::args::{self, Commands, Options, ToolCommand, flag, values};
+use clap::Command;
+use ottla_cli::args::{self, Commands, Options, ToolCommand, values};
 use ottla_cli::exit::Exit;
 use ottla_cli::output::Format;
 use ottla_cli::session::Session;
 use ottla_cli::tool::{Parser, Tool};
 use ottla_sys::process::{ottla_command, run_in_place};
 
-use super::daemon::Daemon;
+use super::daemon::{Daemon, start_command};
 
 pub const STANDALONE: Tool = Tool {
     name: "connect-standalone",
@@ -59,23 +59,10 @@ const MIRROR: Daemon = Daemon {
     output: "mirror-maker.out",
 };
 
-fn command(name: &'static str, about: &'static str, files: &'static str, example: &str) -> Command {
-    args::command(name, about)
-        .args([
-            Arg::new("file")
-                .value_name("FILE")
-                .value_hint(ValueHint::FilePath)
-                .help(files),
-            flag("daemon", "Run in the background, and return when ready"),
-            args::wait_limit("With -daemon: startup timeout [default: 60000]"),
-        ])
-        .after_help(format!("Examples:\n  {name} {example}"))
-}
-
 fn standalone_command() -> Command {
     let about = "Run a standalone Kafka Connect worker";
     let files = "Worker properties file, followed by one file per connector";
-    let command = command(
+    let command = start_command(
         STANDALONE.name,
         about,
         files,
@@ -86,7 +73,7 @@ fn standalone_command() -> Command {
 
 fn distributed_command() -> Command {
     let about = "Run a distributed Kafka Connect worker";
-    args::with_general_args(command(
+    args::with_general_args(start_command(
         DISTRIBUTED.name,
         about,
         "Worker properties file",
@@ -95,7 +82,7 @@ fn distributed_command() -> Command {
 }
 
 fn mirror_command() -> Command {
-    let command = command(
+    let command = start_command(
         MIRROR_MAKER.name,
         "Run MirrorMaker 2",
         "MirrorMaker 2 properties file",

@@ -7,7 +7,8 @@ use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use ottla_cli::args::Options;
+use clap::{Arg, Command, ValueHint};
+use ottla_cli::args::{self, Options, flag};
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
@@ -33,10 +34,29 @@ pub(super) struct Daemon {
     pub(super) output: &'static str,
 }
 
-pub(super) struct SpawnedServer {
-    pub(super) process: u32,
-    pub(super) log: PathBuf,
-    pub(super) is_ready: bool,
+struct SpawnedServer {
+    process: u32,
+    log: PathBuf,
+    is_ready: bool,
+}
+
+/// Defines the arguments of a script that starts a service. `files` describes its operands.
+pub(super) fn start_command(
+    name: &'static str,
+    about: &'static str,
+    files: &'static str,
+    example: &str,
+) -> Command {
+    args::command(name, about)
+        .args([
+            Arg::new("file")
+                .value_name("FILE")
+                .value_hint(ValueHint::FilePath)
+                .help(files),
+            flag("daemon", "Run in the background, and return when ready"),
+            args::wait_limit("With -daemon: startup timeout [default: 60000]"),
+        ])
+        .after_help(format!("Examples:\n  {name} {example}"))
 }
 
 impl Daemon {
@@ -50,23 +70,34 @@ impl Daemon {
         arguments: Vec<&str>,
     ) -> anyhow::Result<Exit> {
         let words = [vec![self.command], arguments].concat();
-        let mark = ServerMarker::default();
         let class = java_class::class_args(tool, options.stray().first().map(String::as_str));
+        self.launch(session, options, &words, &class, &ServerMarker::default())
+    }
 
+    /// Runs `ottla` with `words` in place of this process, or with `-daemon` in the background.
+    pub(super) fn launch(
+        &self,
+        session: &mut Session,
+        options: &Options,
+        words: &[&str],
+        class: &[&str],
+        mark: &ServerMarker,
+    ) -> anyhow::Result<Exit> {
         if options.has("daemon") {
-            let Some(spawned) = self.spawn_daemon(session, &[words, class].concat(), &mark)? else {
+            let Some(spawned) = self.spawn_daemon(session, &[words, class].concat(), mark)? else {
                 return Ok(Exit::SUCCESS);
             };
 
             if session.format() == Format::Json {
-                print_json(
-                    session,
-                    &json!({
-                        "process": spawned.process,
-                        "log": spawned.log.display().to_string(),
-                        "ready": spawned.is_ready,
-                    }),
-                )?;
+                let mut started = json!({});
+                // Of these servers, only a broker has a node id.
+                if self.command == "serve" {
+                    started["nodeId"] = json!(mark.node_id.parse::<i32>().ok());
+                }
+                started["process"] = json!(spawned.process);
+                started["log"] = json!(spawned.log.display().to_string());
+                started["ready"] = json!(spawned.is_ready);
+                print_json(session, &started)?;
             }
 
             // A server that is still starting is a failure only with an explicit `--timeout`.
@@ -77,18 +108,6 @@ impl Daemon {
             });
         }
 
-        self.run_in_foreground(session, options, &words, &class, &mark)
-    }
-
-    /// Runs the server in place of this process. Returns only if that fails.
-    pub(super) fn run_in_foreground(
-        &self,
-        session: &Session,
-        options: &Options,
-        words: &[&str],
-        class: &[&str],
-        mark: &ServerMarker,
-    ) -> anyhow::Result<Exit> {
         let mut command = process::ottla_command().context("cannot find the current executable")?;
         command.args(words);
         if options.has("output") && session.format() == Format::Json {
@@ -125,7 +144,7 @@ impl Daemon {
     }
 
     /// Spawns the server and waits until it is ready. Returns `None` if waiting is disabled.
-    pub(super) fn spawn_daemon(
+    fn spawn_daemon(
         &self,
         session: &mut Session,
         words: &[&str],
@@ -164,7 +183,7 @@ impl Daemon {
         }
 
         let began = Instant::now();
-        loop {
+        let is_ready = loop {
             let printed = read_output_from(&mut output, start)
                 .with_context(|| format!("cannot read {}", path.display()))?;
             if let Some(ready) = printed.lines().find(|line| line.starts_with(self.ready)) {
@@ -176,11 +195,7 @@ impl Daemon {
                         path.display()
                     ));
                 }
-                return Ok(Some(SpawnedServer {
-                    process: child.id(),
-                    log: path,
-                    is_ready: true,
-                }));
+                break true;
             }
 
             if child
@@ -206,14 +221,16 @@ impl Daemon {
                     child.id(),
                     path.display()
                 ));
-                return Ok(Some(SpawnedServer {
-                    process: child.id(),
-                    log: path,
-                    is_ready: false,
-                }));
+                break false;
             }
             std::thread::sleep(POLL_INTERVAL);
-        }
+        };
+
+        Ok(Some(SpawnedServer {
+            process: child.id(),
+            log: path,
+            is_ready,
+        }))
     }
 }
 

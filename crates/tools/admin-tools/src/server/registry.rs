@@ -1,19 +1,19 @@
 //! `schema-registry-start` and `schema-registry-stop`: Confluent-compatible scripts that start and
 //! stop `ottla schema-registry`.
 
-use clap::{Arg, Command, ValueHint};
-use ottla_cli::args::{self, Options, flag};
+use clap::Command;
+use ottla_cli::args::{self, Options};
 use ottla_cli::exit::Exit;
 use ottla_cli::session::Session;
 use ottla_cli::tool::{Parser, Tool};
 
-use super::daemon::Daemon;
+use super::daemon::{Daemon, start_command};
 use super::stop::stop_all;
 
 pub const START: Tool = Tool {
     name: "schema-registry-start",
     parser: Parser::Jopt,
-    command: start_command,
+    command,
     run: start,
 };
 pub const STOP: Tool = Tool {
@@ -30,21 +30,13 @@ const REGISTRY: Daemon = Daemon {
     output: "schema-registry.out",
 };
 
-fn start_command() -> Command {
-    let command = args::command(
-        "schema-registry-start",
+fn command() -> Command {
+    args::with_general_args(start_command(
+        START.name,
         "Run a Schema Registry with a properties file",
-    )
-    .args([
-        Arg::new("file")
-            .value_name("FILE")
-            .value_hint(ValueHint::FilePath)
-            .help("Path to schema-registry.properties"),
-        flag("daemon", "Run in the background, and return when ready"),
-        args::wait_limit("With -daemon: startup timeout [default: 60000]"),
-    ])
-    .after_help("Examples:\n  schema-registry-start -daemon schema-registry.properties");
-    args::with_general_args(command)
+        "Path to schema-registry.properties",
+        "-daemon schema-registry.properties",
+    ))
 }
 
 fn start(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {

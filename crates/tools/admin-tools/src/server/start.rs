@@ -2,16 +2,12 @@
 //!
 //! Unlike Kafka's script, `-daemon` waits until the broker is ready, and fails if it cannot start.
 
-use std::path::Path;
-
 use clap::{Arg, Command};
 use ottla_cli::args::{self, Options, flag, value};
 use ottla_cli::connect;
 use ottla_cli::exit::Exit;
-use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
 use ottla_cli::tool::{Parser, Tool};
-use serde_json::json;
 
 use super::ServerMarker;
 use super::daemon::Daemon;
@@ -125,42 +121,5 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     words.extend(overrides.iter().flat_map(|text| ["--override", *text]));
 
     let class = java_class::class_args(TOOL.name, Some(file.as_str()));
-    if options.has("daemon") {
-        let spawned = BROKER.spawn_daemon(session, &[words, class].concat(), &mark)?;
-        return spawned.map_or(Ok(Exit::SUCCESS), |spawned| {
-            report_started(
-                session,
-                &mark,
-                spawned.process,
-                &spawned.log,
-                spawned.is_ready,
-            )
-        });
-    }
-
-    BROKER.run_in_foreground(session, options, &words, &class, &mark)
-}
-
-/// Prints the JSON result, if requested. A server that is not ready yet is a failure only if the
-/// user set a time limit.
-fn report_started(
-    session: &mut Session,
-    mark: &ServerMarker,
-    process: u32,
-    log: &Path,
-    is_ready: bool,
-) -> anyhow::Result<Exit> {
-    if session.format() == Format::Json {
-        let node_id = mark.node_id.parse::<i32>().ok();
-        let log = log.display().to_string();
-        print_json(
-            session,
-            &json!({"nodeId": node_id, "process": process, "log": log, "ready": is_ready}),
-        )?;
-    }
-    Ok(if is_ready || session.wait_limit().is_none() {
-        Exit::SUCCESS
-    } else {
-        Exit::FAILURE
-    })
+    BROKER.launch(session, options, &words, &class, &mark)
 }

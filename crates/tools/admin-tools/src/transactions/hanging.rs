@@ -12,7 +12,7 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use serde_json::json;
 
 use super::report::{self, Column, number, text, time};
-use super::{kafkas_message, producers, producers_message, to_user_error};
+use super::{call_error, producers, producers_message, to_user_error};
 use crate::offline_brokers::require_online;
 
 const MAX_ITEMS_PER_REQUEST: usize = 500;
@@ -58,7 +58,7 @@ pub(super) async fn find(
     } else {
         retain_hanging(admin, candidates).await.map_err(|error| {
             match error.downcast_ref::<ClientError>() {
-                Some(cause) => to_user_error(session, &error, cause.clone(), kafkas_message(cause)),
+                Some(cause) => call_error(session, &error, cause.clone()),
                 None => error,
             }
         })?
@@ -101,14 +101,8 @@ async fn partitions(
             let listed = session
                 .with_progress("Listing topics", admin.list_topics())
                 .await;
-            let listed = listed.map_err(|error| {
-                to_user_error(
-                    session,
-                    "Failed to list topics",
-                    error.clone(),
-                    kafkas_message(&error),
-                )
-            })?;
+            let listed =
+                listed.map_err(|error| call_error(session, "Failed to list topics", error))?;
             listed.into_iter().map(|topic| topic.name).collect()
         }
     };
@@ -123,7 +117,7 @@ async fn partitions(
                 } else {
                     format!("topic '{topic}'")
                 };
-                to_user_error(session, what, error.clone(), kafkas_message(&error))
+                call_error(session, what, error)
             })?;
 
             let kept = described.partitions.iter().filter(|info| {

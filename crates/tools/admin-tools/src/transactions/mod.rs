@@ -409,12 +409,13 @@ fn to_user_error(
         .into()
 }
 
-/// Returns the error message that Kafka's Java client would report.
-fn kafkas_message(error: &ClientError) -> String {
-    match error {
+/// Like [`to_user_error`], for a call whose error has the broker's message in Java too.
+fn call_error(session: &Session, what: impl Display, error: ClientError) -> anyhow::Error {
+    let message = match &error {
         ClientError::Api(error) => error.message().to_owned(),
         other => other.to_string(),
-    }
+    };
+    to_user_error(session, what, error, message)
 }
 
 const LIST_COLUMNS: [Column; 4] = [
@@ -433,8 +434,7 @@ async fn list(
     let listed = session
         .with_progress("Listing transactions", admin.list_transactions(filter))
         .await;
-    let listed = listed
-        .map_err(|error| to_user_error(session, what, error.clone(), kafkas_message(&error)))?;
+    let listed = listed.map_err(|error| call_error(session, what, error))?;
     let mut exit = Exit::SUCCESS;
     let mut rows = Vec::new();
 

@@ -2,10 +2,11 @@
 
 use std::io::Write;
 
-use ottla_cli::output::{self, Format, Table, TableCell, format_tab_table, print_json};
+use ottla_cli::output::{self, Format, format_tab_table};
+use ottla_cli::report::Report;
 use ottla_cli::session::Session;
 use ottla_cli::time;
-use serde_json::{Map, Value};
+use serde_json::Value;
 
 /// A result column's definition for plain, table and JSON output.
 pub(super) struct Column {
@@ -101,35 +102,17 @@ pub(super) fn print(
                 .out
                 .write_all(format_tab_table(&headings, &rows).as_bytes())?;
         }
-        Format::Json => {
-            let named = |row: Vec<Value>| {
-                columns
-                    .iter()
-                    .map(|column| column.key.to_owned())
-                    .zip(row)
-                    .collect::<Map<String, Value>>()
-            };
-            print_json(session, &rows.into_iter().map(named).collect::<Vec<_>>())?;
-        }
-        Format::Table => {
-            let mut table = Table::new(
-                columns
-                    .iter()
-                    .map(|column| column.drawn)
-                    .collect::<Vec<_>>(),
-            );
-
-            for row in rows {
-                let cell = |(value, column): (&Value, &Column)| match value
-                    .as_i64()
-                    .filter(|_| column.is_time)
-                {
-                    Some(ms) => TableCell::from(time::local_text(ms)),
-                    None => plain(value, "-").into(),
-                };
-                table.row(row.iter().zip(columns).map(cell).collect::<Vec<_>>());
+        Format::Json | Format::Table => {
+            let mut report = Report::new(&rows);
+            for (at, column) in columns.iter().enumerate() {
+                report = report
+                    .column(column.key, column.drawn, move |row| &row[at])
+                    .shown_as(move |row| match row[at].as_i64() {
+                        Some(ms) if column.is_time => time::local_text(ms),
+                        _ => plain(&row[at], "-"),
+                    });
             }
-            table.print(session)?;
+            report.print(session)?;
         }
     }
 

@@ -181,15 +181,7 @@ impl Request {
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let request = Request::read(session, options)?;
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(1)
-        .enable_all()
-        .build()
-        .context("cannot start the runtime")?;
-    let result = runtime.block_on(copy(session, &request));
-    // Do not wait for pending DNS lookups.
-    runtime.shutdown_background();
-    result
+    super::block_on(copy(session, &request))
 }
 
 async fn copy(session: &mut Session, request: &Request) -> anyhow::Result<Exit> {

@@ -13,9 +13,10 @@ mod events;
 mod producer;
 mod share_consumer;
 
+use anyhow::Context;
 use ottla_cli::args::Options;
 use ottla_cli::connect;
-use ottla_cli::exit::Usage;
+use ottla_cli::exit::{Exit, Usage};
 use ottla_cli::session::Session;
 use ottla_client_core::consumer::ConsumerRecord;
 use serde_json::json;
@@ -26,6 +27,20 @@ pub use consumer::TOOL as CONSUMER;
 pub use copier::TOOL as COPIER;
 pub use producer::TOOL as PRODUCER;
 pub use share_consumer::TOOL as SHARE_CONSUMER;
+
+/// Runs a tool's client, whose background tasks have a thread of their own.
+fn block_on(work: impl Future<Output = anyhow::Result<Exit>>) -> anyhow::Result<Exit> {
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(1)
+        .enable_all()
+        .build()
+        .context("cannot start the runtime")?;
+    let result = runtime.block_on(work);
+
+    // Do not wait for pending DNS lookups.
+    runtime.shutdown_background();
+    result
+}
 
 /// Fails with Kafka's error message if a required flag is missing.
 fn require(session: &Session, options: &Options, names: &[&str]) -> Result<(), Usage> {

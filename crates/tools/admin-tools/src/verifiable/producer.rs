@@ -146,16 +146,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         .map_err(ConnectError::from)?;
     session.print_config_warnings(config.warnings());
 
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(1)
-        .enable_all()
-        .build()
-        .context("cannot start the runtime")?;
-    let result = runtime.block_on(produce(session, &request, &config));
-
-    // Do not wait for pending DNS lookups.
-    runtime.shutdown_background();
-    result
+    super::block_on(produce(session, &request, &config))
 }
 
 async fn produce(

@@ -182,15 +182,7 @@ struct AckCounter {
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let request = Request::read(session, options)?;
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(1)
-        .enable_all()
-        .build()
-        .context("cannot start the runtime")?;
-    let result = runtime.block_on(consume(session, &request));
-    // Do not wait for pending DNS lookups.
-    runtime.shutdown_background();
-    result
+    super::block_on(consume(session, &request))
 }
 
 async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exit> {

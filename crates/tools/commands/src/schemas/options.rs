@@ -28,6 +28,12 @@ pub(crate) struct Action {
     flags: &'static [&'static str],
 }
 
+impl Action {
+    fn usage(&self) -> String {
+        format!("ottla schemas {} {}", self.name, self.operands.join(" "))
+    }
+}
+
 pub(crate) const ACTIONS: &[Action] = &[
     Action {
         name: "list",
@@ -107,17 +113,7 @@ pub(crate) const ACTIONS: &[Action] = &[
 const MODES: [&str; 4] = ["READWRITE", "READONLY", "READONLY_OVERRIDE", "IMPORT"];
 
 pub(crate) fn command() -> Command {
-    let usages: Vec<String> = ACTIONS
-        .iter()
-        .map(|action| {
-            format!(
-                "ottla schemas {} {}",
-                action.name,
-                action.operands.join(" ")
-            )
-        })
-        .collect();
-
+    let usages = Vec::from_iter(ACTIONS.iter().map(Action::usage));
     let commands: String = ACTIONS
         .iter()
         .map(|action| {
@@ -521,11 +517,7 @@ fn action(options: &Options) -> Result<(&'static str, Vec<&str>), Usage> {
     } else {
         ""
     };
-    let usage = format!(
-        "ottla schemas {} {}{subject}",
-        action.name,
-        action.operands.join(" ")
-    );
+    let usage = action.usage() + subject;
     if let Some(extra) = operands.get(action.operands.len()) {
         return Err(Usage(format!("unexpected argument '{extra}': {usage}")));
     }
