@@ -31,7 +31,7 @@ fn every_command_in_the_sources_of_advice_runs() {
     let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("crates");
     let mut commands = BTreeSet::new();
     for folder in [
-        "tools/commands/src/health",
+        "tools/operations/src/health",
         "base/balance/src",
         "server/control-plane/src/balancing",
     ] {

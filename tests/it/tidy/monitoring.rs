@@ -24,7 +24,7 @@ fn every_alert_and_every_row_of_health_has_a_fault() {
     let rules = read("packaging/monitoring/alerts.yml");
     let mut wanted = BTreeSet::from_iter(between(&rules, "- alert: ", '\n'));
 
-    let health: String = files_below(&root().join("crates/tools/commands/src/health"), "rs")
+    let health: String = files_below(&root().join("crates/tools/operations/src/health"), "rs")
         .iter()
         .map(|file| read_to_string(file).expect("text"))
         .collect();
