@@ -44,12 +44,24 @@ pub mod error {
     };
     #[doc(inline)]
     pub use ottla_client_core::error::{ApiError, ClientError, TransactionError};
+    #[doc(inline)]
+    pub use ottla_client_core::retry::Recovery;
+    #[doc(inline)]
+    pub use ottla_wire::protocol::batch::BatchError;
 }
 
-/// The identifiers of topics and partitions.
+/// Small types that the clients take and return.
 pub mod common {
     #[doc(inline)]
+    pub use ottla_wire::common::topic_owner::TopicOwner;
+    #[doc(inline)]
     pub use ottla_wire::common::{topic_partition, uuid};
+
+    /// The mechanisms of SCRAM credentials.
+    pub mod scram {
+        #[doc(inline)]
+        pub use ottla_wire::common::scram::Mechanism;
+    }
 }
 
 /// Kafka's requests and responses, for [`Cluster::send_to_any`], and the codes in them.

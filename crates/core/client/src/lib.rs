@@ -60,7 +60,6 @@ pub use admin::acls::matches_networks;
 pub use admin::cluster::pin_to_cluster;
 pub use admin::group_offsets::offsets_of_groups;
 pub use admin::reassignments::replication_factor;
-pub use admin::streams_groups::{StreamsGroupDetails, streams_group_details};
 pub use cluster::identity::ADVERTISED_LISTENERS_ADVICE;
 pub use cluster::probes::{connect_to_node, prefer_broker, reachability, with_latency_allowance};
 pub use committed::offset_commit_topics_by_id;

@@ -29,7 +29,7 @@ pub(crate) mod reassignments;
 mod replicas;
 mod scram;
 mod share_groups;
-pub(crate) mod streams_groups;
+mod streams_groups;
 mod topics;
 mod transactions;
 

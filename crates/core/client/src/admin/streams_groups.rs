@@ -17,7 +17,8 @@ use crate::error::ApiError;
 use crate::metadata::Broker;
 
 /// A streams group.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
 pub struct StreamsGroupDescription {
     pub group_id: String,
     pub group_epoch: i32,
@@ -28,6 +29,12 @@ pub struct StreamsGroupDescription {
     pub state: GroupState,
     pub coordinator: Broker,
     pub authorized_operations: Option<i32>,
+    /// `None` before Kafka 4.4.
+    pub assignor: Option<String>,
+    /// The topology's processors and stores, from [`Admin::describe_streams_topologies`].
+    pub topology_description: Option<streams_group_describe_response::TopologyDescription>,
+    /// The response's `TopologyDescriptionStatus`.
+    pub topology_description_status: i8,
 }
 
 /// The topics that a streams application reads and writes.
@@ -178,36 +185,24 @@ impl Admin {
         &self,
         groups: &[String],
     ) -> Results<String, StreamsGroupDescription> {
-        without_details(streams_group_details(self, groups, false).await)
+        describe(self, groups, false).await
+    }
+
+    /// Describes streams groups with their topologies' processors and stores. It needs Kafka 4.4.
+    pub async fn describe_streams_topologies(
+        &self,
+        groups: &[String],
+    ) -> Results<String, StreamsGroupDescription> {
+        describe(self, groups, true).await
     }
 }
 
-/// A streams group description with the fields added in Kafka 4.4.
-#[derive(Clone, Debug)]
-pub struct StreamsGroupDetails {
-    pub group: StreamsGroupDescription,
-    pub assignor: Option<String>,
-    pub topology: Option<streams_group_describe_response::TopologyDescription>,
-    /// The response's `TopologyDescriptionStatus`.
-    pub topology_status: i8,
-}
-
-fn without_details(
-    results: Results<String, StreamsGroupDetails>,
-) -> Results<String, StreamsGroupDescription> {
-    results
-        .into_iter()
-        .map(|(id, result)| (id, result.map(|details| details.group)))
-        .collect()
-}
-
-/// Describes streams groups. With `with_topology` it fails for brokers before Kafka 4.4.
 #[inline(never)]
-pub fn streams_group_details<'a>(
+fn describe<'a>(
     admin: &'a Admin,
     groups: &'a [String],
     with_topology: bool,
-) -> Boxed<'a, Results<String, StreamsGroupDetails>> {
+) -> Boxed<'a, Results<String, StreamsGroupDescription>> {
     Box::pin(async move {
         let call = &admin.call();
         let request = |groups: &[String]| StreamsGroupDescribeRequest {
@@ -235,15 +230,11 @@ pub fn streams_group_details<'a>(
                     state: GroupState::parse(&group.group_state),
                     coordinator: call.coordinator_node(broker),
                     authorized_operations: authorized_operations(group.authorized_operations),
-                };
-
-                let details = StreamsGroupDetails {
-                    group: description,
                     assignor: group.assignor_name,
-                    topology: group.topology_description,
-                    topology_status: group.topology_description_status,
+                    topology_description: group.topology_description,
+                    topology_description_status: group.topology_description_status,
                 };
-                (group.group_id, outcome.map(|()| details))
+                (group.group_id, outcome.map(|()| description))
             });
 
             described.collect::<BTreeMap<_, _>>()

@@ -9,7 +9,6 @@ use ottla_cli::java_exception;
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
 use ottla_client_core::admin::{Admin, GroupState, StreamsGroupDescription};
-use ottla_client_core::{StreamsGroupDetails, streams_group_details};
 use ottla_operations::groups::streams;
 
 use super::rows::{self, Group, GroupOffsets, Member};
@@ -46,10 +45,7 @@ pub(super) async fn run(
     }
 
     let mut results = session
-        .with_progress(
-            "Describing groups",
-            streams_group_details(admin, &ids, false),
-        )
+        .with_progress("Describing groups", admin.describe_streams_groups(&ids))
         .await;
 
     if behavior.stops_at_first_error {
@@ -82,12 +78,11 @@ async fn print(
     session: &mut Session,
     behavior: Behavior,
     admin: &Admin,
-    groups: Vec<StreamsGroupDetails>,
+    groups: Vec<StreamsGroupDescription>,
     view: View,
     verbose: bool,
 ) -> anyhow::Result<()> {
     if view == View::Offsets {
-        let groups: Vec<_> = groups.into_iter().map(|details| details.group).collect();
         return print_offsets(session, behavior, admin, &groups, verbose).await;
     }
 
@@ -128,11 +123,7 @@ async fn print(
     Ok(())
 }
 
-fn group(
-    StreamsGroupDetails {
-        group, assignor, ..
-    }: StreamsGroupDetails,
-) -> Group {
+fn group(group: StreamsGroupDescription) -> Group {
     Group {
         group: group.group_id,
         state: group.state.to_string(),
@@ -142,7 +133,7 @@ fn group(
         target_assignment_epoch: group.target_assignment_epoch,
         topology_epoch: group.topology.map_or(0, |topology| topology.epoch),
         members: group.members.into_iter().map(Member::from).collect(),
-        assignor,
+        assignor: group.assignor,
     }
 }
 

@@ -8,7 +8,7 @@ use std::io::Write;
 use ottla_cli::exit::Exit;
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
-use ottla_client_core::{StreamsGroupDetails, streams_group_details};
+use ottla_client_core::admin::StreamsGroupDescription;
 use ottla_wire::protocol::messages::streams_group_describe_response::{
     TopologyDescription, TopologyDescriptionNode,
 };
@@ -61,7 +61,7 @@ pub(super) async fn run(
         admin, behavior, ..
     } = tool;
     let results = session
-        .with_progress("Describing groups", streams_group_details(admin, ids, true))
+        .with_progress("Describing groups", admin.describe_streams_topologies(ids))
         .await;
     let is_too_old = !results.is_empty()
         && results.values().all(|result| {
@@ -79,14 +79,14 @@ pub(super) async fn run(
 
     let (groups, mut exit) = tool.collect(session, results).await?;
     let mut topologies = Vec::new();
-    for details in groups {
-        let Some(description) = details.topology else {
-            exit = report_missing(session, behavior, &details)?;
+    for group in groups {
+        let Some(description) = group.topology_description else {
+            exit = report_missing(session, behavior, &group)?;
             continue;
         };
 
         let topology = Topology {
-            group: details.group.group_id,
+            group: group.group_id,
             subtopologies: subtopologies(description)?,
         };
         if session.format() == Format::Json {
@@ -113,10 +113,10 @@ pub(super) async fn run(
 fn report_missing(
     session: &mut Session,
     behavior: Behavior,
-    details: &StreamsGroupDetails,
+    group: &StreamsGroupDescription,
 ) -> anyhow::Result<Exit> {
-    let id = &details.group.group_id;
-    let (problem, advice) = if details.topology_status == STATUS_ERROR {
+    let id = &group.group_id;
+    let (problem, advice) = if group.topology_description_status == STATUS_ERROR {
         (
             format!(
                 "The broker failed to fetch the topology description for streams group '{id}'. See \
