@@ -29,7 +29,7 @@ const LAYERS: &[(&str, &[&str], &[&str])] = &[
     (
         "Services",
         &["registry", "connect", "core/streams", "sql", "console"],
-        &["Base", "Formats", "cli", "operations"],
+        &["Base", "Formats", "cli"],
     ),
     (
         "Connectors",
