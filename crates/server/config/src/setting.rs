@@ -15,8 +15,8 @@ use super::{
     Validator,
 };
 
-/// Everything that ottla knows about a config. Its [`Definition`] is the part that Kafka's `ConfigDef`
-/// has too.
+/// Everything that ottla knows about a config. Its [`Definition`] is the part that Kafka's
+/// `ConfigDef` has too.
 pub struct Setting {
     pub definition: Definition,
     /// Whether Apache Kafka's broker lacks the setting.

@@ -39,4 +39,3 @@ pub mod topic_partitions;
 pub mod topics;
 pub mod transactions;
 pub mod verifiable;
-

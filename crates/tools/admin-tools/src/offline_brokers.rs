@@ -31,4 +31,3 @@ pub(crate) async fn require_online(
         .into_iter()
         .try_for_each(|id| registered.check(id))?)
 }
-

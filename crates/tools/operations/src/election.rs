@@ -26,4 +26,3 @@ pub fn predict_outcome(election_type: ElectionType, info: &TopicPartitionInfo) -
         ),
     }
 }
-

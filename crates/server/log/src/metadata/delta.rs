@@ -209,8 +209,8 @@ impl MetadataDelta {
         self.snapshot.as_deref()
     }
 
-    /// Returns the topics whose deletion record is in the self. A topic that a snapshot merely lacks
-    /// may have been lost with the quorum.
+    /// Returns the topics whose deletion record is in this delta. A topic that a snapshot merely
+    /// lacks may have been lost with the quorum.
     pub fn replayed_deletions(&self) -> impl Iterator<Item = Uuid> {
         let has = |image: &MetadataImage, id: Uuid| image.topics.topic_by_id(id).is_some();
         self.deleted_topics.iter().copied().filter(move |&id| {

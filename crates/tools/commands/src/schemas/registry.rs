@@ -36,4 +36,3 @@ pub(crate) fn find(session: &mut Session, options: &Options) -> anyhow::Result<(
         true,
     ))
 }
-

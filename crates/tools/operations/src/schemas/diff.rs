@@ -120,4 +120,3 @@ pub fn unified_diff(old: &DiffInput, new: &DiffInput) -> String {
         .header(&escaped(&old.name, &[]), &escaped(&new.name, &[]))
         .to_string()
 }
-

@@ -29,4 +29,3 @@ pub fn check_as_new(schema: &LocalSchema, path: &str) -> Result<(), InvalidFile>
         .map(drop)
         .map_err(|error| InvalidFile(format!("{path}: {error}")))
 }
-

@@ -51,6 +51,3 @@ pub async fn assess_schema(
         }
     })
 }
-
-
-
