@@ -139,7 +139,8 @@ fn schemas_are_registered_listed_shown_and_compared() {
     let complete = |line: &str| {
         String::from_utf8(
             user.ottla()
-                .args(["complete", "schemas-operands", line])
+                .args(["complete", "fish"])
+                .env("OTTLA_COMPLETE_LINE", line)
                 .output()
                 .unwrap()
                 .stdout,
@@ -151,9 +152,12 @@ fn schemas_are_registered_listed_shown_and_compared() {
             complete("ottla schemas show "),
             complete("ottla schemas check t")
         ],
-        ["orders-value\n", "two.avsc\n"]
+        ["names\norders-value\t\n", "files\n"]
     );
-    assert_eq!(complete("ottla schemas show orders-value "), "1\n2\n");
+    assert_eq!(
+        complete("ottla schemas show orders-value "),
+        "names\n1\t\n2\t\n"
+    );
 }
 
 #[test]
@@ -339,7 +343,7 @@ fn check_against_resolves_each_versions_imports_separately() {
         1,
         "Money.cents",
     );
-    user.run(&format!("{check} --ag v2/shop/order.proto"), 0);
+    user.run(&format!("{check} --against v2/shop/order.proto"), 0);
 
     let both = format!(
         "{check} --against v1/shop/order.proto --against v2/shop/order.proto --level \
