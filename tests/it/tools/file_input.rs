@@ -178,11 +178,13 @@ async fn other_encodings_are_refused_unless_they_are_named() {
     for flags in ["--encoding cp1251", "--encoding cp1251 --file -"] {
         assert_eq!(produce_and_read(&broker, flags, b"\xc8\xe2").await, "=Ив|");
     }
-    assert_fails(
-        call_at(&broker, "ottla produce t --encoding klingon"),
-        "unknown encoding",
-    )
-    .await;
+    let unknown = call_at(&broker, "ottla produce t --encoding klingon")
+        .transcript()
+        .await;
+    assert!(
+        unknown.contains("unknown encoding") && unknown.ends_with("exit code 2\n"),
+        "{unknown}"
+    );
 }
 
 #[tokio::test]

@@ -288,7 +288,7 @@ async fn short_flags_from_other_tools_work_or_get_a_hint() {
         ),
         (
             "ottla groups reset g -e",
-            "unknown option -e; did you mean --execute or --export?\n",
+            "unknown option -e; did you mean --execute, --export or --encoding?\n",
         ),
         (
             "ottla topics describe -legacy",

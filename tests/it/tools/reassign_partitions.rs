@@ -36,7 +36,8 @@ async fn a_plan_is_made_executed_and_verified() {
     let plan = "{\"partitions\":[{\"topic\":\"t\",\"partition\":0,\"replicas\":[1]}]}";
     std::fs::write(
         dir.path().join("plan.json"),
-        plan.encode_utf16()
+        format!("\u{feff}{plan}")
+            .encode_utf16()
             .flat_map(u16::to_be_bytes)
             .collect::<Vec<u8>>(),
     )
