@@ -85,7 +85,9 @@ fn lookup_api(key: i16, compat: bool) -> Option<(&'static str, VersionRange)> {
     let api = ApiKey::from_code(key)?;
     let mut versions = api.all_versions();
     if compat {
-        versions.max = match ApiKey::from_code(key)? {
+        versions.max = match api {
+            // Kafka 4.3 has no later API.
+            _ if api > ApiKey::DeleteShareGroupOffsets => return None,
             ApiKey::ApiVersions => 4,
             ApiKey::DeleteGroups => 2,
             ApiKey::StreamsGroupDescribe | ApiKey::StreamsGroupHeartbeat => 0,

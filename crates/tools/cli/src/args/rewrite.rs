@@ -39,11 +39,19 @@ fn find_exact<'a>(command: &'a Command, name: &str) -> Option<&'a Arg> {
 
 /// Returns the argument for one of the shorthands that mean the same in every command.
 fn find_shorthand<'a>(command: &'a Command, name: &str) -> Option<&'a Arg> {
+    let is_unambiguous = || {
+        let longs = command.get_arguments().filter_map(Arg::get_long);
+        longs.filter(|long| long.starts_with(name)).count() == 1
+    };
+
     let long = match name {
         "b" => "bootstrap-server",
         "h" => "help",
         "timeout" => "timeout-ms",
-        "v" if find_exact(command, "verbose").is_none() => "version",
+        "o" if is_unambiguous() => "output",
+        "q" if is_unambiguous() => "quiet",
+        "v" if is_unambiguous() => "version",
+        "y" if is_unambiguous() => "yes",
         _ => return None,
     };
     find_exact(command, long)

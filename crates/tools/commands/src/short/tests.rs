@@ -446,7 +446,7 @@ fn extra_arguments_never_make_a_kafka_style_line_a_short_command() {
 
     for line in [
         "topics --list",
-        "topics -l",
+        "topics -list",
         "topics --describe",
         "topics --delete --topic=t",
         "groups --list",

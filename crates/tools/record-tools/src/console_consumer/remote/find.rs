@@ -24,7 +24,7 @@ pub(super) async fn load_partitions(
     storage: &RemoteStorage,
     holes: &mut usize,
 ) -> anyhow::Result<(Vec<History>, Vec<RestoredPartition>)> {
-    let finder = PartitionFinder::new(&request.source, PartitionChoice::All, false)?;
+    let finder = PartitionFinder::new(&request.source, PartitionChoice::All, false, false)?;
     let searches: Vec<(Option<&str>, String)> = match &request.source {
         Source::Topics(topics) => topics
             .iter()
