@@ -498,3 +498,15 @@ proptest! {
         prop_assert!(words_in_each_shell(&line, &variables).iter().all(|words| !words.is_empty()));
     }
 }
+
+/// Returns the names that fish gets for the last word of a command line.
+pub(super) async fn completed_names(line: &str, cache: &std::path::Path) -> Vec<String> {
+    let call = call("ottla complete fish")
+        .variable("OTTLA_COMPLETE_LINE", line)
+        .variable("XDG_CACHE_HOME", cache.to_str().expect("UTF-8"));
+
+    let answer = super::run_ok(call).await;
+    let rows = answer.strip_prefix("names\n").expect("names").lines();
+    rows.map(|row| row.split_once('\t').expect("a tab").0.to_owned())
+        .collect()
+}

@@ -356,30 +356,16 @@ async fn compat_mode_has_kafkas_messages_and_no_passwords() {
 #[tokio::test]
 async fn shell_completion_suggests_the_next_argument() {
     let cache = tempfile::tempdir().expect("a directory");
-    let names = async |kind: &str, line: &str| {
-        let call = call(&format!("ottla complete {kind}"))
-            .argument(line)
-            .variable("XDG_CACHE_HOME", cache.path().to_str().expect("UTF-8"));
-        let transcript = call.transcript().await;
-        transcript
-            .lines()
-            .skip(1)
-            .map(str::to_owned)
-            .collect::<Vec<_>>()
-    };
+    let names = async |line: &str| super::completion::completed_names(line, cache.path()).await;
 
-    let of_topics = names(
-        "new-configs",
-        "kafka-configs --alter --topic orders --add-config ",
-    )
-    .await;
+    let of_topics = names("kafka-configs --alter --topic orders --add-config ").await;
     assert!(
         of_topics.contains(&"retention.ms=".to_owned())
             && !of_topics.contains(&"log.retention.ms=".to_owned()),
         "{of_topics:?}"
     );
     assert_eq!(
-        names("configs", "kafka-configs --ip-defaults --delete-config ").await,
+        names("kafka-configs --ip-defaults --delete-config ").await,
         ["connection_creation_rate"]
     );
 
@@ -394,7 +380,7 @@ async fn shell_completion_suggests_the_next_argument() {
         "kafka-configs --bootstrap-server {} --entity-type users --entity-name ",
         broker.address
     );
-    assert_eq!(names("entities", &line).await, ["alice"]);
+    assert_eq!(names(&line).await, ["alice"]);
 }
 
 #[tokio::test]

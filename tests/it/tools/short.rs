@@ -280,7 +280,7 @@ async fn errors_use_the_command_syntax_that_was_typed() {
             "only what 'ottla configs get",
         ),
         (
-            "configs set user u SCRAM-SHA-256=password=p --password-file f",
+            "configs set user u SCRAM-SHA-256=password=p --password-file f --quiet",
             "given twice: after the mechanism and in --password-file",
         ),
         (

@@ -133,32 +133,21 @@ async fn shell_completion_fetches_and_caches_topic_names() {
     let broker = Broker::start();
     let cache = tempfile::tempdir().expect("a directory");
     session(&broker, &["kafka-topics --create --topic one --topic two"]).await;
-    let names = async |line: String| {
-        let call = test_support::call::call("ottla complete topics")
-            .argument(&line)
-            .variable("XDG_CACHE_HOME", cache.path().to_str().expect("UTF-8"));
-        let transcript = call.transcript().await;
-        transcript.split_once('\n').expect("a line").1.to_owned()
-    };
+    let names = async |line: &str| super::completion::completed_names(line, cache.path()).await;
 
     let line = format!(
         "kafka-topics --bootstrap-server={} --describe --topic ",
         broker.address
     );
-    assert_eq!(names(line.clone()).await, "one\ntwo\n");
+    assert_eq!(names(&line).await, ["one", "two"]);
 
     drop(broker);
 
     // The cluster is down now, so the names come from the cache.
-    assert_eq!(names(line).await, "one\ntwo\n");
-    assert_eq!(
-        names("kafka-topics --bootstrap-server 127.0.0.1:1 --topic ".to_owned()).await,
-        ""
-    );
-    assert_eq!(
-        names("kafka-topics --topic ".to_owned()).await,
-        "exit code 1\n"
-    );
+    assert_eq!(names(&line).await, ["one", "two"]);
+    let elsewhere = "kafka-topics --bootstrap-server 127.0.0.1:1 --topic ";
+    assert!(names(elsewhere).await.is_empty());
+    assert!(names("kafka-topics --topic ").await.is_empty());
 }
 
 #[tokio::test]
