@@ -835,7 +835,7 @@ impl Connection {
         let common = theirs.and_then(|theirs| highest_common_version(ours, theirs));
         common.ok_or_else(|| RequestError::UnsupportedVersion {
             peer: self.peer(),
-            api: api,
+            api,
             ours,
             theirs,
         })

@@ -49,10 +49,10 @@ pub fn worded(behavior: Behavior, error: GroupError) -> anyhow::Error {
         GroupError::NoMatch => Failure::new("no group matches --include")
             .advise("the regular expression must match a whole name, as in 'billing-.*'"),
 
-        GroupError::TopicOfPartition(topic) if is_like_kafka => return wrap_rethrown(topic.error),
+        GroupError::TopicOfPartition(topic) if is_like_kafka => return wrap_rethrown(*topic.error),
         GroupError::Topic(topic) | GroupError::TopicOfPartition(topic) => {
             if is_like_kafka || !topic.is_about_name() {
-                return wrap_cause(topic.error);
+                return wrap_cause(*topic.error);
             } else if topic.error.is(ErrorCode::UnknownTopicOrPartition) {
                 failure.with_code(ErrorCode::UnknownTopicOrPartition)
             } else {

@@ -95,7 +95,7 @@ pub(super) fn map_results<T, U>(
 /// Adds what the cluster knows to an error about a group: how many members it has, that it is of
 /// another kind, or the closest name.
 pub async fn diagnose(admin: &Admin, kind: Kind, id: &str, error: ClientError) -> GroupError {
-    let group = id.to_owned();
+    let (group, error) = (id.to_owned(), Box::new(error));
     if error.is(ErrorCode::NonEmptyGroup) {
         let mut counts = count_members(admin, kind, std::slice::from_ref(&group)).await;
         let members = counts.remove(id).and_then(Result::ok).unwrap_or(0);

@@ -19,18 +19,21 @@ pub enum GroupError {
     #[error("{0}")]
     ShareOffsets(#[source] ClientError),
     #[error("cannot find the offset of {0}")]
-    LogOffset(TopicPartition, #[source] ClientError),
+    LogOffset(Box<TopicPartition>, #[source] ClientError),
 
     /// A request failed for one group, for a reason without a variant of its own.
     #[error("group '{group}': {error}")]
-    Group { group: String, error: ClientError },
+    Group {
+        group: String,
+        error: Box<ClientError>,
+    },
     #[error("group '{group}' does not exist")]
     NoSuchGroup {
         group: String,
         kind: Kind,
         /// The most similar name of a group of that kind.
         closest: Option<String>,
-        error: ClientError,
+        error: Box<ClientError>,
     },
     #[error("group '{group}' is a {} group", kind.noun())]
     OtherKind { group: String, kind: Kind },
@@ -38,7 +41,7 @@ pub enum GroupError {
     NotEmpty {
         group: String,
         members: usize,
-        error: ClientError,
+        error: Box<ClientError>,
     },
     #[error("no group matches the patterns")]
     NoMatch,
@@ -87,7 +90,7 @@ pub struct TopicError {
     pub topic: String,
     /// The most similar name, if the topic does not exist.
     pub closest: Option<String>,
-    pub error: ClientError,
+    pub error: Box<ClientError>,
 }
 
 impl std::fmt::Display for TopicError {
@@ -145,7 +148,7 @@ impl GroupError {
             GroupError::Topic(topic) | GroupError::TopicOfPartition(topic)
                 if !topic.is_about_name() =>
             {
-                topic.error.into()
+                (*topic.error).into()
             }
             error if std::error::Error::source(&error).is_some() => error.into(),
             error => error.failure().into(),

@@ -71,7 +71,7 @@ pub async fn diagnose(admin: &Admin, topic: &str, error: ClientError) -> TopicEr
     TopicError {
         topic: topic.to_owned(),
         closest,
-        error,
+        error: Box::new(error),
     }
 }
 

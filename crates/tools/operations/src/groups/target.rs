@@ -133,7 +133,7 @@ async fn list_offsets(
         Err(failed) => failed,
     };
     if !error.is(ErrorCode::InvalidTopicException) {
-        return Err(GroupError::LogOffset(partition, error));
+        return Err(GroupError::LogOffset(Box::new(partition), error));
     }
 
     let topic = &partition.topic;
