@@ -197,7 +197,7 @@ fn parse_changes(
                 return Err(arg_error(
                     session,
                     kafka_message,
-                    &format!(
+                    format!(
                         "--interval takes milliseconds or a duration such as 30s, not '{interval}'"
                     ),
                 ));

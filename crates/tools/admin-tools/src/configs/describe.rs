@@ -72,7 +72,7 @@ async fn select_entities(
 
     if wanted.is_empty() {
         if let Some(registered) = &registered {
-            warn_offline(session, &registered);
+            warn_offline(session, registered);
         }
 
         let listing = session

@@ -377,7 +377,7 @@ fn parse_multi_topic(options: &Options) -> Result<CopyMode, Usage> {
         ));
     }
 
-    let topics = SourceTopics::Several(selection);
+    let topics = SourceTopics::Several(Box::new(selection));
     match options.value("to-dir")? {
         Some(dir) => Ok(CopyMode::FromCluster(topics, Place::Dir(dir.into()))),
         None if TARGET_CLUSTER_FLAGS.iter().any(|name| options.has(name)) => {

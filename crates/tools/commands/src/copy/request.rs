@@ -55,7 +55,7 @@ pub(super) enum CopyMode {
 
 pub(super) enum SourceTopics {
     One(String),
-    Several(Selection),
+    Several(Box<Selection>),
 }
 
 /// Where the topics of a cluster are copied to.

@@ -36,7 +36,7 @@ impl Api {
             .variable("KUBERNETES_SERVICE_HOST")
             .zip(session.variable("KUBERNETES_SERVICE_PORT"))
             .context("this command runs only in the pods of ottla's Helm chart")?;
-        let url = format!("https://{}", ottla_client_core::host_and_port(&host, port));
+        let url = format!("https://{}", ottla_client_core::host_and_port(host, port));
 
         let trust = [("ssl.ca.location", format!("{ACCOUNT_DIR}/ca.crt"))];
         let tls = ClientTls::new(&Settings::from_iter(trust))?;

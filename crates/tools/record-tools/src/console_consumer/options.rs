@@ -512,7 +512,7 @@ fn parse_selection(
         Some(ranges::parse_partitions(&partition_texts)?)
     } else {
         let partition = options.parsed::<i32>("partition")?;
-        partition.map(|partition| Vec::from([partition..=partition]))
+        partition.map(|partition| std::iter::once(partition..=partition).collect())
     };
     let offset = options.value("offset")?;
     let range = match offset {
