@@ -9,7 +9,7 @@
 //! | `call`, `fields`, `list`, `plan`, `problem` | requests, responses and errors |
 //! | `snapshot` | each principal's cached cluster state, refreshed in the background |
 //! | `records` | scans, filters, rendering and partitioning |
-//! | `internal` | the parsers, for property tests and the fuzzer |
+//! | `fuzz` | the parsers, for property tests and the fuzzer |
 //! | `clients`, `rest`, `work` | each principal's connections, and the worker threads |
 //!
 //! Invariant: addresses and client settings come only from `settings`, never from a request.
