@@ -50,7 +50,7 @@ fn find_shorthand<'a>(command: &'a Command, name: &str) -> Option<&'a Arg> {
         "timeout" => "timeout-ms",
         "o" if is_unambiguous() => "output",
         "q" if is_unambiguous() => "quiet",
-        "v" if is_unambiguous() => "version",
+        "v" if find_exact(command, "verbose").is_none() => "version",
         "y" if is_unambiguous() => "yes",
         _ => return None,
     };
