@@ -482,7 +482,7 @@ async fn a_guard_holds_however_the_address_is_given() {
     )
     .await;
 
-    run_ok(create()).await;
+    assert_fails(create(), "profile 'prod' is read-only").await;
     let elsewhere = format!(
         "kafka-topics --create --topic u --bootstrap-server {}",
         test.address

@@ -8,8 +8,7 @@
 //! Invariant: a profile's credentials are sent only to its own addresses and its cluster's
 //! advertised nodes, unless the command line gives both the profile and another address, or remaps
 //! one with `--connect-to`. Invariant: a guard applies to its cluster however the address was
-//! given, unless another profile for the same cluster is selected, or no profile is selected and
-//! the command only creates a topic.
+//! given, unless another profile for the same cluster is selected.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -679,13 +678,8 @@ impl ProfileSelection {
         let reached = Arc::new(ConnectedCluster::default());
         let reached_in_guard = Arc::clone(&reached);
         let consent = Arc::clone(&self.consent);
-        let has_no_profile = self.chosen.is_none();
 
         let guard = ChangeGuard::new(move |api| {
-            // Creating a topic destroys nothing, so allow it when no profile is selected.
-            if has_no_profile && api == ApiKey::CreateTopics {
-                return Ok(());
-            }
             let allows = |profile: &KnownProfile| profile.allows(api, &consent);
             // Until the cluster has responded, only its address identifies the profile.
             reached_in_guard
