@@ -25,7 +25,7 @@ async fn offsets_are_chosen_by_place_time_and_partition() {
             "kafka-get-offsets --topic-partitions b:9-,a:-1 --time -1",
             "kafka-get-offsets --topic a --partitions 1 --time 4000000000000",
             "kafka-get-offsets --topic a --partitions 1 --time 2100-01-01 --quiet --output json",
-            "kafka-get-offsets --topic b --partitions 9-11 --output table",
+            "kafka-get-offsets --topic b --partitions 9-10 --output table",
         ],
     )
     .await;
@@ -46,7 +46,7 @@ async fn offsets_are_chosen_by_place_time_and_partition() {
          $ kafka-get-offsets --topic a --partitions 1 --time 4000000000000\n\
          $ kafka-get-offsets --topic a --partitions 1 --time 2100-01-01 --quiet --output json\n\
          [{\"topic\":\"a\",\"partition\":1,\"offset\":null,\"timestamp\":null}]\n\
-         $ kafka-get-offsets --topic b --partitions 9-11 --output table\n\
+         $ kafka-get-offsets --topic b --partitions 9-10 --output table\n\
          TOPIC  PARTITION  OFFSET\n\
          b              9       0\n\
          b             10       0\n"

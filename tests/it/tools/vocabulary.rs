@@ -78,6 +78,7 @@ async fn p_and_from_select_the_same_records_in_every_command() {
     let broker = start().await;
     for (command, path) in [
         ("ottla topics describe|shop.a", "/0/partitions"),
+        ("ottla topics purge|shop.a|--dry-run", ""),
         ("ottla groups reset|billing|-t|shop.a|--to-earliest", ""),
         (
             "ottla groups delete-offsets|billing|-t|shop.a|--dry-run",
@@ -93,18 +94,18 @@ async fn p_and_from_select_the_same_records_in_every_command() {
     )
     .await;
 
+    for command in [
+        "ottla groups reset|billing|-t|shop.a:1-2|--to-earliest",
+        "kafka-delete-records|--topic|shop.a:1-2|--all|--dry-run",
+    ] {
+        let selected = fields(&broker, command, "", "partition").await;
+        assert_eq!(selected, json!([1, 2]), "{command}");
+    }
+
     let reset = "ottla groups reset|billing|--from|1970-01-01";
     assert_eq!(
         fields(&broker, reset, "", "newOffset").await,
         json!([0, 0, 0])
-    );
-
-    // A range of `purge` has always excluded its end.
-    let purge = call_at(&broker, "ottla topics purge|shop.a|-p|1-2|--dry-run");
-    let transcript = purge.transcript().await;
-    assert!(
-        transcript.contains("a range excludes its end"),
-        "{transcript}"
     );
 }
 

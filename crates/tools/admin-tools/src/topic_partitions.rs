@@ -93,16 +93,17 @@ mod tests {
     }
 
     #[test]
-    fn ranges_end_before_their_last_number() {
+    fn ranges_include_their_last_number() {
         assert_eq!(
-            parse_to_strings("t:0-2,5", false),
+            parse_to_strings("t:0-1,5", false),
             Ok(vec!["t-0".into(), "t-1".into(), "t-5".into()])
         );
 
         for wrong in [
             "t",
             "t:",
-            "t:3-3",
+            "t:3-2",
+            "t:-3",
             "t:3-",
             "t:0-2147483647",
             "t:a",

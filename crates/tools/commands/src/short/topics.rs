@@ -144,9 +144,8 @@ pub(super) const PURGE: ShortCommand = ShortCommand {
         ("orders --yes", "--topic orders --all --yes"),
     ],
     translate: |args| {
-        let lists = args.take("partitions");
-        if !lists.is_empty() {
-            args.add("partitions", lists.join(","));
+        if let Some(partitions) = take_partitions(args, "partitions")? {
+            args.add("partitions", partitions);
         }
         require_topics(args)
     },

@@ -1,7 +1,7 @@
 //! Sets of partition numbers as users write them: `0,2`, `0-3`, `5-`.
 //!
-//! The end of a range is exclusive: `0-3` means 0, 1 and 2. Kafka's `kafka-get-offsets` has the
-//! same rule. Source: `GetOffsetShell.parseRuleSpec`.
+//! A range includes its end. Only `--topic-partitions` of `kafka-get-offsets` excludes it, as in
+//! Kafka. Source: `GetOffsetShell.parseRuleSpec`.
 
 use std::ops::Range;
 
@@ -19,7 +19,12 @@ impl Partitions {
     /// Parses a comma-separated list of numbers and ranges. Returns `None` if an item is neither.
     pub fn parse(text: &str) -> Option<Partitions> {
         let part = |part: &str| {
-            parse_range(part.trim()).filter(|range| !part.trim().is_empty() && !range.is_empty())
+            let (first, last) = part.split_once('-').unwrap_or((part, part));
+            let end = match last.trim() {
+                "" => i32::MAX,
+                last => number(last)?.saturating_add(1),
+            };
+            Some(number(first.trim())?..end).filter(|range| !range.is_empty())
         };
         text.trim_end_matches(',')
             .split(',')
@@ -55,16 +60,14 @@ impl From<Range<i32>> for Partitions {
     }
 }
 
-/// Parses `3`, `0-3`, `5-`, `-3`, or an empty string for all. The end of a range is exclusive.
+/// Java would accept a sign, but Kafka's regular expression does not.
+fn number(text: &str) -> Option<i32> {
+    let has_only_digits = text.bytes().all(|byte| byte.is_ascii_digit());
+    text.parse().ok().filter(|_| has_only_digits)
+}
+
+/// Parses Kafka's `3`, `0-3`, `5-`, `-3`, or an empty string for all. A range excludes its end.
 pub fn parse_range(text: &str) -> Option<Range<i32>> {
-    // Java would accept a sign here, but Kafka's regular expression does not.
-    let number = |text: &str| {
-        if text.bytes().all(|byte| byte.is_ascii_digit()) {
-            text.parse::<i32>().ok()
-        } else {
-            None
-        }
-    };
     let number_or = |text: &str, default| {
         if text.is_empty() {
             Some(default)
@@ -84,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_range_may_be_open_at_either_end() {
+    fn kafkas_range_may_be_open_at_either_end() {
         assert_eq!(
             (parse_range("3"), parse_range("0-3"), parse_range("5-")),
             (Some(3..4), Some(0..3), Some(5..i32::MAX))
@@ -104,10 +107,25 @@ mod tests {
     }
 
     #[test]
+    fn a_range_includes_its_end_and_needs_a_start() {
+        let numbers = |text| Partitions::parse(text)?.numbers();
+        assert_eq!(numbers("0-2, 4-4,7"), Some(vec![0, 1, 2, 4, 7]));
+
+        for wrong in ["-3", "-", "", "2-1", "1-2-3", "1,,2"] {
+            assert_eq!(Partitions::parse(wrong), None, "{wrong}");
+        }
+    }
+
+    #[test]
     fn numbers_beyond_the_last_partition_are_found() {
         let missing = |text| Partitions::parse(text).unwrap().first_missing(3);
         assert_eq!(
-            (missing("0,2"), missing("0-3"), missing("1-"), missing("-9")),
+            (
+                missing("0,2"),
+                missing("0-2"),
+                missing("1-"),
+                missing("0-3")
+            ),
             (None, None, None, Some(3))
         );
         assert_eq!(
