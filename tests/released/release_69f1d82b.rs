@@ -255,10 +255,11 @@ mod cluster {
         cluster.await_in_description("its owner User:alice lacks Write on the topic shop-copy");
         cluster.order("jam");
 
-        cluster.as_admin("users remove alice --acls --yes");
+        cluster.as_admin("users remove alice --yes");
         cluster.await_in_description("its owner User:alice was removed");
 
         cluster.as_admin("users add alice");
+        cluster.as_admin("acls remove alice write topic shop-copy --deny --yes");
         cluster.as_admin("acls allow alice produce,consume topic shop- group shop- --prefixed");
         cluster.await_copies(&["lamp", "tea", "jam"]);
         cluster.stop();

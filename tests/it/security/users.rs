@@ -132,7 +132,7 @@ fn a_generated_password_outlives_its_file_and_ends_with_any_change() {
 }
 
 #[tokio::test]
-async fn removing_a_user_with_her_acls_removes_her_quotas() {
+async fn removing_a_user_removes_her_quotas() {
     let node = SecuredBroker::start(STORE);
     change(&node, "carol", &[], &[(ScramSha256, "s3cret-c")]);
     for entity in ["--user carol", "--user carol --client app", "--user dave"] {
@@ -143,7 +143,7 @@ async fn removing_a_user_with_her_acls_removes_her_quotas() {
         .expect("a quota");
     }
 
-    run_ok(node.tool("PLAINTEXT", "", "ottla users remove carol --acls")).await;
+    run_ok(node.tool("PLAINTEXT", "", "ottla users remove carol")).await;
     let mut left = String::new();
     for types in ["users", "users --entity-type clients"] {
         let words = format!("--describe --entity-type {types}");

@@ -9,7 +9,7 @@ use std::path::Path;
 
 use anyhow::{Context, bail};
 use clap::{Arg, Command};
-use ottla_cli::args::{self, Options, file, flag, value};
+use ottla_cli::args::{self, Options, file, value};
 use ottla_cli::connect::{self, Connection};
 use ottla_cli::exit::{Exit, Failure, Usage};
 use ottla_cli::output::{Format, print_json, text};
@@ -29,6 +29,8 @@ use ottla_security::sasl::user_and_password;
 use ottla_wire::common::errors::pluralize;
 use ottla_wire::common::escape::{escaped, shell_word};
 use ottla_wire::common::scram::Mechanism;
+use ottla_wire::protocol::acls::AclPermissionType;
+use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::json;
 use tempfile::NamedTempFile;
 
@@ -45,7 +47,7 @@ enum Action {
     List,
     Add(NewPassword),
     ChangePassword(NewPassword),
-    Remove { with_acls: bool },
+    Remove,
 }
 
 struct NewPassword {
@@ -75,7 +77,6 @@ pub(super) fn command() -> Command {
             "password-file",
             "Read the new password from a file [default: generate one]",
         ),
-        flag("acls", "Remove the user's ACLs and quotas too"),
     ]);
 
     args::with_general_args(
@@ -132,9 +133,9 @@ async fn execute(session: &mut Session, admin: &Admin, request: &Request) -> any
                 set_password(session, admin, request, new, stored).await?;
             }
         }
-        (Action::Remove { with_acls }, stored) => {
+        (Action::Remove, stored) => {
             let stored = stored.map_or(&[][..], Vec::as_slice);
-            remove(session, admin, user, stored, *with_acls).await?;
+            remove(session, admin, user, stored).await?;
         }
     }
     Ok(())
@@ -165,7 +166,7 @@ fn parse(options: &Options) -> Result<Request, Usage> {
         [action @ ("add" | "password"), user] => {
             (action, user, &["file", "format", "password-file"])
         }
-        ["remove", user] => ("remove", user, &["acls"]),
+        ["remove", user] => ("remove", user, &[]),
         [other, ..] => {
             return Err(Usage(format!(
                 "unknown action '{other}'; expected list, add, password or remove"
@@ -174,7 +175,7 @@ fn parse(options: &Options) -> Result<Request, Usage> {
     };
 
     let is_misplaced = |flag: &&str| options.has(flag) && !allowed_flags.contains(flag);
-    if let Some(flag) = ["file", "format", "password-file", "acls"]
+    if let Some(flag) = ["file", "format", "password-file"]
         .into_iter()
         .find(is_misplaced)
     {
@@ -194,9 +195,7 @@ fn parse(options: &Options) -> Result<Request, Usage> {
         action: match action {
             "add" => Action::Add(new),
             "password" => Action::ChangePassword(new),
-            "remove" => Action::Remove {
-                with_acls: options.has("acls"),
-            },
+            "remove" => Action::Remove,
             _ => Action::List,
         },
     })
@@ -372,30 +371,29 @@ fn stage_file(session: &mut Session, path: &Path, content: &str) -> anyhow::Resu
     Ok(file)
 }
 
+/// Removes a user's password, allow rules and quotas, so that the next user of that name starts
+/// with nothing. Deny rules stay, because without them a certificate of that name could do more.
 async fn remove(
     session: &mut Session,
     admin: &Admin,
     user: &str,
     stored: &[ScramCredentialInfo],
-    with_acls: bool,
 ) -> anyhow::Result<()> {
-    let mut acls = match admin.describe_acls(&AclBindingFilter::ANY).await {
-        Err(error) if error.is(ottla_client_core::ErrorCode::SecurityDisabled) => Vec::new(),
+    let mut allowed = match admin.describe_acls(&AclBindingFilter::ANY).await {
+        Err(error) if error.is(ErrorCode::SecurityDisabled) || error.is_unsupported_version() => {
+            Vec::new()
+        }
         acls => acls?,
     };
-    acls.retain(|acl| acl.entry.principal.strip_prefix("User:") == Some(user));
-
-    // Afterwards, `acls` has only those that stay in place.
-    let removed = if with_acls {
-        std::mem::take(&mut acls)
-    } else {
-        Vec::new()
-    };
-    if stored.is_empty() && removed.is_empty() {
+    allowed.retain(|acl| {
+        acl.entry.principal.strip_prefix("User:") == Some(user)
+            && acl.entry.permission_type == AclPermissionType::Allow
+    });
+    if stored.is_empty() && allowed.is_empty() {
         bail!(unknown_user(user));
     }
 
-    let what = format!("user '{user}' and {}", pluralize(removed.len(), "ACL"));
+    let what = format!("user '{user}' and {}", pluralize(allowed.len(), "ACL"));
     if !session.confirm(&format!("Remove {what}?"), false)? {
         return Ok(());
     }
@@ -403,26 +401,28 @@ async fn remove(
     let deletions = mechanisms(stored).map(|mechanism| Alteration::Deletion { mechanism });
     alter(session, admin, user, deletions.collect()).await?;
 
-    let filters: Vec<AclBindingFilter> = removed.iter().map(exact_filter).collect();
-    remove_acls(admin, &filters).await?;
+    let filters: Vec<AclBindingFilter> = allowed.iter().map(exact_filter).collect();
+    if let Some(last) = filters.last() {
+        remove_acls(admin, &filters).await.with_context(|| {
+            format!("'{user}' has no password now, but still has ACLs; run this command again")
+        })?;
 
-    if with_acls {
-        match quotas::remove_of_user(admin, user).await {
-            Err(error) if error.is(ottla_client_core::ErrorCode::ClusterAuthorizationFailed) => {
-                session.warn(
-                    "any quotas of the user remain; removing them needs DescribeConfigs and \
-                     AlterConfigs on the cluster",
-                )
-            }
-            result => result?,
-        }
+        // Brokers apply the removals of one request together, so one stands for all.
+        let committed = CommittedChanges {
+            acls: vec![(last.clone(), false)],
+            ..Default::default()
+        };
+        committed.wait_for_brokers(session, admin).await;
     }
 
-    if !acls.is_empty() {
-        session.warn(
-            "the user's ACLs still apply to client certificates and other logins; to remove \
-             them, repeat this with --acls",
-        );
+    // Managing users takes only Alter on the cluster, and a quota grants no access.
+    match quotas::remove_of_user(admin, user).await {
+        Err(error) if error.is(ErrorCode::ClusterAuthorizationFailed) => session.warn(
+            "any quotas of the user remain; removing them needs DescribeConfigs and AlterConfigs \
+             on the cluster",
+        ),
+        Err(error) if error.is_unsupported_version() => {}
+        result => result?,
     }
 
     match session.format() {
