@@ -748,6 +748,12 @@ impl Session {
         exit
     }
 
+    /// Returns whether the command was called as `ottla …`, in the short form or with Kafka's
+    /// flags. Such a command refuses changes that scripts for Kafka's tools may rely on.
+    pub fn is_ottla_command(&self) -> bool {
+        !self.compat && self.program.starts_with("ottla")
+    }
+
     /// Prompts before a destructive change, and returns whether to proceed. Without a terminal, it
     /// proceeds as Kafka's tools do, unless `requires_consent` is set, in which case `--yes` is
     /// required.

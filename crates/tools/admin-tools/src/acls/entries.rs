@@ -195,6 +195,21 @@ impl Parts<'_> {
     }
 }
 
+/// `Group` is the usual type of custom authorizers.
+pub(super) const PRINCIPAL_TYPES: [&str; 2] = ["User", "Group"];
+
+/// Returns an error for a principal such as `user:alice`, whose type is in the wrong case.
+pub(super) fn wrong_case_error(principal: &str) -> Option<String> {
+    let (written, name) = principal.split_once(':')?;
+    let meant = PRINCIPAL_TYPES
+        .into_iter()
+        .find(|known| *known != written && known.eq_ignore_ascii_case(written))?;
+
+    Some(format!(
+        "{principal} will not match any user: the type is case-sensitive, so use {meant}:{name}"
+    ))
+}
+
 pub(super) fn parse_principals(
     texts: &[&str],
     uses_kafka_errors: bool,

@@ -21,7 +21,7 @@ use ottla_cli::propagation::CommittedChanges;
 use ottla_cli::session::Session;
 use ottla_cli::tool::{Parser, Tool};
 use ottla_client_core::admin::{AclBindingFilter, Admin, ResourcePattern};
-use ottla_operations::acls::{self, AclsByResource, explain};
+use ottla_operations::acls::{self, AclsByResource, explain, remaining};
 
 use request::{Action, IneffectiveNetworks, Request};
 
@@ -162,7 +162,8 @@ async fn add(
     report::added(session, &added, dry_run)
 }
 
-/// Removes the matching entries after a single confirmation, which `force` skips.
+/// Removes the matching entries after a single confirmation, which `force` skips. An `ottla`
+/// command then fails if other ACLs have the same effect.
 async fn remove(
     session: &mut Session,
     admin: &Admin,
@@ -175,17 +176,28 @@ async fn remove(
         .flat_map(|(resource, entries)| acls::filters(resource, entries))
         .collect();
 
-    if dry_run || !force {
-        let found = session
-            .with_progress("Listing ACLs", acls::list(admin, &filters))
-            .await?;
-        if dry_run {
-            report::planned_removal(session, &found)?;
-            return Ok(Exit::SUCCESS);
-        }
-        if !found.is_empty() && !report::confirm_removal(session, &found)? {
-            return Ok(Exit::FAILURE);
-        }
+    let mut found = AclsByResource::new();
+    if dry_run || !force || session.is_ottla_command() {
+        let listing = acls::list(admin, &filters);
+        found = session.with_progress("Listing ACLs", listing).await?;
+    }
+
+    // This comes first, because the removal may end the caller's permission to list ACLs.
+    let mut remaining = BTreeSet::new();
+    if session.is_ottla_command() {
+        check_unmatched_principals(wanted, &found)?;
+        remaining = remaining::after_removal(admin, wanted, &found).await?;
+    }
+
+    if dry_run {
+        report::planned_removal(session, &found)?;
+        return report::remaining(&remaining, &found);
+    }
+    if found.is_empty() && !remaining.is_empty() {
+        return report::remaining(&remaining, &found);
+    }
+    if !force && !found.is_empty() && !report::confirm_removal(session, &found)? {
+        return Ok(Exit::FAILURE);
     }
 
     let removed = session
@@ -201,5 +213,19 @@ async fn remove(
     committed.wait_for_brokers(session, admin).await;
 
     report::removed(session, &removed)?;
-    Ok(Exit::SUCCESS)
+    report::remaining(&remaining, &found)
+}
+
+/// Rejects a principal such as `user:bob`, unless an ACL to remove has that very spelling.
+fn check_unmatched_principals(
+    wanted: &AclsByResource,
+    found: &AclsByResource,
+) -> Result<(), Usage> {
+    let matched = BTreeSet::from_iter(found.values().flatten().map(|entry| &entry.principal));
+    let error = wanted
+        .values()
+        .flatten()
+        .filter(|entry| !matched.contains(&entry.principal))
+        .find_map(|entry| entries::wrong_case_error(&entry.principal));
+    error.map_or(Ok(()), |error| Err(Usage(error)))
 }

@@ -20,7 +20,9 @@ use ottla_security::acl::{WILDCARD, host_text};
 use ottla_security::principal::Principal;
 use ottla_wire::protocol::acls::{AclOperation, PatternType, ResourceType};
 
-use super::entries::{Parts, Subjects, cluster_resource, parse_principals};
+use super::entries::{
+    PRINCIPAL_TYPES, Parts, Subjects, cluster_resource, parse_principals, wrong_case_error,
+};
 use super::request::{Action, IneffectiveNetworks, Request};
 
 pub(super) fn command() -> Command {
@@ -326,7 +328,9 @@ pub(super) fn parse(session: &mut Session, options: &Options) -> anyhow::Result<
     // A removal may be meant for the very ACL that has the wrong type.
     if verb != Verb::Remove && !session.compat() {
         let given = options.occurrences(&["principal", "allow-principal", "deny-principal"]);
-        warn_principal_type(session, given.iter().map(|(_, text)| text.trim()).collect());
+        let principals = given.iter().map(|(_, text)| text.trim()).collect();
+        let is_strict = verb == Verb::Add && session.is_ottla_command();
+        check_principal_types(session, principals, is_strict)?;
     }
 
     let parts = parse_parts(options, verb)?;
@@ -355,11 +359,9 @@ pub(super) fn parse(session: &mut Session, options: &Options) -> anyhow::Result<
                 return Err(Usage::new(text).into());
             }
 
-            // Only the short commands' own `--host` is rejected, because Kafka's flags accept it.
-            let is_host = |word: &String| word.split('=').next() == Some("--host");
             let ineffective_networks = if session.compat() {
                 IneffectiveNetworks::Ignore
-            } else if options.is_short() && options.typed().iter().any(is_host) {
+            } else if session.is_ottla_command() {
                 IneffectiveNetworks::Reject
             } else {
                 IneffectiveNetworks::Warn
@@ -500,22 +502,26 @@ fn access_queries(acls: AclsByResource, host: &str) -> Result<Vec<AccessQuery>, 
 }
 
 /// Warns about principals such as `user:alice` or `spiffe://shop`, which brokers accept although
-/// they match no user.
-fn warn_principal_type(session: &mut Session, principals: BTreeSet<&str>) {
+/// they match no user. With `is_strict`, a type in the wrong case is an error.
+fn check_principal_types(
+    session: &mut Session,
+    principals: BTreeSet<&str>,
+    is_strict: bool,
+) -> Result<(), Usage> {
     for principal in principals {
-        match principal.split_once(':') {
-            // `Group` is the usual type of custom authorizers.
-            None | Some(("User" | "Group", _)) => {}
-            Some((kind, name)) if kind.eq_ignore_ascii_case("user") => session.warn(format_args!(
-                "{principal} will not match any user: the type is case-sensitive, so use \
-                 User:{name}"
-            )),
-            Some((kind, _)) => session.warn_unless_scripted(format_args!(
-                "'{kind}' is read as the type of the principal; for a user with this name, use \
-                 User:{principal}"
-            )),
+        match (wrong_case_error(principal), principal.split_once(':')) {
+            (Some(error), _) if is_strict => return Err(Usage(error)),
+            (Some(error), _) => session.warn(error),
+            (None, Some((kind, _))) if !PRINCIPAL_TYPES.contains(&kind) => {
+                session.warn_unless_scripted(format_args!(
+                    "'{kind}' is read as the type of the principal; for a user with this name, \
+                     use User:{principal}"
+                ));
+            }
+            _ => {}
         }
     }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::io::{self, Write};
 
+use ottla_cli::args::join_names;
 use ottla_cli::exit::{Exit, Failure, Usage, is_broken_pipe, one_line};
 use ottla_cli::output::{Elide, Format, TableCell, Tone, paint, print_json, printable, text};
 use ottla_cli::report::Report;
@@ -16,6 +17,9 @@ use ottla_security::acl::{Acl, WILDCARD};
 use ottla_wire::protocol::acls::AclPermissionType;
 use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::{Value, json};
+
+/// An error names this many ACLs, and counts the rest.
+const MAX_NAMED_ACLS: usize = 3;
 
 /// Java's message for a prompt without a terminal.
 const NO_CONSOLE_MESSAGE: &str = "Cannot invoke \"java.io.Console.readLine()\" because the return \
@@ -243,6 +247,9 @@ pub(super) fn confirm_as_kafka(
 pub(super) fn removed(session: &mut Session, acls: &[AclBinding]) -> anyhow::Result<()> {
     match (session.format(), acls.len()) {
         (Format::Json, _) => print_changes_json(session, acls, "removed", false)?,
+        (Format::Plain, 0) if session.is_ottla_command() && !session.quiet() => {
+            session.warn("there was no such ACL");
+        }
         // Print nothing when piped, to match Kafka's tool.
         (Format::Plain, _) => {}
         (Format::Table, 0) => writeln!(session.out, "There was no such ACL.")?,
@@ -250,6 +257,52 @@ pub(super) fn removed(session: &mut Session, acls: &[AclBinding]) -> anyhow::Res
         (Format::Table, count) => writeln!(session.out, "Removed {count} ACLs.")?,
     }
     Ok(())
+}
+
+/// Fails if ACLs remain that have the effect of those to remove. `matched` are those that exist.
+pub(super) fn remaining(
+    remaining: &BTreeSet<Acl>,
+    matched: &AclsByResource,
+) -> anyhow::Result<Exit> {
+    let Some(first) = remaining.first() else {
+        return Ok(Exit::SUCCESS);
+    };
+
+    let outcome = if matched.is_empty() {
+        "no ACL matches exactly, and"
+    } else {
+        "even without the matching ACLs,"
+    };
+    let effect = if first.permission_type == AclPermissionType::Deny {
+        "denied"
+    } else {
+        "allowed"
+    };
+
+    let mut rules = Vec::from_iter(remaining.iter().take(MAX_NAMED_ACLS).map(acl_line));
+    if remaining.len() > MAX_NAMED_ACLS {
+        rules.push(format!("{} more", remaining.len() - MAX_NAMED_ACLS));
+    }
+    let failure = Failure::new(format!(
+        "{outcome} the access is still {effect} by {}",
+        join_names(rules, "and")
+    ));
+
+    // Others depend on an ACL for all users, so do not offer to remove it.
+    let advice = if first.principal == "User:*" {
+        "replace that ACL by narrower ones".to_owned()
+    } else {
+        let which = if remaining.len() == 1 {
+            "it"
+        } else {
+            "the first"
+        };
+        format!(
+            "'ottla acls --remove {}' removes {which}",
+            format_acl_flags(first)
+        )
+    };
+    Err(failure.advise(advice).into())
 }
 
 fn print_change(

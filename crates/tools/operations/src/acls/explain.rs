@@ -43,6 +43,15 @@ pub async fn explain<'a>(
     admin: &Admin,
     queries: &'a [AccessQuery],
 ) -> Result<Vec<Explanation<'a>>, ClientError> {
+    let (authorizer, acls) = load(admin).await?;
+    Ok(queries
+        .iter()
+        .map(|query| query.explain(&authorizer, &acls))
+        .collect())
+}
+
+/// Returns an authorizer with the cluster's ACLs, and those ACLs in order.
+pub(super) async fn load(admin: &Admin) -> Result<(Authorizer, Vec<Acl>), ClientError> {
     let bindings = admin.describe_acls(&AclBindingFilter::ANY).await?;
     let supports_cidr_hosts = matches_networks(admin, &bindings).await?;
 
@@ -53,11 +62,7 @@ pub async fn explain<'a>(
     for (id, acl) in (0..).zip(&acls) {
         authorizer.insert(Uuid::from_u128(id), acl.clone());
     }
-
-    Ok(queries
-        .iter()
-        .map(|query| query.explain(&authorizer, &acls))
-        .collect())
+    Ok((authorizer, acls))
 }
 
 impl AccessQuery {

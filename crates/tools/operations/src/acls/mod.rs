@@ -1,6 +1,7 @@
 //! Lists, adds and removes access control lists (ACLs).
 
 pub mod explain;
+pub mod remaining;
 pub mod text;
 
 use std::collections::{BTreeMap, BTreeSet};
