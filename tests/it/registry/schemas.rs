@@ -654,6 +654,11 @@ fn show_check_and_register_report_the_rules_of_a_schema() {
         "the tag PII",
     );
     user.says("register saved.json --subject b", 1, "has a ruleSet");
+
+    let mut saved = user.json("show a", 0);
+    saved.as_object_mut().unwrap().remove("ruleSet");
+    user.write("saved.json", &saved.to_string());
+    user.says("register saved.json --subject b", 1, "has metadata");
 }
 
 #[test]

@@ -35,9 +35,11 @@ pub(super) async fn run(
         .map_err(|error| InvalidFile(error.to_string()))?;
 
     if has_metadata(&schema_file.others) {
-        session.warn(format_args!(
-            "the metadata in {path} is not registered; use the REST API for that"
-        ));
+        let problem = format!(
+            "{path} has metadata, which this command cannot register; remove it from the file, or \
+             use the REST API"
+        );
+        return Err(InvalidFile(problem).into());
     }
 
     let new = NamedSchema {
