@@ -82,7 +82,7 @@ async fn skew_is_detected_and_rebalanced_despite_an_interruption() {
     );
     assert_fails(
         &cluster,
-        "ottla cluster rebalance --exclude-topics lar",
+        "ottla cluster rebalance --exclude-topics lar --yes",
         "'lar' matches no topic",
     );
     assert_fails(

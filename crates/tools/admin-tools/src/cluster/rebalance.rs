@@ -145,10 +145,14 @@ pub(super) async fn run(
             .iter()
             .any(|topic| pattern.is_match(&topic.name).unwrap_or(true))
     }) {
-        session.warn(format_args!(
-            "--exclude-topics: '{text}' matches no topic; it must match a whole name, as \
-             'orders-.*' does"
-        ));
+        let failure = Failure::new(format!("--exclude-topics: '{text}' matches no topic"))
+            .advise("it must match a whole name, as 'orders-.*' does");
+
+        // A continuous run may meet such a topic later. A single one would move what was meant.
+        if request.timers.is_none() && !request.is_dry_run {
+            return Err(failure.into());
+        }
+        session.warn(failure);
     }
 
     drop(topics);
